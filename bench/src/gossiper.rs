@@ -8,7 +8,6 @@ use gossiper_net::{ALPN, Address, Admission, Event, Gossiper, Secret, Since, Top
 use iroh::protocol::Router;
 use tempfile::TempDir;
 
-use crate::NODES;
 use crate::ledger::Ledger;
 use crate::run::Library;
 
@@ -46,7 +45,7 @@ impl Cluster {
     async fn start(ledger: Arc<Ledger>, folder: Option<TempDir>) -> Self {
         let secret = Secret::generate();
         let (mut nodes, mut first) = (Vec::new(), None::<Address>);
-        for node in 0..NODES {
+        for node in 0..ledger.nodes {
             let name = format!("n{node}");
             let local = "127.0.0.1:0".parse().expect("it is an address");
             let endpoint =
@@ -78,7 +77,7 @@ impl Cluster {
         }
         let is_connected = |gossiper: &Gossiper| {
             let members = gossiper.members();
-            members.len() == NODES && members.iter().all(|member| member.is_connected)
+            members.len() == ledger.nodes && members.iter().all(|member| member.is_connected)
         };
         while !nodes.iter().all(|(_, gossiper, _)| is_connected(gossiper)) {
             tokio::time::sleep(Duration::from_millis(20)).await;

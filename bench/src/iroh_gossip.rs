@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use iroh::EndpointAddr;
-use iroh::SecretKey;
 use iroh::address_lookup::memory::MemoryLookup;
+use iroh::endpoint::presets;
 use iroh::protocol::Router;
+use iroh::{Endpoint, EndpointAddr, RelayMode};
 use iroh_gossip::api::{Event, GossipSender, JoinOptions};
 use iroh_gossip::{ALPN, Gossip, TopicId};
 use n0_future::StreamExt as _;
 
-use crate::NODES;
 use crate::ledger::Ledger;
 use crate::run::Library;
 
@@ -26,10 +25,13 @@ impl Library for IrohGossip {
     async fn start(ledger: Arc<Ledger>) -> Self {
         let book = MemoryLookup::new();
         let mut nodes: Vec<(Router, Gossip, GossipSender)> = Vec::new();
-        for node in 0..NODES {
-            let local = "127.0.0.1:0".parse().expect("it is an address");
-            let endpoint =
-                gossiper_net::endpoint(SecretKey::generate(), local).await.expect("a port is free");
+        for node in 0..ledger.nodes {
+            // gossiper's endpoint has windows and limits that would slow it down.
+            let builder = Endpoint::builder(presets::Minimal)
+                .clear_ip_transports()
+                .relay_mode(RelayMode::Disabled);
+            let builder = builder.bind_addr("127.0.0.1:0").expect("it is an address");
+            let endpoint = builder.bind().await.expect("a port is free");
             endpoint.address_lookup().expect("the endpoint is open").add(book.clone());
             book.add_endpoint_info(
                 EndpointAddr::new(endpoint.id()).with_ip_addr(endpoint.bound_sockets()[0]),

@@ -9,14 +9,13 @@ use bytes::Bytes;
 use hdrhistogram::Histogram;
 use tokio::sync::Semaphore;
 
-use crate::NODES;
-
 /// A message begins with its publisher, its number, and when it was published.
 pub(crate) const HEAD: usize = 18;
 /// How many messages can be published in a run.
-const MESSAGES_MAX: usize = 4_000_000;
+const MESSAGES_MAX: usize = 16_000_000;
 
 pub(crate) struct Ledger {
+    pub(crate) nodes: usize,
     pub(crate) start: Instant,
     from: AtomicU64,
     until: AtomicU64,
@@ -36,18 +35,18 @@ fn histogram() -> Histogram<u64> {
 }
 
 impl Ledger {
-    pub(crate) fn new(publishers: usize, window: usize) -> Self {
+    pub(crate) fn new(nodes: usize, publishers: usize) -> Self {
         let messages = || (0..MESSAGES_MAX / publishers).map(|_| AtomicU16::new(0)).collect();
-        let permits = || Semaphore::new((window / publishers).max(1));
         Self {
+            nodes,
             start: Instant::now(),
             from: AtomicU64::new(u64::MAX),
             until: AtomicU64::new(u64::MAX),
             published: (0..publishers).map(|_| AtomicU64::new(0)).collect(),
             held: (0..publishers).map(|_| messages()).collect(),
-            permits: (0..publishers).map(|_| permits()).collect(),
+            permits: (0..publishers).map(|_| Semaphore::new(0)).collect(),
             delivered: AtomicU64::new(0),
-            latency: (0..NODES).map(|_| Mutex::new(histogram())).collect(),
+            latency: (0..nodes).map(|_| Mutex::new(histogram())).collect(),
         }
     }
 
@@ -56,6 +55,10 @@ impl Ledger {
     }
 
     pub(crate) fn measure_between(&self, from: Duration, until: Duration) {
+        self.delivered.store(0, Relaxed);
+        self.latency
+            .iter()
+            .for_each(|it| it.lock().unwrap_or_else(PoisonError::into_inner).reset());
         self.from.store(from.as_nanos() as u64, Relaxed);
         self.until.store(until.as_nanos() as u64, Relaxed);
     }
@@ -91,7 +94,7 @@ impl Ledger {
             latency.saturating_record((now - sent) / 1_000);
         }
         let held = self.held[publisher][sequence as usize].fetch_add(1, Relaxed) + 1;
-        if usize::from(held) == NODES - 1 {
+        if usize::from(held) == self.nodes - 1 {
             self.permits[publisher].add_permits(1);
         }
     }
@@ -105,12 +108,12 @@ impl Ledger {
     }
 
     /// How many deliveries are missing.
-    pub(crate) fn lacking(&self, nodes: usize) -> u64 {
+    pub(crate) fn lacking(&self) -> u64 {
         let of = |(held, published): (&Vec<AtomicU16>, &AtomicU64)| -> u64 {
             let published = published.load(Relaxed) as usize;
             held.iter()
                 .take(published)
-                .map(|held| (nodes as u64 - 1).saturating_sub(held.load(Relaxed).into()))
+                .map(|held| (self.nodes as u64 - 1).saturating_sub(held.load(Relaxed).into()))
                 .sum()
         };
         self.held.iter().zip(&self.published).map(of).sum()

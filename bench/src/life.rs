@@ -1,6 +1,5 @@
 //! Measures what a node does besides delivering: storing, starting, catching up, and joining.
 
-use std::error::Error;
 use std::time::{Duration, Instant};
 use std::{env, fs};
 
@@ -10,10 +9,8 @@ use iroh::EndpointAddr;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::network;
-use crate::run::{cpu_seconds, disk_bytes};
-
-type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
+use crate::meter::{disk_bytes, peak_megabytes, stopwatch};
+use crate::{Result, network};
 
 const MILLION: usize = 1_000_000;
 const MEMBERS: u16 = 100;
@@ -96,18 +93,6 @@ async fn fill(topic: &Topic, count: usize, bytes: usize, group: usize) -> Result
         }
     }
     Ok(())
-}
-
-/// Measures wall-clock and CPU seconds.
-fn stopwatch() -> impl Fn() -> (f64, f64) {
-    let (start, cpu) = (Instant::now(), cpu_seconds());
-    move || (start.elapsed().as_secs_f64(), cpu_seconds() - cpu)
-}
-
-fn peak_megabytes() -> Result<u64> {
-    let status = fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("no VmHWM")?;
-    Ok(line.trim_end_matches("kB").trim().parse::<u64>()? * 1_024 / 1_000_000)
 }
 
 async fn store() -> Result {

@@ -1,39 +1,39 @@
-//! Measures how many messages gossiper and other libraries deliver: 16 nodes in one process, on
-//! loopback.
+//! Measures gossiper beside iroh-gossip and NATS JetStream.
 //!
-//! Every measurement runs in a process and a network namespace of its own, so that it counts only its
-//! own traffic, and each node's bandwidth can be limited. Each library runs with 16, 64, and 512
-//! messages in flight, and the best rate counts.
+//! Every cluster runs in a network namespace, so that it counts only its own traffic, and each node's
+//! bandwidth can be limited. The subjects take turns, because a machine's speed varies.
 
 mod gossiper;
 mod iroh_gossip;
 mod ledger;
+mod libraries;
 mod life;
+mod meter;
 mod network;
 mod run;
+mod servers;
 
 use std::error::Error;
+use std::fmt;
 use std::process::{Command, ExitCode};
 
 use clap::{Parser, ValueEnum};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-/// How many nodes there are.
+type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
+
+/// How many nodes there are, unless sizes are compared.
 const NODES: usize = 16;
-const WINDOWS: [usize; 3] = [16, 64, 512];
-/// The size of the messages, whether all nodes publish, and each node's bandwidth in Mbit/s.
-const CASES: [(usize, usize, u32); 6] = [
-    (100, 1, 0),
-    (100, NODES, 0),
-    (10_000, 1, 0),
-    (10_000, NODES, 0),
-    (10_000, 1, 100),
-    (10_000, NODES, 100),
-];
 
 /// Compare gossiper with other libraries that broadcast messages
 #[derive(Parser)]
 struct Args {
+    /// Measure longer and in more rounds, as for the documentation
+    #[arg(long)]
+    full: bool,
+    /// Make only these comparisons [default: rates,servers; with --full, all]
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Part>,
     /// Instead, measure what else a node does; without a value, all of it
     #[arg(long, value_enum, num_args = 0.., value_delimiter = ',')]
     life: Option<Vec<life::Task>>,
@@ -42,9 +42,9 @@ struct Args {
     #[arg(long)]
     json: bool,
 
-    /// How long each measurement takes
-    #[arg(long, value_name = "S", default_value_t = 3.0)]
-    seconds: f64,
+    /// How long each measurement takes [default: 1; with --full, 2]
+    #[arg(long, value_name = "S")]
+    seconds: Option<f64>,
 
     /// Measure only these
     #[arg(long, value_enum, value_delimiter = ',')]
@@ -66,12 +66,15 @@ struct Args {
     #[arg(long, value_name = "N")]
     mbit: Option<u32>,
 
+    /// With `--only sizes`: measure only this number of nodes
+    #[arg(long, value_name = "N")]
+    nodes: Option<usize>,
     /// Internal: make one measurement in this process
     #[arg(long, hide = true)]
     one: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 enum Subject {
     /// iroh-gossip, as its documentation shows it
@@ -82,24 +85,46 @@ enum Subject {
     GossiperMemory,
 }
 
-/// One line of the result.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Figures {
-    subject: Subject,
-    bytes: usize,
-    publishers: usize,
-    /// Each node's bandwidth; 0 is no limit.
-    mbit_per_node: u32,
-    /// How many messages were in flight.
-    window: usize,
-    deliveries_per_s: f64,
-    p50_ms: f64,
-    p99_ms: f64,
-    wire_bytes_per_delivery: f64,
-    cpu_us_per_delivery: f64,
-    disk_bytes_per_delivery: f64,
-    /// Deliveries that never happened.
-    lost: u64,
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Part {
+    /// Deliveries per second of 16 nodes, beside iroh-gossip
+    Rates,
+    /// Three daemons, beside NATS JetStream
+    Servers,
+    /// Clusters of 16, 60, and 150 nodes, beside iroh-gossip
+    Sizes,
+}
+
+impl Args {
+    fn seconds(&self) -> f64 {
+        self.seconds.unwrap_or(if self.full { 2.0 } else { 1.0 })
+    }
+
+    fn rounds(&self) -> usize {
+        if self.full { 5 } else { 3 }
+    }
+
+    fn subjects(&self) -> impl Iterator<Item = Subject> {
+        let all = Subject::value_variants().iter().copied();
+        all.filter(|subject| self.subject.is_empty() || self.subject.contains(subject))
+    }
+
+    fn parts(&self) -> &[Part] {
+        let picks_cases =
+            self.bytes.or(self.publishers).or(self.window).is_some() || self.mbit.is_some();
+        match &self.only[..] {
+            [] if self.json || picks_cases || !self.subject.is_empty() => &[Part::Rates],
+            [] if self.full => Part::value_variants(),
+            [] => &[Part::Rates, Part::Servers],
+            only => only,
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -108,7 +133,11 @@ fn main() -> ExitCode {
         (Some(tasks), true) => tasks.iter().try_for_each(|&task| life::one(task)),
         (Some(tasks), false) => life::all(tasks),
         (None, true) => one(&args),
-        (None, false) => all(&args),
+        (None, false) => args.parts().iter().try_for_each(|part| match part {
+            Part::Rates => libraries::rates(&args),
+            Part::Servers => servers::compare(&args),
+            Part::Sizes => libraries::sizes(&args),
+        }),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -119,94 +148,26 @@ fn main() -> ExitCode {
     }
 }
 
-/// Makes one measurement, inside the network namespace.
-fn one(args: &Args) -> Result<(), Box<dyn Error>> {
-    let given = args.subject.first().copied().zip(args.bytes).zip(args.publishers);
-    let (((subject, bytes), publishers), window) = given.zip(args.window).ok_or("incomplete")?;
-    let mbit_per_node = args.mbit.unwrap_or(0);
-    network::set_up(mbit_per_node)?;
-    let load = run::Load { bytes, publishers, window, seconds: args.seconds };
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let measured = runtime.block_on(async {
-        match subject {
-            Subject::IrohGossip => run::measure::<iroh_gossip::IrohGossip>(load).await,
-            Subject::GossiperDurable => run::measure::<gossiper::Durable>(load).await,
-            Subject::GossiperMemory => run::measure::<gossiper::InMemory>(load).await,
-        }
-    });
-    let figures = Figures {
-        subject,
-        bytes,
-        publishers,
-        mbit_per_node,
-        window,
-        deliveries_per_s: measured.deliveries_per_s,
-        p50_ms: measured.p50_ms,
-        p99_ms: measured.p99_ms,
-        wire_bytes_per_delivery: measured.wire_bytes_per_delivery,
-        cpu_us_per_delivery: measured.cpu_us_per_delivery,
-        disk_bytes_per_delivery: measured.disk_bytes_per_delivery,
-        lost: measured.lost,
-    };
-    println!("{}", serde_json::to_string(&figures)?);
+/// Measures inside the network namespace.
+fn one(args: &Args) -> Result {
+    network::set_up(args.mbit.unwrap_or(0))?;
+    let Some(subject) = args.subject.first() else { return servers::measure(args) };
+    let runtime = tokio::runtime::Runtime::new()?;
+    match subject {
+        Subject::IrohGossip => runtime.block_on(one_library::<iroh_gossip::IrohGossip>(args)),
+        Subject::GossiperDurable => runtime.block_on(one_library::<gossiper::Durable>(args)),
+        Subject::GossiperMemory => runtime.block_on(one_library::<gossiper::InMemory>(args)),
+    }?;
     // Shutting all nodes down in order would take seconds, and nothing depends on it.
     std::process::exit(0)
 }
 
-fn all(args: &Args) -> Result<(), Box<dyn Error>> {
-    if !args.json {
-        println!(
-            "{:<17} {:>6} {:>10} {:>6} {:>13} {:>8} {:>8} {:>11} {:>8} {:>11} {:>6}",
-            "subject",
-            "bytes",
-            "publishers",
-            "Mbit/s",
-            "deliveries/s",
-            "p50 ms",
-            "p99 ms",
-            "wire bytes",
-            "CPU us",
-            "disk bytes",
-            "lost"
-        );
+async fn one_library<L: run::Library>(args: &Args) -> Result {
+    match (args.nodes, args.bytes, args.publishers) {
+        (Some(nodes), ..) => run::at_size::<L>(nodes, args.seconds()).await,
+        (_, Some(bytes), Some(publishers)) => run::on_request::<L>(bytes, publishers).await,
+        _ => Err("incomplete".into()),
     }
-    let is_wanted = |case: &&(usize, usize, u32)| {
-        args.bytes.is_none_or(|bytes| bytes == case.0)
-            && args.publishers.is_none_or(|publishers| publishers == case.1)
-            && args.mbit.is_none_or(|mbit| mbit == case.2)
-    };
-    for &(bytes, publishers, mbit) in CASES.iter().filter(is_wanted) {
-        for subject in Subject::value_variants() {
-            if !args.subject.is_empty() && !args.subject.contains(subject) {
-                continue;
-            }
-            let windows =
-                WINDOWS.into_iter().filter(|&it| args.window.is_none_or(|window| window == it));
-            let runs = windows
-                .map(|window| spawn(*subject, bytes, publishers, mbit, window, args.seconds));
-            let runs = runs.collect::<Result<Vec<Figures>, _>>()?;
-            let best =
-                runs.into_iter().max_by(|a, b| a.deliveries_per_s.total_cmp(&b.deliveries_per_s));
-            let Some(best) = best else { continue };
-            if args.json {
-                println!("{}", serde_json::to_string(&best)?);
-                continue;
-            }
-            let name = subject.to_possible_value().map(|value| value.get_name().to_owned());
-            println!(
-                "{:<17} {bytes:>6} {publishers:>10} {mbit:>6} {:>13.0} {:>8.2} {:>8.2} {:>11.0} {:>8.1} {:>11.0} {:>6}",
-                name.unwrap_or_default(),
-                best.deliveries_per_s,
-                best.p50_ms,
-                best.p99_ms,
-                best.wire_bytes_per_delivery,
-                best.cpu_us_per_delivery,
-                best.disk_bytes_per_delivery,
-                best.lost
-            );
-        }
-    }
-    Ok(())
 }
 
 /// Runs this program for one measurement, in a network namespace of its own.
@@ -215,35 +176,4 @@ fn isolated() -> std::io::Result<Command> {
     // Without root, a user namespace gives the right to make a network namespace.
     command.args(["--net", "--map-root-user"]).arg(std::env::current_exe()?).arg("--one");
     Ok(command)
-}
-
-/// Makes one measurement in a process and a network namespace of its own.
-fn spawn(
-    subject: Subject,
-    bytes: usize,
-    publishers: usize,
-    mbit: u32,
-    window: usize,
-    seconds: f64,
-) -> Result<Figures, Box<dyn Error>> {
-    let name = subject.to_possible_value().map(|value| value.get_name().to_owned());
-    let mut command = isolated()?;
-    command.args(["--subject", &name.unwrap_or_default()]);
-    for (flag, value) in [
-        ("--bytes", bytes),
-        ("--publishers", publishers),
-        ("--mbit", mbit as usize),
-        ("--window", window),
-    ] {
-        command.args([flag, &value.to_string()]);
-    }
-    // The process ends without removing its nodes' folders.
-    let folder = tempfile::tempdir()?;
-    command.env("TMPDIR", folder.path());
-    let output = command.args(["--seconds", &seconds.to_string()]).output();
-    let output = output
-        .map_err(|error| format!("can't run unshare, from the package util-linux: {error}"))?;
-    serde_json::from_slice(&output.stdout).map_err(|_| {
-        format!("{subject:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into()
-    })
 }

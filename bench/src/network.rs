@@ -1,17 +1,18 @@
 //! The loopback device of the network namespace.
 
-use std::error::Error;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
+
+use crate::Result;
 
 /// Every node gets its port from this range.
 const FIRST_PORT: u32 = 41_000;
 const PORTS: u32 = 64;
 
 /// Brings loopback up with the packet size of Ethernet, and limits what each port sends.
-pub(crate) fn set_up(mbit: u32) -> Result<(), Box<dyn Error>> {
+pub(crate) fn set_up(mbit: u32) -> Result {
     run("ip", &["link", "set", "lo", "up", "mtu", "1500"])?;
     if mbit == 0 {
         return Ok(());
@@ -37,7 +38,7 @@ pub(crate) fn set_up(mbit: u32) -> Result<(), Box<dyn Error>> {
     if tc.wait()?.success() { Ok(()) } else { Err("tc can't limit the bandwidth".into()) }
 }
 
-fn run(program: &str, args: &[&str]) -> Result<(), Box<dyn Error>> {
+fn run(program: &str, args: &[&str]) -> Result {
     let status = Command::new(program).args(args).status();
     let status =
         status.map_err(|error| format!("{program}, from the package iproute2: {error}"))?;

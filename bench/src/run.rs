@@ -1,21 +1,23 @@
-//! One measurement: publishers that keep a number of messages in flight, and nodes that count.
+//! Measures one library: publishers keep a number of messages in flight, and nodes count.
 
-use std::future::Future;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{sleep, sleep_until, timeout};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, sleep_until, timeout_at};
 
-use crate::ledger::{HEAD, Ledger};
-use crate::{NODES, network};
+use crate::ledger::Ledger;
+use crate::meter::{disk_bytes, peak_megabytes, stopwatch};
+use crate::{NODES, Result, network};
 
-/// Before the measurement, so that connections, caches, and time-outs settle. For the first seconds
-/// after a node has joined, gossiper's nodes compare more often.
-const WARM_UP: Duration = Duration::from_millis(6_500);
-/// A publisher stops waiting for a message after this time.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// For the first seconds after a node has joined, gossiper's nodes compare more often.
+const SETTLE: Duration = Duration::from_secs(6);
+/// How long the load runs before each measurement.
+const WARM_UP: Duration = Duration::from_millis(300);
 /// How long the last messages may take. Messages that aren't there then are lost.
 const TAIL: Duration = Duration::from_secs(3);
 
@@ -29,82 +31,105 @@ pub(crate) trait Library: Sized + Send + Sync + 'static {
     fn publish(&self, node: usize, message: Bytes) -> impl Future<Output = ()> + Send;
 }
 
-#[derive(Clone, Copy)]
-pub(crate) struct Load {
-    pub(crate) bytes: usize,
-    pub(crate) publishers: usize,
-    pub(crate) window: usize,
-    pub(crate) seconds: f64,
-}
-
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Measured {
+    /// How many messages were in flight.
+    pub(crate) window: usize,
     pub(crate) deliveries_per_s: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) wire_bytes_per_delivery: f64,
     pub(crate) cpu_us_per_delivery: f64,
     pub(crate) disk_bytes_per_delivery: f64,
+    /// Deliveries that never happened.
     pub(crate) lost: u64,
 }
 
-pub(crate) async fn measure<L: Library>(load: Load) -> Measured {
-    let ledger = Arc::new(Ledger::new(load.publishers, load.window));
+/// Starts a cluster, and measures it for each line `[window, seconds]` on stdin.
+pub(crate) async fn on_request<L: Library>(bytes: usize, publishers: usize) -> Result {
+    let ledger = Arc::new(Ledger::new(NODES, publishers));
     let library = Arc::new(L::start(ledger.clone()).await);
-    let begin = ledger.start.elapsed() + WARM_UP;
-    let end = begin + Duration::from_secs_f64(load.seconds);
+    sleep(SETTLE).await;
+    for line in io::stdin().lines() {
+        let (window, seconds) = serde_json::from_str(&line?)?;
+        let measured = measure(&library, &ledger, bytes, window, seconds).await;
+        println!("{}", serde_json::to_string(&measured)?);
+    }
+    Ok(())
+}
+
+/// Prints how long a cluster takes to form, what it costs while idle, and how fast it delivers.
+pub(crate) async fn at_size<L: Library>(nodes: usize, seconds: f64) -> Result {
+    let ledger = Arc::new(Ledger::new(nodes, 1));
+    let (time, memory) = (stopwatch(), peak_megabytes()?);
+    let library = Arc::new(L::start(ledger.clone()).await);
+    let joined = time().0;
+    // Connections from joining take a while to close.
+    sleep(SETTLE.mul_f64(seconds * seconds)).await;
+    let (time, wire) = (stopwatch(), network::wire_bytes());
+    sleep(Duration::from_secs_f64(2.5 * seconds)).await;
+    let (idle, cpu) = time();
+    let sent = (network::wire_bytes() - wire) as f64 / idle / nodes as f64;
+    let memory = (peak_megabytes()? - memory) as f64 / nodes as f64;
+    let lone = measure(&library, &ledger, 100, 1, seconds / 2.0).await;
+    let busy = measure(&library, &ledger, 100, 64, seconds / 2.0).await;
+    println!(
+        "{joined:>7.1} {:>11.2} {sent:>14.0} {memory:>8.1} {:>8.1} {:>13.0} {:>6}",
+        cpu / idle,
+        lone.p50_ms,
+        busy.deliveries_per_s,
+        busy.lost
+    );
+    Ok(())
+}
+
+async fn measure<L: Library>(
+    library: &Arc<L>,
+    ledger: &Arc<Ledger>,
+    bytes: usize,
+    window: usize,
+    seconds: f64,
+) -> Measured {
+    let (begin, lost) = (ledger.start.elapsed() + WARM_UP, ledger.lacking());
+    let end = begin + Duration::from_secs_f64(seconds);
     ledger.measure_between(begin, end);
-    let mut publishers = Vec::new();
-    for publisher in 0..load.publishers {
-        for _ in 0..(load.window / load.publishers).max(1) {
+    let (mut publishers, share) = (JoinSet::new(), (window / ledger.permits.len()).max(1));
+    for (node, permits) in ledger.permits.iter().enumerate() {
+        permits.forget_permits(usize::MAX);
+        permits.add_permits(share);
+        for _ in 0..share {
             let (ledger, library) = (ledger.clone(), library.clone());
-            publishers.push(tokio::spawn(async move {
-                while ledger.start.elapsed() < end {
-                    match timeout(PATIENCE, ledger.permits[publisher].acquire()).await {
-                        Ok(permit) => permit.expect("it is never closed").forget(),
-                        Err(_) => continue,
-                    }
-                    let Some(message) = ledger.next(publisher, load.bytes.max(HEAD)) else {
-                        return;
-                    };
-                    library.publish(publisher, message).await;
+            publishers.spawn(async move {
+                while ledger.start.elapsed() < end
+                    && let Ok(Ok(permit)) =
+                        timeout_at((ledger.start + end).into(), ledger.permits[node].acquire())
+                            .await
+                    && let Some(message) = ledger.next(node, bytes)
+                {
+                    permit.forget();
+                    library.publish(node, message).await;
                 }
-            }));
+            });
         }
     }
     sleep_until((ledger.start + begin).into()).await;
-    let (cpu, wire, disk) = (cpu_seconds(), network::wire_bytes(), disk_bytes());
+    let (time, wire, disk) = (stopwatch(), network::wire_bytes(), disk_bytes());
     sleep_until((ledger.start + end).into()).await;
-    let (cpu, wire) = (cpu_seconds() - cpu, network::wire_bytes() - wire);
-    let disk = disk_bytes() - disk;
-    for publisher in publishers {
-        _ = publisher.await;
+    let (cpu, wire, disk) = (time().1, network::wire_bytes() - wire, disk_bytes() - disk);
+    publishers.join_all().await;
+    while ledger.lacking() > lost && ledger.start.elapsed() < end + TAIL {
+        sleep(Duration::from_millis(20)).await;
     }
-    sleep(TAIL).await;
-
-    let delivered = ledger.delivered.load(Relaxed).max(1) as f64;
-    let latency = ledger.latency();
+    let (delivered, latency) = (ledger.delivered.load(Relaxed).max(1) as f64, ledger.latency());
     let at = |share| latency.value_at_quantile(share) as f64 / 1e3;
     Measured {
-        deliveries_per_s: delivered / load.seconds,
+        window,
+        deliveries_per_s: delivered / seconds,
         p50_ms: at(0.5),
         p99_ms: at(0.99),
         wire_bytes_per_delivery: wire as f64 / delivered,
         cpu_us_per_delivery: cpu * 1e6 / delivered,
         disk_bytes_per_delivery: disk / delivered,
-        lost: ledger.lacking(NODES),
+        lost: ledger.lacking(),
     }
-}
-
-pub(crate) fn cpu_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
-    let ticks: f64 = fields.skip(11).take(2).filter_map(|field| field.parse::<f64>().ok()).sum();
-    ticks / 100.0
-}
-
-/// What this process has written to disks. Files in memory don't count.
-pub(crate) fn disk_bytes() -> f64 {
-    let io = std::fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: "));
-    written.and_then(|bytes| bytes.parse().ok()).unwrap_or(0.0)
 }

@@ -1,0 +1,119 @@
+//! Three daemons with data folders. Each request in flight has a connection of its own.
+
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::{env, fs};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use super::{Cluster, Publisher, Servers, eventually};
+use crate::Result;
+
+/// The first daemon's port, for both UDP and HTTP.
+const PORT: u16 = 26_000;
+
+pub(super) struct Daemons(Servers);
+
+pub(super) fn build() -> Result<PathBuf> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--release", "--package=gossiperd", "--message-format=json"]);
+    let output = cargo
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
+        .stderr(Stdio::inherit())
+        .output()?;
+    let mut lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    Ok(lines
+        .find_map(|line| Some(line.ok()?["executable"].as_str()?.into()))
+        .ok_or("can't build gossiperd")?)
+}
+
+impl Daemons {
+    pub(super) async fn start(program: &Path) -> Result<Self> {
+        fs::write(env::temp_dir().join("secret"), "07".repeat(32))?;
+        let mut servers = Servers::default();
+        for number in 0..3 {
+            let at = format!("127.0.0.1:{}", PORT + number);
+            let own = format!("--name n{number} --data n{number} --listen {at} --http {at}");
+            servers.spawn(
+                program,
+                &format!("serve {own} --secret-file secret --join n0@127.0.0.1:{PORT}"),
+            )?;
+            _ = eventually(async || {
+                Client::connect(number).await?.ask(Method::GET, "/readyz", Bytes::new()).await
+            })
+            .await?;
+        }
+        _ = Client::connect(0)
+            .await?
+            .ask(Method::POST, "/v1/topics/t/messages?reach=3", Bytes::new())
+            .await?;
+        Ok(Self(servers))
+    }
+}
+
+impl Cluster for Daemons {
+    fn servers(&self) -> &Servers {
+        &self.0
+    }
+
+    async fn publisher(&self) -> Result<impl Publisher + use<>> {
+        Client::connect(0).await
+    }
+
+    async fn subscribe(
+        &self,
+        server: u16,
+        got: mpsc::UnboundedSender<()>,
+    ) -> Result<impl Future<Output = ()> + Send + use<>> {
+        let mut client = Client::connect(server).await?;
+        let mut events =
+            client.ask(Method::GET, "/v1/topics/t/events?from=now", Bytes::new()).await?;
+        Ok(async move {
+            while let Some(Ok(frame)) = events.frame().await {
+                if frame
+                    .data_ref()
+                    .is_some_and(|data| data.windows(100).any(|it| it == [b'x'; 100]))
+                {
+                    _ = got.send(());
+                }
+            }
+        })
+    }
+}
+
+struct Client(SendRequest<Full<Bytes>>);
+
+impl Client {
+    async fn connect(server: u16) -> Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", PORT + server)).await?;
+        stream.set_nodelay(true)?;
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(Self(sender))
+    }
+
+    async fn ask(&mut self, method: Method, path: &str, body: Bytes) -> Result<Incoming> {
+        let request = Request::builder().method(method).uri(path).header("host", "127.0.0.1");
+        self.0.ready().await?;
+        let response = self.0.send_request(request.body(Full::new(body))?).await?;
+        match response.status() {
+            StatusCode::OK | StatusCode::CREATED => Ok(response.into_body()),
+            status => Err(format!("{path}: {status}").into()),
+        }
+    }
+}
+
+impl Publisher for Client {
+    async fn publish(&mut self, payload: Bytes) -> Result {
+        self.ask(Method::POST, "/v1/topics/t/messages", payload).await?.collect().await?;
+        Ok(())
+    }
+}

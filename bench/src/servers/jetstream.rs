@@ -1,0 +1,102 @@
+//! A stream with three replicas in files. Publishers share a connection to its leader, which is
+//! JetStream's best case. It acknowledges without waiting for a disk.
+
+use std::env;
+use std::time::Duration;
+
+use async_nats::jetstream::consumer::{DeliverPolicy, push};
+use async_nats::jetstream::{self, Context, stream};
+use bytes::Bytes;
+use n0_future::StreamExt as _;
+use tokio::sync::mpsc;
+
+use super::{Cluster, Publisher, Servers, eventually};
+use crate::Result;
+
+/// The first server's ports for clients and for other servers.
+const PORTS: (u16, u16) = (26_100, 26_200);
+
+pub(super) struct JetStream {
+    servers: Servers,
+    leader: Context,
+}
+
+async fn connect(server: u16) -> Result<async_nats::Client> {
+    Ok(async_nats::connect(format!("127.0.0.1:{}", PORTS.0 + server)).await?)
+}
+
+impl JetStream {
+    pub(super) async fn start() -> Result<Option<Self>> {
+        let path = env::var_os("PATH").unwrap_or_default();
+        let folders = env::split_paths(&path).chain(["/usr/sbin".into()]);
+        let Some(program) = folders.map(|it| it.join("nats-server")).find(|it| it.exists()) else {
+            println!("JetStream is skipped: install the package nats-server to compare with it");
+            return Ok(None);
+        };
+        let (mut servers, routes) =
+            (Servers::default(), [0, 1, 2].map(|it| format!("nats://127.0.0.1:{}", PORTS.1 + it)));
+        for (number, route) in (0..).zip(&routes) {
+            let own =
+                format!("-n {number} -a 127.0.0.1 -p {} -js -sd nats{number}", PORTS.0 + number);
+            servers.spawn(
+                &program,
+                &format!("{own} --cluster_name c --cluster {route} --routes {}", routes.join(",")),
+            )?;
+        }
+        let leader = eventually(create_stream).await?;
+        Ok(Some(Self { servers, leader: jetstream::new(connect(leader).await?) }))
+    }
+}
+
+/// Creates a stream with gossiper's default retention, and returns its leader.
+async fn create_stream() -> Result<u16> {
+    let config = stream::Config {
+        name: "t".into(),
+        num_replicas: 3,
+        max_messages: 1_000_000,
+        max_bytes: 1 << 30,
+        max_age: Duration::from_secs(7 * 24 * 3_600),
+        ..stream::Config::default()
+    };
+    let mut context = jetstream::new(connect(0).await?);
+    context.set_timeout(Duration::from_secs(1));
+    let cluster = context.get_or_create_stream(config).await?.cached_info().cluster.clone();
+    Ok(cluster.and_then(|cluster| cluster.leader).ok_or("the stream has no leader")?.parse()?)
+}
+
+impl Cluster for JetStream {
+    fn servers(&self) -> &Servers {
+        &self.servers
+    }
+
+    async fn publisher(&self) -> Result<impl Publisher + use<>> {
+        Ok(self.leader.clone())
+    }
+
+    async fn subscribe(
+        &self,
+        server: u16,
+        got: mpsc::UnboundedSender<()>,
+    ) -> Result<impl Future<Output = ()> + Send + use<>> {
+        let client = connect(server).await?;
+        let config = push::OrderedConfig {
+            deliver_subject: client.new_inbox(),
+            deliver_policy: DeliverPolicy::New,
+            ..Default::default()
+        };
+        let stream = jetstream::new(client).get_stream("t").await?;
+        let mut messages = stream.create_consumer(config).await?.messages().await?;
+        Ok(async move {
+            while let Some(Ok(_)) = messages.next().await {
+                _ = got.send(());
+            }
+        })
+    }
+}
+
+impl Publisher for Context {
+    async fn publish(&mut self, payload: Bytes) -> Result {
+        Self::publish(self, "t", payload).await?.await?;
+        Ok(())
+    }
+}
