@@ -47,8 +47,9 @@ impl Clock {
         let (as_before, as_set) = (now.time_ms() - ahead, now.time_ms());
         let times = [as_before, as_set.min(as_before)].into_iter();
         let times = times.filter(|time| (last - TOLERANCE_MS..PLAUSIBLE_MS.1).contains(time));
-        let was_set = last + ahead >= PLAUSIBLE_MS.0;
-        let started_ms = times.min().filter(|_| was_set).unwrap_or(last);
+        // If it was set for the first time, the difference says nothing.
+        let is_comparable = last + ahead >= PLAUSIBLE_MS.0 || as_set < PLAUSIBLE_MS.0;
+        let started_ms = times.min().filter(|_| is_comparable).unwrap_or(last);
         Self { started: now.at, started_ms, noted: (started_ms, now.time_ms() - started_ms) }
     }
 
