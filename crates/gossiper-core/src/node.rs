@@ -169,6 +169,20 @@ impl Node {
     /// If `now` is earlier than in the last call. Time must not go backwards, or all time-outs
     /// would be wrong.
     pub fn handle(&mut self, now: Instant, input: Input, outbox: &mut Outbox) {
+        self.step(now, input, outbox, true);
+    }
+
+    /// Like [`handle`](Self::handle), but leaves the links to the next wake-up, which is due at once.
+    /// A host with many inputs at hand saves time this way, and their values share frames.
+    ///
+    /// # Panics
+    ///
+    /// Like `handle`.
+    pub fn gather(&mut self, now: Instant, input: Input, outbox: &mut Outbox) {
+        self.step(now, input, outbox, false);
+    }
+
+    fn step(&mut self, now: Instant, input: Input, outbox: &mut Outbox, tends: bool) {
         assert!(now >= self.now, "the host's clock went back from {:?} to {now:?}", self.now);
         self.now = now;
         core::mem::swap(&mut self.outbox, outbox);
@@ -219,10 +233,10 @@ impl Node {
             {
                 self.spread(value, from);
             }
-            if !is_setting && self.backlog.is_empty() {
+            if tends && !is_setting && self.backlog.is_empty() {
                 self.tend_links(is_flush);
             }
-            self.links_due = self.next_due();
+            self.links_due = if tends { self.next_due() } else { Some(now) };
         }
         core::mem::swap(&mut self.outbox, outbox);
     }

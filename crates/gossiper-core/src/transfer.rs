@@ -18,7 +18,7 @@ use crate::streams::{Lacking, StreamId, by_id};
 use crate::{Frame, Instant, NodeId, Rumor, RumorId, StreamDigest};
 
 /// Bounds for the bytes in flight. A frame has a quarter of them, or half of the least.
-const WINDOW_MIN: usize = 64 << 10;
+const WINDOW_MIN: usize = 24 << 10;
 const WINDOW_MAX: usize = 8 << 20;
 /// The window settles where round trips take this much longer than the fastest one. A new value
 /// travels half of a round trip, so it is delayed by less than its usual time.
@@ -26,6 +26,8 @@ const DELAY: f64 = 1.4;
 /// Round trips also vary for other reasons. A window of up to this many bytes per millisecond, and
 /// at most a full frame, doesn't count as the cause of a delay.
 const BYTES_PER_MS_MIN: usize = 4 << 10;
+/// A peer that waits for its disk delays all frames in flight. More show that the path is slower.
+const SLOW_ANSWERS_MAX: usize = 8;
 /// A frame has at least this many bytes per stream in the digest that answers it.
 const BYTES_PER_STREAM: usize = 256;
 
@@ -43,12 +45,21 @@ pub(crate) struct Transfer {
     /// The smoothed round trip, and its lowest value.
     trip: Option<Duration>,
     fastest: Duration,
+    /// How many answers in a row were slow although the window was small.
+    slow_answers: usize,
 }
 
 impl Transfer {
     fn new() -> Self {
         let (in_flight, sent) = Default::default();
-        Self { in_flight, sent, window: 2 * WINDOW_MIN, trip: None, fastest: Duration::MAX }
+        Self {
+            in_flight,
+            sent,
+            window: 2 * WINDOW_MIN,
+            trip: None,
+            fastest: Duration::MAX,
+            slow_answers: SLOW_ANSWERS_MAX,
+        }
     }
 
     /// The peer's digest shows which frames have arrived. Those that take too long are lost.
@@ -56,8 +67,10 @@ impl Transfer {
         if let Some(last) = self.in_flight.iter().rposition(|&(_, id, _)| has(id)) {
             let sample = (now - self.in_flight[last].0).max(Duration::from_millis(1));
             let trip = *self.trip.insert(self.trip.map_or(sample, |trip| (3 * trip + sample) / 4));
-            let harmless = BYTES_PER_MS_MIN.saturating_mul(trip.as_millis() as usize);
-            if trip < self.fastest || self.window < harmless.min(FRAME_BYTES_MAX) {
+            let harmless = BYTES_PER_MS_MIN.saturating_mul(sample.as_millis() as usize);
+            self.slow_answers =
+                if self.window < harmless.min(FRAME_BYTES_MAX) { self.slow_answers + 1 } else { 0 };
+            if trip < self.fastest || self.slow_answers > SLOW_ANSWERS_MAX {
                 self.fastest = trip;
             }
             let bytes: usize = self.in_flight.drain(..=last).map(|frame| frame.2).sum();
@@ -102,7 +115,7 @@ impl Node {
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);
-        let size = (transfer.window / 4).clamp(32 << 10, FRAME_BYTES_MAX);
+        let size = (transfer.window / 4).clamp(WINDOW_MIN / 2, FRAME_BYTES_MAX);
         let size = size.max(theirs.len() * BYTES_PER_STREAM).min(WINDOW_MAX / 2);
         let mut lacking = self.streams.lacking_in_order(&theirs, &transfer.sent).peekable();
         let mut frames = Vec::new();
