@@ -25,7 +25,7 @@ pub const BACKLOG_BYTES: usize = 64 << 20;
 pub const GROUP_BYTES: usize = 4 << 20;
 /// After this time, a disk that doesn't answer counts as failed.
 const HANGS: Duration = Duration::from_secs(10);
-/// How often the log removes what has expired, and gives up waiting for missing messages. An idle
+/// How often the log syncs, removes what has expired, and gives up waiting for missing messages. An idle
 /// node has work for it once a second, so this is a little less.
 const TICK: Duration = Duration::from_millis(900);
 /// On a full volume, the room of so many files is given back at once.
@@ -87,6 +87,12 @@ impl<P> Default for Batch<P> {
 }
 
 impl<P> Batch<P> {
+    /// Whether it has more than messages, which could wait for the next sync.
+    fn must_sync(&self) -> bool {
+        !self.notes.is_empty()
+            || self.tasks.iter().any(|task| !matches!(task, Task::Add(..) | Task::Wait))
+    }
+
     pub fn push(&mut self, id: RumorId, record: Record) {
         self.bytes += record.as_bytes().len();
         self.tasks.push(Task::Add(id, record));
@@ -154,6 +160,11 @@ impl Committer {
     /// expires, and after a failure nothing is tried again.
     pub fn submit<P>(&mut self, mut batch: Batch<P>, now: Instant) -> Batch<P> {
         self.submitted += 1;
+        let records = batch.tasks.iter_mut().filter_map(|task| match task {
+            Task::Add(_, record) => Some(record),
+            _ => None,
+        });
+        Record::compact(&mut Vec::from_iter(records));
         (batch.since, batch.number) = (Some(now), self.submitted);
         batch.notes.retain(|(name, value)| {
             let is_news = self.notes.get(name) != Some(value);
@@ -265,7 +276,9 @@ impl<P> Worker<P> {
         let last = group.last().map_or(0, |batch| batch.number);
         self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
         self.writer.log().sources().now = now;
-        if self.backlog.state().failure.is_some() || now.at - self.ticked > HANGS {
+        let has_failed = self.backlog.state().failure.is_some();
+        let mut must_sync = has_failed || self.is_due(now.at) || group.iter().any(Batch::must_sync);
+        if has_failed || now.at - self.ticked > HANGS {
             // Meanwhile, the node hasn't listened to its peers.
             self.writer.carry_out(Task::Wait, now.at);
         }
@@ -279,13 +292,13 @@ impl<P> Worker<P> {
             batch.notes.into_iter().for_each(|(name, value)| self.writer.set_note(name, value));
             packets.extend(batch.packets);
         }
-        let has_publishers =
-            self.backlog.state().publishers.front().is_some_and(|(number, ..)| *number <= last);
-        if has_publishers {
-            // The answers may say that a hidden message is stored.
-            self.writer.store_hidden();
+        for (_, id, _) in self.backlog.state().publishers.iter().take_while(|it| it.0 <= last) {
+            must_sync = true;
+            if self.writer.is_hidden(*id) {
+                self.writer.store_hidden();
+            }
         }
-        let mut result = self.writer.commit();
+        let mut result = self.writer.write_all(must_sync);
         let is_full = |result: &io::Result<()>| {
             result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
         };

@@ -237,43 +237,36 @@ impl Log {
         self.lock().messages.arrived()
     }
 
-    /// Adds entries that are on disk now, or that are only kept in memory. Returns the places of
-    /// earlier entries that they replace.
+    /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
     /// `missed` is where the node last learned that it has missed messages. Readers get to know it
     /// together with the entries, because they never go back.
-    pub fn add(
-        &self,
-        entries: impl Iterator<Item = (Entry, Option<Place>)>,
-        missed: u64,
-    ) -> Vec<Place> {
-        let (mut news, mut replaced): (Vec<Arc<Notify>>, _) = (Vec::new(), Vec::new());
+    pub fn add(&self, entries: &[Entry], missed: u64) {
+        let mut news: Vec<Arc<Notify>> = Vec::new();
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
         let is_news = missed > index.missed;
         index.missed = index.missed.max(missed);
         let Index { messages, topics, active, newest, .. } = &mut *index;
         *newest = (*newest).max(missed);
-        for (Entry { offset, position, id, record }, place) in entries {
-            *newest = (*newest).max(offset).max(position);
-            replaced.extend(place.and_then(|place| messages.locate(offset, place)));
-            if position > 0 {
+        *newest = entries.iter().map(|it| it.offset.max(it.position)).fold(*newest, u64::max);
+        let is_alike = |it: &Entry, next: &Entry| {
+            (it.position > 0) == (next.position > 0) && it.record.has_topic_of(&next.record)
+        };
+        for run in entries.chunk_by(is_alike).filter(|run| run[0].position > 0) {
+            let name = run[0].record.topic();
+            let topic = find_topic(topics, name);
+            let name = active.remove(&topic.last).unwrap_or_else(|| name.into());
+            active.insert(run[run.len() - 1].position, name);
+            for &Entry { offset, position, id, ref record } in run {
                 messages.show(offset, position);
-                let topic = find_topic(topics, record.topic());
                 let (bytes, time_ms) = (record.as_bytes().len() as u32, record.time_ms());
                 let ahead_ms = sources.on_message(stream_of(id), time_ms, times.now_ms);
-                let name = active.remove(&topic.last).unwrap_or_else(|| record.topic().into());
-                active.insert(position, name);
-                let meaning = record.meaning();
-                topic.push(
-                    Shown { position, id, bytes, time_ms, ahead_ms, meaning },
-                    times,
-                    messages,
-                );
-                if news.last().is_none_or(|last| !Arc::ptr_eq(last, &topic.news)) {
-                    news.push(topic.news.clone());
-                }
+                let shown =
+                    Shown { position, id, bytes, time_ms, ahead_ms, meaning: record.meaning() };
+                topic.push(shown, times, messages);
             }
+            news.push(topic.news.clone());
         }
         if is_news {
             news = topics.values().map(|topic| topic.news.clone()).collect();
@@ -281,7 +274,10 @@ impl Log {
         news.extend((is_news || !news.is_empty()).then(|| index.news.clone()));
         drop((sources, index));
         news.iter().for_each(|topic| topic.notify_waiters());
-        replaced
+    }
+
+    pub fn has(&self, offset: u64) -> bool {
+        self.lock().messages.slot(offset).is_some()
     }
 
     /// Whether a message is at this place on disk.
@@ -289,9 +285,14 @@ impl Log {
         self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk == place)
     }
 
-    /// A message is elsewhere on disk now.
-    pub fn relocate(&self, offset: u64, place: Place) {
-        self.lock().messages.locate(offset, place);
+    /// The messages with these offsets are on disk now, or have moved. Returns the places that are no
+    /// longer needed.
+    pub fn locate(&self, places: impl IntoIterator<Item = (u64, Place)>) -> Vec<Place> {
+        let mut index = self.lock();
+        places
+            .into_iter()
+            .filter_map(|(offset, place)| index.messages.locate(offset, place))
+            .collect()
     }
 
     /// Removes what has expired.

@@ -41,13 +41,9 @@ pub use change::Conflict;
 /// How often a node repeats its questions, and how often it looks for streams that can retire.
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_secs(10);
-/// If this many bytes wait for the disk, a node that catches up asks for more only when they are
-/// stored. New messages would have to wait behind them.
-const HISTORY_BYTES: usize = 1 << 20;
-
-/// Nobody waits for these messages, so they go to the disk together: after this time, or this many
-/// bytes.
-const HISTORY_GROUP: (Duration, usize) = (Duration::from_millis(20), 256 << 10);
+/// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
+/// could be more than a link lets wait.
+const GATHERED_MAX: usize = 8;
 
 /// Limits that take years to reach. Simulations set others.
 #[derive(Clone, Copy, Debug)]
@@ -139,9 +135,6 @@ pub struct Node {
     required: u64,
     /// Work for the disk.
     batch: Batch<Packet>,
-    submitted: Instant,
-    /// How many of its tasks come from catching up.
-    history_tasks: usize,
     /// The messages that the log doesn't have yet, and the core's place of the first one.
     fresh: VecDeque<Record>,
     first_fresh: usize,
@@ -200,8 +193,7 @@ impl Node {
             log,
             required: past.required,
             batch: Batch::default(),
-            submitted: now.at,
-            history_tasks: 0,
+
             fresh: VecDeque::new(),
             peers: BTreeMap::new(),
             own: publish::Own::new(&past.name, past.incarnation, clock.ahead_ms(now)),
@@ -220,7 +212,7 @@ impl Node {
     }
 
     /// Handles an input. Then the host carries out the [`outputs`](Self::outputs). After one or more
-    /// inputs, it calls [`submit`](Self::submit).
+    /// inputs, it passes a wake-up if one is due, and calls [`submit`](Self::submit).
     pub fn handle(&mut self, input: Input, now: Now) {
         self.now = now;
         self.watch_clock();
@@ -266,18 +258,14 @@ impl Node {
     /// [`submit`](Self::submit).
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
-        let at = self.core.next_wakeup()?;
-        let history = (self.history_tasks > 0).then_some(self.submitted + HISTORY_GROUP.0);
-        history.into_iter().chain([self.started + (at - gossiper_core::Instant::START)]).min()
+        Some(self.started + (self.core.next_wakeup()? - core::Instant::START))
     }
 
     /// Whether the host must call [`submit`](Self::submit) now.
     #[must_use]
     pub fn has_work(&self) -> bool {
         let Batch { tasks, notes, publishers, packets, .. } = &self.batch;
-        tasks.len() + notes.len() + publishers.len() + packets.len() > self.history_tasks
-            || self.batch.bytes() >= HISTORY_GROUP.1
-            || self.history_tasks > 0 && self.now.at >= self.submitted + HISTORY_GROUP.0
+        tasks.len() + notes.len() + publishers.len() + packets.len() > 0
     }
 
     /// How many bytes of messages wait for [`submit`](Self::submit).
@@ -288,7 +276,6 @@ impl Node {
 
     /// Returns work for the disk. Pass it to the [`Worker`](crate::commit::Worker).
     pub fn submit(&mut self, now: Instant) -> Batch<Packet> {
-        (self.submitted, self.history_tasks) = (now, 0);
         let batch = self.committer.submit(mem::take(&mut self.batch), now);
         let arrived = self.log.arrived() - self.first_fresh;
         self.fresh.drain(..arrived);
@@ -412,7 +399,6 @@ impl Node {
         self.pass(core::Input::Received { from, id, dialect, message }, arrived);
         if is_history && self.core.payload_count() > before {
             self.batch.tasks.push(Task::Wait);
-            self.history_tasks += self.core.payload_count() - before + 1;
         }
         if !forgotten.is_empty() {
             self.search(&forgotten);
@@ -423,7 +409,14 @@ impl Node {
     /// application have no name yet.
     fn pass(&mut self, input: core::Input, arrived: impl IntoIterator<Item = Arrived>) {
         let now = core::Instant::START + (self.now.at - self.started);
-        self.core.handle(now, input, &mut self.outbox);
+        let can_wait = match &input {
+            core::Input::Received { message: Message::Frame(frame), .. } => {
+                frame.rumors.len() <= GATHERED_MAX
+            }
+            input => matches!(input, core::Input::Broadcast(_)),
+        };
+        let handle = if can_wait { core::Node::gather } else { core::Node::handle };
+        handle(&mut self.core, now, input, &mut self.outbox);
         self.carry_out(arrived);
     }
 
@@ -466,9 +459,10 @@ impl Node {
         let records = frame.rumors.iter().map(|it| it.payload.place().and_then(fresh)).collect();
         let own = frame.rumors.iter().filter(|it| it.id.is_some_and(|id| id.origin == self.me));
         let last_own = own.map(|rumor| &rumor.payload).filter_map(Payload::place).max();
+        // The peer paces its history by these answers, so none of it piles up before the disk.
         let asks_for_history = frame.number == 0 && frame.streams.is_some();
         let waits = last_own.is_some_and(|place| !self.log.is_stored(place))
-            || asks_for_history && self.backlog().bytes() > HISTORY_BYTES;
+            || asks_for_history && self.batch.bytes() > 0;
         let packet = Packet::Frame { frame, records };
         if waits {
             self.batch.packets.push((to, packet));

@@ -93,6 +93,10 @@ impl Order {
         is_news
     }
 
+    pub fn is_hidden(&self, id: RumorId) -> bool {
+        self.hidden.contains_key(&id)
+    }
+
     fn stream(&mut self, id: StreamId) -> &mut Stream {
         self.streams.entry(id).or_default()
     }

@@ -21,6 +21,9 @@ const PREVIOUS_BYTES: usize = 16;
 /// must know, and then the fields as one byte string. So readers can skip fields.
 const FIELDS: u64 = 1 << 46;
 
+/// Up to which size messages share an allocation, and how many of them.
+const SHARED_MAX: (usize, usize) = (512, 32);
+
 /// The newest format of messages that this version reads. Members tell each other theirs. A message
 /// in a later format would be misread, so it may only be published when all members know that format.
 ///
@@ -63,7 +66,8 @@ struct Extras {
     previous: Option<Previous>,
     /// The format that a reader must know.
     format: u64,
-    fields: Bytes,
+    /// The fields end where the payload starts.
+    fields_len: usize,
     payload_start: usize,
 }
 
@@ -119,14 +123,27 @@ impl Record {
         &self.0
     }
 
-    /// Returns a copy with memory of its own. A message that has just arrived shares the memory of
-    /// everything that arrived with it, and would keep all of it.
-    pub fn compact(&self) -> Self {
-        Self(Bytes::copy_from_slice(&self.0))
+    /// Copies messages to memory of their own. A message that has just arrived shares the memory of
+    /// everything that arrived with it, and would keep all of it. Small neighbors in a topic expire
+    /// together, so they can share theirs.
+    pub fn compact(records: &mut [&mut Self]) {
+        let shares = |it: &Self| it.0.len() <= SHARED_MAX.0 && it.time() & FIELDS == 0;
+        let runs =
+            records.chunk_by_mut(|it, next| shares(it) && shares(next) && it.has_topic_of(next));
+        for run in runs.flat_map(|run| run.chunks_mut(SHARED_MAX.1)) {
+            let mut bytes = Vec::with_capacity(run.iter().map(|it| it.0.len()).sum());
+            run.iter().for_each(|it| bytes.extend_from_slice(&it.0));
+            let mut bytes = Bytes::from(bytes);
+            run.iter_mut().for_each(|it| it.0 = bytes.split_to(it.0.len()));
+        }
     }
 
     pub fn topic(&self) -> &str {
         str::from_utf8(&self.0[1..self.topic_end()]).expect("checked on arrival")
+    }
+
+    pub fn has_topic_of(&self, other: &Self) -> bool {
+        other.0.starts_with(&self.0[..self.topic_end()])
     }
 
     /// When it was published, in milliseconds since 1970 by the publisher's clock.
@@ -135,7 +152,9 @@ impl Record {
     }
 
     fn time(&self) -> u64 {
-        (&self.0[self.topic_end()..]).get_uint_le(TIME_BYTES)
+        let mut bytes = [0; 8];
+        bytes[..TIME_BYTES].copy_from_slice(&self.0[self.topic_end()..][..TIME_BYTES]);
+        u64::from_le_bytes(bytes)
     }
 
     pub fn previous(&self) -> Option<Previous> {
@@ -149,7 +168,8 @@ impl Record {
 
     pub fn meaning(&self) -> Option<Meaning> {
         let extras = Some(self.checked_extras()).filter(|extras| extras.format >= MEANINGS)?;
-        Meaning::decode(Reader(extras.fields)).ok()?
+        let fields = extras.payload_start - extras.fields_len..extras.payload_start;
+        Meaning::decode(Reader(self.0.slice(fields))).ok()?
     }
 
     pub fn payload(&self) -> Bytes {
@@ -172,15 +192,16 @@ impl Record {
         self.extras().expect("checked on arrival")
     }
 
+    #[inline]
     fn extras(&self) -> Result<Extras, Malformed> {
         let time = self.time();
         let start = self.topic_end() + TIME_BYTES;
-        let mut extras =
-            Extras { previous: None, format: 0, fields: Bytes::new(), payload_start: start };
-        if time & (FOLLOWS | FIELDS) == 0 {
-            return Ok(extras);
-        }
-        let mut reader = Reader(self.0.slice(start..));
+        let extras = Extras { previous: None, format: 0, fields_len: 0, payload_start: start };
+        if time & (FOLLOWS | FIELDS) == 0 { Ok(extras) } else { self.read_extras(time, extras) }
+    }
+
+    fn read_extras(&self, time: u64, mut extras: Extras) -> Result<Extras, Malformed> {
+        let mut reader = Reader(self.0.slice(extras.payload_start..));
         if time & FOLLOWS != 0 {
             let (incarnation, sequence) = (reader.array()?, reader.array()?);
             extras.previous = Some(Previous {
@@ -190,7 +211,7 @@ impl Record {
         }
         if time & FIELDS != 0 {
             extras.format = reader.number()?;
-            extras.fields = reader.bytes()?;
+            extras.fields_len = reader.bytes()?.len();
             if extras.format == 0 {
                 return Err(Malformed);
             }

@@ -2,28 +2,28 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::io;
 use std::time::Instant;
-use std::{io, mem};
 
 use gossiper_core::{RumorId, StreamDigest};
 
-use crate::commit::{GROUP_BYTES, Task};
-use crate::log::{Entry, Gap, Head, Loader, Log, Removed, Sources, Stored};
+use crate::commit::Task;
+use crate::log::{Gap, Head, Loader, Log, Removed, Sources, Stored};
 use crate::order::{Early, Order, PATIENCE};
 use crate::random::Random;
 use crate::record::Record;
 use crate::retention::Retentions;
 use crate::starts::Starts;
-use crate::store::{self, Disk, Place, Store};
+use crate::store::{Disk, Place, Store};
 use crate::time::Now;
 
 mod notes;
+mod write;
 
 use notes::MISSED;
 
-/// How often messages are removed on a full volume while no new one fits. One file's room is enough,
-/// but some files are short.
-const REMOVALS_MAX: u32 = 3;
+/// How many files' worth of messages are removed on a full volume while no new one fits.
+const EVICTED_FILES_MAX: u64 = 3;
 
 /// The only one that writes to a log. It collects entries, until [`commit`](Self::commit) writes
 /// them together.
@@ -37,8 +37,9 @@ pub struct Writer {
     staged: VecDeque<Staged>,
     /// Whether the last write has found too little room.
     is_volume_full: bool,
-    /// How often messages were removed on a full volume since something was last stored.
-    removals: u32,
+    /// How many bytes were removed on a full volume since something was last stored.
+    evicted_bytes: u64,
+    unsynced: write::Unsynced,
     /// The highest offset in use.
     newest: u64,
     /// See [`Log::add`].
@@ -49,7 +50,7 @@ pub struct Writer {
     first_hidden: Option<u64>,
 }
 
-/// An [`Entry`] to write. If the message was hidden, its record is still in the log.
+/// An entry to write. If the message was hidden, its record is still in the log.
 struct Staged {
     offset: u64,
     position: u64,
@@ -81,7 +82,8 @@ impl Writer {
             retentions,
             staged: VecDeque::new(),
             is_volume_full: false,
-            removals: 0,
+            evicted_bytes: 0,
+            unsynced: write::Unsynced::default(),
             newest: 0,
             missed: 0,
             gaps: Vec::new(),
@@ -174,7 +176,7 @@ impl Writer {
 
     /// Adds a message.
     pub fn add(&mut self, id: RumorId, record: Record, since: Instant) {
-        let (offset, record) = (self.offset(), record.compact());
+        let offset = self.offset();
         self.log.arrive(offset, id, record.clone());
         if self.order.arrive(&Early::new(id, offset, &record, since)) {
             self.staged.push_back(Staged { offset, position: offset, id, record: Some(record) });
@@ -232,7 +234,8 @@ impl Writer {
     /// help, the messages stay. For example, the room can belong to a snapshot of the volume, too.
     pub fn make_room(&mut self) -> Gone {
         let mut evicted = Vec::new();
-        if self.removals >= REMOVALS_MAX || self.has_backup() {
+        let file_bytes = self.store.as_ref().map_or(0, |store| u64::from(store.file_bytes()));
+        if self.evicted_bytes >= EVICTED_FILES_MAX * file_bytes || self.has_backup() {
             return Gone::default();
         }
         while let Some(store) = &self.store
@@ -240,16 +243,16 @@ impl Writer {
             && (evicted.is_empty() || store.surplus(true).is_none())
             && let bytes @ 1.. = self.log.bytes()
         {
-            let part = u64::from(store.file_bytes()) / 4;
-            evicted.extend(self.shrink(bytes.saturating_sub(part)));
+            evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
+            self.evicted_bytes += bytes - self.log.bytes();
         }
         while self.store.as_ref().is_some_and(|it| it.can_shrink() && it.surplus(true).is_none())
             && self.show_unwritten().is_some()
         {
+            self.evicted_bytes += self.log.bytes();
             evicted.extend(self.shrink(0));
         }
         if !evicted.is_empty() {
-            self.removals += 1;
             let count = evicted.len();
             tracing::warn!("the volume is nearly full, so the {count} oldest messages are removed");
         }
@@ -267,7 +270,7 @@ impl Writer {
         entries.truncate(entries.iter().take_while(|it| it.record.meaning().is_none()).count());
         entries.first()?;
         self.staged.drain(..entries.len());
-        self.log.add(entries.into_iter().map(|entry| (entry, None)), 0);
+        self.log.add(&entries, 0);
         Some(())
     }
 
@@ -301,86 +304,15 @@ impl Writer {
         }
     }
 
+    pub fn is_hidden(&self, id: RumorId) -> bool {
+        self.order.is_hidden(id)
+    }
+
     /// Adds the hidden messages to what is written next.
     pub fn store_hidden(&mut self) {
         for Early { id, offset, .. } in self.order.take_unstored() {
             self.staged.push_back(Staged { offset, position: 0, id, record: None });
         }
-    }
-
-    /// Writes what was added, and returns when it is on disk. Then readers see it. After a failure,
-    /// the next call tries again with what is left.
-    pub fn commit(&mut self) -> io::Result<()> {
-        if mem::take(&mut self.has_new_gaps) {
-            self.note_gaps();
-        }
-        let notes = self.log.sources().take_notes();
-        notes.into_iter().for_each(|(name, value)| self.set_note(&name, value));
-        let mut result = self.write();
-        while result.is_ok() && !self.staged.is_empty() {
-            result = self.write();
-        }
-        if result.is_ok() {
-            // Looking for it takes time, so it may be up to a tick old.
-            let find = |_| self.first_hidden.or_else(|| self.order.hidden().min());
-            self.first_hidden = self.order.hidden().next().and_then(find);
-            self.log.set_first_hidden(self.first_hidden);
-        }
-        let result = result.map_err(|error| self.explain(error));
-        self.is_volume_full =
-            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
-        result
-    }
-
-    /// The first staged entries. A gigabyte of messages can become visible at once, so this reads only
-    /// some of them.
-    fn next_entries(&mut self) -> io::Result<Vec<Entry>> {
-        let (mut entries, mut read) = (Vec::new(), 0);
-        while read < GROUP_BYTES
-            && let Some(&Staged { offset, position, id, ref record }) =
-                self.staged.get(entries.len())
-        {
-            let record = match record.clone().ok_or_else(|| self.log.stored(offset)) {
-                Ok(record) => record,
-                Err(Ok(Some(stored))) => {
-                    read += stored.record.as_bytes().len();
-                    stored.record
-                }
-                Err(Err(error)) if !store::is_damage(&error) => return Err(error),
-                Err(_) => {
-                    self.staged.remove(entries.len());
-                    self.lose(vec![id]);
-                    continue;
-                }
-            };
-            entries.push(Entry { offset, position, id, record });
-        }
-        Ok(entries)
-    }
-
-    fn write(&mut self) -> io::Result<()> {
-        let entries = self.next_entries()?;
-        let (mut places, mut result, mut count) = (Vec::new(), Ok(()), entries.len());
-        if let Some(store) = &mut self.store {
-            result =
-                entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)));
-            if let Err(error) = store.sync() {
-                self.forget(places);
-                return Err(error);
-            }
-            count = places.len();
-        }
-        if count > 0 {
-            self.removals = 0;
-        }
-        self.staged.drain(..count);
-        // Subscribers who get the notice never look at what comes before it.
-        let next = self.staged.iter().find(|entry| entry.position > 0);
-        let missed = if next.is_some_and(|it| it.position < self.missed) { 0 } else { self.missed };
-        let places = (0..count).map(|at| places.get(at).copied());
-        let replaced = self.log.add(entries.into_iter().zip(places), missed);
-        self.forget(replaced);
-        result
     }
 
     /// The disk has lost messages. After the next start, peers send them again.
@@ -417,7 +349,7 @@ impl Writer {
         };
         // Readers must know the new places before the file is gone.
         let moved = &mut |old, new| match (needed.borrow().get(&old), new) {
-            (Some(&(offset, ..)), Some(new)) => self.log.relocate(offset, new),
+            (Some(&(offset, ..)), Some(new)) => _ = self.log.locate([(offset, new)]),
             // The loss of a hidden message shows when it becomes visible.
             (Some(&(_, 1.., id)), None) => lost.push(id),
             _ => {}

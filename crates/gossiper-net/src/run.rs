@@ -3,6 +3,7 @@
 //! It never waits for a peer. It waits for the disk only when too many messages are queued for it.
 
 use std::mem;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,6 +11,7 @@ use gossiper_member::commit::{Backlog, GROUP_BYTES};
 use gossiper_member::links::Event;
 use gossiper_member::node::{Input, Node, Output};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::sleep_until;
 
 use crate::committer::Committer;
 use crate::links::{LinkEvent, Links};
@@ -54,10 +56,14 @@ impl Task {
     ) {
         let backlog = self.node.backlog().clone();
         let mut ticked = Instant::now();
+        let mut sleep = pin!(sleep_until(ticked.into()));
         loop {
             let tick = ticked + TICK;
             let wakeup = self.node.next_wakeup().unwrap_or(tick).min(tick);
-            let sleep = tokio::time::sleep_until(wakeup.into());
+            // Setting a timer can cost a system call, and an early wake-up is harmless.
+            if sleep.is_elapsed() || wakeup < sleep.deadline().into_std() {
+                sleep.as_mut().reset(wakeup.into());
+            }
             let mut stop = None;
             // While the disk is behind, the peers keep their packets. If it fails, publishers get an error.
             let (is_behind, has_failed) =
@@ -71,7 +77,7 @@ impl Task {
                     None => break,
                 },
                 Some(report) = reports.recv() => self.handle(report),
-                () = sleep => self.handle(Input::Wakeup),
+                () = &mut sleep => self.handle(Input::Wakeup),
                 () = has_caught_up(&backlog), if !takes_events => {}
             }
             // Everything else that has arrived shares the next write to the disk.
@@ -93,6 +99,8 @@ impl Task {
                 ticked = Instant::now();
                 self.handle(Input::Wakeup);
                 self.links.with_members(|members| self.node.store_members(members));
+            } else if self.node.next_wakeup().is_some_and(|due| due <= Instant::now()) {
+                self.handle(Input::Wakeup);
             }
             if self.node.has_work() {
                 self.submit();

@@ -42,8 +42,9 @@ impl Entry {
         for number in [self.offset, self.position, origin.0, incarnation, sequence] {
             head.put_u64_le(number);
         }
-        let mut body = self.record.as_bytes().clone();
-        head.put(body.split_to(self.record.payload_start().min(HEAD_MAX)));
+        let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
+        head.extend_from_slice(&bytes[..split]);
+        let body = bytes.slice(split..);
         store.append(
             if self.record.format() < MEANINGS { MESSAGE } else { MEANINGFUL },
             &head,

@@ -11,7 +11,7 @@ use crate::store::Place;
 
 /// How many bytes of messages stay in memory if they are also on disk. Peers and subscribers ask
 /// for most messages soon after they were published.
-const RECENT_BYTES: usize = if cfg!(test) { 16 << 10 } else { 64 << 20 };
+const RECENT_BYTES: usize = if cfg!(test) { 16 << 10 } else { 8 << 20 };
 /// How much memory a message takes besides its own bytes.
 pub(super) const OVERHEAD_BYTES: usize = 100;
 
@@ -22,10 +22,8 @@ pub struct Stored {
     pub record: Record,
 }
 
-impl Stored {
-    fn size(&self) -> usize {
-        self.record.as_bytes().len() + OVERHEAD_BYTES
-    }
+fn size(record: &Record) -> usize {
+    record.as_bytes().len() + OVERHEAD_BYTES
 }
 
 /// Memory holds one of these per message, so it is small.
@@ -117,8 +115,8 @@ pub(super) struct Messages {
     /// The offsets of messages that became visible later, by position. All others became visible at
     /// their offsets.
     early: BTreeMap<u64, u64>,
-    /// The newest messages.
-    recent: BTreeMap<u64, Stored>,
+    /// The records of the last slots, unless they are [`GONE`].
+    recent: VecDeque<Option<Record>>,
     recent_bytes: usize,
     /// The place of the next message.
     arrived: usize,
@@ -205,11 +203,17 @@ impl Messages {
 
     /// Where the message with this offset is.
     pub(super) fn find(&self, offset: u64) -> Option<Found> {
-        if let Some(stored) = self.recent.get(&offset) {
-            return Some(Found::Memory(stored.clone()));
-        }
-        let place = self.slot(offset)?.on_disk()?;
-        Some(Found::Disk { offset, place })
+        let at = self.at(offset)?;
+        let slot = &self.slots[at];
+        Some(match self.recent_at(at).and_then(|at| self.recent[at].clone()) {
+            Some(record) => Found::Memory(Stored { id: self.names.id(slot.name), record }),
+            None => Found::Disk { offset, place: slot.on_disk()? },
+        })
+    }
+
+    /// Where in `recent` the record of a slot is.
+    fn recent_at(&self, slot: usize) -> Option<usize> {
+        (slot + self.recent.len()).checked_sub(self.slots.len())
     }
 
     /// Adds a message that isn't on disk.
@@ -223,26 +227,19 @@ impl Messages {
             on_disk: NOWHERE,
             name: self.names.add(stored.id),
         });
-        self.recent_bytes += stored.size();
-        self.recent.insert(offset, stored);
+        self.recent_bytes += size(&stored.record);
+        self.recent.push_back(Some(stored.record));
+        // If a message isn't on disk, this is the only copy.
         while self.recent_bytes > RECENT_BYTES
-            && let Some((&oldest, _)) = self.recent.first_key_value()
-            // Otherwise, this is the only copy.
-            && self.slot(oldest).is_some_and(|slot| slot.on_disk().is_some())
+            && self.slots[self.slots.len() - self.recent.len()].on_disk != NOWHERE
         {
-            self.forget_recent(oldest);
+            self.recent_bytes -= self.recent.pop_front().flatten().as_ref().map_or(0, size);
         }
     }
 
-    fn forget_recent(&mut self, offset: u64) {
-        if let Some(stored) = self.recent.remove(&offset) {
-            self.recent_bytes -= stored.size();
-        }
-    }
-
-    /// A message is on disk now, or has moved. Returns where it was before.
+    /// A message is on disk now, or has moved. Returns the place that is no longer needed.
     pub(super) fn locate(&mut self, offset: u64, place: Place) -> Option<Place> {
-        let at = self.at(offset)?;
+        let Some(at) = self.at(offset) else { return Some(place) };
         let before = self.slots[at].on_disk();
         self.slots[at].on_disk = place;
         before
@@ -258,9 +255,10 @@ impl Messages {
     /// Removes a visible message.
     pub(super) fn remove(&mut self, position: u64) {
         let offset = self.early.remove(&position).unwrap_or(position);
-        self.forget_recent(offset);
         let Some(at) = self.at(offset) else { return };
-        let slot = self.slots[at];
+        let (slot, record) =
+            (self.slots[at], self.recent_at(at).and_then(|at| self.recent[at].take()));
+        self.recent_bytes -= record.as_ref().map_or(0, size);
         self.removed.places.push(self.place(&slot));
         self.removed.on_disk.extend(slot.on_disk());
         self.names.remove(slot.name);
@@ -270,7 +268,9 @@ impl Messages {
             self.slots.pop_front();
             self.gone -= 1;
         }
+        self.recent.drain(..self.recent.len().saturating_sub(self.slots.len()));
         if self.gone > 1_000 && self.gone > self.slots.len() / 2 {
+            self.recent.retain(Option::is_some);
             self.slots.retain(|slot| slot.on_disk != GONE);
             self.gone = 0;
         }

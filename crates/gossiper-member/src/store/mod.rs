@@ -207,6 +207,14 @@ impl Store {
         self.persist().inspect_err(|_| self.give_up())
     }
 
+    /// Like [`sync`](Self::sync), but the entries only outlast the process, not a power failure.
+    pub fn flush(&mut self) -> io::Result<()> {
+        if self.failure.is_some() || self.owes_notes {
+            return self.sync();
+        }
+        self.write().inspect_err(|_| self.give_up())
+    }
+
     /// This entry is no longer needed.
     pub fn forget(&mut self, place: Place) {
         if let Some(newest) = self.newest.as_mut().filter(|newest| newest.number == place.file) {
@@ -281,16 +289,17 @@ impl Store {
     fn stage(&mut self, shape: Shape, head: &[u8], body: &Bytes) -> Place {
         let newest = self.newest.as_mut().expect("there is a newest file");
         let (start, content) = (newest.end, shape.encode());
-        let sum = checksum(newest.salt, start, [&content[..], head, body]);
+
         let Pending { bytes, long } = &mut self.pending;
-        bytes.extend_from_slice(&sum.to_le_bytes());
+        let at = bytes.len();
+        bytes.extend_from_slice(&[0; 4]);
         bytes.extend_from_slice(&content);
         bytes.extend_from_slice(head);
-        if body.len() > COPIED_MAX {
-            long.push((bytes.len(), body.clone()));
-        } else {
-            bytes.extend_from_slice(body);
-        }
+        let (copied, rest) = body.split_at(if body.len() > COPIED_MAX { 0 } else { body.len() });
+        bytes.extend_from_slice(copied);
+        long.extend((!rest.is_empty()).then(|| (bytes.len(), body.clone())));
+        let sum = checksum(newest.salt, start, [&bytes[at + 4..], rest]);
+        bytes[at..at + 4].copy_from_slice(&sum.to_le_bytes());
         newest.index.extend_from_slice(&content);
         newest.index.extend_from_slice(head);
         newest.end += shape.size();
@@ -366,6 +375,7 @@ impl Store {
 
     fn write(&mut self) -> io::Result<()> {
         let Pending { bytes, long } = mem::take(&mut self.pending);
+        self.pending.bytes.reserve(bytes.len());
         let Some(newest) = self.newest.as_mut().filter(|_| !bytes.is_empty()) else {
             return Ok(());
         };

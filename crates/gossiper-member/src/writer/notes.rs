@@ -1,7 +1,7 @@
 //! The notes that the log keeps besides its entries.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::{io, iter};
+use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use gossiper_core::{NodeId, RumorId};
@@ -135,17 +135,19 @@ impl Writer {
         }
         self.set_note(DAMAGE, damage.into());
         self.log.set_newest(self.newest);
-        self.log.add(iter::empty(), self.missed);
+        self.log.add(&[], self.missed);
         Ok(())
     }
 
     /// Writes down what is otherwise only known from entries that are about to be deleted.
     pub(super) fn write_notes(&mut self) {
         // After a crash, peers must send these again.
-        let unstored = self.staged.iter().map(|entry| entry.id).collect();
+        let dropped = self.unsynced.dropped.iter().map(|entry| (entry.id, entry.offset));
+        let (unstored, offsets): (_, Vec<_>) =
+            dropped.chain(self.staged.iter().map(|it| (it.id, it.offset))).unzip();
         self.set_note(HELD, self.order.encode(&unstored));
         self.set_number(NEWEST, self.newest);
-        let hidden = self.order.hidden().chain(self.staged.iter().map(|entry| entry.offset));
+        let hidden = self.order.hidden().chain(offsets);
         self.set_note(HIDDEN, encode_hidden(self.newest, hidden.collect()));
         let removed = self.log.removed();
         let Some(store) = &mut self.store else { return };

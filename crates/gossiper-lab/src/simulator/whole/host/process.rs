@@ -200,12 +200,13 @@ impl Process {
             self.ticked = self.uptime;
             self.pass(node::Input::Wakeup);
             self.store_members();
-        } else if self.node.next_wakeup().is_some_and(|due| due <= self.now.at) {
-            self.pass(node::Input::Wakeup);
         }
         loop {
             self.tend_links();
             self.receive();
+            if self.node.next_wakeup().is_some_and(|due| due <= self.now.at) {
+                self.pass(node::Input::Wakeup);
+            }
             if mem::take(&mut self.has_work) && self.node.has_work() {
                 self.submit();
             }

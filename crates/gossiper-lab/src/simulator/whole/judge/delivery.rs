@@ -149,7 +149,7 @@ impl Judge<'_> {
         Some(format!("the publisher of message {number} gets no answer"))
     }
 
-    /// `reach` has named a holder. A message that waits for earlier ones is only on its disk.
+    /// `reach` has named a holder. It must have synced the message, whether that is visible or not.
     pub(crate) fn on_reached(
         &mut self,
         machine: usize,
@@ -160,7 +160,7 @@ impl Judge<'_> {
         let Some(holders) = self.nodes[machine].questions.get_mut(&number) else { return };
         holders.insert(holder);
         let node = &self.nodes[holder];
-        let holds = node.folder.has_had(number)
+        let holds = node.folder.has_had(number) && !node.folder.kept.contains_key(&number)
             || node.replaced_at.is_some_and(|at| at >= self.published[number].at)
             || self.expiry(holder, number).is_some()
             || is_on_disk();

@@ -25,6 +25,8 @@ use super::scenario::Scenario;
 const ANSWER_MS: u64 = 14_000;
 /// After this time, a restored machine has lost its old connections, or heard from a new one.
 const UNAWARE_MS: u64 = 5_000;
+/// How long a message from a peer may be visible before it is synced: two ticks, and two writes.
+const SYNC_MS: u64 = 3_000;
 /// How many bytes a message may take besides its payload.
 const OVERHEAD: u64 = 64;
 
@@ -100,6 +102,8 @@ pub(super) struct Node {
     pub(super) full_until: u64,
     /// Until when it was paused.
     pub(super) paused_until: u64,
+    /// When it last ended.
+    ended_at: u64,
     /// When its clock was last set.
     clock_set_at: u64,
     /// When its folder was last replaced.
@@ -270,7 +274,7 @@ impl<'a> Judge<'a> {
 
     pub(super) fn on_end(&mut self, machine: usize) {
         let node = &mut self.nodes[machine];
-        (node.is_up, node.unaware_until) = (false, 0);
+        (node.is_up, node.unaware_until, node.ended_at) = (false, 0, self.now);
         node.peers.clear();
         node.waiting.clear();
         node.acting.clear();
@@ -283,6 +287,32 @@ impl<'a> Judge<'a> {
         for numbers in self.ids.values().filter(|numbers| numbers.len() > 1) {
             if numbers.iter().any(|&number| self.published[number].is_void) {
                 numbers.iter().for_each(|&number| self.published[number].is_void = true);
+            }
+        }
+    }
+
+    /// A machine's folder without the messages that it needn't have synced.
+    pub(super) fn synced(&self, machine: usize) -> Folder {
+        let node = &self.nodes[machine];
+        let end = if node.is_up { self.now } else { node.ended_at };
+        let until = Some(end.saturating_sub(SYNC_MS)).filter(|&it| it > node.stalled_until());
+        let mut folder = Folder { requests: BTreeMap::new(), ..node.folder.clone() };
+        folder.kept.retain(|&number, &mut since| {
+            let message = &self.published[number];
+            Some(since) < until
+                || message.by == machine && message.is_acknowledged && !message.is_orphan
+        });
+        folder
+    }
+
+    /// The power has failed, or the node has ended while its disk was failing.
+    pub(super) fn lose_unsynced(&mut self, machine: usize) {
+        self.nodes[machine].folder = self.synced(machine);
+        let node = &mut self.nodes[machine];
+        for seen in &mut node.seen {
+            seen.may_restart = true;
+            if node.ended_at < node.faulty_until {
+                seen.on_reused_position();
             }
         }
     }

@@ -25,6 +25,7 @@ impl Run<'_> {
             What::PowerLoss => {
                 self.kill(place);
                 self.sites[place].disk.lose_power();
+                self.judge.lose_unsynced(place);
             }
             What::DataLoss => {
                 let disk = Faulty::new(self.seeds.next_u64(), usize::MAX);
@@ -137,7 +138,12 @@ impl Run<'_> {
     }
 
     fn copy(&self, place: usize) -> (Faulty, Folder) {
-        (self.sites[place].disk.copy(), self.judge.nodes[place].folder.clone())
+        let node = &self.judge.nodes[place];
+        let is_faulty = self.judge.now < node.faulty_until;
+        (
+            self.sites[place].disk.copy(),
+            if is_faulty { self.judge.synced(place) } else { node.folder.clone() },
+        )
     }
 
     fn roll_back(&mut self, place: usize) {

@@ -141,6 +141,8 @@ impl Run<'_> {
             self.judge.on_end(place);
             if !self.has_disk(place) {
                 self.judge.replace(place, Folder::default());
+            } else if self.judge.now < self.judge.nodes[place].faulty_until {
+                self.judge.lose_unsynced(place);
             }
         }
     }
