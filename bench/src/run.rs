@@ -16,8 +16,8 @@ use crate::{NODES, Result, network};
 
 /// For the first seconds after a node has joined, gossiper's nodes compare more often.
 const SETTLE: Duration = Duration::from_secs(6);
-/// How long the load runs before each measurement.
-const WARM_UP: Duration = Duration::from_millis(300);
+/// How long the load runs before a measurement, as a part of its time.
+const WARM_UP: f64 = 0.4;
 /// How long the last messages may take. Messages that aren't there then are lost.
 const TAIL: Duration = Duration::from_secs(3);
 
@@ -90,7 +90,8 @@ async fn measure<L: Library>(
     window: usize,
     seconds: f64,
 ) -> Measured {
-    let (begin, lost) = (ledger.start.elapsed() + WARM_UP, ledger.lacking());
+    let (begin, lost) =
+        (ledger.start.elapsed() + Duration::from_secs_f64(WARM_UP * seconds), ledger.lacking());
     let end = begin + Duration::from_secs_f64(seconds);
     ledger.measure_between(begin, end);
     let (mut publishers, share) = (JoinSet::new(), (window / ledger.permits.len()).max(1));

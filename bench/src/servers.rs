@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use self::daemons::Daemons;
+use self::daemons::{Daemons, Probe};
 use self::jetstream::JetStream;
 use crate::meter::{Spread, cpu_seconds};
 use crate::{Args, Result, isolated};
@@ -98,15 +98,27 @@ pub(crate) async fn measure(args: &Args) -> Result {
         args.bytes.is_none_or(|it| it == load.0) && args.window.is_none_or(|it| it == load.1)
     };
     for (bytes, window) in LOADS.into_iter().filter(is_wanted) {
-        let (mut own, mut other) = (Vec::new(), Vec::new());
+        let (mut own, mut other, mut probes) = (Vec::new(), Vec::new(), Vec::new());
         for _ in 0..args.rounds() {
-            own.push(load(&ours, bytes, window, time).await?);
+            own.push(
+                load(ours.servers(), async || ours.publisher().await, bytes, window, time).await?,
+            );
+            if bytes == 100 && window > 1 {
+                probes.push(load(ours.servers(), Probe::connect, 0, window, time / 2).await?);
+            }
             if let Some(theirs) = &theirs {
-                other.push(load(theirs, bytes, window, time).await?);
+                other.push(
+                    load(theirs.servers(), async || theirs.publisher().await, bytes, window, time)
+                        .await?,
+                );
             }
         }
         print(&format!("requests/s, {bytes} B, {window} in flight"), &own, &other, |it| it.rate);
         print("  CPU of all servers, us each", &own, &other, |it| it.cpu_us);
+        if !probes.is_empty() {
+            print("  requests/s that do nothing", &probes, &other, |it| it.rate);
+            print("  their CPU, us each", &probes, &other, |it| it.cpu_us);
+        }
         if window == 1 {
             let fsync = fsync_ms()?;
             print(&format!("  ms beyond an fsync of {fsync:.2} ms"), &own, &[], |it| {
@@ -149,17 +161,18 @@ struct Load {
     cpu_us: f64,
 }
 
-async fn load(
-    cluster: &(impl Cluster + 'static),
+async fn load<P: Publisher>(
+    servers: &Servers,
+    connect: impl AsyncFn() -> Result<P>,
     bytes: usize,
     window: usize,
     time: Duration,
 ) -> Result<Load> {
     let (mut publishers, payload) = (Vec::new(), Bytes::from(vec![b'x'; bytes]));
     for _ in 0..window {
-        publishers.push(cluster.publisher().await?);
+        publishers.push(connect().await?);
     }
-    let (start, cpu) = (Instant::now(), cluster.servers().cpu_seconds());
+    let (start, cpu) = (Instant::now(), servers.cpu_seconds());
     let tasks =
         iter::zip(publishers, iter::repeat(payload)).map(|(mut publisher, payload)| async move {
             let mut count = 0.0;
@@ -173,7 +186,7 @@ async fn load(
     let rate = count / start.elapsed().as_secs_f64();
     // The replicas may be behind. Their work counts, and must not disturb the next measurement.
     let mut last = cpu;
-    while let now = cluster.servers().cpu_seconds()
+    while let now = servers.cpu_seconds()
         && now - last > 0.025
     {
         last = now;

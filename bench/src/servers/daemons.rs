@@ -59,6 +59,22 @@ impl Daemons {
     }
 }
 
+/// Requests that the daemon answers at once. They show what HTTP and TCP cost by themselves.
+pub(super) struct Probe(Client);
+
+impl Probe {
+    pub(super) async fn connect() -> Result<Self> {
+        Ok(Self(Client::connect(0).await?))
+    }
+}
+
+impl Publisher for Probe {
+    async fn publish(&mut self, _: Bytes) -> Result {
+        self.0.ask(Method::GET, "/healthz", Bytes::new()).await?.collect().await?;
+        Ok(())
+    }
+}
+
 impl Cluster for Daemons {
     fn servers(&self) -> &Servers {
         &self.0

@@ -43,7 +43,7 @@ pub(crate) async fn serve(
     lifecycle: Arc<Lifecycle>,
     stop: impl Future<Output = ()>,
 ) {
-    let router = router(gossiper.clone(), guard).layer(Extension(lifecycle.clone()));
+    let router = router(gossiper.clone(), guard, lifecycle.clone());
     let stop = async {
         tokio::select! {
             () = stop => {}
@@ -56,7 +56,9 @@ pub(crate) async fn serve(
     _ = timeout(GRACE, open.closed()).await;
 }
 
-fn router(gossiper: Gossiper, guard: Guard) -> Router {
+fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router {
+    // A layer costs each request time, so only the routes that need this one get it.
+    let lifecycle = Extension(lifecycle);
     Router::new()
         .route("/v1/topics", get(topics::list))
         .route("/v1/topics/{topic}", delete(topics::remove))
@@ -71,17 +73,17 @@ fn router(gossiper: Gossiper, guard: Guard) -> Router {
         .route("/v1/members", get(node::members))
         .route("/v1/members/events", get(node::member_events))
         .route("/v1/members/{member}/forget", post(membership::forget))
-        .route("/v1/leave", post(membership::leave))
+        .route("/v1/leave", post(membership::leave).layer(lifecycle.clone()))
         .route("/v1/messages/{id}", get(node::message))
         .route("/v1/caught-up", get(node::caught_up))
         .route("/v1/openapi.json", get(node::openapi))
-        .route("/metrics", get(node::metrics))
+        .route("/metrics", get(node::metrics).layer(lifecycle.clone()))
         .fallback(refusal::unknown_path)
         .method_not_allowed_fallback(refusal::unknown_method)
         .layer(middleware::from_fn_with_state(guard, guard::check))
         // The guard only covers the routes above.
         .route("/healthz", get(|| async { "ok\n" }).fallback(refusal::unknown_method))
-        .route("/readyz", get(node::ready).fallback(refusal::unknown_method))
+        .route("/readyz", get(node::ready).layer(lifecycle).fallback(refusal::unknown_method))
         .with_state(gossiper)
 }
 

@@ -26,6 +26,10 @@ use std::process;
 
 use crate::cli::{Command, LogFormat};
 
+/// Much memory is freed by another thread than the one that allocated it, which is slow with glibc.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// An error, in words for the user.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
