@@ -31,6 +31,8 @@ pub(crate) enum Task {
     Join,
     /// A hundred bare iroh endpoints connect to each other
     JoinIroh,
+    /// 16 bare iroh endpoints send 10 KB at a time, without any protocol
+    StreamIroh,
 }
 
 /// Runs each task in a process of its own. A start takes two, so that its memory is that of a start.
@@ -63,6 +65,7 @@ pub(crate) fn one(task: Task) -> Result {
             Task::CatchUpNarrow => catch_up(10_000, 10_000).await,
             Task::Join => join().await,
             Task::JoinIroh => join_iroh().await,
+            Task::StreamIroh => stream_iroh().await,
         }
     })?;
     std::process::exit(0)
@@ -208,11 +211,11 @@ async fn join() -> Result {
         sleep(Duration::from_millis(50)).await;
     }
     let (seconds, cpu) = time();
-    println!("{MEMBERS} nodes connect to each other: {seconds:.1} s, {cpu:.1} s of CPU");
+    println!("{MEMBERS} nodes know each other: {seconds:.1} s, {cpu:.1} s of CPU");
     std::process::exit(0)
 }
 
-/// The same connections, with nothing on them.
+/// The connections of a full mesh, with nothing on them.
 async fn join_iroh() -> Result {
     let (time, mut endpoints, mut tasks) = (stopwatch(), Vec::new(), JoinSet::new());
     for number in 0..MEMBERS {
@@ -237,6 +240,46 @@ async fn join_iroh() -> Result {
     let (_connections, (seconds, cpu)) = (tasks.join_all().await, time());
     println!(
         "{MEMBERS} bare iroh endpoints connect to each other: {seconds:.1} s, {cpu:.1} s of CPU"
+    );
+    std::process::exit(0)
+}
+
+/// The most that any library on iroh can deliver: 16 streams that are always full.
+async fn stream_iroh() -> Result {
+    const COUNT: usize = 8_000;
+    let (mut endpoints, mut tasks) = (Vec::new(), JoinSet::<Result>::new());
+    for number in 0..16 {
+        endpoints.push(
+            gossiper_net::endpoint(secret().key_for(&host(number)), host(number).parse()?).await?,
+        );
+    }
+    let time = stopwatch();
+    for (from, other) in endpoints.iter().zip(endpoints.iter().cycle().skip(1)) {
+        other.set_alpns(vec![b"bench".to_vec()]);
+        let to = EndpointAddr::new(other.id()).with_ip_addr(other.bound_sockets()[0]);
+        let accept = async { other.accept().await.expect("it is open").await };
+        let (dialed, accepted) = tokio::join!(from.connect(to, b"bench"), accept);
+        let (dialed, accepted) = (dialed?, accepted?);
+        accepted.set_receive_window((4_u32 << 20).into());
+        tasks.spawn(async move {
+            let mut chunks = vec![bytes::Bytes::from_static(&[7; 10_000]); COUNT];
+            dialed.open_uni().await?.write_all_chunks(&mut chunks).await?;
+            dialed.closed().await;
+            Ok(())
+        });
+        tasks.spawn(async move {
+            let (mut stream, mut buffer) = (accepted.accept_uni().await?, vec![0; 64 << 10]);
+            while stream.read(&mut buffer).await?.is_some() {}
+            accepted.close(0_u8.into(), b"");
+            Ok(())
+        });
+    }
+    tasks.join_all().await.into_iter().collect::<Result>()?;
+    let ((seconds, cpu), count) = (time(), (COUNT * endpoints.len()) as f64);
+    println!(
+        "bare iroh streams: {:.0} x 10000 B per second, {:.0} us of CPU each",
+        count / seconds,
+        cpu * 1e6 / count
     );
     std::process::exit(0)
 }

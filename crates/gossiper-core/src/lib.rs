@@ -68,7 +68,7 @@ pub use interface::{Input, Outbox, Output};
 pub use members::Members;
 pub use message::{Acked, Frame, Message, Rumor};
 pub use node::Node;
-pub use overlay::{TREE_CHILDREN_MAX, Topology};
+pub use overlay::{Shape, TREE_CHILDREN_MAX, Topology};
 pub use payload::{Payload, Refusal};
 pub use stats::{Awaited, Stats};
 pub use store::{Delivery, Via};

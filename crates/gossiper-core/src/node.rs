@@ -15,7 +15,7 @@ use crate::streams::Streams;
 use crate::transfer::Transfer;
 use crate::{
     Awaited, Config, Input, Instant, Members, Message, MessageId, NodeId, Outbox, Output, Payload,
-    Refusal, RumorId, Stats, Strategy, Topology,
+    Refusal, RumorId, Shape, Stats, Strategy, Topology,
 };
 
 /// After this many outputs, a call to [`Node::handle`] starts nothing new. The host first writes
@@ -58,6 +58,7 @@ pub struct Node {
 
     pub(crate) members: Roster,
     pub(crate) overlay: Overlay,
+    pub(crate) shape: Shape,
     pub(crate) peers: Peers,
     pub(crate) place: Place,
     /// In boxes, because a node of the map has room for eleven links and most nodes need few.
@@ -139,6 +140,7 @@ impl Node {
             learned_at: now,
             members: Roster::new(id, members),
             overlay: Overlay::Random,
+            shape: Shape::default(),
             peers: Peers::new(hash_seed, only_frames),
             place: Place::default(),
             links: BTreeMap::new(),
@@ -239,6 +241,16 @@ impl Node {
             self.links_due = if tends { self.next_due() } else { Some(now) };
         }
         core::mem::swap(&mut self.outbox, outbox);
+    }
+
+    /// Says how the host is connected to the cluster. A wake-up is due at once.
+    pub fn set_shape(&mut self, shape: Shape) {
+        if !core::mem::replace(&mut self.shape, shape).is_sparse() && shape.is_sparse() {
+            // From now on, only children count that have said so. Their answers do.
+            self.links.values_mut().for_each(|link| link.doubt());
+        }
+        self.refresh_place();
+        self.links_due = Some(self.now);
     }
 
     /// Returns when the node next needs an [`Input::Wakeup`], unless something else happens before.
@@ -439,6 +451,9 @@ impl Node {
             self.trouble_at = Some(self.now);
             self.overlay.on_members_changed(&self.members);
             self.refresh_place();
+            if self.shape.is_sparse() {
+                self.link(peer).doubt();
+            }
         } else if let Some(link) = self.links.get_mut(&peer) {
             link.probe(self.now);
         }

@@ -55,10 +55,12 @@ impl Node {
         let interval = self.round_interval();
         let calm = interval.saturating_mul(CALM_ROUNDS).as_nanos();
         let quiet = ((self.now - self.learned_at).as_nanos() / calm) as u64;
-        let is_troubled = self.is_troubled();
+        // If the uplink has died, no other node may be able to bypass it, and this one only hears nothing.
+        let is_troubled = self.is_troubled() || self.shape.is_sparse() && self.is_quiet();
         let is_well = !is_troubled && self.is_well();
         let one_in = match () {
             () if is_troubled => 1,
+            () if is_well && self.shape.is_sparse() => WELL_ROUNDS,
             () if is_well => quiet.max(WELL_ROUNDS.min(self.members.peer_count() as u64)),
             () => quiet.min(WELL_ROUNDS),
         };
@@ -114,7 +116,8 @@ impl Node {
         if self.store.is_empty() {
             // The node has nothing to send, but in a timed round it can ask a peer. If it has an
             // uplink, that link already asks.
-            let has_uplink = self.links.values().any(|link| link.compares);
+            let has_uplink =
+                !self.shape.is_sparse() && self.links.values().any(|link| link.compares);
             let asked = self.draw_peers(usize::from(is_timed && !has_uplink), None);
             asked.into_iter().for_each(|peer| self.ask(peer));
             return;

@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::overlay::{LARGE, Overlay, OwnTree};
 use crate::peers::Speaks;
 use crate::store::ValueIx;
-use crate::{Message, MessageId, NodeId, RumorId, Strategy};
+use crate::{Message, MessageId, NodeId, RumorId, Shape, Strategy};
 
 impl Node {
     /// Pushes a new value to all peers that should get it from this node, but not back to the peer
@@ -69,8 +69,10 @@ impl Node {
     pub(crate) fn own_tree_hops(&self, value: ValueIx, node: NodeId) -> Option<Vec<NodeId>> {
         let size = self.store.size(value);
         let name = self.store.name(value).filter(|_| size >= LARGE)?;
-        let Overlay::Computed(_) = self.overlay else { return None };
-        let tree = OwnTree::new(&self.members, self.streams.id_of(name), size);
+        let (Overlay::Computed(_), Shape::Mesh { run_bytes }) = (&self.overlay, self.shape) else {
+            return None;
+        };
+        let tree = OwnTree::new(&self.members, self.streams.id_of(name), run_bytes as usize / size);
         let mut hops = tree.next_hops(node, &self.watched());
         hops.retain(|&hop| hop != self.me);
         Some(hops)

@@ -7,10 +7,10 @@ use core::time::Duration;
 
 use crate::link::{Due, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
 use crate::node::Node;
-use crate::overlay::{Overlay, Place, View};
+use crate::overlay::{Overlay, Place, View, sparse_place};
 use crate::peers::{Peers, Speaks};
 use crate::store::ValueIx;
-use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Strategy};
+use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Shape, Strategy};
 
 /// After a pause, this many batches of values leave at once. The course expects four.
 const BURST: u32 = 4;
@@ -51,7 +51,12 @@ impl Node {
     /// Updates the node's place in the tree. The old and the new uplink soon get a frame that shows
     /// the change.
     pub(crate) fn refresh_place(&mut self) {
-        let place = self.overlay.place(&self.members, &self.watched());
+        let place = match (&self.overlay, self.shape) {
+            (Overlay::Computed(_), Shape::Sparse { uplink }) => {
+                sparse_place(uplink, &self.members, &self.watched())
+            }
+            _ => self.overlay.place(&self.members, &self.watched()),
+        };
         let before = core::mem::replace(&mut self.place, place);
         self.links.values_mut().for_each(|link| link.compares = false);
         let Place { uplink, neighbors } = self.place.clone();
@@ -65,7 +70,7 @@ impl Node {
             let is_leaf = is_computed && link.uplink() == Some(peer);
             link.compares = may_compare && (uplink == Some(peer) || is_leaf);
         }
-        if before.uplink != uplink && !before.neighbors.is_empty() {
+        if before.uplink != uplink && (!before.neighbors.is_empty() || self.shape.is_sparse()) {
             // The old uplink may have acknowledged values without passing them on.
             uplink.iter().for_each(|&peer| self.link(peer).doubt());
             before.uplink.iter().for_each(|&peer| self.link(peer).answer_soon());

@@ -53,6 +53,11 @@ const SEARCHED: u64 = 7;
 const REPEAT: u64 = 8;
 const PROOFS: u64 = 9;
 const COUNT: u64 = 10;
+const NEED: u64 = 11;
+const FLOOD: u64 = 12;
+const ANSWERS: u64 = 13;
+/// The kinds that can be within another packet.
+const RELAYED: &[u64] = &[ASK, HAS];
 
 /// The tags of the fields in a frame. [`RUMORS`] is no field: everything after it is rumors.
 mod tag {
@@ -186,6 +191,15 @@ impl Encoder {
                 put_numbers(out, SEARCHED, [query, has_any.into(), has_evicted.into()]);
             }
             Packet::Repeat(rumors) => put_question(out, REPEAT, 0, rumors),
+            &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
+            Packet::Flood { origin, number, question } => {
+                put_numbers(out, FLOOD, [number.0, number.1]);
+                put_relayed(out, *origin, question);
+            }
+            Packet::Answers { to, answers } => {
+                put_numbers(out, ANSWERS, [to.0]);
+                answers.iter().for_each(|(from, answer)| put_relayed(out, *from, answer));
+            }
         }
         let large: usize = self.large[large..].iter().map(|(_, record)| record.len()).sum();
         let len = out.len() - start - 3 + large;
@@ -320,6 +334,16 @@ impl Decoder {
                 Packet::Searched { query, has_any: has_any != 0, has_evicted: has_evicted != 0 }
             }
             REPEAT => Packet::Repeat(take_question(reader)?.1),
+            NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,
+            FLOOD => {
+                let number = take_numbers::<2>(reader.clone())?.into();
+                let Some((origin, question)) = take_relayed(reader)?.pop() else { return Ok(None) };
+                Packet::Flood { origin, number, question: Box::new(question) }
+            }
+            ANSWERS => {
+                let [to] = take_numbers(reader.clone())?;
+                Packet::Answers { to: NodeId(to), answers: take_relayed(reader)? }
+            }
             _ => return Ok(None),
         }))
     }
@@ -390,6 +414,26 @@ impl Decoder {
         let payload = Payload::kept(record.as_bytes().len());
         Ok((Rumor { id: Some(last.id), hops: last.hops, payload }, record))
     }
+}
+
+/// Writes a packet within another one, after its sender.
+fn put_relayed(out: &mut Vec<u8>, from: NodeId, packet: &Packet) {
+    put_with(out, 3, |out| {
+        put_number(out, from.0);
+        Encoder::default().encode(packet, out);
+    });
+}
+
+fn take_relayed(mut reader: Reader) -> Result<Vec<(NodeId, Packet)>, Malformed> {
+    let mut packets = Vec::new();
+    while !reader.is_empty() && packets.len() < RUMORS_MAX {
+        let Field::Bytes(3, mut field) = reader.field()? else { continue };
+        let (from, _length) = (NodeId(field.number()?), field.array::<3>()?);
+        if RELAYED.contains(&field.clone().number()?) {
+            packets.extend(Decoder::default().decode(field.0)?.map(|packet| (from, packet)));
+        }
+    }
+    Ok(packets)
 }
 
 /// Writes a packet with the number of a query, and the messages that it is about.

@@ -19,6 +19,8 @@ pub struct Greeting {
     pub format: u64,
     /// How many members the sender knows. Earlier versions don't say.
     pub known: u64,
+    /// If the sender doesn't connect to all members: the [hash](crate::members::Members::hash) of its list.
+    pub sparse: Option<u64>,
     /// They show which secrets the sender has. The host makes and checks them.
     pub proofs: Vec<[u8; 32]>,
 }
@@ -33,6 +35,7 @@ impl Greeting {
         put(&mut out, 3, self.format);
         put(&mut out, 5, self.known);
         put_with(&mut out, 6, |out| out.extend(self.proofs.as_flattened()));
+        self.sparse.into_iter().for_each(|hash| put(&mut out, 7, hash));
         let len = out.len() - 3;
         out[..3].copy_from_slice(&(len as u32).to_le_bytes()[..3]);
         out
@@ -45,7 +48,7 @@ impl Greeting {
     /// If this isn't a greeting.
     pub fn from_packet(bytes: Bytes) -> Result<Self, Malformed> {
         let (mut reader, mut incarnation, mut member) = (Reader(bytes), 0, None);
-        let (mut format, mut known, mut proofs) = (0, 0, Vec::new());
+        let (mut format, mut known, mut proofs, mut sparse) = (0, 0, Vec::new(), None);
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, number) => incarnation = number,
@@ -53,9 +56,10 @@ impl Greeting {
                 Field::Number(3, number) => format = number,
                 Field::Number(5, number) => known = number,
                 Field::Bytes(6, bytes) => proofs = bytes.0.as_chunks().0.to_vec(),
+                Field::Number(7, hash) => sparse = Some(hash),
                 _ => {}
             }
         }
-        Ok(Self { incarnation, member: member.ok_or(Malformed)?, format, known, proofs })
+        Ok(Self { incarnation, member: member.ok_or(Malformed)?, format, known, sparse, proofs })
     }
 }

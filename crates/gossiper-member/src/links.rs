@@ -1,22 +1,27 @@
 //! Which connection to each member a node keeps, and what it tells them about each other.
 //!
-//! Each pair of nodes has one connection. The host opens and closes them, and says how that went.
+//! A pair of nodes has at most one connection. In a small cluster, every pair has one. The host opens
+//! and closes them, and says how that went.
 
 mod dial;
+mod events;
+pub(crate) mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
-use gossiper_core::NodeId;
+use gossiper_core::{NodeId, Shape};
 
 use self::dial::Dial;
 pub use self::dial::Failure;
+pub use self::events::Event;
+use self::sparse::{MESH, MESH_MAX, OLD_MESH_MAX, Sparse};
 use crate::greeting::Greeting;
 use crate::members::{Key, Learned, Member, Members};
 use crate::past::Past;
 use crate::random::Random;
-use crate::record::FORMAT;
+use crate::record::{FORMAT, SPARSE};
 
 /// How often the node looks for members that have been unreachable for too long.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
@@ -53,6 +58,8 @@ pub enum Output {
         /// The records.
         members: Vec<Member>,
     },
+    /// Send a member [`Packet::Need`](crate::record::Packet::Need).
+    Need { to: NodeId, is_needed: bool },
 }
 
 /// Why a connection is closed. The number is part of the protocol.
@@ -68,6 +75,8 @@ pub enum Reason {
     SameName = 3,
     /// The other node can't read the cluster's messages.
     Outdated = 4,
+    /// The other node needs a full mesh, and the cluster is too large for that.
+    TooLarge = 5,
 }
 
 impl Reason {
@@ -78,25 +87,12 @@ impl Reason {
             Self::Outdated => {
                 "your version of gossiper can't read the messages of this cluster: upgrade it"
             }
+            Self::TooLarge => {
+                "this cluster has too many members for your version of gossiper: upgrade it"
+            }
             _ => "",
         }
     }
-}
-
-/// News about another member. `Known` comes first, `Left` last, and each `Up` is followed by a
-/// `Down`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Event {
-    /// A member has joined the list.
-    Known(NodeId),
-    /// A member has left the list.
-    Left(NodeId),
-    /// There is a connection to a member. If another one replaces it, it goes down in between.
-    Up(NodeId),
-    /// The member that has just come up runs version 0.2 or earlier, which answers no searches.
-    Outdated(NodeId),
-    /// There is no connection to a member anymore.
-    Down(NodeId),
 }
 
 /// The connection to a member.
@@ -112,6 +108,9 @@ struct Link {
     format: u64,
     /// Whether the node with the lower number has dialed.
     is_dialed_by_lower: bool,
+    /// Whether this node and the peer need it, as far as they have said.
+    is_needed: bool,
+    is_needed_there: bool,
 }
 
 impl Link {
@@ -134,6 +133,10 @@ pub struct Links {
     members: Members,
     links: BTreeMap<NodeId, Link>,
     dials: BTreeMap<Key, Dial>,
+    /// `None` in a full mesh.
+    sparse: Option<Sparse>,
+    /// The cluster's last shape, as far as this node knows.
+    was_sparse: bool,
     /// How long the last successful dial took.
     dial_time: Duration,
     /// The latest format of the cluster's messages.
@@ -148,6 +151,7 @@ pub struct Links {
     outputs: Vec<Output>,
     /// What [`events`](Self::events) has said: all members, and when their connections began.
     told: BTreeMap<NodeId, Option<(usize, Instant)>>,
+    told_shape: Shape,
     random: Random,
 }
 
@@ -160,6 +164,8 @@ impl Links {
             members: Members::new(me, stored, now),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
+            sparse: None,
+            was_sparse: false,
 
             dial_time: Duration::ZERO,
             required: 0,
@@ -170,8 +176,10 @@ impl Links {
             compare_after: COMPARE.0,
             outputs: Vec::new(),
             told: BTreeMap::new(),
+            told_shape: MESH,
             random: Random(seed),
         };
+        links.reshape(now);
         links.dial_members(now);
         links
     }
@@ -179,6 +187,8 @@ impl Links {
     /// Takes in what else the node knows from before its start.
     pub fn resume(&mut self, past: &Past, now: Instant) {
         self.members.resume(&past.absences);
+        self.was_sparse |= past.is_sparse;
+        self.reshape(now);
         self.require(past.required, now);
         self.dial_original(now);
     }
@@ -199,8 +209,9 @@ impl Links {
     #[must_use]
     pub fn greeting(&self) -> Greeting {
         let (incarnation, member) = (self.incarnation, self.members.me().clone());
-        let known = self.members.others().count() as u64 + 1;
-        Greeting { incarnation, member, format: FORMAT, known, proofs: Vec::new() }
+        let (known, sparse) =
+            (self.members.count() as u64, self.is_sparse().then(|| self.members.hash()));
+        Greeting { incarnation, member, format: FORMAT, known, sparse, proofs: Vec::new() }
     }
 
     /// Returns what the host must do now.
@@ -214,6 +225,7 @@ impl Links {
         self.next_dial()
             .map(|(at, _)| at)
             .into_iter()
+            .chain(self.sparse.as_ref().and_then(|sparse| sparse.plans_at))
             .fold(self.expires_at.min(self.compares_at), Instant::min)
     }
 
@@ -222,14 +234,18 @@ impl Links {
         if now >= self.expires_at {
             self.expires_at = now + EXPIRE_INTERVAL;
             let gone = self.members.expire(now);
-            self.tell_all(&gone);
+            self.tell_gone(&gone, now);
         }
         if now >= self.compares_at {
-            self.compare_after = (self.compare_after * 2).min(COMPARE.1);
+            self.compare_after =
+                if self.is_sparse() { COMPARE.1 } else { (self.compare_after * 2).min(COMPARE.1) };
             self.compares_at = now + self.compare_after;
             if let Some(to) = self.random_peers(1).pop() {
-                self.tell_everything(to);
+                self.tell_everything(to, now);
             }
+        }
+        if self.sparse.as_mut().and_then(|it| it.plans_at.take_if(|at| *at <= now)).is_some() {
+            self.plan(now);
         }
         self.dial_due(now);
     }
@@ -257,14 +273,25 @@ impl Links {
         is_dialer: bool,
         now: Instant,
     ) -> Result<NodeId, Reason> {
-        let Greeting { incarnation, member, format, known, .. } = greeting;
+        let Greeting { incarnation, member, format, known, sparse, .. } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
+        let is_new = self.members.get(&name).is_none_or(|known| known.has_left);
         if format < self.required {
-            self.note_refused(name);
-            return Err(Reason::Outdated);
+            return Err(self.refuse(name, Reason::Outdated));
+        } else if format < SPARSE && is_new && self.members.count() >= OLD_MESH_MAX {
+            return Err(self.refuse(name, Reason::TooLarge));
         }
         let is_dialed_by_lower = is_dialer == (self.members.me().number < number);
-        let link = Link { connection, since: now, key, incarnation, format, is_dialed_by_lower };
+        let link = Link {
+            connection,
+            since: now,
+            key,
+            incarnation,
+            format,
+            is_dialed_by_lower,
+            is_needed: true,
+            is_needed_there: true,
+        };
         let mut links = self.links.iter();
         let is_same =
             |other: NodeId| other == number && self.members.name_of(number) == Some(&name);
@@ -297,21 +324,38 @@ impl Links {
         }
         tracing::info!("connected to {name}");
         self.refused.remove(&name);
+        if self.links.is_empty() {
+            self.forget_failures();
+            if known > MESH_MAX.0 as u64 && format >= SPARSE {
+                self.was_sparse = sparse.is_some();
+            }
+        }
         self.links.insert(number, link);
         self.members.set_connected(number, true, now);
-        self.spread(&news, now);
+        self.reshape(now);
+        self.spread(news, None, now);
         self.end_dial(&name, key, is_dialer, now);
-        // A node that knows nearly as many learns the others on its way.
-        if known * 10 < self.members.others().count() as u64 * 9 {
-            self.tell_everything(number);
+        let lacks_records = if format >= SPARSE && (self.is_sparse() || sparse.is_some()) {
+            sparse != Some(self.members.hash())
+        } else {
+            // A node that knows nearly as many learns the others on its way.
+            known.saturating_mul(10) < self.members.others().count() as u64 * 9
+        };
+        if lacks_records {
+            self.tell_everything(number, now);
         }
         Ok(number)
     }
 
     /// A connection has ended.
     pub fn closed(&mut self, peer: NodeId, connection: usize, now: Instant) {
-        if self.links.get(&peer).is_some_and(|link| link.connection == connection) {
+        if let Some(&Link { key, is_needed, .. }) =
+            self.links.get(&peer).filter(|it| it.connection == connection)
+        {
             self.disconnect(peer, Reason::Closed, now);
+            if is_needed {
+                self.report_down(key, now);
+            }
         }
     }
 
@@ -320,6 +364,7 @@ impl Links {
             self.outputs.push(Output::Close { connection, reason });
             self.members.set_connected(peer, false, now);
             self.schedule(key, Duration::ZERO, now);
+            self.reshape(now);
         }
     }
 
@@ -347,23 +392,36 @@ impl Links {
                     .push(Output::Tell { to: member.number, members: vec![member.clone()] });
             }
         }
-        self.spread(&news, now);
+        self.spread(news, Some(from), now);
         refused
     }
 
-    fn spread(&mut self, news: &[Member], now: Instant) {
-        if !news.is_empty() {
-            (self.compare_after, self.compares_at) = (COMPARE.0, now + COMPARE.0);
-            for to in self.random_peers(FANOUT) {
-                self.outputs.push(Output::Tell { to, members: news.to_vec() });
-            }
-            self.dial_members(now);
+    fn spread(&mut self, news: Vec<Member>, from: Option<NodeId>, now: Instant) {
+        if news.is_empty() {
+            return;
         }
+        self.reshape(now);
+        if let Some(sparse) = &mut self.sparse {
+            // If this node has corrected its own record, that is news for the sender, too.
+            let me = self.members.me().number;
+            return sparse
+                .news
+                .extend(news.into_iter().map(|it| (it.name, from.filter(|_| it.number != me))));
+        }
+        (self.compare_after, self.compares_at) = (COMPARE.0, now + COMPARE.0);
+        for to in self.random_peers(FANOUT) {
+            self.outputs.push(Output::Tell { to, members: news.clone() });
+        }
+        self.dial_members(now);
     }
 
-    fn tell_everything(&mut self, to: NodeId) {
-        let members = self.members.records().cloned().collect();
-        self.outputs.push(Output::Tell { to, members });
+    fn tell_everything(&mut self, to: NodeId, now: Instant) {
+        self.outputs.push(Output::Tell { to, members: self.members.dated(now) });
+    }
+
+    fn tell_gone(&mut self, gone: &[Member], now: Instant) {
+        self.tell_all(gone);
+        self.reshape(now);
     }
 
     fn tell_all(&mut self, members: &[Member]) {
@@ -388,7 +446,7 @@ impl Links {
     /// Removes an unreachable member from the list. It rejoins if it comes back.
     pub fn forget(&mut self, name: &str, now: Instant) {
         let gone = self.members.remove(|status| status.member.name == name, now);
-        self.tell_all(&gone);
+        self.tell_gone(&gone, now);
     }
 
     /// From now on, no connections begin. The host closes those that there are.
@@ -417,58 +475,21 @@ impl Links {
         for number in outdated.map(|(&number, _)| number).collect::<Vec<_>>() {
             let name = self.members.name_of(number).unwrap_or_default().to_owned();
             self.disconnect(number, Reason::Outdated, now);
-            self.note_refused(name);
+            self.refuse(name, Reason::Outdated);
         }
         true
     }
 
     /// Says once that a member must be upgraded.
-    fn note_refused(&mut self, name: String) {
+    fn refuse(&mut self, name: String, reason: Reason) -> Reason {
         if self.refused.insert(name.clone()) {
-            tracing::warn!(
-                "{name} can't join, because its version of gossiper can't read the messages of this \
-                 cluster: upgrade it"
-            );
+            let why = match reason {
+                Reason::TooLarge => "needs a connection to each member",
+                _ => "can't read the messages of this cluster",
+            };
+            tracing::warn!("{name} can't join, because its version of gossiper {why}: upgrade it");
         }
-    }
-
-    /// Returns what has changed since the last call. Several changes of one member can become one.
-    pub fn events(&mut self) -> Vec<Event> {
-        let link = |number| self.links.get(&number).map(|link| (link.connection, link.since));
-        let others = self.members.others();
-        let now: BTreeMap<_, _> =
-            others.map(|member| (member.number, link(member.number))).collect();
-        let mut events = Vec::new();
-        for (&number, was_up) in &self.told {
-            let is_up = now.get(&number);
-            if was_up.is_some() && is_up != Some(was_up) {
-                events.push(Event::Down(number));
-            }
-            if is_up.is_none() {
-                events.push(Event::Left(number));
-            }
-        }
-        for (&number, is_up) in &now {
-            let was_up = self.told.get(&number);
-            if was_up.is_none() {
-                events.push(Event::Known(number));
-            }
-            if is_up.is_some() && was_up != Some(is_up) {
-                events.push(Event::Up(number));
-                events.extend((self.links[&number].format < 2).then_some(Event::Outdated(number)));
-            }
-        }
-        self.told = now;
-        events
-    }
-
-    /// The connections to members that the last [`events`](Self::events) have said to be up.
-    pub fn announced(&self) -> impl Iterator<Item = usize> {
-        let is_told = |number: &NodeId, link: &Link| {
-            self.told.get(number) == Some(&Some((link.connection, link.since)))
-        };
-        let told = self.links.iter().filter(move |&(number, link)| is_told(number, link));
-        told.map(|(_, link)| link.connection)
+        reason
     }
 }
 

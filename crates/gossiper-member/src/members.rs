@@ -5,12 +5,18 @@
 //! different one, it answers with a higher version.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gossiper_core::NodeId;
 
-use crate::fields::{self, Field, Malformed, Reader, put_with};
+use crate::fields::{self, put_with};
+use crate::random::hash;
+
+mod record;
+
+pub use record::{Absences, Key, Member, decode, encode, is_name, put, rename};
 
 /// The most bytes in a node's name.
 pub const NAME_MAX: usize = 64;
@@ -18,7 +24,7 @@ pub const NAME_MAX: usize = 64;
 /// The most bytes in `host:port`: a DNS name has up to 253.
 pub const HOST_MAX: usize = 260;
 
-/// A full mesh of more nodes would need too many connections long before the list is too large.
+/// The whole list must fit into memory, and into one entry of the store.
 const MEMBERS_MAX: usize = 10_000;
 
 /// The most addresses that a member tells others. A machine rarely has more networks.
@@ -36,118 +42,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// How many of its earlier numbers a member has. It gets another one when it loses its data.
 const FORMER_MAX: usize = 16;
 
-/// The public key of a member.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Key(pub [u8; 32]);
-
-/// Whether a node can have this name.
-#[must_use]
-pub fn is_name(name: &str) -> bool {
-    let is_fine = |char: char| !char.is_whitespace() && !char.is_control() && char != '@';
-    (1..=NAME_MAX).contains(&name.len()) && name.chars().all(is_fine)
-}
-
-/// The record of a member. The order decides between two of them: versions come first, and the rest
-/// makes sure that all nodes choose alike.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Member {
-    pub version: u64,
-    pub name: String,
-    pub number: NodeId,
-    pub key: Key,
-    /// `host:port`, or the address of a relay.
-    pub addresses: Vec<String>,
-    pub has_left: bool,
-    /// Its earlier numbers. Some messages still have them.
-    pub former: Vec<NodeId>,
-}
-
-impl Member {
-    pub fn put(&self, out: &mut Vec<u8>) {
-        fields::put(out, 1, self.version);
-        put_with(out, 2, |out| out.extend_from_slice(self.name.as_bytes()));
-        fields::put(out, 3, self.number.0);
-        put_with(out, 4, |out| out.extend_from_slice(&self.key.0));
-        for address in &self.addresses {
-            put_with(out, 5, |out| out.extend_from_slice(address.as_bytes()));
-        }
-        if self.has_left {
-            fields::put(out, 6, 1);
-        }
-        self.former.iter().for_each(|number| fields::put(out, 7, number.0));
-    }
-
-    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
-        let (mut version, mut number, mut has_left) = (0, NodeId::GUEST, false);
-        let (mut name, mut key) = (String::new(), None);
-        let (mut addresses, mut former) = (Vec::new(), Vec::new());
-        while !reader.is_empty() {
-            match reader.field()? {
-                Field::Number(1, value) => version = value,
-                Field::Bytes(2, text) => name = text.text()?,
-                Field::Number(3, value) => number = NodeId(value),
-                Field::Bytes(4, mut bytes) => key = Some(Key(bytes.array()?)),
-                Field::Bytes(5, text) => addresses.push(text.text()?),
-                Field::Number(6, value) => has_left = value != 0,
-                Field::Number(7, value) => former.push(NodeId(value)),
-                _ => {}
-            }
-        }
-        let key = key.ok_or(Malformed)?;
-        let is_valid = is_name(&name)
-            && number != NodeId::GUEST
-            && addresses.len() <= ADDRESSES_MAX
-            && former.len() <= FORMER_MAX
-            && addresses.iter().all(|address| address.len() <= HOST_MAX);
-        let member = Self { version, name, number, key, addresses, has_left, former };
-        if is_valid { Ok(member) } else { Err(Malformed) }
-    }
-}
-
-/// Writes records, one field for each.
-pub fn put(out: &mut Vec<u8>, members: &[Member]) {
-    members.iter().for_each(|member| put_with(out, 1, |out| member.put(out)));
-}
-
-/// The member list as it is on disk.
-pub fn encode(members: &[Member]) -> Vec<u8> {
-    let mut out = Vec::new();
-    put(&mut out, members);
-    out
-}
-
-/// For how many hours members have been unreachable or gone. Restarts must not reset that.
-pub type Absences = BTreeMap<String, u32>;
-
-/// Reads records. On disk, each one can be followed by the member's absence.
-pub fn decode(bytes: Bytes) -> Result<(Vec<Member>, Absences), Malformed> {
-    let (mut reader, mut members, mut absences) = (Reader(bytes), Vec::new(), Absences::new());
-    while !reader.is_empty() {
-        match (reader.field()?, members.last()) {
-            (Field::Bytes(1, member), _) => members.push(Member::take(member)?),
-            (Field::Number(2, hours), Some(last)) => {
-                _ = absences.insert(last.name.clone(), hours as u32)
-            }
-            _ => {}
-        }
-    }
-    Ok((members, absences))
-}
-
-/// This node has another name and number now. Its old name leaves the list. If a node of that name
-/// still runs, it corrects that like any wrong record.
-pub fn rename(stored: &mut Vec<Member>, old: NodeId, name: &str, number: NodeId) {
-    let Some(own) = stored.iter_mut().find(|member| member.number == old) else { return };
-    tracing::info!("this node was called {}, and is now called {name}", own.name);
-    // Others may know later versions than this folder, even from a renamed copy. The new number grows
-    // with the time.
-    own.version = own.version.saturating_add(1 << 20).max(number.0 >> 12);
-    let new = Member { name: name.to_owned(), number, former: vec![old], ..own.clone() };
-    own.has_left = true;
-    stored.retain(|member| member.name != name);
-    stored.push(new);
-}
-
 /// A member, as this node sees it.
 #[derive(Clone, Copy, Debug)]
 pub struct Status<'a> {
@@ -155,7 +49,9 @@ pub struct Status<'a> {
     pub member: &'a Member,
     /// Whether this node has a connection to it.
     pub is_connected: bool,
-    /// Since when this node has had a connection to it, or none.
+    /// Whether it is connected, or up by what other members say.
+    pub is_up: bool,
+    /// Since when it has been up, or down.
     pub since: Instant,
 }
 
@@ -176,7 +72,18 @@ pub enum Learned {
 struct Entry {
     member: Member,
     is_connected: bool,
+    is_up: bool,
     since: Instant,
+}
+
+impl Entry {
+    fn update(&mut self, has_hearsay: bool, now: Instant) {
+        let is_up =
+            self.is_connected || has_hearsay && !self.member.is_down && !self.member.has_left;
+        if self.is_up != is_up {
+            (self.is_up, self.since) = (is_up, now);
+        }
+    }
 }
 
 /// All members, with this node.
@@ -186,13 +93,21 @@ pub struct Members {
     by_name: BTreeMap<String, Entry>,
     /// The names of all members that haven't left.
     names: BTreeMap<NodeId, String>,
+    /// Whether other members would say so if one was down.
+    has_hearsay: bool,
+    changes: u64,
 }
 
 impl Members {
     /// `stored` is the list from before a restart.
     pub fn new(me: Member, stored: Vec<Member>, now: Instant) -> Self {
-        let mut members =
-            Self { me: String::new(), by_name: BTreeMap::new(), names: BTreeMap::new() };
+        let mut members = Self {
+            me: String::new(),
+            by_name: BTreeMap::new(),
+            names: BTreeMap::new(),
+            has_hearsay: false,
+            changes: 0,
+        };
         stored.into_iter().for_each(|member| members.insert(member, now));
         members.me.clone_from(&me.name);
         let number = me.number;
@@ -212,9 +127,9 @@ impl Members {
     /// The list for the disk.
     pub fn encode(&self, now: Instant) -> Bytes {
         let mut out = Vec::new();
-        for Entry { member, is_connected, since } in self.by_name.values() {
+        for Entry { member, is_up, since, .. } in self.by_name.values() {
             put_with(&mut out, 1, |out| member.put(out));
-            if !is_connected && now - *since >= HOUR {
+            if !is_up && now - *since >= HOUR {
                 fields::put(&mut out, 2, (now - *since).as_secs() / HOUR.as_secs());
             }
         }
@@ -250,15 +165,55 @@ impl Members {
     /// All members, with this node.
     pub fn status(&self) -> impl Iterator<Item = Status<'_>> {
         let entries = self.by_name.values().filter(|entry| !entry.member.has_left);
-        entries.map(|&Entry { ref member, is_connected, since }| Status {
+        entries.map(|&Entry { ref member, is_connected, is_up, since }| Status {
             member,
             is_connected,
+            is_up,
             since,
         })
     }
 
+    /// How many members there are, with this node.
+    pub fn count(&self) -> usize {
+        self.names.len()
+    }
+
+    /// How often a record has changed.
+    pub fn changes(&self) -> u64 {
+        self.changes
+    }
+
+    /// The record with this name, even if its member has left.
+    pub fn get(&self, name: &str) -> Option<&Member> {
+        self.by_name.get(name).map(|entry| &entry.member)
+    }
+
+    /// All records, for a peer that may not know since when members have been down.
+    pub fn dated(&self, now: Instant) -> Vec<Member> {
+        let down_s = |it: &Entry| {
+            if it.member.is_down && !it.is_up { (now - it.since).as_secs() as u32 } else { 0 }
+        };
+        self.by_name.values().map(|it| Member { down_s: down_s(it), ..it.member.clone() }).collect()
+    }
+
+    /// Two lists with the same hash agree on all members that haven't left.
+    pub fn hash(&self) -> u64 {
+        let hash = |it: &Member| hash(it.number.0, it.version << 1 | u64::from(it.is_down));
+        self.status().map(|status| hash(status.member)).fold(0, u64::wrapping_add)
+    }
+
+    /// Says whether members count as up unless their records say otherwise.
+    pub fn set_hearsay(&mut self, has_hearsay: bool, now: Instant) {
+        if mem::replace(&mut self.has_hearsay, has_hearsay) != has_hearsay {
+            self.by_name.values_mut().for_each(|entry| entry.update(has_hearsay, now));
+        }
+    }
+
     /// The name of the member that has or had this number, even if it has left.
     pub fn name_of(&self, number: NodeId) -> Option<&str> {
+        if let Some(name) = self.names.get(&number) {
+            return Some(name);
+        }
         let member = self.records().find(|member| member.number == number);
         let member = member.or_else(|| self.records().find(|it| it.former.contains(&number)))?;
         Some(&member.name)
@@ -270,7 +225,8 @@ impl Members {
     }
 
     /// Takes in a record that any member has sent.
-    pub fn learn(&mut self, record: Member, now: Instant) -> Learned {
+    pub fn learn(&mut self, mut record: Member, now: Instant) -> Learned {
+        let absence = Duration::from_secs(mem::take(&mut record.down_s).into());
         if let Some(Entry { member: known, .. }) = self.by_name.get_mut(&record.name) {
             if *known == record {
                 return Learned::Nothing;
@@ -291,6 +247,7 @@ impl Members {
                     };
                     known.version = higher;
                 }
+                self.changes += 1;
                 return Learned::News(known.clone());
             }
         } else if record.has_left {
@@ -305,7 +262,7 @@ impl Members {
         if !record.has_left && owner.is_none() {
             self.notice_copy(&record);
         }
-        self.insert(record.clone(), now);
+        self.insert(record.clone(), now.checked_sub(absence).unwrap_or(now));
         Learned::News(record)
     }
 
@@ -352,6 +309,7 @@ impl Members {
         let entry = self.by_name.entry(record.name.clone()).or_insert_with(|| Entry {
             member: Member { has_left: true, ..record.clone() },
             is_connected: false,
+            is_up: false,
             since: now,
         });
         if !entry.member.has_left {
@@ -367,15 +325,16 @@ impl Members {
             entry.since = now;
         }
         entry.member = record;
+        entry.update(self.has_hearsay, now);
+        self.changes += 1;
     }
 
     /// Notes that a connection to a member has started or ended.
     pub fn set_connected(&mut self, number: NodeId, is_connected: bool, now: Instant) {
         // A member that leaves is no longer in `names` when its connections close.
-        if let Some(entry) = self.by_name.values_mut().find(|entry| entry.member.number == number)
-            && entry.is_connected != is_connected
-        {
-            (entry.is_connected, entry.since) = (is_connected, now);
+        if let Some(entry) = self.by_name.values_mut().find(|entry| entry.member.number == number) {
+            entry.is_connected = is_connected;
+            entry.update(self.has_hearsay, now);
         }
     }
 
@@ -389,11 +348,12 @@ impl Members {
 
     /// Removes some of the unreachable members. Returns their records, which the others should get.
     pub fn remove(&mut self, goes: impl Fn(&Status<'_>) -> bool, now: Instant) -> Vec<Member> {
-        let over = self.status().filter(|status| !status.is_connected && goes(status));
+        let over = self.status().filter(|status| !status.is_up && goes(status));
         let gone: Vec<Member> = over
             .map(|Status { member, .. }| Member {
                 version: member.version.saturating_add(1),
                 has_left: true,
+                is_down: false,
                 ..member.clone()
             })
             .collect();
@@ -403,136 +363,4 @@ impl Members {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn member(name: &str, number: u64) -> Member {
-        let key = Key([name.as_bytes()[0]; 32]);
-        let (name, number) = (name.to_owned(), NodeId(number));
-        let (addresses, former) = (Vec::new(), Vec::new());
-        Member { version: 1, name, number, key, addresses, has_left: false, former }
-    }
-
-    fn list(names: &[(&str, u64)]) -> Members {
-        let all: Vec<Member> = names.iter().map(|&(name, number)| member(name, number)).collect();
-        Members::new(all[0].clone(), all, Instant::now())
-    }
-
-    fn records(members: &Members) -> Vec<Member> {
-        members.records().cloned().collect()
-    }
-
-    #[test]
-    fn the_highest_version_wins_and_goes_on_to_others() {
-        let now = Instant::now();
-        let mut a = list(&[("a", 1), ("b", 2)]);
-        let moved = Member { version: 2, addresses: vec!["b:2".to_owned()], ..member("b", 2) };
-        assert_eq!(a.learn(moved.clone(), now), Learned::News(moved.clone()));
-        assert_eq!(a.learn(moved.clone(), now), Learned::Nothing);
-        assert_eq!(a.learn(member("b", 2), now), Learned::Less(moved));
-    }
-
-    #[test]
-    fn lists_become_equal_whatever_the_order() {
-        let now = Instant::now();
-        // Two members have removed c at the same time, and a third one knows its new address.
-        let gone = Member { version: 2, has_left: true, ..member("c", 3) };
-        let moved = Member { version: 2, addresses: vec!["c:3".to_owned()], ..member("c", 3) };
-        let (mut a, mut b) = (list(&[("a", 1), ("c", 3)]), list(&[("a", 1), ("c", 3)]));
-        a.learn(gone.clone(), now);
-        a.learn(moved.clone(), now);
-        b.learn(moved, now);
-        b.learn(gone, now);
-        assert_eq!(records(&a), records(&b));
-    }
-
-    #[test]
-    fn a_member_corrects_wrong_records_of_itself() {
-        let now = Instant::now();
-        let mut a = list(&[("a", 1)]);
-        let wrong = Member { version: 7, has_left: true, ..member("a", 1) };
-        let right = Member { version: 8, ..member("a", 1) };
-        assert_eq!(a.learn(wrong, now), Learned::News(right.clone()));
-        assert_eq!(a.learn(Member { version: 9, ..right }, now), Learned::News(a.me().clone()));
-        assert_eq!(a.me().version, 9, "nothing to correct, so it takes the version as it is");
-    }
-
-    #[test]
-    fn a_member_that_lost_its_data_replaces_its_old_number() {
-        let now = Instant::now();
-        let mut a = list(&[("a", 1)]);
-        a.learn(Member { version: 5, ..member("b", 2) }, now);
-        let back = Member { version: 6, former: vec![NodeId(2)], ..member("b", 3) };
-        assert_eq!(a.learn_first_hand(member("b", 3), now), Learned::News(back));
-        assert_eq!(a.others().map(|other| other.number).collect::<Vec<_>>(), [NodeId(3)]);
-        assert_ne!(a.learn(member("c", 2), now), Learned::Refused, "the old number is free");
-    }
-
-    #[test]
-    fn two_members_cannot_have_the_same_number() {
-        let mut a = list(&[("a", 1), ("b", 2)]);
-        assert_eq!(a.learn(member("c", 2), Instant::now()), Learned::Refused);
-        assert_eq!(a.learn(member("c", 1), Instant::now()), Learned::Refused);
-    }
-
-    #[test]
-    fn a_restart_with_the_same_record_is_no_news() {
-        let mut stored = records(&list(&[("a", 1), ("b", 2)]));
-        stored[0].version = 5;
-        let stored = decode(encode(&stored).into()).unwrap().0;
-        let a = Members::new(member("a", 1), stored.clone(), Instant::now());
-        assert_eq!(records(&a), stored);
-    }
-
-    #[test]
-    fn an_unreachable_member_is_removed_after_a_day_and_forgotten_after_a_month() {
-        let start = Instant::now();
-        let mut a = list(&[("a", 1), ("b", 2), ("c", 3)]);
-        a.set_connected(NodeId(3), true, start);
-        assert_eq!(a.expire(start + REMOVED_AFTER / 2), []);
-        let removed = start + REMOVED_AFTER * 2;
-        let gone = Member { version: 2, has_left: true, ..member("b", 2) };
-        assert_eq!(a.expire(removed), [gone]);
-        assert_eq!(a.others().map(|other| &*other.name).collect::<Vec<_>>(), ["c"]);
-        assert_eq!(a.expire(removed + FORGOTTEN_AFTER), []);
-        assert_eq!(records(&a), [member("a", 1), member("c", 3)]);
-    }
-
-    #[test]
-    fn a_connection_ends_even_if_news_of_its_member_comes_first() {
-        let start = Instant::now();
-        let mut a = list(&[("a", 1), ("b", 2), ("c", 3)]);
-        [2, 3].into_iter().for_each(|number| a.set_connected(NodeId(number), true, start));
-        // b has lost its data, and c has left.
-        a.learn(Member { version: 2, ..member("b", 4) }, start);
-        a.learn(Member { version: 2, has_left: true, ..member("c", 3) }, start);
-        [2, 3].into_iter().for_each(|number| a.set_connected(NodeId(number), false, start));
-        let status = a.status().map(|status| (&*status.member.name, status.is_connected));
-        assert_eq!(status.collect::<Vec<_>>(), [("a", true), ("b", false)]);
-        a.expire(start + FORGOTTEN_AFTER);
-        assert!(records(&a).iter().all(|member| member.name != "c"));
-    }
-
-    #[test]
-    fn a_full_list_refuses_newcomers() {
-        let now = Instant::now();
-        let mut a = list(&[("a", 1)]);
-        for number in 2..=MEMBERS_MAX as u64 {
-            let newcomer = Member { name: number.to_string(), ..member("b", number) };
-            assert!(matches!(a.learn(newcomer, now), Learned::News(_)));
-        }
-        assert_eq!(a.learn(member("b", 0), now), Learned::Refused);
-    }
-
-    #[test]
-    fn an_absence_adds_up_across_restarts() {
-        let (mut a, mut now) = (list(&[("a", 1), ("b", 2)]), Instant::now());
-        for removed in [0, 0, 1] {
-            now += 9 * HOUR;
-            let (stored, absences) = decode(a.encode(now)).unwrap();
-            a = Members::new(member("a", 1), stored, now);
-            a.resume(&absences);
-            assert_eq!(a.expire(now).len(), removed);
-        }
-    }
-}
+mod tests;

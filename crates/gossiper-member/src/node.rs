@@ -20,10 +20,11 @@ use tokio::sync::{mpsc, oneshot};
 use crate::codec::DIGEST_MAX;
 use crate::commit::{Backlog, Batch, Committer, Publisher, Task};
 use crate::links::Event;
+use crate::links::sparse::{MESH, MESH_MAX};
 use crate::log::{Log, Source};
 use crate::meaning::Meaning;
 use crate::members::Members;
-use crate::past::{MEMBERS, Past, REQUIRED};
+use crate::past::{MEMBERS, Past, REQUIRED, SPARSE};
 use crate::record::{Packet, Record};
 use crate::time::{Clock, Now};
 use crate::writer::Gone;
@@ -33,6 +34,7 @@ mod change;
 mod lag;
 mod publish;
 mod reach;
+mod relay;
 mod search;
 
 pub use catch_up::Waiter;
@@ -90,7 +92,8 @@ pub enum Input {
     /// The application waits until the node has caught up.
     CatchUp(Waiter),
     /// The application wants to know which members have a message. Each answers as soon as it has it.
-    Ask { id: RumorId, holders: mpsc::UnboundedSender<NodeId> },
+    /// It needs `count` answers.
+    Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
     /// It is the time that [`Node::next_wakeup`] returned.
     Wakeup,
 }
@@ -139,6 +142,11 @@ pub struct Node {
     fresh: VecDeque<Record>,
     first_fresh: usize,
     peers: BTreeMap<NodeId, Peer>,
+    /// Whether these are only some of the members.
+    is_sparse: bool,
+    /// The member list for the disk, and after how many changes it was encoded.
+    list: (Bytes, u64),
+    relay: relay::Relay,
     last_query: u64,
     own: publish::Own,
     reach: reach::Reach,
@@ -196,6 +204,9 @@ impl Node {
 
             fresh: VecDeque::new(),
             peers: BTreeMap::new(),
+            is_sparse: false,
+            list: (Bytes::new(), 0),
+            relay: relay::Relay::default(),
             own: publish::Own::new(&past.name, past.incarnation, clock.ahead_ms(now)),
             reach: reach::Reach::default(),
             search: search::Search::default(),
@@ -207,7 +218,10 @@ impl Node {
         // A topology with a cycle makes the nodes compute a tree.
         node.pass(core::Input::Topology(Topology::own_links(me, &[], true)), []);
         let members = past.members.iter().filter(|it| !it.has_left && it.number != me);
-        members.for_each(|member| node.on_member(Event::Known(member.number)));
+        if members.clone().count() < MESH_MAX.0 {
+            members.for_each(|member| node.on_member(Event::Known(member.number)));
+        }
+        node.core.set_shape(MESH);
         node
     }
 
@@ -233,12 +247,14 @@ impl Node {
             }
             Input::Lags(answer) => self.ask_counts(answer),
             Input::CatchUp(waiter) => self.catch_ups.push(catch_up::CatchUp::new(waiter)),
-            Input::Ask { id, holders } => self.ask(id, holders),
+            Input::Ask { id, count, holders } => self.ask(id, count, holders),
             Input::Wakeup => {
                 self.pass(core::Input::Wakeup, []);
+                self.relay_answers();
                 if now.at - self.ticked >= TICK {
                     self.ticked = now.at;
                     self.ask_again();
+                    self.forget_routes();
                     self.settle_changes();
                     self.answer_lags();
                     self.publish_again();
@@ -258,7 +274,8 @@ impl Node {
     /// [`submit`](Self::submit).
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
-        Some(self.started + (self.core.next_wakeup()? - core::Instant::START))
+        let core = self.core.next_wakeup().map(|at| self.started + (at - core::Instant::START));
+        core.into_iter().chain(self.relay.sends_at).min()
     }
 
     /// Whether the host must call [`submit`](Self::submit) now.
@@ -293,8 +310,12 @@ impl Node {
 
     /// Stores the member list. The host calls this at the start, once a second, and at the end.
     pub fn store_members(&mut self, members: &Members) {
-        self.batch.notes.push((MEMBERS, members.encode(self.now.at)));
-        if self.swept.is_none_or(|at| self.now.at - at >= SWEEP) {
+        let is_due = self.swept.is_none_or(|at| self.now.at - at >= SWEEP);
+        if is_due || self.list.1 != members.changes() {
+            self.list = (members.encode(self.now.at), members.changes());
+        }
+        self.batch.notes.push((MEMBERS, self.list.0.clone()));
+        if is_due {
             self.swept = Some(self.now.at);
             self.sweep(members);
         }
@@ -344,6 +365,13 @@ impl Node {
         let since = self.now.at;
         let peer = |is_up, is_outdated| Peer { is_up, since, is_outdated };
         match event {
+            Event::Shape(shape) => {
+                self.is_sparse = shape.is_sparse();
+                self.batch
+                    .notes
+                    .push((SPARSE, Bytes::from_static(if self.is_sparse { &[1] } else { &[] })));
+                self.core.set_shape(shape);
+            }
             Event::Known(number) => {
                 self.on_count(number, u64::MAX, false);
                 self.peers.insert(number, peer(false, false));
@@ -384,7 +412,11 @@ impl Node {
                 self.carry_out([]);
             }
             Packet::Count { count, asks } => self.on_count(from, count, asks),
-            Packet::Members(_) | Packet::Proofs(_) => {}
+            Packet::Flood { origin, number, question } => {
+                self.on_flood(from, origin, number, question)
+            }
+            Packet::Answers { to, answers } => self.on_answers(to, answers),
+            Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) => {}
         }
     }
 

@@ -17,6 +17,8 @@ const NUMBER: &str = "number";
 const NAME: &str = "name";
 /// The note with the member list.
 pub(crate) const MEMBERS: &str = "members";
+/// The note that says that the node connects to only some members.
+pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
@@ -31,6 +33,7 @@ pub struct Past {
     /// The last member list.
     pub members: Vec<Member>,
     pub absences: Absences,
+    pub is_sparse: bool,
     /// See [`Links::require`](crate::links::Links::require).
     pub required: u64,
     held: Vec<StreamDigest>,
@@ -56,7 +59,18 @@ impl Past {
         writer.commit_notes()?;
         let (required, held) = (writer.number(REQUIRED)?.unwrap_or(0), writer.held());
         let name = name.to_owned();
-        Ok(Self { name, number, incarnation, members, absences, required, held, evicted_ms })
+        let is_sparse = writer.note(SPARSE).is_some();
+        Ok(Self {
+            name,
+            number,
+            incarnation,
+            members,
+            absences,
+            is_sparse,
+            required,
+            held,
+            evicted_ms,
+        })
     }
 
     /// Gives the core what is on disk.

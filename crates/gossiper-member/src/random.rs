@@ -27,3 +27,10 @@ impl Random {
         f64::from(self.bits()) / f64::from(1u32 << 31)
     }
 }
+
+/// Hashes two numbers, with the finalizer of SplitMix64. Nodes of all versions must agree on it.
+pub fn hash(number: u64, salt: u64) -> u64 {
+    let mix = |bits: u64, shift: u32, factor| (bits ^ bits >> shift).wrapping_mul(factor);
+    let bits = number.wrapping_add(salt.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    mix(mix(mix(bits, 30, 0xbf58_476d_1ce4_e5b9), 27, 0x94d0_49bb_1331_11eb), 31, 1)
+}

@@ -3,7 +3,7 @@
 use std::str;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use gossiper_core::{Frame, RumorId, StreamDigest};
+use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
 use crate::fields::{Malformed, Reader};
 use crate::log::Source;
@@ -32,7 +32,10 @@ const SHARED_MAX: (usize, usize) = (512, 32);
 /// | 0 | messages without fields |
 /// | 1 | how to skip fields |
 /// | 2 | each [`Meaning`], and the packets from [`Packet::Proofs`] on |
-pub const FORMAT: u64 = 2;
+/// | 3 | the packets from [`Packet::Need`] on; no message needs it |
+pub const FORMAT: u64 = 3;
+/// From this format on, a member doesn't need a full mesh.
+pub const SPARSE: u64 = 3;
 
 /// The last message that a publisher sent before its restart. The first one after it says so, because
 /// it must not overtake the others.
@@ -267,6 +270,12 @@ pub enum Packet {
     Searched { query: u64, has_any: bool, has_evicted: bool },
     /// The sender wants the receiver's last message of each of these, to compare it with its own.
     Repeat(Vec<StreamDigest>),
+    /// Whether the sender needs this connection. It does until it says otherwise.
+    Need(bool),
+    /// A question for all members. Later ones of the same origin have higher numbers.
+    Flood { origin: NodeId, number: (u64, u64), question: Box<Packet> },
+    /// Answers on their way back to that origin, each with its sender.
+    Answers { to: NodeId, answers: Vec<(NodeId, Packet)> },
 }
 
 #[cfg(test)]

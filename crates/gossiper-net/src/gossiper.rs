@@ -1,10 +1,10 @@
 //! The handle that applications use.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use gossiper_core::NodeId;
 use gossiper_member::commit::Backlog;
 use gossiper_member::log::Log;
 use gossiper_member::node::{Input, Waiter};
@@ -104,16 +104,14 @@ impl Gossiper {
     /// passed. Members that join in the meantime count.
     pub async fn reach(&self, id: MessageId, count: usize, time: Duration) -> Reach {
         let (holders_in, mut holders) = mpsc::unbounded_channel();
-        let mut at: Vec<NodeId> = Vec::new();
-        let ask = Command::Input(Input::Ask { id: id.0, holders: holders_in }, None);
+        let mut at = BTreeSet::new();
+        let ask = Command::Input(Input::Ask { id: id.0, count, holders: holders_in }, None);
         let asking = async {
             if self.command(ask).is_ok() {
                 while at.len() < count
                     && let Some(holder) = holders.recv().await
                 {
-                    if !at.contains(&holder) {
-                        at.push(holder);
-                    }
+                    at.insert(holder);
                 }
             }
         };
@@ -126,6 +124,7 @@ impl Gossiper {
 
     /// Waits until this node has everything that each member had that it can reach, and returns their
     /// names. If there are none, its values may be out of date. A member has five seconds to connect.
+    /// In a large cluster, only members with a [direct](MemberStatus::is_direct) connection count.
     ///
     /// # Errors
     ///

@@ -47,7 +47,7 @@
 //! | a payload | 1 MiB, or up to 8 MiB with [`Builder::payload_max`] |
 //! | a topic's name | 255 bytes; topics needn't be created |
 //! | history | by age, count, and size: [`Retention`] |
-//! | members | about a hundred, as each node connects to every other |
+//! | members | 10,000; above 80, each node connects to only a few others |
 //! | a key, or the name of a request or a reader | 1,024 bytes |
 //!
 //! [`Stats`] counts everything that a node drops.

@@ -1,4 +1,4 @@
-//! The connections to all other members.
+//! The connections to other members.
 //!
 //! [`gossiper_member::links`] decides which there are. Here, they are opened, used, and closed. Each
 //! has one stream in each direction. No task holds the lock while waiting.
@@ -68,7 +68,7 @@ pub(crate) enum LinkEvent {
     },
 }
 
-/// The connections to all other members. They are closed when the receiver of the events is dropped.
+/// The connections to other members. They are closed when the receiver of the events is dropped.
 #[derive(Clone)]
 pub(crate) struct Links(Arc<Inner>);
 
@@ -106,8 +106,7 @@ impl Links {
     ) -> Self {
         let Me { name, number, incarnation, addresses: given } = me;
         let addresses = advertised(&given, &endpoint.addr());
-        let (key, former) = (to_key(&endpoint.id()), Vec::new());
-        let me = Member { version: 1, name, number, key, addresses, has_left: false, former };
+        let me = Member::new(name, number, to_key(&endpoint.id()), addresses);
         // Without randomness, nodes only dial each other at the same time more often.
         let seed = getrandom::u64().unwrap_or(incarnation);
         let links = links::Links::new(me, incarnation, stored, seed, Instant::now());
@@ -148,6 +147,9 @@ impl Links {
                     if let Some(wire) = state.wires.remove(&connection) {
                         close(&wire.connection, reason);
                     }
+                }
+                Output::Need { to, is_needed } => {
+                    _ = state.wire(to).map(|wire| wire.send(Packet::Need(is_needed)))
                 }
                 Output::Tell { to, members } => {
                     if let Some(wire) = state.wire(to) {

@@ -21,16 +21,20 @@ pub struct MemberStatus {
     pub(crate) number: NodeId,
     /// Where others find it.
     pub addresses: Vec<String>,
-    /// Whether this node has a connection to it.
+    /// Whether it is up: this node has a connection to it, or, in a large cluster, other members have.
     pub is_connected: bool,
-    /// Since when this node has had a connection to it, or none.
+    /// Whether this node itself has a connection to it, or is this member.
+    pub is_direct: bool,
+    /// Since when it has been up or down, as far as this node knows.
     pub since: Instant,
 }
 
 impl From<Status<'_>> for MemberStatus {
-    fn from(Status { member, is_connected, since }: Status<'_>) -> Self {
+    fn from(
+        Status { member, is_connected: is_direct, is_up: is_connected, since }: Status<'_>,
+    ) -> Self {
         let (name, number) = (member.name.clone(), member.number);
-        Self { name, number, addresses: member.addresses.clone(), is_connected, since }
+        Self { name, number, addresses: member.addresses.clone(), is_connected, is_direct, since }
     }
 }
 
@@ -90,7 +94,8 @@ impl Gossiper {
 
     /// Asks the members about how many of this node's messages each one lacks. For one that doesn't
     /// answer within two seconds, this includes all that have come since its last answer, or since this
-    /// node's start. Members of version 0.2 or earlier are left out.
+    /// node's start. Members of version 0.2 or earlier are left out. So are, in a large cluster,
+    /// those without a [direct](MemberStatus::is_direct) connection.
     ///
     /// # Errors
     ///
@@ -125,7 +130,11 @@ impl MemberEvents {
                 self.ready.extend(change.map(|change| (change, member.clone())));
                 self.known.insert(member.name.clone(), member);
             }
-            let left = gone.into_values().map(|it| MemberStatus { is_connected: false, ..it });
+            let left = gone.into_values().map(|it| MemberStatus {
+                is_connected: false,
+                is_direct: false,
+                ..it
+            });
             self.ready.extend(left.map(|member| (MemberChange::Left, member)));
             if self.ready.is_empty() {
                 tokio::select! {

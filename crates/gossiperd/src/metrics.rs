@@ -37,7 +37,10 @@ impl Metrics {
         self.gauge("gossiper_members_connected", help, connected as u64);
         let help = "Messages that this node has and a member lacks.";
         self.gauges("gossiper_member_behind", help, "member", behind);
-        let others = members.into_iter().filter(|member| member.name != gossiper.name());
+        // A thousand nodes must not have a million series.
+        let others = members
+            .into_iter()
+            .filter(|it| it.name != gossiper.name() && (it.is_direct || !it.is_connected));
         let times = others
             .map(|it| (it.name, if it.is_connected { 0 } else { it.since.elapsed().as_secs() }));
         let help = "Time since the last contact with a member; 0 while it is connected.";

@@ -6,6 +6,7 @@
 mod computed;
 mod given;
 mod own_tree;
+mod shape;
 
 use alloc::vec::Vec;
 
@@ -13,6 +14,8 @@ pub(crate) use computed::Computed;
 pub use computed::TREE_CHILDREN_MAX;
 pub use given::Topology;
 pub(crate) use own_tree::{LARGE, OwnTree};
+pub use shape::Shape;
+pub(crate) use shape::sparse_place;
 
 use crate::NodeId;
 use crate::members::Roster;

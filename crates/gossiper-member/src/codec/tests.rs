@@ -86,6 +86,8 @@ fn member() -> impl Strategy<Value = Member> {
                 addresses,
                 has_left,
                 former: vec![NodeId(7)],
+                is_down: version % 3 > 0,
+                down_s: (version % 3) as u32,
             }
         },
     )
@@ -107,6 +109,12 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Searched { query, has_any, has_evicted }
         }),
         1 => vec(digest(), 0..3).prop_map(Packet::Repeat),
+        1 => any::<bool>().prop_map(Packet::Need),
+        1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {
+            Packet::Flood { origin: id.origin, number, question: Box::new(Packet::Ask { query: 1, id }) }
+        }),
+        1 => vec(any::<u64>().prop_map(|query| (NodeId(!query), Packet::Has { query })), 0..3)
+            .prop_map(|answers| Packet::Answers { to: NodeId(3), answers }),
     ]
 }
 

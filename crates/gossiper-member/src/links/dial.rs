@@ -1,10 +1,11 @@
 //! Which nodes this one dials, and when.
 
 use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
 use std::time::{Duration, Instant};
 
 use super::{Links, Output, Reason};
-use crate::members::Key;
+use crate::members::{Key, Learned, Member, Members};
 
 /// How long a node waits before it dials. The one with the higher number lets the other one try
 /// first. After each failure, the time doubles.
@@ -21,6 +22,9 @@ const PATIENCE: Duration = Duration::from_millis(200);
 const DIAL_TIME_MAX: Duration = Duration::from_millis(500);
 /// A member that is away for less than this is probably restarting. It is a guess.
 const RESTART_TIME: Duration = Duration::from_secs(60);
+
+/// How many members a node tries at once that it can't reach, although the others can.
+const DOUBTED_MAX: usize = 4;
 
 /// Why dialing a node has failed.
 #[derive(Clone, Debug)]
@@ -49,6 +53,16 @@ pub(super) struct Dial {
     failing_since: Option<Instant>,
     /// Whether the log has had a warning since the last connection.
     has_warned: bool,
+    /// In a large cluster: the node isn't needed at the moment.
+    is_spare: bool,
+    /// After how many failures this node next says that the member is down.
+    reports_at: u32,
+}
+
+impl Dial {
+    fn member<'a>(&self, key: Key, members: &'a Members) -> Option<&'a Member> {
+        members.get(self.name.as_ref()?).filter(|member| member.key == key && !member.has_left)
+    }
 }
 
 impl Links {
@@ -73,6 +87,7 @@ impl Links {
         if is_new {
             self.schedule(key, Duration::ZERO, now);
         }
+        self.reshape(now);
     }
 
     /// A renamed node may be a copy whose original still runs. If it doesn't, that is no error.
@@ -121,6 +136,47 @@ impl Links {
             _ => tracing::debug!("still can't connect to {hosts}: {failure:?}"),
         }
         self.schedule(key, extra, now);
+        self.report_down(key, now);
+        self.reshape(now);
+    }
+
+    /// In a large cluster, tells the others that a member is down. It may only be out of this node's
+    /// reach and refute that, so this happens ever more rarely. A node that reaches none knows nothing.
+    pub(super) fn report_down(&mut self, key: Key, now: Instant) {
+        if self.is_sparse()
+            && !self.links.is_empty()
+            && let Some(dial) = self.dials.get_mut(&key).filter(|it| it.failures >= it.reports_at)
+            && let Some(member) = dial.member(key, &self.members)
+            && let Learned::News(down) =
+                self.members.learn(Member { is_down: true, ..member.clone() }, now)
+        {
+            dial.reports_at = 2 * dial.failures + 1;
+            self.spread(vec![down], None, now);
+        }
+    }
+
+    /// The nodes that this one has failed to reach.
+    pub(super) fn failed_keys(&self) -> BTreeSet<Key> {
+        self.dials.iter().filter(|(_, dial)| dial.failures > 0).map(|(&key, _)| key).collect()
+    }
+
+    /// Failures say nothing about other nodes if this one was cut off.
+    pub(super) fn forget_failures(&mut self) {
+        self.dials.values_mut().filter(|dial| dial.is_spare).for_each(|dial| dial.failures = 0);
+    }
+
+    /// The nodes to dial although neither the tree nor a ring needs them: those to join unless they are
+    /// up in this cluster, and some of those that only this node can't reach.
+    pub(super) fn doubtful_keys(&self) -> BTreeSet<Key> {
+        let is_up = |key, dial: &Dial| {
+            !self.links.is_empty() && dial.member(key, &self.members).is_some_and(|it| !it.is_down)
+        };
+        let (mut up, down): (Vec<_>, Vec<_>) =
+            self.dials.iter().partition(|&(&key, dial)| is_up(key, dial));
+        up.retain(|(_, dial)| dial.failures > 0);
+        up.sort_by_key(|(_, dial)| dial.failures);
+        let joined = down.into_iter().filter(|(_, dial)| !dial.joined.is_empty());
+        up.into_iter().take(DOUBTED_MAX).chain(joined).map(|(&key, _)| key).collect()
     }
 
     /// The name of the node that is dialed with this key.
@@ -141,6 +197,7 @@ impl Links {
         dial.joined.append(&mut joined);
         dial.name = Some(name.to_owned());
         (dial.at, dial.failures, dial.failing_since, dial.has_warned) = (None, 0, None, false);
+        dial.reports_at = 0;
         if let Some(since) = dial.since.take().filter(|_| is_dialer) {
             self.dial_time = (now - since).min(DIAL_TIME_MAX);
         }
@@ -150,7 +207,7 @@ impl Links {
     pub(super) fn next_dial(&self) -> Option<(Instant, Key)> {
         let latest = self.dials.values().filter_map(|dial| dial.since).max();
         let free_at = latest.map(|since| since + PATIENCE + 4 * self.dial_time);
-        let planned = self.dials.iter().filter_map(|(&key, dial)| {
+        let planned = self.dials.iter().filter(|it| !it.1.is_spare).filter_map(|(&key, dial)| {
             let waits_until = free_at.filter(|_| dial.joined.is_empty() && dial.failures == 0);
             Some((dial.at.max(waits_until)?, dial.at?, key))
         });
@@ -180,20 +237,37 @@ impl Links {
         }
     }
 
-    /// Makes sure that each member is dialed.
+    /// In a full mesh, makes sure that each member is dialed.
     pub(super) fn dial_members(&mut self, now: Instant) {
-        let keys = self.members.others().map(|member| member.key);
-        let new: Vec<Key> = keys.filter(|key| !self.dials.contains_key(key)).collect();
-        for key in new {
-            self.dials.insert(key, Dial::default());
-            self.schedule(key, Duration::ZERO, now);
+        if !self.is_sparse() {
+            self.dials.values_mut().for_each(|dial| dial.is_spare = false);
+            self.add_dials(Vec::from_iter(self.members.others().map(|member| member.key)), now);
+        }
+    }
+
+    pub(super) fn dial_only(&mut self, keys: &BTreeSet<Key>, now: Instant) {
+        self.dials.retain(|&key, dial| {
+            dial.is_spare = !keys.contains(&key);
+            let has_failed = dial.failures > 0 && dial.member(key, &self.members).is_some();
+            !dial.is_spare || dial.at.is_none() || !dial.joined.is_empty() || has_failed
+        });
+        self.add_dials(keys.iter().copied(), now);
+    }
+
+    fn add_dials(&mut self, keys: impl IntoIterator<Item = Key>, now: Instant) {
+        for key in keys {
+            if let Entry::Vacant(entry) = self.dials.entry(key) {
+                entry.insert(Dial::default());
+                self.schedule(key, Duration::ZERO, now);
+            }
         }
     }
 
     /// Decides when a node is dialed next.
     pub(super) fn schedule(&mut self, key: Key, extra: Duration, now: Instant) {
         let me = self.members.me().number;
-        let is_higher = self.members.others().any(|other| other.key == key && other.number < me);
+        let is_higher = !self.is_sparse()
+            && self.members.others().any(|other| other.key == key && other.number < me);
         // If many nodes lose a peer at once, they shouldn't all dial it at once.
         let share = 0.5 + self.random.share() / 2.0;
         let Some(dial) = self.dials.get_mut(&key) else { return };

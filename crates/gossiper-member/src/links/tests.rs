@@ -18,9 +18,7 @@ fn key(name: &str) -> Key {
 }
 
 fn member(name: &str, number: u64) -> Member {
-    let (addresses, former) = (vec![name.to_owned()], Vec::new());
-    let (name, number) = (name.to_owned(), NodeId(number));
-    Member { version: 1, key: key(&name), name, number, addresses, has_left: false, former }
+    Member::new(name.into(), NodeId(number), key(name), vec![name.into()])
 }
 
 impl Cluster {
@@ -76,10 +74,14 @@ impl Cluster {
                         Output::Close { connection, .. } => self.close(connection),
                         Output::Tell { to, members } => {
                             self.told += members.len();
-                            let from = self.nodes[at].members.me().number;
-                            let is_it = |node: &Links| node.members.me().number == to;
-                            let to = self.nodes.iter().position(is_it).unwrap();
+                            let (from, to) =
+                                (self.nodes[at].members.me().number, self.numbered(to));
                             self.nodes[to].learn(from, members, self.now);
+                        }
+                        Output::Need { to, is_needed } => {
+                            let (from, to) =
+                                (self.nodes[at].members.me().number, self.numbered(to));
+                            self.nodes[to].on_need(from, is_needed, self.now);
                         }
                     }
                 }
@@ -94,6 +96,40 @@ impl Cluster {
                 self.nodes.iter_mut().for_each(|node| node.wake_up(next));
             }
         }
+    }
+
+    fn numbered(&self, number: NodeId) -> usize {
+        self.nodes.iter().position(|node| node.members.me().number == number).unwrap()
+    }
+
+    /// Adds nodes that join the first one.
+    fn grow(&mut self, count: usize) {
+        for number in self.nodes.len()..self.nodes.len() + count {
+            self.start(&format!("n{number}"), number as u64, 1, &["n0"]);
+        }
+        self.run(SOON);
+    }
+
+    fn kill(&mut self, node: usize) {
+        let connections =
+            Vec::from_iter(self.nodes[node].links.values().map(|link| link.connection));
+        self.nodes[node].close();
+        connections.into_iter().for_each(|connection| self.close(connection));
+    }
+
+    fn remove(&mut self, nodes: std::ops::Range<usize>) {
+        nodes.clone().for_each(|node| self.nodes[node].leave(self.now));
+        self.run(Duration::ZERO);
+        nodes.for_each(|node| self.kill(node));
+        self.run(SOON);
+    }
+
+    /// The median and the highest number of connections of a running node.
+    fn degrees(&self) -> (usize, usize) {
+        let mut all =
+            Vec::from_iter(self.nodes.iter().filter(|it| !it.is_closing).map(|it| it.links.len()));
+        all.sort_unstable();
+        (all[all.len() / 2], all[all.len() - 1])
     }
 
     fn connected(&self, node: usize) -> Vec<u64> {
@@ -190,6 +226,7 @@ fn a_member_that_would_misread_messages_is_refused() {
         member: member("old", 9),
         format: 0,
         known: 0,
+        sparse: None,
         proofs: Vec::new(),
     };
     let now = cluster.now;
@@ -211,4 +248,63 @@ fn nodes_do_not_repeat_all_that_they_hear() {
     assert!((0..40).all(|node| cluster.connected(node).len() == 39));
     // If each node passed everything on to all others, this would be 64,000.
     assert!(cluster.told < 16_000, "{} records", cluster.told);
+}
+
+#[test]
+fn between_64_and_80_members_a_cluster_keeps_its_shape() {
+    let mut cluster = Cluster::new();
+    cluster.grow(80);
+    assert_eq!(cluster.degrees(), (79, 79));
+    cluster.grow(1);
+    assert!(matches!(cluster.degrees(), (..=6, ..=44)), "{:?}", cluster.degrees());
+    cluster.remove(65..81);
+    cluster.grow(1);
+    assert!(matches!(cluster.degrees(), (..=6, ..=44)), "{:?}", cluster.degrees());
+    cluster.remove(63..65);
+    assert_eq!(cluster.degrees(), (63, 63));
+}
+
+#[test]
+fn all_of_a_large_cluster_know_since_when_a_member_is_down() {
+    let mut cluster = Cluster::new();
+    cluster.grow(90);
+    cluster.kill(50);
+    let died = cluster.now;
+    cluster.run(12 * SOON);
+    cluster.grow(1);
+    for node in cluster.nodes.iter().filter(|node| !node.is_closing) {
+        let down = node.members.status().filter(|it| !it.is_up);
+        assert_eq!(
+            Vec::from_iter(down.map(|it| (&*it.member.name, it.since - died < SOON))),
+            [("n50", true)]
+        );
+    }
+}
+
+#[test]
+fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
+    let now = Instant::now();
+    let stored = (2..=100).map(|number| member(&format!("n{number}"), number)).collect();
+    let mut node = Links::new(member("n1", 1), 1, stored, 1, now);
+    let [known, new] = [member("n7", 7), member("new", 101)].map(|member| Greeting {
+        member,
+        format: 2,
+        sparse: None,
+        ..node.greeting()
+    });
+    assert_eq!(node.connected(1, new, false, now), Err(Reason::TooLarge));
+    assert_eq!(node.connected(2, known, false, now), Ok(NodeId(7)));
+    node.wake_up(now + SOON);
+    assert_eq!(node.connection_to(NodeId(7)), Some(2));
+}
+
+#[test]
+fn the_loss_of_an_inner_node_moves_few_others() {
+    let uplinks = |all: Vec<NodeId>| {
+        BTreeSet::from_iter((0..all.len()).map(|at| (all[at], sparse::uplink(all[at], &all[..at]))))
+    };
+    let all = (0..1_000).map(NodeId);
+    let (before, after) =
+        (uplinks(all.clone().collect()), uplinks(all.filter(|it| it.0 != 7).collect()));
+    assert!((20..80).contains(&after.difference(&before).count()));
 }

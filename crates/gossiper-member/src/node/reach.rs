@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::mpsc;
 
-use super::{Node, Output};
+use super::Node;
 use crate::commit::Task;
 use crate::record::Packet;
 
@@ -18,37 +18,49 @@ const ASKED_FOR: Duration = Duration::from_secs(60);
 pub(super) struct Reach {
     /// This node's own questions, by number.
     queries: BTreeMap<u64, (RumorId, mpsc::UnboundedSender<NodeId>)>,
+    /// Those up to this number have waited for a whole tick.
+    overdue: u64,
     /// The peers that want to know when this node has a message.
     asked: BTreeMap<RumorId, BTreeMap<NodeId, u64>>,
     asked_since: Option<Instant>,
 }
 
 impl Node {
-    pub(super) fn ask(&mut self, id: RumorId, holders: mpsc::UnboundedSender<NodeId>) {
+    pub(super) fn ask(
+        &mut self,
+        id: RumorId,
+        count: usize,
+        holders: mpsc::UnboundedSender<NodeId>,
+    ) {
         let query = self.next_query();
         self.reach.queries.insert(query, (id, holders));
-        self.ask_all(query, id);
+        if count <= self.peers.len() + 1 {
+            // The others are only asked if the peers don't answer soon.
+            self.ask_peers(&Packet::Ask { query, id });
+        } else {
+            self.ask_members(Packet::Ask { query, id });
+        }
+        self.on_ask(self.me, query, id);
     }
 
     /// Some questions get lost, and members come back.
     pub(super) fn ask_again(&mut self) {
         self.reach.queries.retain(|_, (_, holders)| !holders.is_closed());
         for (query, (id, _)) in self.reach.queries.clone() {
-            self.ask_all(query, id);
+            if query <= self.reach.overdue {
+                self.ask_members(Packet::Ask { query, id });
+            } else {
+                self.ask_peers(&Packet::Ask { query, id });
+            }
+            self.on_ask(self.me, query, id);
         }
-    }
-
-    fn ask_all(&mut self, query: u64, id: RumorId) {
-        for (&to, _) in self.peers.iter().filter(|(_, peer)| peer.is_up) {
-            self.outputs.push(Output::Send { to, packet: Packet::Ask { query, id } });
-        }
-        self.on_ask(self.me, query, id);
+        self.reach.overdue = self.last_query;
     }
 
     pub(super) fn on_ask(&mut self, from: NodeId, query: u64, id: RumorId) {
         if self.core.holds(id) {
             self.batch.tasks.push(Task::StoreHidden);
-            self.batch.packets.push((from, Packet::Has { query }));
+            self.batch.packets.push(self.address(from, Packet::Has { query }));
             return;
         }
         // The questions of a minute are forgotten together. Those that matter come again.

@@ -1,7 +1,7 @@
 //! When a node gives up on messages that a peer no longer has.
 //!
 //! That peer may have a shorter retention, a wrong clock, or a full disk. So the node first asks all
-//! members whether they still have any of these messages.
+//! peers whether they still have any of these messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -61,7 +61,10 @@ impl Node {
         let Some(mut round) = self.search.round.take().or_else(|| self.begin_round()) else {
             return;
         };
-        let (mut waits, mut is_complete) = (false, true);
+        // In a large cluster, the node only knows of peers once they are connected, and most members never are.
+        let mut waits =
+            self.is_sparse && self.peers.values().all(|it| self.now.at - it.since < CONNECTS_IN);
+        let mut is_complete = !(self.is_sparse && round.has_evicted);
         for (&to, peer) in &self.peers {
             if round.answered.contains(&to) || peer.is_outdated {
                 is_complete &= !(peer.is_outdated && round.has_evicted);

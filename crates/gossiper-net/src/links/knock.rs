@@ -4,7 +4,7 @@
 //! key, signed with the cluster's secrets. A member doesn't answer that, but dials back. This needs no
 //! other port, and admits nobody: the new connection is checked like any other.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -30,8 +30,13 @@ const CALLERS_MAX: usize = 32;
 /// When all nodes start at once, it takes a while until DNS knows them.
 const WARNS_AFTER: Duration = Duration::from_secs(10);
 
+/// Up to eight addresses, at random. A name can stand for a thousand nodes, and one is enough.
+fn some_of(addresses: impl Iterator<Item = TransportAddr>) -> Vec<TransportAddr> {
+    addresses.collect::<HashSet<_>>().into_iter().take(8).collect()
+}
+
 impl Links {
-    /// Knocks at all addresses of a host, again and again, except those of connected members. So parts
+    /// Knocks at the addresses of a host, again and again, except those of connected members. So parts
     /// of a cluster that have started apart find each other.
     pub(super) async fn discover(self, host: String) {
         let (mut interval, mut warns_at) = (LOOKUP_INTERVAL.0, Some(Instant::now() + WARNS_AFTER));
@@ -43,7 +48,10 @@ impl Links {
             let trouble = match self.clone().resolve(host.clone()).await {
                 Ok(found) if found.iter().all(|address| known.contains(address)) => None,
                 Ok(found) => Some(
-                    match self.knock(found.into_iter().filter(|it| !known.contains(it))).await {
+                    match self
+                        .knock(some_of(found.into_iter().filter(|it| !known.contains(it))))
+                        .await
+                    {
                         true => format!(
                             "a node at {host} has another secret, or is too old to be joined without its name"
                         ),

@@ -169,6 +169,9 @@ impl Links {
             let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
             match decoder.decode(bytes).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),
+                Some(Packet::Need(is_needed)) => {
+                    self.change(|links, now| links.on_need(from, is_needed, now))
+                }
                 Some(Packet::Proofs(proofs)) => {
                     if let Some(wire) = self.state().wires.values_mut().find(|it| it.peer == from) {
                         wire.proofs = proofs;

@@ -103,7 +103,7 @@ impl Node {
             LinkEvent::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
                 format!("{query} from {peer}")
             }
-            LinkEvent::Member(Event::Outdated(_)) => Box::pin(self.next()).await,
+            LinkEvent::Member(Event::Outdated(_) | Event::Shape(_)) => Box::pin(self.next()).await,
             event => panic!("unexpected: {event:?}"),
         }
     }
@@ -176,17 +176,10 @@ async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection
     let endpoint = endpoint(key).await;
     let to = EndpointAddr::new(node.endpoint.id()).with_ip_addr(node.endpoint.bound_sockets()[0]);
     let connection = endpoint.connect(to, ALPN).await.unwrap();
-    let member = Member {
-        version: 1,
-        name: name.to_owned(),
-        number: NodeId(9),
-        key: to_key(&endpoint.id()),
-        addresses: vec![],
-        has_left: false,
-        former: vec![],
-    };
+    let member = Member::new(name.into(), NodeId(9), to_key(&endpoint.id()), Vec::new());
     let mut stream = connection.open_uni().await.unwrap();
-    let greeting = Greeting { incarnation: 1, member, format: 0, known: 0, proofs: Vec::new() };
+    let greeting =
+        Greeting { incarnation: 1, member, format: 0, known: 0, sparse: None, proofs: Vec::new() };
     stream.write_all(&greeting.to_packet()).await.unwrap();
     (endpoint, connection, stream)
 }

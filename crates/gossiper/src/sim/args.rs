@@ -30,6 +30,7 @@ const SWARM: &str = "Swarm of random runs";
 ///   gossiper sim --strategy hybrid --nodes 60 --crash hub@1s --loss 0.02 --json
 ///   gossiper sim --nodes 25 --broadcasts 100 --partition majority@1s..5s
 ///   gossiper sim plans/faults.toml
+///   gossiper sim --network --nodes 1000 --latency 50
 ///   gossiper sim --swarm --seeds 10000
 ///
 /// Times count from the first broadcast. docs/simulation.md explains the figures.
@@ -281,8 +282,19 @@ pub(crate) struct SimArgs {
     )]
     pub(super) swarm: bool,
 
-    /// Play whole nodes of the network instead, with disks, clocks, and connections that fail
-    #[arg(long, requires = "swarm", help_heading = SWARM)]
+    /// Play whole nodes of the network instead, with their connections and member lists
+    ///
+    /// Shows with how many others a node talks, and how fast the cluster forms, delivers, and heals.
+    /// With --swarm, their disks, clocks, and connections fail.
+    #[arg(
+        long,
+        conflicts_with_all = [
+            "strategy", "broadcasts", "rate", "senders", "topology", "loss", "crash", "partition",
+            "fault_plan", "settle", "fanout", "bandwidth", "bytes", "gossip_interval",
+            "ack_timeout", "pace", "report", "plan",
+        ],
+        help_heading = CLUSTER
+    )]
     pub(super) network: bool,
 
     /// How many seeds to run, from --seed or 1 on [default: 1000]

@@ -3,6 +3,7 @@
 mod args;
 mod network;
 mod plan;
+mod size;
 mod swarm;
 mod table;
 
@@ -64,6 +65,9 @@ fn try_run(args: &SimArgs) -> Result<u8, Failure> {
         None => u64::from(getrandom::u32().map_err(crash)?),
     };
     let latency = latency(args).map_err(bad)?;
+    if args.network {
+        return size::run(args, latency, seed);
+    }
     let wrong = wrong(args)?;
     let load = LoadPlan {
         broadcasts: args.broadcasts,

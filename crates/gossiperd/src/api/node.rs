@@ -31,6 +31,7 @@ fn member_json(member: &MemberStatus) -> Value {
     json!({
         "name": member.name,
         "connected": member.is_connected,
+        "direct": member.is_direct,
         "since_s": member.since.elapsed().as_secs(),
         "addresses": member.addresses,
     })

@@ -191,3 +191,48 @@ fn lines_are_published_at_a_released_node_and_beside_one() {
         assert_eq!(old.api.payloads(&node.name), ["1", "2", "3"]);
     }
 }
+
+#[test]
+#[ignore = "needs GOSSIPERD_RELEASED, and --release for its 105 processes"]
+fn an_old_cluster_grows_past_a_hundred_nodes_while_it_is_upgraded() {
+    let (cluster, mut sent) = (Cluster::new(), BTreeSet::new());
+    let mut nodes = cluster.nodes_of(&released(), 8, &[]);
+    let seed = nodes[1].address.clone();
+    let mut publish = |nodes: &[Node]| {
+        for node in [&nodes[sent.len() / 2 % 8], &nodes[nodes.len() - 1]] {
+            // Old and new nodes forward large messages on different trees.
+            let payload = format!("{:1$}", sent.len(), if sent.len() % 5 == 0 { 2_000 } else { 0 });
+            node.api.publish("load", &payload);
+            sent.insert(payload);
+        }
+    };
+    let upgrade = |node: &mut Node| {
+        node.stop();
+        node.run(GOSSIPERD);
+    };
+    for number in 0..97 {
+        if number % 25 == 0 {
+            upgrade(&mut nodes[1 + number / 25]);
+        }
+        nodes.push(cluster.node(&format!("new{number}"), &["--join", &seed]));
+        publish(&nodes);
+    }
+    let direct =
+        |node: &Node| node.api.get("/v1/members").to_string().matches(r#""direct":true"#).count();
+    nodes.iter().for_each(|node| node.api.wait_for_members(105));
+    wait_until("new nodes keep few connections", || {
+        nodes[8..].iter().all(|node| direct(node) < 25)
+    });
+    let late = cluster.node_of(&released(), "late", &["--join", &seed]);
+    wait_until("an old version is refused", || nodes[1].logged().contains("late can't join"));
+    drop(late);
+    for node in [0, 5, 6, 7] {
+        publish(&nodes);
+        upgrade(&mut nodes[node]);
+    }
+    for node in &nodes {
+        wait_until("each node has all", || node.api.payloads("load").len() >= sent.len());
+        assert_eq!(BTreeSet::from_iter(node.api.payloads("load")), sent);
+    }
+    nodes[104].api.expect(201, "POST /v1/topics/t/messages?reach=105&timeout=30s", "");
+}

@@ -8,7 +8,8 @@ const WEEK: Keep = Keep::Age(7 * DAY_MS);
 
 impl Scenario {
     /// The scenario for a seed. Each kind of fault is only in some of them, because a run with
-    /// everything in it hides bugs that show in simple ones. Multiples of 1,000 play a year.
+    /// everything in it hides bugs that show in simple ones. Multiples of 1,000 play a year,
+    /// and every 500th seed a cluster that is too large for a full mesh.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let scenario = Self { seed, ..Self::default() };
@@ -16,6 +17,7 @@ impl Scenario {
         draw.cluster();
         match draw.random.below(100) {
             _ if seed.is_multiple_of(1_000) => draw.days(365, DAY_MS),
+            _ if seed % 500 == 125 => draw.large_cluster(),
             0 => draw.crowd(),
             1..=2 => draw.long_history(),
             3..=4 => draw.many_restarts(),
@@ -200,6 +202,62 @@ impl Draw {
         }
         let what = self.pick(&[What::Kill, What::Split, What::Move, What::Leave]);
         self.fault(what);
+    }
+
+    /// A cluster without a full mesh, in which things happen to many machines at once.
+    fn large_cluster(&mut self) {
+        let machines = self.pick(&[81, 84, 90, 110]);
+        self.scenario.machines = vec![Kind::Plain; machines];
+        (self.scenario.joins_all, self.scenario.calm_at_ms) = (false, 30_000);
+        self.scenario.topics.push(Keep::Count(3));
+        self.faults();
+        let (at_ms, for_ms, cut) =
+            (5_000 + self.random.below(15_000), self.pick(&[100, 3_000, 25_000]), self.machine());
+        let mut victims = Vec::from_iter(0..machines);
+        let (share, is_by_age) = (self.pick(&[0.1, 0.3, 0.5]), self.random.chance(0.3));
+        // The oldest machines are the inner nodes of the tree.
+        victims.retain(|&it| {
+            if is_by_age {
+                (it as f64) < share * machines as f64
+            } else {
+                self.random.chance(share)
+            }
+        });
+        match self.below(6) {
+            0 => self.add(at_ms, 25_000, cut, What::Split),
+            1 => {
+                // Each side removes the other from its list.
+                self.add(5_000, 25_000, cut, What::Split);
+                self.add(27_000, 0, 0, What::Skip(2 * DAY_MS));
+                self.scenario.incidents.retain(|it| {
+                    matches!(it.what, What::Split | What::Skip(_) | What::Join | What::CopyOf(_))
+                });
+            }
+            2 => (0..machines)
+                .for_each(|it| self.add(at_ms, for_ms + 20 * it as u64, it, What::PowerLoss)),
+            3 => {
+                // A machine that leaves while it is down stays in the list.
+                for what in [What::Kill, What::Leave] {
+                    victims.iter().for_each(|&it| self.add(at_ms, for_ms, it, what));
+                }
+            }
+            _ => {
+                let what = self.pick(&[
+                    What::Restart,
+                    What::Kill,
+                    What::Move,
+                    What::DataLoss,
+                    What::CutOff,
+                    What::Leave,
+                ]);
+                victims.iter().for_each(|&it| self.add(at_ms, for_ms, it, what));
+            }
+        }
+        for number in 0..12 {
+            let (at_ms, machine, bytes) =
+                (self.time(), self.machine(), self.pick(&[100, 100, 2_000]));
+            self.publish(at_ms, machine, bytes).asks = number == 0;
+        }
     }
 
     /// A publisher restarts a few times, and then a new member needs all of its messages.

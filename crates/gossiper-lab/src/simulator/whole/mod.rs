@@ -13,6 +13,7 @@
 //! | `run/` | lets everything happen |
 //! | `guarantee.rs`, `judge/` | the guarantees, and their exceptions |
 //! | `hunt.rs`, `shrink.rs` | many runs, and the smallest one that fails |
+//! | `size.rs` | what a cluster of a given size costs |
 
 mod acts;
 mod draw;
@@ -24,6 +25,7 @@ mod judge;
 mod run;
 mod scenario;
 mod shrink;
+mod size;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -34,4 +36,5 @@ pub use self::hunt::{Hunt, OnDone, Tally, hunt};
 pub use self::run::{play, play_traced};
 pub use self::scenario::{Incident, Keep, Kind, Publish, Scenario, What};
 pub use self::shrink::shrink;
+pub use self::size::{Figures, measure};
 pub use self::trace::Trace;

@@ -236,6 +236,7 @@ impl Scenario {
             ("narrow bandwidth", self.bandwidth_kbit.is_some()),
             ("large messages", self.largest() > 10_000),
             ("large cluster", self.machines.len() > 8),
+            ("no full mesh", self.machines.len() > 80),
         ];
         features.into_iter().filter_map(|(name, is_there)| is_there.then_some(name))
     }

@@ -134,3 +134,23 @@ fn a_bad_file_is_refused_with_the_reason() {
         assert!(error.contains(reason), "{error}");
     }
 }
+
+#[test]
+fn a_hundred_nodes_keep_few_connections_and_heal_in_seconds() {
+    let figures = measure(100, crate::network::Latency::range(50, 50), 1);
+    assert!(
+        matches!(
+            figures,
+            Figures {
+                joined_ms: Some(..=5_000),
+                connections: (..=25, ..=80),
+                idle_bytes_per_s: (..=1_500, _),
+                delivery_ms: (100..=160, ..=220),
+                healed_ms: Some(..=5_000),
+                noticed_ms: Some(_),
+                ..
+            }
+        ),
+        "{figures:?}"
+    );
+}

@@ -11,9 +11,11 @@ use gossiper_core::Instant;
 use super::process::Process;
 use super::sockets::Datagram;
 use super::{Faulty, Input, Report, Setup, Traffic};
+use crate::fault::FaultPlan;
+use crate::network::Latency;
 use crate::seed::Stream;
 use crate::whole::scenario::{Incident, What};
-use crate::world::{Event, Player, Turn};
+use crate::world::{Course, Event, Player, Turn, World};
 
 /// What lies between the machines.
 pub(crate) struct Network {
@@ -24,6 +26,28 @@ pub(crate) struct Network {
 }
 
 impl Network {
+    pub(crate) fn world(
+        nodes: usize,
+        latency: Latency,
+        kbit: Option<u64>,
+        seed: u64,
+    ) -> World<Machine> {
+        let course = Course {
+            nodes,
+            seed,
+            latency,
+            bandwidth: kbit.map(|kbit| kbit * 1_000),
+            tick: Duration::from_millis(1),
+            faults: FaultPlan::new(nodes, Vec::new()).expect("it is empty"),
+            faults_from: Instant::START,
+        };
+        let random = Stream::new(seed, "losses");
+        World::new(
+            course,
+            vec![Self { incidents: Vec::new(), random, traffic: Traffic::default() }],
+        )
+    }
+
     fn loses(&mut self, from: usize, to: usize) -> bool {
         self.incidents.iter().any(|&Incident { machine, what, .. }| match what {
             What::CutOff => from == machine || to == machine,
@@ -45,6 +69,8 @@ pub(crate) struct Snapshot {
 
 pub(crate) struct Machine {
     pub(crate) process: Process,
+    /// The size of all its datagrams.
+    pub(crate) sent_bytes: u64,
     /// How far the world's clock is ahead of the process's, which begins at zero.
     lag: Duration,
     /// Only if the scenario takes a snapshot of this machine.
@@ -60,7 +86,12 @@ impl Machine {
             inputs: Vec::new(),
             uptime: Instant::START,
         });
-        Ok(Self { process: Process::start(setup, disk)?, lag: now - Instant::START, recording })
+        Ok(Self {
+            process: Process::start(setup, disk)?,
+            sent_bytes: 0,
+            lag: now - Instant::START,
+            recording,
+        })
     }
 
     pub(crate) fn snapshot(&self, now: Instant) -> Option<Snapshot> {
@@ -77,7 +108,10 @@ impl Machine {
             process.sockets.outbox.clear();
             process.reports.clear();
         }
-        (Self { process, lag: now - snapshot.uptime, recording: Some(snapshot) }, disk)
+        (
+            Self { process, sent_bytes: 0, lag: now - snapshot.uptime, recording: Some(snapshot) },
+            disk,
+        )
     }
 
     fn uptime(&self, now: Instant) -> Instant {
@@ -91,6 +125,7 @@ impl Machine {
         }
         self.process.handle(now, input, &mut turn.shared.traffic);
         for (to, datagram) in self.process.sockets.outbox.drain(..) {
+            self.sent_bytes += datagram.size();
             if !turn.shared.loses(turn.node, to) {
                 turn.send(to, datagram.size(), datagram);
             }

@@ -24,6 +24,9 @@ use super::acts::Does;
 use super::guarantee::Guarantee;
 use super::scenario::{Kind, Scenario};
 
+/// When a run begins, in ms since 1970.
+pub(crate) const EPOCH_MS: u64 = 1_797_508_800_000;
+
 /// What a node is started with.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
@@ -42,6 +45,11 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
+    pub(crate) fn new(scenario: Arc<Scenario>, place: usize) -> Self {
+        let (name, address) = (format!("n{place}"), format!("{place}:0"));
+        Self { scenario, place, name, address, seed: 0, wall_ms: EPOCH_MS, sabotage: None }
+    }
+
     fn kind(&self) -> Kind {
         self.scenario.machines[self.place]
     }
@@ -121,7 +129,7 @@ pub(crate) enum Report {
     Acted { number: usize, id: Option<RumorId> },
     /// `reach` says that a member has a message.
     Reached { number: usize, holder: String },
-    /// The other members, and whether each is connected.
+    /// The members that are connected (`true`), and those that are down.
     Members(Vec<(String, bool)>),
     /// The log has new entries.
     Stored,

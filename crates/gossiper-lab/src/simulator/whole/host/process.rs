@@ -9,7 +9,7 @@ use gossiper_core::{Instant, NodeId, RumorId};
 use gossiper_member::codec::Encoder;
 use gossiper_member::commit::Task;
 use gossiper_member::links::{self, Failure, Links, Reason};
-use gossiper_member::members::{Key, Member};
+use gossiper_member::members::{Key, Member, Status};
 use gossiper_member::node::{self, Node, Output};
 use gossiper_member::record::Packet;
 use gossiper_member::time::Now;
@@ -83,15 +83,12 @@ impl Process {
             time: UNIX_EPOCH + Duration::from_millis(setup.wall_ms),
         };
         let (storage, past, committer) = Storage::open(&setup, disk, now)?;
-        let me = Member {
-            version: 1,
-            name: setup.name.clone(),
-            number: past.number,
-            key: key(&setup.name),
-            addresses: vec![setup.address.clone()],
-            has_left: false,
-            former: Vec::new(),
-        };
+        let me = Member::new(
+            setup.name.clone(),
+            past.number,
+            key(&setup.name),
+            vec![setup.address.clone()],
+        );
         let mut links = Links::new(me, past.incarnation, past.members.clone(), setup.seed, now.at);
         links.resume(&past, now.at);
         let limits = setup.scenario.limits();
@@ -176,10 +173,16 @@ impl Process {
         self.links.members().name_of(number).map(str::to_owned)
     }
 
-    /// The other members, and whether each is connected.
-    pub(crate) fn members(&self) -> Vec<(String, bool)> {
-        let others = self.links.members().status().filter(|it| it.member.name != self.setup.name);
-        others.map(|it| (it.member.name.clone(), it.is_connected)).collect()
+    /// The other members.
+    pub(crate) fn members(&self) -> impl Iterator<Item = Status<'_>> {
+        let me = self.links.members().me().number;
+        self.links.members().status().filter(move |it| it.member.number != me)
+    }
+
+    /// See [`Report::Members`].
+    pub(crate) fn peers(&self) -> Vec<(String, bool)> {
+        let peers = self.members().filter(|it| it.is_connected || !it.is_up);
+        peers.map(|it| (it.member.name.clone(), it.is_connected)).collect()
     }
 
     fn advance(&mut self, time: Duration) {
@@ -312,7 +315,7 @@ impl Process {
         if let Some(id) = id.filter(|_| call.asks) {
             let (holders, answers) = mpsc::unbounded_channel();
             self.questions.push(Question { number, answers, holders: BTreeSet::new() });
-            self.pass(node::Input::Ask { id, holders });
+            self.pass(node::Input::Ask { id, count: usize::MAX, holders });
         }
     }
 
@@ -355,6 +358,7 @@ impl Process {
                 links::Output::Close { connection, reason } => {
                     self.sockets.close(connection, reason)
                 }
+                links::Output::Need { to, is_needed } => self.send(to, Packet::Need(is_needed)),
                 links::Output::Tell { to, members } => self.send(to, Packet::Members(members)),
             }
         }
@@ -364,7 +368,7 @@ impl Process {
         let events = self.links.events();
         if !events.is_empty() {
             self.store_members();
-            self.reports.push(Report::Members(self.members()));
+            self.reports.push(Report::Members(self.peers()));
         }
         events.into_iter().for_each(|event| self.pass(node::Input::Member(event)));
         for id in self.links.announced() {
@@ -387,6 +391,7 @@ impl Process {
                     self.links.learn(from, members, self.now.at);
                     self.has_changes = true;
                 }
+                Packet::Need(is_needed) => self.links.on_need(from, is_needed, self.now.at),
                 Packet::Frame { .. } if self.setup.breaks(Guarantee::Delivered) => {}
                 Packet::Ask { query, .. } if self.setup.breaks(Guarantee::Reached) => {
                     self.send(from, Packet::Has { query });

@@ -27,9 +27,11 @@ impl Judge<'_> {
         let incidents = self.scenario.incidents.len() as u64;
         // Each change reaches each member a few times, and now and then, two compare their lists.
         let names = machines + self.outcome.faults.0.get("rename").unwrap_or(&0);
-        let records = names * (machines * (34 + seconds / 10) + 20 * incidents);
+        // Without a full mesh, each connection can carry the list, and then what changes meanwhile.
+        let lists = if machines > 80 { 3 * self.total("connections") } else { 0 };
+        let records = names * (machines * (34 + seconds / 10) + 20 * incidents + lists);
         self.spend(Guarantee::Quiet, "member records sent", traffic.member_records, records);
-        let packets = machines * (6 * machines + 10 * incidents + seconds + 20);
+        let packets = machines * (6 * machines + 10 * incidents + seconds + 20) + 2 * lists;
         self.spend(Guarantee::Quiet, "member packets sent", traffic.member_packets, packets);
 
         // Each fault can make a node need messages again. Slow links and disks cause retransmissions.
@@ -40,7 +42,7 @@ impl Judge<'_> {
 
         let messages = self.total("messages") + self.acts.len() as u64;
         let steps = machines * (seconds + messages) + 4 * self.total("connections");
-        let bytes = steps * (500 + 40 * self.streams(|_| true).min(300));
+        let bytes = steps * (500 + 40 * self.streams(|_| true).min(300)) + 40 * names * lists;
         self.spend(
             Guarantee::Quiet,
             "other bytes sent",

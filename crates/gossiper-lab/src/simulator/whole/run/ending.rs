@@ -1,14 +1,19 @@
 //! What must hold when all faults are over.
 
+use std::collections::BTreeSet;
+
 use super::Run;
 use crate::whole::guarantee::Guarantee;
 use crate::whole::host::note_bytes;
+use crate::whole::judge::place_of;
 use crate::whole::scenario::{Incident, Kind, Publish, What};
 
 /// How long a cluster may take to heal. Messages that wait for a lost one take a minute.
 const REUNION_MS: u64 = 240_000;
 /// How long a connected cluster may take to forget an old name or an old stream.
 const FORGET_MS: u64 = 60_000;
+/// With this many other members, a node may keep only this many connections.
+const CROWD: (usize, usize) = (80, 50);
 /// How often the judge looks.
 const LOOK_MS: u64 = 1_000;
 
@@ -57,7 +62,8 @@ impl Run<'_> {
             self.running().into_iter().for_each(|place| self.audit_acts(place));
             let mut open = vec![
                 (Guarantee::Reunited, disconnected),
-                (Guarantee::Listed, stale),
+                (Guarantee::Listed, stale.or_else(|| self.unnoticed_death())),
+                (Guarantee::Small, self.crowded()),
                 (Guarantee::Answers, self.judge.unanswered()),
                 (Guarantee::Delivered, self.judge.undelivered()),
                 (Guarantee::Noticed, self.judge.unnoticed()),
@@ -83,11 +89,38 @@ impl Run<'_> {
             let Some(machine) = self.world.player(me.place) else {
                 return Some(format!("{} is down", me.name));
             };
-            let list = machine.process.members();
-            let is_connected = |name: &str| list.iter().any(|it| it.1 && it.0 == name);
+            let up = machine.process.members().filter(|it| it.is_up);
+            let up = BTreeSet::from_iter(up.map(|it| it.member.name.as_str()));
             let other =
-                members.clone().find(|it| it.place != me.place && !is_connected(&it.name))?;
+                members.clone().find(|it| it.place != me.place && !up.contains(&*it.name))?;
             Some(format!("{} isn't connected to {}", me.name, other.name))
+        })
+    }
+
+    /// A member that is listed as up, although it doesn't run.
+    fn unnoticed_death(&self) -> Option<String> {
+        self.running().into_iter().find_map(|place| {
+            let runs = |name: &str| {
+                let site = &self.sites[place_of(name)];
+                site.is_member && site.setup.name == name
+            };
+            let dead = self
+                .world
+                .player(place)?
+                .process
+                .members()
+                .find(|it| it.is_up && !runs(&it.member.name))?;
+            Some(format!("machine {place} lists {} as up", dead.member.name))
+        })
+    }
+
+    /// A node of a large cluster that keeps too many connections.
+    fn crowded(&self) -> Option<String> {
+        self.running().into_iter().find_map(|place| {
+            let process = &self.world.player(place)?.process;
+            let count = process.members().filter(|it| it.is_connected).count();
+            (process.members().count() >= CROWD.0 && count > CROWD.1)
+                .then(|| format!("machine {place} has {count} connections"))
         })
     }
 
@@ -95,9 +128,8 @@ impl Run<'_> {
     fn stale_name(&self) -> Option<String> {
         self.sites.iter().flat_map(|site| &site.old_names).find_map(|old| {
             self.running().into_iter().find_map(|place| {
-                let list = self.world.player(place)?.process.members();
-                list.iter()
-                    .any(|(name, _)| name == old)
+                let mut list = self.world.player(place)?.process.members();
+                list.any(|it| it.member.name == *old)
                     .then(|| format!("machine {place} still lists {old}"))
             })
         })

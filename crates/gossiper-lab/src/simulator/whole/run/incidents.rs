@@ -161,7 +161,7 @@ impl Run<'_> {
             // The restored node may remember a fault of its disk, and needs time to recover.
             node.faulty_until = u64::MAX;
         }
-        self.judge.on_members(place, &machine.process.members());
+        self.judge.on_members(place, &machine.process.peers());
         self.install(place, machine);
         let seed = self.seeds.next_u64();
         self.pass(place, Input::Restored(seed));

@@ -10,21 +10,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
-
-use gossiper_core::Instant;
 
 use self::sites::Site;
 use super::acts::Act;
 use super::guarantee::{Guarantee, Outcome};
-use super::host::{Input, Machine, Network, Traffic};
+use super::host::{Input, Machine, Network};
 use super::judge::Judge;
 use super::scenario::{Incident, Publish, Scenario, What};
 use super::trace::{Logged, Trace};
-use crate::fault::FaultPlan;
 use crate::network::Latency;
 use crate::seed::{Stream, at_ms};
-use crate::world::{Course, Next, World};
+use crate::world::{Next, World};
 
 /// More events than this per machine within a second are a storm, which ends the run.
 const STORM: u64 = 30_000;
@@ -75,21 +71,11 @@ pub fn play_traced<'a>(scenario: &'a Scenario, trace: &'a mut Trace<'a>) -> Outc
 impl<'a> Run<'a> {
     fn new(scenario: &'a Scenario, sabotage: Option<Guarantee>) -> Self {
         let (nodes, seed) = (scenario.machines.len(), scenario.seed);
-        let course = Course {
-            nodes,
-            seed,
-            latency: Latency::range(scenario.latency_ms / 3, scenario.latency_ms),
-            bandwidth: scenario.bandwidth_kbit.map(|kbit| kbit * 1_000),
-            tick: Duration::from_millis(1),
-            faults: FaultPlan::new(nodes, Vec::new()).expect("it is empty"),
-            faults_from: Instant::START,
-        };
-        let random = Stream::new(seed, "losses");
-        let network = Network { incidents: Vec::new(), random, traffic: Traffic::default() };
+        let latency = Latency::range(scenario.latency_ms / 3, scenario.latency_ms);
         let shared = Arc::new(scenario.clone());
         let mut run = Self {
             scenario,
-            world: World::new(course, vec![network]),
+            world: Network::world(nodes, latency, scenario.bandwidth_kbit, seed),
             judge: Judge::new(scenario),
             sites: (0..nodes).map(|place| Site::new(shared.clone(), place, sabotage)).collect(),
             bookmarks: BTreeMap::new(),

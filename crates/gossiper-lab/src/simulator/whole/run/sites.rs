@@ -7,12 +7,10 @@ use gossiper_member::time::TOLERANCE_MS;
 use super::clients::Reader;
 use super::{Call, Run};
 use crate::whole::guarantee::Guarantee;
-use crate::whole::host::{Faulty, Health, Input, Machine, Setup, Snapshot};
+use crate::whole::host::{EPOCH_MS, Faulty, Health, Input, Machine, Setup, Snapshot};
 use crate::whole::judge::Folder;
 use crate::whole::scenario::{Kind, Scenario, What};
 
-/// When a run begins, in ms since 1970.
-const EPOCH_MS: u64 = 1_797_508_800_000;
 /// How long a node may take to notice that its disk works again.
 const RECOVERY_MS: u64 = 3_000;
 
@@ -42,12 +40,12 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn new(scenario: Arc<Scenario>, place: usize, sabotage: Option<Guarantee>) -> Self {
-        let (name, address) = (format!("n{place}"), format!("{place}:0"));
+        let setup = Setup { sabotage, ..Setup::new(scenario.clone(), place) };
         Self {
-            known_address: address.clone(),
+            known_address: setup.address.clone(),
             disk: Faulty::new(scenario.seed ^ place as u64, usize::MAX),
             readers: vec![Reader::default(); scenario.topics.len()],
-            setup: Setup { scenario, place, name, address, seed: 0, wall_ms: 0, sabotage },
+            setup,
             is_member: false,
             ahead: 0,
             backup: None,

@@ -1,0 +1,71 @@
+//! Tells the node which peers it has.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use gossiper_core::{NodeId, Shape};
+
+use super::{Link, Links};
+
+/// News about another member. `Known` comes first, `Left` last, and each `Up` is followed by a
+/// `Down`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Event {
+    /// The cluster has another shape. If it is sparse, only connected members are peers.
+    Shape(Shape),
+    /// A member has become a peer.
+    Known(NodeId),
+    /// A member is no longer a peer.
+    Left(NodeId),
+    /// There is a connection to a member. If another one replaces it, it goes down in between.
+    Up(NodeId),
+    /// The member that has just come up runs version 0.2 or earlier, which answers no searches.
+    Outdated(NodeId),
+    /// There is no connection to a member anymore.
+    Down(NodeId),
+}
+
+impl Links {
+    /// Returns what has changed since the last call. Several changes of one member can become one.
+    pub fn events(&mut self) -> Vec<Event> {
+        let link = |number| self.links.get(&number).map(|link| (link.connection, link.since));
+        let now: BTreeMap<_, _> = match self.is_sparse() {
+            true => self.links.keys().map(|&number| (number, link(number))).collect(),
+            false => self.members.others().map(|it| (it.number, link(it.number))).collect(),
+        };
+        let (shape, mut events) = (self.shape(), Vec::new());
+        if mem::replace(&mut self.told_shape, shape) != shape {
+            events.push(Event::Shape(shape));
+        }
+        for (&number, was_up) in &self.told {
+            let is_up = now.get(&number);
+            if was_up.is_some() && is_up != Some(was_up) {
+                events.push(Event::Down(number));
+            }
+            if is_up.is_none() {
+                events.push(Event::Left(number));
+            }
+        }
+        for (&number, is_up) in &now {
+            let was_up = self.told.get(&number);
+            if was_up.is_none() {
+                events.push(Event::Known(number));
+            }
+            if is_up.is_some() && was_up != Some(is_up) {
+                events.push(Event::Up(number));
+                events.extend((self.links[&number].format < 2).then_some(Event::Outdated(number)));
+            }
+        }
+        self.told = now;
+        events
+    }
+
+    /// The connections to members that the last [`events`](Self::events) have said to be up.
+    pub fn announced(&self) -> impl Iterator<Item = usize> {
+        let is_told = |number: &NodeId, link: &Link| {
+            self.told.get(number) == Some(&Some((link.connection, link.since)))
+        };
+        let told = self.links.iter().filter(move |&(number, link)| is_told(number, link));
+        told.map(|(_, link)| link.connection)
+    }
+}

@@ -1,0 +1,167 @@
+//! Which connections a node needs in a cluster that is too large for a full mesh.
+//!
+//! It needs its uplink in the tree, and a partner on each of two rings. The rings order the members by
+//! different hashes, so partners are as good as random, and each member has two nodes that watch it.
+//! Nothing is negotiated: all of it follows from the member list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::{Duration, Instant};
+
+use gossiper_core::{NodeId, Shape};
+
+use super::{Links, Output, Reason};
+use crate::members::{Key, Member};
+use crate::random::hash;
+use crate::record::SPARSE;
+
+/// Up to the first size, a cluster is a full mesh, and above the second one it isn't. In between, it
+/// keeps its shape, so that a single member never changes that back and forth.
+pub(crate) const MESH_MAX: (usize, usize) = (64, 80);
+/// A version that needs a full mesh can't join a cluster that has this many members.
+pub(super) const OLD_MESH_MAX: usize = 100;
+/// The shape of a full mesh without earlier versions. With their shorter runs, a lone publisher of
+/// 10 KB messages is about a fifth slower.
+pub(crate) const MESH: Shape = Shape::Mesh { run_bytes: 128 << 10 };
+/// How many children an inner node has. A message then takes at most four hops among 1,641 members.
+const CHILDREN: usize = 40;
+const RINGS: u64 = 2;
+/// How many of its successors that are down a node keeps dialing. This reunites a split cluster.
+const RETRIED_MAX: usize = 2;
+/// How many successors a node dials at once while it looks for one that is up.
+const SEARCHED_MAX: usize = 8;
+/// How long changes of the list are collected before a node acts on them and passes them on.
+const PLAN_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct Sparse {
+    uplink: Option<NodeId>,
+    /// The names whose records peers must get, each with the peer that has told this node.
+    pub(super) news: BTreeMap<String, Option<NodeId>>,
+    pub(super) plans_at: Option<Instant>,
+}
+
+/// A node's uplink, given the sorted members before it. The levels of the tree have 1, 40, 1,600 …
+/// members. A node chooses in the level above by rendezvous hashing (Thaler and Ravishankar, 1998), so
+/// a change of the list moves few nodes.
+pub(super) fn uplink(me: NodeId, before: &[NodeId]) -> Option<NodeId> {
+    let (mut above, mut level) = (0..0, 0..1);
+    while before.len() >= level.end {
+        (above, level) = (level.clone(), level.end..level.end + level.len() * CHILDREN);
+    }
+    before[above].iter().copied().max_by_key(|&other| hash(other.0, me.0))
+}
+
+impl Links {
+    pub(super) fn is_sparse(&self) -> bool {
+        self.sparse.is_some()
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        match &self.sparse {
+            Some(sparse) => Shape::Sparse { uplink: sparse.uplink },
+            None if self.links.values().any(|link| link.format < SPARSE) => Shape::default(),
+            None => MESH,
+        }
+    }
+
+    /// The list or the connections have changed.
+    pub(super) fn reshape(&mut self, now: Instant) {
+        let is_sparse =
+            self.members.count() > if self.was_sparse { MESH_MAX.0 } else { MESH_MAX.1 };
+        if is_sparse != self.is_sparse() {
+            let whom = if is_sparse { "only some" } else { "all" };
+            tracing::info!("connecting to {whom} of the {} members", self.members.count());
+            // In a full mesh, not every peer has heard all news.
+            let names = self.members.records().filter(|_| !self.links.is_empty());
+            let news = names.map(|member| (member.name.clone(), None)).collect();
+            (self.sparse, self.was_sparse) =
+                (is_sparse.then(|| Sparse { news, ..Sparse::default() }), is_sparse);
+            if !is_sparse {
+                self.say_needs(|_| true);
+                self.dial_members(now);
+            }
+        }
+        self.members.set_hearsay(is_sparse && !self.links.is_empty(), now);
+        self.sparse.iter_mut().for_each(|it| _ = it.plans_at.get_or_insert(now + PLAN_DELAY));
+    }
+
+    /// Dials the nodes that this one needs, and lets the others go.
+    pub(super) fn plan(&mut self, now: Instant) {
+        let (failed, me) = (self.failed_keys(), self.members.me().number);
+        let is_up = |it: &Member| {
+            self.links.contains_key(&it.number) || !it.is_down && !failed.contains(&it.key)
+        };
+        // Earlier versions forward large messages on other trees.
+        let relays =
+            |it: &Member| self.links.get(&it.number).is_none_or(|link| link.format >= SPARSE);
+        let before = self.members.others().filter(|it| it.number < me && is_up(it) && relays(it));
+        let mut before = Vec::from_iter(before.map(|member| member.number));
+        before.sort_unstable();
+        let uplink = uplink(me, &before);
+        let mut needed = self.doubtful_keys();
+        needed.extend(self.members.others().find(|it| Some(it.number) == uplink).map(|it| it.key));
+        needed.extend((0..RINGS).flat_map(|ring| self.partners(ring, is_up)));
+        self.dial_only(&needed, now);
+        self.flood(&needed);
+        // The old connections serve until the new uplink is there.
+        let is_attached = uplink.is_none_or(|uplink| self.links.contains_key(&uplink));
+        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached);
+        if let Some(sparse) = &mut self.sparse {
+            sparse.uplink = if is_attached { uplink } else { sparse.uplink };
+        }
+        let spare = self.links.iter().filter(|(_, link)| !link.is_needed && !link.is_needed_there);
+        for peer in Vec::from_iter(spare.map(|(&peer, _)| peer)) {
+            self.disconnect(peer, Reason::Closed, now);
+        }
+    }
+
+    /// The next member on a ring that is up, and the first ones before it that are down. The more are
+    /// down, the more are tried at once.
+    fn partners(&self, ring: u64, is_up: impl Fn(&Member) -> bool) -> Vec<Key> {
+        let own = hash(self.members.me().number.0, ring);
+        let mut ring = Vec::from_iter(
+            self.members.others().map(|it| (hash(it.number.0, ring).wrapping_sub(own), it)),
+        );
+        ring.sort_unstable_by_key(|&(distance, member)| (distance, member.number));
+        let ring = ring.iter().map(|&(_, member)| member);
+        let down = ring.clone().take_while(|it| !is_up(it)).count();
+        let is_found = ring.clone().nth(down).is_some_and(|it| self.links.contains_key(&it.number));
+        let up = ring.clone().filter(|it| is_up(it)).take(if is_found {
+            1
+        } else {
+            SEARCHED_MAX.min(down + 1)
+        });
+        ring.take(down.min(RETRIED_MAX)).chain(up).map(|member| member.key).collect()
+    }
+
+    /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from their partners.
+    fn flood(&mut self, needed: &BTreeSet<Key>) {
+        let news = self.sparse.as_mut().map(|it| mem::take(&mut it.news)).unwrap_or_default();
+        let news = Vec::from_iter(
+            news.iter().filter_map(|(name, from)| Some((self.members.get(name)?, *from))),
+        );
+        for (&to, link) in &self.links {
+            let members =
+                Vec::from_iter(news.iter().filter(|it| it.1 != Some(to)).map(|it| it.0.clone()));
+            if !members.is_empty() && (link.format >= SPARSE || needed.contains(&link.key)) {
+                self.outputs.push(Output::Tell { to, members });
+            }
+        }
+    }
+
+    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool) {
+        for (&to, link) in &mut self.links {
+            if link.is_needed != needs(link) {
+                link.is_needed = !link.is_needed;
+                self.outputs.push(Output::Need { to, is_needed: link.is_needed });
+            }
+        }
+    }
+
+    /// A peer says whether it needs its connection to this node. It ends when neither does.
+    pub fn on_need(&mut self, from: NodeId, is_needed: bool, now: Instant) {
+        self.links.entry(from).and_modify(|link| link.is_needed_there = is_needed);
+        self.reshape(now);
+    }
+}

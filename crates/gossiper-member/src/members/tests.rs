@@ -1,0 +1,129 @@
+use super::*;
+
+fn member(name: &str, number: u64) -> Member {
+    let key = Key([name.as_bytes()[0]; 32]);
+    Member::new(name.into(), NodeId(number), key, Vec::new())
+}
+
+fn list(names: &[(&str, u64)]) -> Members {
+    let all: Vec<Member> = names.iter().map(|&(name, number)| member(name, number)).collect();
+    Members::new(all[0].clone(), all, Instant::now())
+}
+
+fn records(members: &Members) -> Vec<Member> {
+    members.records().cloned().collect()
+}
+
+#[test]
+fn the_highest_version_wins_and_goes_on_to_others() {
+    let now = Instant::now();
+    let mut a = list(&[("a", 1), ("b", 2)]);
+    let moved = Member { version: 2, addresses: vec!["b:2".to_owned()], ..member("b", 2) };
+    assert_eq!(a.learn(moved.clone(), now), Learned::News(moved.clone()));
+    assert_eq!(a.learn(moved.clone(), now), Learned::Nothing);
+    assert_eq!(a.learn(member("b", 2), now), Learned::Less(moved));
+}
+
+#[test]
+fn lists_become_equal_whatever_the_order() {
+    let now = Instant::now();
+    // Two members have removed c at the same time, and a third one knows its new address.
+    let gone = Member { version: 2, has_left: true, ..member("c", 3) };
+    let moved = Member { version: 2, addresses: vec!["c:3".to_owned()], ..member("c", 3) };
+    let (mut a, mut b) = (list(&[("a", 1), ("c", 3)]), list(&[("a", 1), ("c", 3)]));
+    a.learn(gone.clone(), now);
+    a.learn(moved.clone(), now);
+    b.learn(moved, now);
+    b.learn(gone, now);
+    assert_eq!(records(&a), records(&b));
+}
+
+#[test]
+fn a_member_corrects_wrong_records_of_itself() {
+    let now = Instant::now();
+    let mut a = list(&[("a", 1)]);
+    let wrong = Member { version: 7, has_left: true, ..member("a", 1) };
+    let right = Member { version: 8, ..member("a", 1) };
+    assert_eq!(a.learn(wrong, now), Learned::News(right.clone()));
+    assert_eq!(a.learn(Member { version: 9, ..right }, now), Learned::News(a.me().clone()));
+    assert_eq!(a.me().version, 9, "nothing to correct, so it takes the version as it is");
+}
+
+#[test]
+fn a_member_that_lost_its_data_replaces_its_old_number() {
+    let now = Instant::now();
+    let mut a = list(&[("a", 1)]);
+    a.learn(Member { version: 5, ..member("b", 2) }, now);
+    let back = Member { version: 6, former: vec![NodeId(2)], ..member("b", 3) };
+    assert_eq!(a.learn_first_hand(member("b", 3), now), Learned::News(back));
+    assert_eq!(a.others().map(|other| other.number).collect::<Vec<_>>(), [NodeId(3)]);
+    assert_ne!(a.learn(member("c", 2), now), Learned::Refused, "the old number is free");
+}
+
+#[test]
+fn two_members_cannot_have_the_same_number() {
+    let mut a = list(&[("a", 1), ("b", 2)]);
+    assert_eq!(a.learn(member("c", 2), Instant::now()), Learned::Refused);
+    assert_eq!(a.learn(member("c", 1), Instant::now()), Learned::Refused);
+}
+
+#[test]
+fn a_restart_with_the_same_record_is_no_news() {
+    let mut stored = records(&list(&[("a", 1), ("b", 2)]));
+    stored[0].version = 5;
+    let stored = decode(encode(&stored).into()).unwrap().0;
+    let a = Members::new(member("a", 1), stored.clone(), Instant::now());
+    assert_eq!(records(&a), stored);
+}
+
+#[test]
+fn an_unreachable_member_is_removed_after_a_day_and_forgotten_after_a_month() {
+    let start = Instant::now();
+    let mut a = list(&[("a", 1), ("b", 2), ("c", 3)]);
+    a.set_connected(NodeId(3), true, start);
+    assert_eq!(a.expire(start + REMOVED_AFTER / 2), []);
+    let removed = start + REMOVED_AFTER * 2;
+    let gone = Member { version: 2, has_left: true, ..member("b", 2) };
+    assert_eq!(a.expire(removed), [gone]);
+    assert_eq!(a.others().map(|other| &*other.name).collect::<Vec<_>>(), ["c"]);
+    assert_eq!(a.expire(removed + FORGOTTEN_AFTER), []);
+    assert_eq!(records(&a), [member("a", 1), member("c", 3)]);
+}
+
+#[test]
+fn a_connection_ends_even_if_news_of_its_member_comes_first() {
+    let start = Instant::now();
+    let mut a = list(&[("a", 1), ("b", 2), ("c", 3)]);
+    [2, 3].into_iter().for_each(|number| a.set_connected(NodeId(number), true, start));
+    // b has lost its data, and c has left.
+    a.learn(Member { version: 2, ..member("b", 4) }, start);
+    a.learn(Member { version: 2, has_left: true, ..member("c", 3) }, start);
+    [2, 3].into_iter().for_each(|number| a.set_connected(NodeId(number), false, start));
+    let status = a.status().map(|status| (&*status.member.name, status.is_connected));
+    assert_eq!(status.collect::<Vec<_>>(), [("a", true), ("b", false)]);
+    a.expire(start + FORGOTTEN_AFTER);
+    assert!(records(&a).iter().all(|member| member.name != "c"));
+}
+
+#[test]
+fn a_full_list_refuses_newcomers() {
+    let now = Instant::now();
+    let mut a = list(&[("a", 1)]);
+    for number in 2..=MEMBERS_MAX as u64 {
+        let newcomer = Member { name: number.to_string(), ..member("b", number) };
+        assert!(matches!(a.learn(newcomer, now), Learned::News(_)));
+    }
+    assert_eq!(a.learn(member("b", 0), now), Learned::Refused);
+}
+
+#[test]
+fn an_absence_adds_up_across_restarts() {
+    let (mut a, mut now) = (list(&[("a", 1), ("b", 2)]), Instant::now());
+    for removed in [0, 0, 1] {
+        now += 9 * HOUR;
+        let (stored, absences) = decode(a.encode(now)).unwrap();
+        a = Members::new(member("a", 1), stored, now);
+        a.resume(&absences);
+        assert_eq!(a.expire(now).len(), removed);
+    }
+}
