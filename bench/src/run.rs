@@ -117,7 +117,8 @@ async fn measure<L: Library>(
     let (time, wire, disk) = (stopwatch(), network::wire_bytes(), disk_bytes());
     sleep_until((ledger.start + end).into()).await;
     let (cpu, wire, disk) = (time().1, network::wire_bytes() - wire, disk_bytes() - disk);
-    publishers.join_all().await;
+    // On narrow links, iroh-gossip can stop accepting messages for good.
+_ = timeout_at((ledger.start + end + TAIL).into(), publishers.join_all()).await;
     while ledger.lacking() > lost && ledger.start.elapsed() < end + TAIL {
         sleep(Duration::from_millis(20)).await;
     }
