@@ -80,6 +80,9 @@ impl Task {
                 () = &mut sleep => self.handle(Input::Wakeup),
                 () = has_caught_up(&backlog), if !takes_events => {}
             }
+            // Tokio runs a task right after the one that has woken it, so a busy node would get its inputs
+            // one by one.
+            tokio::task::yield_now().await;
             // Everything else that has arrived shares the next write to the disk.
             for _ in 0..INPUTS_MAX {
                 if self.node.waiting_bytes() >= GROUP_BYTES {
