@@ -139,7 +139,18 @@ pub(crate) fn rates(args: &Args) -> Result {
             clusters.iter_mut().map(|it| it.best_window(args)).collect::<Result<Vec<_>>>()?;
         for _ in 0..args.rounds() {
             for (cluster, &window) in iter::zip(&mut clusters, &windows) {
-                let round = cluster.measure(window, args.seconds())?;
+                let mut round = cluster.measure(window, args.seconds())?;
+                if round.has_stalled {
+                    eprintln!(
+                        "{} has stopped accepting messages, and is started again",
+                        cluster.case.subject
+                    );
+                    let rounds = cluster.rounds.clone();
+                    *cluster = Cluster::start(cluster.case)?;
+                    cluster.rounds = rounds;
+                    cluster.measure(WINDOWS[0], args.seconds())?;
+                    round = cluster.measure(window, args.seconds())?;
+                }
                 cluster.rounds.push(round);
             }
         }

@@ -43,6 +43,7 @@ pub(crate) struct Measured {
     pub(crate) disk_bytes_per_delivery: f64,
     /// Deliveries that never happened.
     pub(crate) lost: u64,
+    pub(crate) has_stalled: bool,
 }
 
 /// Starts a cluster, and measures it for each line `[window, seconds]` on stdin.
@@ -64,8 +65,7 @@ pub(crate) async fn at_size<L: Library>(nodes: usize, seconds: f64) -> Result {
     let (time, memory) = (stopwatch(), peak_megabytes()?);
     let library = Arc::new(L::start(ledger.clone()).await);
     let joined = time().0;
-    // Connections from joining take a while to close.
-    sleep(SETTLE.mul_f64(seconds * seconds)).await;
+    sleep(SETTLE).await;
     let (time, wire) = (stopwatch(), network::wire_bytes());
     sleep(Duration::from_secs_f64(2.5 * seconds)).await;
     let (idle, cpu) = time();
@@ -118,7 +118,8 @@ async fn measure<L: Library>(
     sleep_until((ledger.start + end).into()).await;
     let (cpu, wire, disk) = (time().1, network::wire_bytes() - wire, disk_bytes() - disk);
     // On narrow links, iroh-gossip can stop accepting messages for good.
-_ = timeout_at((ledger.start + end + TAIL).into(), publishers.join_all()).await;
+    let has_stalled =
+        timeout_at((ledger.start + end + TAIL).into(), publishers.join_all()).await.is_err();
     while ledger.lacking() > lost && ledger.start.elapsed() < end + TAIL {
         sleep(Duration::from_millis(20)).await;
     }
@@ -133,5 +134,6 @@ _ = timeout_at((ledger.start + end + TAIL).into(), publishers.join_all()).await;
         cpu_us_per_delivery: cpu * 1e6 / delivered,
         disk_bytes_per_delivery: disk / delivered,
         lost: ledger.lacking(),
+        has_stalled,
     }
 }

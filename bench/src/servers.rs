@@ -116,7 +116,7 @@ pub(crate) async fn measure(args: &Args) -> Result {
         print(&format!("requests/s, {bytes} B, {window} in flight"), &own, &other, |it| it.rate);
         print("  CPU of all servers, us each", &own, &other, |it| it.cpu_us);
         if !probes.is_empty() {
-            print("  requests/s that do nothing", &probes, &other, |it| it.rate);
+            print("  /healthz per s, beside JetStream's publishes", &probes, &other, |it| it.rate);
             print("  their CPU, us each", &probes, &other, |it| it.cpu_us);
         }
         if window == 1 {

@@ -57,7 +57,7 @@ const NEED: u64 = 11;
 const FLOOD: u64 = 12;
 const ANSWERS: u64 = 13;
 /// The kinds that can be within another packet.
-const RELAYED: &[u64] = &[ASK, HAS];
+const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED];
 
 /// The tags of the fields in a frame. [`RUMORS`] is no field: everything after it is rumors.
 mod tag {

@@ -44,7 +44,7 @@ pub enum Task {
     Notice,
     /// The node is catching up, so hidden messages go on waiting.
     Wait,
-    /// Store the hidden messages, too, because an answer says that one is stored.
+    /// Sync all messages, including the hidden ones.
     StoreHidden,
     /// Later positions belong to the [start](crate::starts) with this number.
     Start(u32),
@@ -67,6 +67,8 @@ pub struct Batch<P> {
     /// When it was submitted, and how many were before.
     since: Option<Instant>,
     number: u64,
+    /// Whether it has more than messages from peers, which can wait for the next sync.
+    must_sync: bool,
 }
 
 /// Learns whether a message is stored. After an error, it may still be stored and sent later.
@@ -82,17 +84,12 @@ impl<P> Default for Batch<P> {
             packets: Vec::new(),
             since: None,
             number: 0,
+            must_sync: false,
         }
     }
 }
 
 impl<P> Batch<P> {
-    /// Whether it has more than messages, which could wait for the next sync.
-    fn must_sync(&self) -> bool {
-        !self.notes.is_empty()
-            || self.tasks.iter().any(|task| !matches!(task, Task::Add(..) | Task::Wait))
-    }
-
     pub fn push(&mut self, id: RumorId, record: Record) {
         self.bytes += record.as_bytes().len();
         self.tasks.push(Task::Add(id, record));
@@ -173,6 +170,8 @@ impl Committer {
             }
             is_news
         });
+        batch.must_sync = batch.notes.len() + batch.publishers.len() > 0
+            || batch.tasks.iter().any(|task| !matches!(task, Task::Add(..) | Task::Wait));
         let publishers = mem::take(&mut batch.publishers).into_iter();
         let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));
         self.backlog.state().publishers.extend(publishers);
@@ -277,7 +276,8 @@ impl<P> Worker<P> {
         self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
         self.writer.log().sources().now = now;
         let has_failed = self.backlog.state().failure.is_some();
-        let mut must_sync = has_failed || self.is_due(now.at) || group.iter().any(Batch::must_sync);
+        let must_sync =
+            has_failed || self.is_due(now.at) || group.iter().any(|batch| batch.must_sync);
         if has_failed || now.at - self.ticked > HANGS {
             // Meanwhile, the node hasn't listened to its peers.
             self.writer.carry_out(Task::Wait, now.at);
@@ -293,7 +293,6 @@ impl<P> Worker<P> {
             packets.extend(batch.packets);
         }
         for (_, id, _) in self.backlog.state().publishers.iter().take_while(|it| it.0 <= last) {
-            must_sync = true;
             if self.writer.is_hidden(*id) {
                 self.writer.store_hidden();
             }

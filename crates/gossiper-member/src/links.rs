@@ -26,6 +26,8 @@ use crate::record::{FORMAT, SPARSE};
 /// How often the node looks for members that have been unreachable for too long.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
 
+/// A connection that ends sooner than this was probably replaced or refused. Its peer may be up.
+const SETTLED: Duration = Duration::from_secs(3);
 /// To how many peers a node passes on what it has heard of another member. That member also tells
 /// everyone itself when it connects to them, so nearly all have heard of it by then.
 const FANOUT: usize = 4;
@@ -349,11 +351,11 @@ impl Links {
 
     /// A connection has ended.
     pub fn closed(&mut self, peer: NodeId, connection: usize, now: Instant) {
-        if let Some(&Link { key, is_needed, .. }) =
+        if let Some(&Link { key, is_needed, since, .. }) =
             self.links.get(&peer).filter(|it| it.connection == connection)
         {
             self.disconnect(peer, Reason::Closed, now);
-            if is_needed {
+            if is_needed && now - since >= SETTLED {
                 self.report_down(key, now);
             }
         }

@@ -43,6 +43,9 @@ pub use values::Summary;
 
 /// How long a subscriber may take to learn that a key has ended. Then it gets all values again.
 const ENDED_FOR_MS: i64 = 600_000;
+/// A subscriber gets a notice at each of the last so many places where messages are missing. If it only
+/// got the last one, it could change nodes before.
+const MISSES_MAX: usize = 16;
 /// How many topics a node remembers. Beyond that, it forgets the ones without messages, the longest
 /// unused first. Their subscribers then don't learn that messages have expired.
 const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
@@ -99,6 +102,8 @@ struct Index {
     first_hidden: Option<u64>,
     /// See [`Log::add`]. No message has this offset.
     missed: u64,
+    /// The same for the last few times, in rising order.
+    misses: Vec<u64>,
     /// The highest offset in use.
     newest: u64,
     is_closed: bool,
@@ -138,6 +143,15 @@ impl Log {
     pub fn hides_any(&self, upto: u64) -> bool {
         let index = self.lock();
         !index.is_closed && index.first_hidden.is_some_and(|first| first <= upto)
+    }
+
+    /// Adds an offset at which the node has learned that it has missed messages. Returns the last few.
+    pub fn add_miss(&self, offset: u64) -> Vec<u64> {
+        let misses = &mut self.lock().misses;
+        misses.pop_if(|last| *last + 1 == offset);
+        misses.drain(..misses.len().saturating_sub(MISSES_MAX - 1));
+        misses.push(offset);
+        misses.clone()
     }
 
     pub fn set_gaps(&self, gaps: Vec<Gap>) {

@@ -106,6 +106,8 @@ pub enum Output {
     Send { to: NodeId, packet: Packet },
     /// The cluster has a message in this format. See [`Links::require`](crate::links::Links::require).
     Require(u64),
+    /// See [`Links::visit`](crate::links::Links::visit).
+    Visit(NodeId),
 }
 
 /// A message with its name, if it has one.
@@ -391,6 +393,8 @@ impl Node {
             Event::Outdated(number) => _ = self.peers.insert(number, peer(true, true)),
             Event::Down(number) => {
                 self.peers.insert(number, peer(false, false));
+                // The peer's disk may be gone for good.
+                self.batch.tasks.push(Task::StoreHidden);
                 self.watch_connections();
                 self.pass(core::Input::Unreachable(number), []);
             }
@@ -433,7 +437,7 @@ impl Node {
             self.batch.tasks.push(Task::Wait);
         }
         if !forgotten.is_empty() {
-            self.search(&forgotten);
+            self.search(from, &forgotten);
         }
     }
 

@@ -17,6 +17,8 @@ const NUMBER: &str = "number";
 const NAME: &str = "name";
 /// The note with the member list.
 pub(crate) const MEMBERS: &str = "members";
+/// Nodes of all versions must use the same scale.
+const NUMBERS_PER_MS: u64 = 1_000 << 12;
 /// The note that says that the node connects to only some members.
 pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::record::FORMAT) of the cluster's messages.
@@ -103,9 +105,10 @@ fn identify(
         Some(number) => number,
         None => {
             // The oldest node has the lowest number, which makes it the root of the tree. The last
-            // bits keep nodes apart that start in the same microsecond.
-            let micros = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
-            let number = NodeId(micros << 12 | random & 0xfff);
+            // digits keep nodes apart that start in the same millisecond.
+            let ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+            let number =
+                NodeId(ms.wrapping_mul(NUMBERS_PER_MS).wrapping_add(random % NUMBERS_PER_MS));
             old.into_iter().for_each(|old| members::rename(members, old, name, number));
             writer.set_note(MEMBERS, members::encode(members).into());
             number

@@ -196,7 +196,8 @@ impl Writer {
     /// Subscribers learn that messages may be missing.
     fn miss(&mut self) {
         (self.missed, self.has_new_gaps) = (self.offset(), true);
-        self.set_number(MISSED, self.missed);
+        let misses = self.log.add_miss(self.missed).into_iter().rev();
+        self.set_note(MISSED, misses.flat_map(u64::to_le_bytes).collect());
     }
 
     /// Does what is due from time to time, and removes messages that have expired or are too many.
@@ -266,11 +267,10 @@ impl Writer {
         self.show_ready();
         let mut entries = self.next_entries().ok()?;
         entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
-        // A value would stay, so it must be on disk.
-        entries.truncate(entries.iter().take_while(|it| it.record.meaning().is_none()).count());
-        entries.first()?;
         self.staged.drain(..entries.len());
         self.log.add(&entries, 0);
+        // Values of keys stay, and are written when there is room.
+        self.unsynced.dropped.extend(entries);
         Some(())
     }
 

@@ -182,6 +182,7 @@ impl Task {
         for output in self.node.outputs() {
             match output {
                 Output::Send { to, packet } => _ = self.links.send(to, packet),
+                Output::Visit(member) => self.links.change(|links, now| links.visit(member, now)),
                 Output::Require(format) => _ = self.links.require(format),
             }
         }

@@ -23,6 +23,9 @@ const DIAL_TIME_MAX: Duration = Duration::from_millis(500);
 /// A member that is away for less than this is probably restarting. It is a guess.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
+/// All nodes of a large cluster may have the same one to join. While it is down, they wait this much
+/// longer per member.
+const JOIN_DELAY: Duration = Duration::from_millis(100);
 /// How many members a node tries at once that it can't reach, although the others can.
 const DOUBTED_MAX: usize = 4;
 
@@ -246,11 +249,15 @@ impl Links {
     }
 
     pub(super) fn dial_only(&mut self, keys: &BTreeSet<Key>, now: Instant) {
+        let mut resumed = Vec::new();
         self.dials.retain(|&key, dial| {
+            resumed
+                .extend((dial.is_spare && dial.at.is_some() && keys.contains(&key)).then_some(key));
             dial.is_spare = !keys.contains(&key);
             let has_failed = dial.failures > 0 && dial.member(key, &self.members).is_some();
             !dial.is_spare || dial.at.is_none() || !dial.joined.is_empty() || has_failed
         });
+        resumed.into_iter().for_each(|key| self.schedule(key, Duration::ZERO, now));
         self.add_dials(keys.iter().copied(), now);
     }
 
@@ -272,7 +279,11 @@ impl Links {
         let share = 0.5 + self.random.share() / 2.0;
         let Some(dial) = self.dials.get_mut(&key) else { return };
         let delay = if is_higher { DIAL_DELAY_HIGHER } else { DIAL_DELAY };
-        let delay = (delay * (1 << dial.failures.min(8))).min(DIAL_DELAY_MAX);
+        let mut delay = (delay * (1 << dial.failures.min(8))).min(DIAL_DELAY_MAX);
+        let is_down = dial.member(key, &self.members).is_some_and(|member| member.is_down);
+        if is_down && !dial.joined.is_empty() && self.sparse.is_some() && !self.links.is_empty() {
+            delay += JOIN_DELAY * self.members.count() as u32;
+        }
         dial.at = Some(now + delay.mul_f64(share) + extra);
     }
 }

@@ -30,12 +30,16 @@ const RINGS: u64 = 2;
 const RETRIED_MAX: usize = 2;
 /// How many successors a node dials at once while it looks for one that is up.
 const SEARCHED_MAX: usize = 8;
+/// How long a visit lasts at least.
+const VISIT_TIME: Duration = Duration::from_secs(30);
 /// How long changes of the list are collected before a node acts on them and passes them on.
 const PLAN_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Sparse {
     uplink: Option<NodeId>,
+    /// See [`Links::visit`].
+    visited: Option<(NodeId, Instant)>,
     /// The names whose records peers must get, each with the peer that has told this node.
     pub(super) news: BTreeMap<String, Option<NodeId>>,
     pub(super) plans_at: Option<Instant>,
@@ -92,15 +96,20 @@ impl Links {
         let is_up = |it: &Member| {
             self.links.contains_key(&it.number) || !it.is_down && !failed.contains(&it.key)
         };
-        // Earlier versions forward large messages on other trees.
-        let relays =
-            |it: &Member| self.links.get(&it.number).is_none_or(|link| link.format >= SPARSE);
-        let before = self.members.others().filter(|it| it.number < me && is_up(it) && relays(it));
+        let before =
+            self.members.others().filter(|it| it.number < me && is_up(it) && !self.is_old(it));
         let mut before = Vec::from_iter(before.map(|member| member.number));
         before.sort_unstable();
         let uplink = uplink(me, &before);
         let mut needed = self.doubtful_keys();
-        needed.extend(self.members.others().find(|it| Some(it.number) == uplink).map(|it| it.key));
+        let visited =
+            self.sparse.as_ref().and_then(|it| it.visited).filter(|it| now < it.1).map(|it| it.0);
+        needed.extend(
+            self.members
+                .others()
+                .filter(|it| [uplink, visited].contains(&Some(it.number)))
+                .map(|it| it.key),
+        );
         needed.extend((0..RINGS).flat_map(|ring| self.partners(ring, is_up)));
         self.dial_only(&needed, now);
         self.flood(&needed);
@@ -125,14 +134,23 @@ impl Links {
         );
         ring.sort_unstable_by_key(|&(distance, member)| (distance, member.number));
         let ring = ring.iter().map(|&(_, member)| member);
-        let down = ring.clone().take_while(|it| !is_up(it)).count();
-        let is_found = ring.clone().nth(down).is_some_and(|it| self.links.contains_key(&it.number));
-        let up = ring.clone().filter(|it| is_up(it)).take(if is_found {
-            1
-        } else {
-            SEARCHED_MAX.min(down + 1)
-        });
-        ring.take(down.min(RETRIED_MAX)).chain(up).map(|member| member.key).collect()
+        let passed = ring.clone().take_while(|it| !is_up(it) || self.is_old(it));
+        let (old, down): (Vec<_>, Vec<_>) = passed.partition(|it| self.is_old(it));
+        let mut up = ring.filter(|it| is_up(it) && !self.is_old(it)).peekable();
+        let is_found = up.peek().is_some_and(|it| self.links.contains_key(&it.number));
+        let up = up.take(if is_found { 1 } else { SEARCHED_MAX.min(down.len() + 1) });
+        down.into_iter().take(RETRIED_MAX).chain(old).chain(up).map(|member| member.key).collect()
+    }
+
+    /// Earlier versions connect to all members, watch none, and forward large messages on other trees.
+    fn is_old(&self, member: &Member) -> bool {
+        self.links.get(&member.number).is_some_and(|link| link.format < SPARSE)
+    }
+
+    /// Connects to a member for a while, because it has messages that no peer has.
+    pub fn visit(&mut self, member: NodeId, now: Instant) {
+        self.sparse.iter_mut().for_each(|sparse| sparse.visited = Some((member, now + VISIT_TIME)));
+        self.reshape(now);
     }
 
     /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from their partners.

@@ -90,7 +90,10 @@ impl Cursor {
                 cursor.ready.push_back(Yield::Restarted)
             }
             Begin::After(bookmark) => {
-                cursor.foreign = Some(bookmark).filter(|it| !cursor.knows(it))
+                cursor.foreign = Some(bookmark).filter(|it| !cursor.knows(it));
+                let may_skip_unread = cursor.foreign.is_some()
+                    && cursor.view.covered.values().any(|&id| cursor.log.sources().is_behind(id));
+                cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(0)));
             }
             Begin::Latest => cursor.view.wants = Wants::Newest(newest),
             Begin::LatestAgain => {
@@ -120,8 +123,16 @@ impl Cursor {
         let is_known = self.knows(bookmark);
         self.after = self.after.max(if is_known { bookmark.offset } else { 0 });
         (self.starts, self.foreign, self.frontier) = (self.log.end().0, None, None);
-        let read = bookmark.read.iter().filter(|read| !is_known || read.is_ahead);
-        for (origin, id) in read.flat_map(|read| self.log.resolve(&self.view.selection, read)) {
+        let covered = bookmark.read.iter().flat_map(|read| {
+            if !is_known || read.is_ahead {
+                return self.log.resolve(&self.view.selection, read);
+            }
+            // After a restart, the log doesn't know the ids of what it has removed.
+            let frontier = self.log.frontier(&self.view.selection, bookmark.offset);
+            let forgotten = read.named.iter().filter(|id| !frontier.contains_key(&id.origin));
+            forgotten.map(|&id| (id.origin, id)).collect()
+        });
+        for (origin, id) in covered {
             let last = self.view.covered.entry(origin).or_insert(id);
             *last = id.max(*last);
         }

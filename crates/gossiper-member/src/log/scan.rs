@@ -139,7 +139,9 @@ impl Filter<'_> {
             notices.filter(move |&notice| notice > after && !were_read(notice))
         });
         let expired = topics.iter().map(|(_, topic)| topic.removed.all).min().unwrap_or(0);
-        let missed = Some(self.index.missed).filter(|&missed| missed > after.max(expired));
+        let earlier = self.index.misses.iter().copied().filter(|&it| it < self.index.missed);
+        let missed =
+            earlier.chain([self.index.missed]).filter(|&missed| missed > after.max(expired));
         let notices = Vec::from_iter(removals.chain(missed));
         let first = *notices.iter().min().filter(|_| self.view.wants == Wants::All)?;
         // Notices without a message between them become one.

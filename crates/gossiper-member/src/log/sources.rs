@@ -127,6 +127,13 @@ impl Sources {
         }
     }
 
+    /// Whether only earlier streams of a message's publisher are known. Then [`precedes`](Self::precedes)
+    /// can't tell whether it was restored in between.
+    pub fn is_behind(&self, id: RumorId) -> bool {
+        let last = self.known.range((id.origin, 0)..=(id.origin, u64::MAX)).next_back();
+        last.is_some_and(|(&stream, source)| stream < stream_of(id) && source.previous.is_some())
+    }
+
     /// The source of a stream, for a packet.
     pub fn tell(&self, stream: StreamId, at: Instant) -> Option<Source> {
         Some(self.known.get(&stream)?.clone().shifted(self.clock.ms(at)))

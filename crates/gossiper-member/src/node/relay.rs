@@ -12,8 +12,8 @@ use gossiper_core::NodeId;
 use super::{Node, Output};
 use crate::record::Packet;
 
-/// How long a node remembers the way back. Questions that still matter come again each second.
-const ROUTE_TIME: Duration = Duration::from_secs(30);
+/// How long a node remembers a question. A stalled peer can bring it again much later.
+const ROUTE_TIME: Duration = Duration::from_secs(600);
 /// How long answers wait for others. One by one, a thousand would overflow a peer's queue.
 const GATHER_TIME: Duration = Duration::from_millis(2);
 
@@ -73,7 +73,7 @@ impl Node {
         }
     }
 
-    fn is_connected(&self, member: NodeId) -> bool {
+    pub(super) fn is_connected(&self, member: NodeId) -> bool {
         self.peers.get(&member).is_some_and(|peer| peer.is_up)
     }
 

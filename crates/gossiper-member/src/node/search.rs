@@ -1,7 +1,8 @@
 //! When a node gives up on messages that a peer no longer has.
 //!
 //! That peer may have a shorter retention, a wrong clock, or a full disk. So the node first asks all
-//! peers whether they still have any of these messages.
+//! members whether they still have any of these messages. In a large cluster, it begins with its peers,
+//! and of the others, only those answer that have some.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -26,6 +27,8 @@ const EVICTED_FOR_MS: i64 = 7 * 24 * 3_600_000;
 pub(super) struct Search {
     /// What peers have forgotten, and this node lacks.
     wanted: BTreeMap<StreamId, Ranges>,
+    /// The peers that have said so. Only their answers show whether it was for lack of room.
+    tellers: BTreeSet<NodeId>,
     round: Option<Round>,
     /// When this node last removed messages for lack of room, by the log's clock.
     pub(super) evicted_ms: Option<i64>,
@@ -40,16 +43,19 @@ struct Round {
     asked: BTreeMap<NodeId, Instant>,
     answered: BTreeSet<NodeId>,
     has_evicted: bool,
+    /// When it went to the members that are no peers.
+    flooded: Option<Instant>,
 }
 
 impl Node {
     /// A peer has forgotten these messages.
-    pub(super) fn search(&mut self, forgotten: &[StreamDigest]) {
+    pub(super) fn search(&mut self, from: NodeId, forgotten: &[StreamDigest]) {
         // If a peer is about to send some, asking again before the next tick would go in circles.
         let is_new = self.search.wanted.is_empty();
         for rumors in forgotten.iter().filter_map(|rumors| self.core.missing(rumors)) {
             let stream = (rumors.origin, rumors.incarnation);
             self.search.wanted.entry(stream).or_default().add_all(&rumors);
+            self.search.tellers.insert(from);
         }
         if is_new {
             self.go_on_searching();
@@ -61,10 +67,7 @@ impl Node {
         let Some(mut round) = self.search.round.take().or_else(|| self.begin_round()) else {
             return;
         };
-        // In a large cluster, the node only knows of peers once they are connected, and most members never are.
-        let mut waits =
-            self.is_sparse && self.peers.values().all(|it| self.now.at - it.since < CONNECTS_IN);
-        let mut is_complete = !(self.is_sparse && round.has_evicted);
+        let (mut waits, mut is_complete) = (false, !self.peers.is_empty() || !self.is_sparse);
         for (&to, peer) in &self.peers {
             if round.answered.contains(&to) || peer.is_outdated {
                 is_complete &= !(peer.is_outdated && round.has_evicted);
@@ -75,7 +78,16 @@ impl Node {
                 self.outputs.push(Output::Send { to, packet });
             }
             waits |= peer.is_up || self.now.at - peer.since < CONNECTS_IN;
-            is_complete &= !round.has_evicted;
+            is_complete &= !round.has_evicted && !self.search.tellers.contains(&to);
+        }
+        if self.is_sparse && !waits {
+            if round.flooded.is_none() {
+                self.ask_members(Packet::Search {
+                    query: round.query,
+                    rumors: round.rumors.clone(),
+                });
+            }
+            waits = self.now.at - *round.flooded.get_or_insert(self.now.at) < CONNECTS_IN;
         }
         if waits && self.now.at - round.since < ANSWERS_IN {
             self.search.round = Some(round);
@@ -90,6 +102,9 @@ impl Node {
                 false => self.core.missing(rumors).map(Task::Skip),
             });
         }
+        if self.search.wanted.is_empty() {
+            self.search.tellers.clear();
+        }
         self.go_on_searching();
     }
 
@@ -99,13 +114,16 @@ impl Node {
         let rumors = Some(Vec::from_iter(rumors)).filter(|rumors| !rumors.is_empty())?;
         let (query, since, (asked, answered)) =
             (self.next_query(), self.now.at, Default::default());
-        Some(Round { query, since, rumors, asked, answered, has_evicted: false })
+        Some(Round { query, since, rumors, asked, answered, has_evicted: false, flooded: None })
     }
 
     pub(super) fn on_search(&mut self, to: NodeId, query: u64, rumors: &[StreamDigest]) {
         let has_any = rumors.iter().any(|rumors| self.core.offers_any(rumors));
         let packet = Packet::Searched { query, has_any, has_evicted: self.has_evicted() };
-        self.outputs.push(Output::Send { to, packet });
+        if has_any || self.is_connected(to) {
+            let (to, packet) = self.address(to, packet);
+            self.outputs.push(Output::Send { to, packet });
+        }
     }
 
     pub(super) fn on_searched(
@@ -124,6 +142,7 @@ impl Node {
                 let stream = (rumors.origin, rumors.incarnation);
                 self.search.wanted.entry(stream).or_default().add_all(rumors);
             }
+            self.outputs.extend(self.is_sparse.then_some(Output::Visit(from)));
             self.core.catch_up_with(from, &mut self.outbox);
             return self.carry_out([]);
         }

@@ -17,8 +17,10 @@ use crate::store::Store;
 const HELD: &str = "held";
 const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
-/// The note with the offset at which the node last learned that it has missed messages.
+/// The note with the offsets at which the node has learned that it has missed messages, the last one first.
 pub(super) const MISSED: &str = "missed";
+/// The note with the first position that readers have seen, but a failed write has taken back.
+pub(super) const DROPPED: &str = "dropped";
 /// The note with the time at which the node last removed messages for lack of room, and the one in
 /// which version 0.2 lists such messages.
 const EVICTED: (&str, &str) = ("evicted at", "evicted");
@@ -121,15 +123,22 @@ impl Writer {
             self.gaps.push((RumorId { origin: NodeId(origin), incarnation, sequence }, until));
         }
         self.missed = self.number(MISSED)?.unwrap_or(0);
+        for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
+            self.log.add_miss(miss.get_u64_le());
+        }
         self.newest = self.newest.max(self.missed).max(self.number(NEWEST)?.unwrap_or(0));
         if is_new {
             self.newest += OFFSETS_LOST;
         }
-        let starts = match self.note(STARTS) {
+        let mut starts = match self.note(STARTS) {
             Some(starts) => Starts::decode(starts.clone())?,
             None => Starts::new(random.bits()),
         };
+        if let Some(position) = self.number(DROPPED)? {
+            starts.begin(self.newest.min(position.saturating_sub(1)), random.bits());
+        }
         self.begin_start(starts, random.bits());
+        self.set_note(DROPPED, Bytes::new());
         if is_new {
             self.miss();
         }

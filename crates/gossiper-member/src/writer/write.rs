@@ -7,6 +7,9 @@
 use std::collections::VecDeque;
 use std::{io, mem};
 
+use bytes::Bytes;
+
+use super::notes::DROPPED;
 use super::{Staged, Writer};
 use crate::commit::GROUP_BYTES;
 use crate::log::Entry;
@@ -18,7 +21,7 @@ use crate::store::{self, Place, Store};
 pub(super) struct Unsynced {
     written: Vec<(Entry, Place)>,
     bytes: usize,
-    /// The store has dropped these after a failure.
+    /// The store has dropped these after a failure, or had no room for them.
     pub(super) dropped: VecDeque<Entry>,
 }
 
@@ -33,6 +36,7 @@ impl Unsynced {
             self.push(entry.clone(), entry.append_to(store)?);
             self.dropped.pop_front();
         }
+        store.set_note(DROPPED, Bytes::new());
         Ok(())
     }
 
@@ -40,6 +44,9 @@ impl Unsynced {
         for (entry, place) in self.written.drain(..).rev() {
             store.forget(place);
             self.dropped.push_front(entry);
+        }
+        if let Some(first) = self.dropped.iter().find(|entry| entry.position > 0) {
+            store.set_note(DROPPED, Bytes::copy_from_slice(&first.position.to_le_bytes()));
         }
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::Links;
 use crate::admission::to_key;
 use crate::codec::ALPN;
+use crate::storage::random;
 
 /// How the protocol name of a knock begins. The key and a proof follow.
 const KNOCK: &[u8] = b"gossiper/from/";
@@ -67,7 +68,8 @@ impl Links {
                 }
                 Some(_) => {}
             }
-            sleep(interval).await;
+            // A member answers only some knocks at once, so nodes that start together must drift apart.
+            sleep(interval.mul_f64(0.5 + (random() % 100) as f64 / 200.0)).await;
             interval = (interval * 3 / 2).min(LOOKUP_INTERVAL.1);
         }
     }
@@ -106,8 +108,8 @@ impl Links {
             return false;
         }
         let (mut state, caller) = (self.state(), (Key(key), from));
-        let known = state.wires.values().map(|wire| wire.connection.remote_id());
-        let is_known = known.chain([self.0.endpoint.id()]).any(|id| to_key(&id) == caller.0);
+        let is_known =
+            state.links.members().status().any(|it| it.is_up && it.member.key == caller.0);
         let calls = state.callers.iter().filter(|other| other.0 == caller.0).count();
         if !is_known
             && calls < 2

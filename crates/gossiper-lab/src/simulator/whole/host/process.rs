@@ -232,6 +232,8 @@ impl Process {
         self.on_written();
         if leaves && !self.setup.breaks(Guarantee::Listed) {
             self.links.leave(self.now.at);
+            // The real node waits until its peers have everything.
+            self.sockets.wires.values_mut().for_each(|wire| wire.resend_at = Some(self.uptime));
             self.tend_links();
         }
         self.flush(traffic);
@@ -251,6 +253,7 @@ impl Process {
         for output in self.node.outputs().collect::<Vec<_>>() {
             match output {
                 Output::Send { to, packet } => self.send(to, packet),
+                Output::Visit(member) => self.links.visit(member, self.now.at),
                 Output::Require(format) => {
                     self.has_changes |= self.links.require(format, self.now.at)
                 }

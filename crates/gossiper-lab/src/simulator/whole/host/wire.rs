@@ -77,7 +77,7 @@ pub(super) struct Wire {
     owes_answer: bool,
     heard_at: Instant,
     said_at: Instant,
-    resend_at: Option<Instant>,
+    pub(super) resend_at: Option<Instant>,
     resend_after: Duration,
 }
 

@@ -41,7 +41,11 @@ impl Judge<'_> {
                 Item::Message(message) => {
                     let number = message.number;
                     let is_new = client.numbers.insert(number);
-                    let may_repeat = client.has_met_gap || self.published[number].is_forgotten;
+                    let by = self.published[number].by;
+                    let was_restored = || {
+                        self.published[..=number].iter().any(|it| it.by == by && it.is_forgotten)
+                    };
+                    let may_repeat = !is_new && (client.has_met_gap || was_restored());
                     self.outcome.limits.add("read again elsewhere", (!is_new).into());
                     self.check(Guarantee::Unrepeated, is_new || may_repeat, || {
                         format!(

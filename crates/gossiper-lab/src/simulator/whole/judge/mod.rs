@@ -308,13 +308,7 @@ impl<'a> Judge<'a> {
     /// The power has failed, or the node has ended while its disk was failing.
     pub(super) fn lose_unsynced(&mut self, machine: usize) {
         self.nodes[machine].folder = self.synced(machine);
-        let node = &mut self.nodes[machine];
-        for seen in &mut node.seen {
-            seen.may_restart = true;
-            if node.ended_at < node.faulty_until {
-                seen.on_reused_position();
-            }
-        }
+        self.nodes[machine].seen.iter_mut().for_each(|seen| seen.may_restart = true);
     }
 
     /// A machine loses its folder, and gets this one instead.

@@ -135,10 +135,14 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let has_total = matches!(self.scenario.machines[machine], Kind::Total(_));
         if self.now < node.full_until || has_total && self.now < node.faulty_until {
-            self.nodes[machine].folder.has_gap = true;
+            let folder = &mut self.nodes[machine].folder;
+            folder.has_gap = true;
+            folder
+                .overtaken
+                .extend((0..self.published.len()).filter(|it| !folder.kept.contains_key(it)));
             for number in self.lacking(machine).collect::<Vec<_>>() {
                 self.nodes[machine].folder.unseen.insert(number);
-                self.nodes[machine].folder.overtaken.insert(number);
+
                 self.published[number].is_evicted = true;
             }
         }

@@ -169,7 +169,14 @@ impl Run<'_> {
 
     fn rename(&mut self, place: usize) {
         // Otherwise, the folder may not know the old name.
+        let stored_at = self.sites[place].joined_at.unwrap_or(0) + 1_500;
+        let is_early = |it: &Incident| {
+            it.machine == place
+                && it.at_ms < stored_at
+                && matches!(it.what, What::Kill | What::PowerLoss)
+        };
         let is_known = self.has_disk(place)
+            && !self.scenario.incidents.iter().any(is_early)
             && self.judge.nodes[place].replaced_at.is_none()
             && !self.suffers(place, What::HangingDisk);
         self.stop(place, false);
