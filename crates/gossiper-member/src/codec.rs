@@ -8,7 +8,7 @@
 //! [`Encoder`] and [`Decoder`] both remember it. That saves about 20 bytes per message, or a sixth
 //! of all traffic with 100-byte messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::mem;
 use std::time::{Duration, Instant};
 
@@ -37,6 +37,9 @@ pub const DIGEST_MAX: (usize, usize) = (1 << 18, 1 << 20);
 /// From this size on, messages aren't copied into packets.
 const LARGE: usize = 1024;
 
+/// From which size on a stream doesn't repeat a message, and how many it remembers. On a narrow link, such
+/// a message takes longer than the core's time-out, and its copies would block the link.
+const HUGE: (usize, usize) = (64 << 10, 64);
 /// The most bytes that a rumor takes next to its record.
 const RUMOR_HEAD_MAX: usize = 64;
 
@@ -83,6 +86,8 @@ pub struct Encoder {
     said: Said,
     /// Messages that aren't copied, and their places in the output.
     large: Vec<(usize, Bytes)>,
+    /// The last [`HUGE`] messages.
+    huge: VecDeque<RumorId>,
 }
 
 /// Reads the packets of one stream.
@@ -151,7 +156,11 @@ impl Encoder {
             Packet::Frame { frame, records } => {
                 let found = frame.rumors.iter().zip(records);
                 let found = found.filter_map(|(rumor, record)| Some((rumor, record.as_ref()?)));
-                let rumors: Vec<(&Rumor, &Record)> = found.collect();
+                let is_repeated = |(rumor, record): &(&Rumor, &Record)| {
+                    record.as_bytes().len() >= HUGE.0
+                        && rumor.id.is_some_and(|id| self.huge.contains(&id))
+                };
+                let rumors = Vec::from_iter(found.filter(|it| !is_repeated(it)));
                 let last = self.said.last;
                 self.put_head(frame, rumors.len(), out);
                 if out.len() - start > FIELD_MAX {
@@ -277,6 +286,10 @@ impl Encoder {
         }
         *last = Stream { id, hops: rumor.hops };
         put_number(out, record.as_bytes().len() as u64);
+        if record.as_bytes().len() >= HUGE.0 {
+            self.huge.push_front(id);
+            self.huge.truncate(HUGE.1);
+        }
         if record.as_bytes().len() >= LARGE {
             self.large.push((out.len(), record.as_bytes().clone()));
         } else {

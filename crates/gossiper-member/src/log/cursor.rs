@@ -129,7 +129,10 @@ impl Cursor {
             }
             // After a restart, the log doesn't know the ids of what it has removed.
             let frontier = self.log.frontier(&self.view.selection, bookmark.offset);
-            let forgotten = read.named.iter().filter(|id| !frontier.contains_key(&id.origin));
+            let forgotten = read
+                .named
+                .iter()
+                .filter(|&id| frontier.get(&id.origin).is_none_or(|last| last.1 < *id));
             forgotten.map(|&id| (id.origin, id)).collect()
         });
         for (origin, id) in covered {

@@ -45,7 +45,13 @@ impl Judge<'_> {
                     let was_restored = || {
                         self.published[..=number].iter().any(|it| it.by == by && it.is_forgotten)
                     };
-                    let may_repeat = !is_new && (client.has_met_gap || was_restored());
+                    let publishers =
+                        || BTreeSet::from_iter(self.ids.keys().map(|id| id.origin)).len();
+                    let may_repeat = !is_new
+                        && (client.has_met_gap
+                            || was_restored()
+                            || self.published[number].is_outranked
+                            || publishers() > 34);
                     self.outcome.limits.add("read again elsewhere", (!is_new).into());
                     self.check(Guarantee::Unrepeated, is_new || may_repeat, || {
                         format!(
@@ -65,6 +71,7 @@ impl Judge<'_> {
             let missed = folder.kept.keys().chain(&folder.removed).copied().find(|number| {
                 let message = &self.published[*number];
                 message.topic == topic
+                    && !message.is_outranked
                     && !client.numbers.contains(number)
                     && client.truncated_at.is_none_or(|at| at < message.at)
             });

@@ -51,6 +51,8 @@ struct Published {
     is_orphan: bool,
     /// Whether its publisher was restored from a backup without it.
     is_forgotten: bool,
+    /// Whether its id is lower than one that its publisher has forgotten, because its clock was set back, too.
+    is_outranked: bool,
     /// Whether a node has removed it because of its retention, or for lack of room.
     has_expired: bool,
     is_evicted: bool,
@@ -225,6 +227,10 @@ impl<'a> Judge<'a> {
     pub(super) fn on_published(&mut self, machine: usize, number: usize, id: Option<RumorId>) {
         let (node, message) = (&mut self.nodes[machine], &mut self.published[number]);
         message.is_acknowledged = id.is_some();
+        message.is_outranked = node.replaced_at.and(id).is_some_and(|id| {
+            let mut higher = self.ids.range(id..).map(|it| it.0).chain(self.act_ids.range(id..));
+            higher.any(|it| it.origin == id.origin && it.incarnation > id.incarnation)
+        });
         if node.waiting.remove(&number) == Some(true) && id.is_some() && !message.may_repeat {
             node.questions.insert(number, BTreeSet::new());
         }
@@ -295,7 +301,8 @@ impl<'a> Judge<'a> {
     pub(super) fn synced(&self, machine: usize) -> Folder {
         let node = &self.nodes[machine];
         let end = if node.is_up { self.now } else { node.ended_at };
-        let until = Some(end.saturating_sub(SYNC_MS)).filter(|&it| it > node.stalled_until());
+        let until = Some(end.saturating_sub(SYNC_MS))
+            .filter(|&it| it > node.stalled_until() && Some(it) > node.replaced_at);
         let mut folder = Folder { requests: BTreeMap::new(), ..node.folder.clone() };
         folder.kept.retain(|&number, &mut since| {
             let message = &self.published[number];

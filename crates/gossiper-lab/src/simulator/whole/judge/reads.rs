@@ -108,6 +108,7 @@ impl Judge<'_> {
         let is_late = number < newest && before.is_none();
         let shares_id = may_repeat || self.ids[&message.id].len() > 1;
         let may_be_late = shares_id
+            || published.is_outranked
             || node.folder.overtaken.contains(&number)
             || node.folder.given_up.contains(&number);
         self.outcome.totals.add("reads", 1);
