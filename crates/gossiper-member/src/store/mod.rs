@@ -236,13 +236,12 @@ impl Store {
             return Ok(());
         }
         let (number, mut created) = (self.next, self.new_len().max(len));
-        match self.disk.create(number, created) {
-            // What is needed right now may still fit.
-            Err(_) if len > 0 => {
-                created = len;
-                self.disk.create(number, created)?;
+        while let Err(error) = self.disk.create(number, created) {
+            if len == 0 || created == len {
+                return Err(error);
             }
-            result => result?,
+            // A shorter one may fit. If it only had room for one note, deleting a file would take a new one.
+            created = len.max(created / 2);
         }
         self.next += 1;
         // Nothing may be written to a file that could vanish.

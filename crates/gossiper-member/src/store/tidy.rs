@@ -3,6 +3,7 @@
 //! Most files expire as a whole. If only a few entries of a file are still needed, they move to the
 //! newest file.
 
+use std::cmp::Reverse;
 use std::io;
 
 use bytes::Bytes;
@@ -25,7 +26,8 @@ impl Store {
     /// volume, less is worth it.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
         let usable = || self.full.iter().filter(|(_, full)| !full.is_stuck || full.live == 0);
-        let (&number, full) = usable().min_by_key(|(_, full)| full.live)?;
+        let (&number, full) = usable()
+            .min_by_key(|(_, full)| (full.live, is_volume_full.then_some(Reverse(full.len))))?;
         // Most files soon expire as a whole, so some waste costs less than moving entries. A small
         // file counts for more than it has, so that many restarts don't leave many files.
         let live: u64 = usable().map(|(_, full)| u64::from(full.live)).sum();
