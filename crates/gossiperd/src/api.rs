@@ -20,12 +20,11 @@ use std::time::Duration;
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router, middleware};
 use gossiper_net::Gossiper;
-use tokio::net::TcpListener;
 use tokio::task;
 use tokio::time::timeout;
 
 pub(crate) use self::refusal::Refusal;
-use crate::connections;
+use crate::connections::{self, Listener};
 use crate::guard::{self, Guard};
 use crate::lifecycle::Lifecycle;
 
@@ -37,7 +36,7 @@ const GRACE: Duration = Duration::from_secs(3);
 
 /// Serves the API until `stop` or until the node has left, and then stops the node.
 pub(crate) async fn serve(
-    listener: TcpListener,
+    listener: Listener,
     gossiper: Gossiper,
     guard: Guard,
     lifecycle: Arc<Lifecycle>,

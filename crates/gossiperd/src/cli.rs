@@ -125,6 +125,9 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 
+    #[command(flatten)]
+    pub(crate) pages: PageArgs,
+
     /// The format of the log
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
@@ -176,6 +179,18 @@ pub(crate) struct DevArgs {
     /// Keep messages in this folder, instead of in memory
     #[arg(long, value_name = "DIR")]
     pub(crate) data: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub(crate) pages: PageArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PageArgs {
+    /// Let web pages from this origin use the API, such as `http://localhost:5173`; can be repeated
+    ///
+    /// If the API has tokens, the pages need one, too. Otherwise, they get all rights.
+    #[arg(long, value_name = "ORIGIN", value_parser = crate::origins::parse)]
+    pub(crate) allow_origin: Vec<String>,
 }
 
 #[derive(Args, Debug)]

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Refusal;
-use crate::system;
+use crate::{origins, system};
 
 /// How long the node waits for a request's headers, or for more of its body. This is hyper's default.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -36,14 +36,22 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const CROWDED: &str =
     "the node has no file descriptors left for more clients: raise `ulimit -n` or LimitNOFILE";
 
+/// The API's port.
+pub(crate) struct Listener {
+    pub(crate) socket: TcpListener,
+    /// The web pages that may read its answers.
+    pub(crate) origins: Vec<String>,
+}
+
 /// Another handle for the same port.
-pub(crate) fn duplicate(listener: &TcpListener) -> io::Result<TcpListener> {
-    TcpListener::from_std(listener.as_fd().try_clone_to_owned()?.into())
+pub(crate) fn duplicate(listener: &Listener) -> io::Result<Listener> {
+    let socket = TcpListener::from_std(listener.socket.as_fd().try_clone_to_owned()?.into())?;
+    Ok(Listener { socket, origins: listener.origins.clone() })
 }
 
 /// Accepts connections until `stop`. The returned channel closes when the last of them has ended.
 pub(crate) async fn accept(
-    listener: TcpListener,
+    listener: Listener,
     router: Router,
     stop: impl Future<Output = ()>,
 ) -> watch::Sender<()> {
@@ -56,8 +64,9 @@ pub(crate) async fn accept(
     stopping
 }
 
-async fn accept_forever(listener: TcpListener, router: Router, stopping: &watch::Sender<()>) {
+async fn accept_forever(listener: Listener, router: Router, stopping: &watch::Sender<()>) {
     let probes = router.clone().layer(middleware::from_fn(only_probes));
+    let [router, probes] = [router, probes].map(|it| origins::allow(it, &listener.origins));
     let (mut in_reserve, mut quiet_until) = (JoinSet::new(), Instant::now());
     let mut warn = |text: &str| {
         if Instant::now() >= quiet_until {
@@ -66,7 +75,7 @@ async fn accept_forever(listener: TcpListener, router: Router, stopping: &watch:
         }
     };
     loop {
-        let (accepted, limit) = (listener.accept().await, system::files_max());
+        let (accepted, limit) = (listener.socket.accept().await, system::files_max());
         let reserve = RESERVE.min(limit / 4);
         match accepted {
             // A new descriptor has the lowest free number, so all below it are in use.

@@ -10,12 +10,12 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
 use gossiper_net::Gossiper;
-use tokio::net::TcpListener;
 use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Refusal;
-use crate::{connections, system};
+use crate::connections::{self, Listener};
+use crate::system;
 
 /// After this time, a node is ready even if it is still behind.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
@@ -79,7 +79,7 @@ pub(crate) fn has_left(data: &Path) -> bool {
 }
 
 /// Answers for a node that has left. If the process ended, its service manager would restart it.
-pub(crate) async fn idle(http: TcpListener, data: Option<&Path>, stop: impl Future<Output = ()>) {
+pub(crate) async fn idle(http: Listener, data: Option<&Path>, stop: impl Future<Output = ()>) {
     const REASON: &str = "this node has left its cluster";
     let remove = data.map(|data| format!("remove {} and ", data.join(LEFT).display()));
     let remove = remove.unwrap_or_default();

@@ -12,6 +12,7 @@ mod environment;
 mod guard;
 mod lifecycle;
 mod metrics;
+mod origins;
 mod remote;
 mod retention;
 mod secret;

@@ -11,7 +11,8 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinHandle, block_in_place};
 
-use crate::cli::{DevArgs, LogFormat, ServeArgs};
+use crate::cli::{DevArgs, LogFormat, PageArgs, ServeArgs};
+use crate::connections::Listener;
 use crate::guard::Guard;
 use crate::lifecycle::{self, Lifecycle};
 use crate::signals::Stop;
@@ -28,7 +29,7 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
     let (stop, hangups) = (Stop::listen()?, signal(SignalKind::hangup())?);
     let guard = Guard::new(args.http, args.token_file.as_deref())?;
     let secrets = secret::read(&args.secret_file)?;
-    let http = listen(args.http).await?;
+    let http = listen(args.http, &args.pages).await?;
     if !args.data.as_deref().is_some_and(lifecycle::has_left) {
         let (gossiper, router) = stop.or_exit(join(&args, secrets, &http)).await?;
         let lifecycle =
@@ -55,7 +56,7 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
 async fn join(
     args: &ServeArgs,
     secrets: Vec<Secret>,
-    http: &TcpListener,
+    http: &Listener,
 ) -> Result<(Gossiper, Router), Failure> {
     let endpoint = gossiper_net::endpoint(secrets[0].key_for(&args.name), args.listen).await;
     let endpoint = endpoint.map_err(|error| format!("{error}; choose another --listen"))?;
@@ -69,7 +70,7 @@ async fn join(
     args.join.iter().for_each(|address| note_mix_up(args, &address.to_string()));
     gossiper.join(args.join.clone())?;
     note_small_buffers();
-    let (name, bound, http) = (&args.name, bound.join(" and "), http.local_addr()?);
+    let (name, bound, http) = (&args.name, bound.join(" and "), http.socket.local_addr()?);
     let line = format!("{name} listens for nodes on {bound} and serves http://{http}");
     match args.log_format {
         LogFormat::Text => print(line)?,
@@ -174,8 +175,8 @@ async fn start_all(
         let port = args.http.port().checked_add(number).ok_or("the ports go beyond 65535")?;
         let address = SocketAddr::new(args.http.ip(), port);
         let guard = Guard::new(address, None)?;
-        let http = listen(address).await?;
-        urls.push(format!("http://{}", http.local_addr()?));
+        let http = listen(address, &args.pages).await?;
+        urls.push(format!("http://{}", http.socket.local_addr()?));
         let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
         let endpoint = gossiper_net::endpoint(secret.key_for(&name), local).await?;
         let bound = endpoint.bound_sockets().first().copied().ok_or("no port for the node")?;
@@ -206,7 +207,7 @@ async fn start(
     builder: Builder,
     data: Option<PathBuf>,
     endpoint: Endpoint,
-    http: &TcpListener,
+    http: &Listener,
 ) -> Result<(Gossiper, Router), Failure> {
     let spawn = async {
         let starting = Starting::serve(http)?;
@@ -232,9 +233,9 @@ async fn start(
     Ok((gossiper, router))
 }
 
-async fn listen(address: SocketAddr) -> Result<TcpListener, Failure> {
+async fn listen(address: SocketAddr, pages: &PageArgs) -> Result<Listener, Failure> {
     let listener = TcpListener::bind(address).await;
-    listener.map_err(|error| {
-        format!("can't listen on {address}: {error}; choose another --http").into()
-    })
+    listener.map(|socket| Listener { socket, origins: pages.allow_origin.clone() }).map_err(
+        |error| format!("can't listen on {address}: {error}; choose another --http").into(),
+    )
 }

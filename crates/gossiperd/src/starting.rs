@@ -10,12 +10,12 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task;
 
+use crate::Failure;
 use crate::api::Refusal;
-use crate::{Failure, connections};
+use crate::connections::{self, Listener};
 
 /// Serves the API's address until the node is ready.
 pub(crate) struct Starting {
@@ -27,7 +27,7 @@ pub(crate) struct Starting {
 
 impl Starting {
     /// Says that the process runs, but that the node isn't ready.
-    pub(crate) fn serve(listener: &TcpListener) -> Result<Self, Failure> {
+    pub(crate) fn serve(listener: &Listener) -> Result<Self, Failure> {
         let listener = connections::duplicate(listener)?;
         let status = Status::default();
         let router = Router::new()
@@ -105,7 +105,7 @@ fn progress(done: f64, time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -123,13 +123,14 @@ mod tests {
 
     #[tokio::test]
     async fn requests_get_an_answer_while_the_node_starts() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = Listener { socket, origins: vec!["http://app".into()] };
         let starting = Starting::serve(&listener).unwrap();
         starting.status.set(0.5);
-        let address = listener.local_addr().unwrap();
+        let address = listener.socket.local_addr().unwrap();
         let get = |path: &'static str| async move {
             let mut stream = TcpStream::connect(address).await.unwrap();
-            let request = format!("GET {path} HTTP/1.0\r\n\r\n");
+            let request = format!("GET {path} HTTP/1.0\r\nOrigin: http://app\r\n\r\n");
             stream.write_all(request.as_bytes()).await.unwrap();
             let mut answer = String::new();
             stream.read_to_string(&mut answer).await.unwrap();
@@ -140,11 +141,12 @@ mod tests {
         for path in ["/readyz", "/v1/members"] {
             let answer = get(path).await;
             assert!(answer.starts_with("HTTP/1.0 503"), "{answer}");
+            assert!(answer.contains("access-control-allow-origin: http://app"), "{answer}");
             assert!(answer.contains("upgrading the data folder: 50 %"), "{answer}");
         }
         starting.end().await;
         tokio::select! {
-            accepted = listener.accept() => drop(accepted.unwrap()),
+            accepted = listener.socket.accept() => drop(accepted.unwrap()),
             answer = get("/healthz") => panic!("the node itself has to answer: {answer}"),
         }
     }

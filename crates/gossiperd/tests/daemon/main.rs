@@ -12,6 +12,7 @@ mod migrate;
 mod network;
 mod once;
 mod openapi;
+mod origins;
 mod positions;
 mod proxy;
 mod restart;
