@@ -53,6 +53,7 @@ mod peers;
 mod receive;
 mod rng;
 mod rounds;
+mod route;
 mod spread;
 mod stats;
 mod store;

@@ -67,15 +67,18 @@ impl Node {
     /// If a value is large enough for a tree of its own, returns the nodes that get it from `node`
     /// there.
     pub(crate) fn own_tree_hops(&self, value: ValueIx, node: NodeId) -> Option<Vec<NodeId>> {
+        let mut hops = self.own_tree(value)?.next_hops(node, &self.watched());
+        hops.retain(|&hop| hop != self.me);
+        Some(hops)
+    }
+
+    pub(crate) fn own_tree(&self, value: ValueIx) -> Option<OwnTree<'_>> {
         let size = self.store.size(value);
         let name = self.store.name(value).filter(|_| size >= LARGE)?;
         let (Overlay::Computed(_), Shape::Mesh { run_bytes }) = (&self.overlay, self.shape) else {
             return None;
         };
-        let tree = OwnTree::new(&self.members, self.streams.id_of(name), run_bytes as usize / size);
-        let mut hops = tree.next_hops(node, &self.watched());
-        hops.retain(|&hop| hop != self.me);
-        Some(hops)
+        Some(OwnTree::new(&self.members, self.streams.id_of(name), run_bytes as usize / size))
     }
 
     /// Pushes a value in a message of its own. On the value's first hop, `has_traveled` is false.

@@ -49,7 +49,7 @@ impl<'a> OwnTree<'a> {
         self.members.at(place + usize::from(self.origin.is_some_and(|origin| place >= origin)))
     }
 
-    fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
+    pub(crate) fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
         let ranks = match self.members.place_of(node) {
             place if place == self.origin => 0..1,
             Some(place) => {

@@ -1,0 +1,36 @@
+//! Tells a host which way values take.
+
+use crate::node::Node;
+use crate::store::ValueIx;
+use crate::{NodeId, Shape};
+
+impl Node {
+    /// The neighbor through which the node reaches the rest of the cluster at the moment. The root
+    /// has none, and neither has a node that has taken over from it.
+    #[must_use]
+    pub fn uplink(&self) -> Option<NodeId> {
+        self.place.uplink
+    }
+
+    /// How many hops the payload at this place has traveled, if the node holds it.
+    #[must_use]
+    pub fn hops(&self, place: usize) -> Option<u32> {
+        let value = ValueIx(place as u64);
+        self.store.has(value).then(|| self.store.delivery(value).hops)
+    }
+
+    /// Whether a peer that has just pushed the payload at this place has bypassed another node. If
+    /// all nodes answered, the payload would have come from another peer.
+    #[must_use]
+    pub fn is_bypass(&self, from: NodeId, place: usize) -> bool {
+        if let Shape::Sparse { uplink } = self.shape {
+            // Any later node can be a child.
+            return from < self.me && Some(from) != uplink;
+        }
+        let value = ValueIx(place as u64);
+        match self.store.has(value).then(|| self.own_tree(value)).flatten() {
+            Some(tree) => !tree.children(from).any(|child| child == self.me),
+            None => !self.overlay.neighbors().contains(&from),
+        }
+    }
+}
