@@ -20,6 +20,7 @@ use crate::log::{Log, Source};
 use crate::members;
 use crate::ranges::stream_of;
 use crate::record::{Packet, Record};
+use crate::survey::{Question, Report};
 
 /// The name and version of the protocol. An endpoint accepts it next to other protocols.
 pub const ALPN: &[u8] = b"gossiper/1";
@@ -56,8 +57,10 @@ const COUNT: u64 = 10;
 const NEED: u64 = 11;
 const FLOOD: u64 = 12;
 const ANSWERS: u64 = 13;
+const SURVEY: u64 = 14;
+const REPORT: u64 = 15;
 /// The kinds that can be within another packet.
-const RELAYED: &[u64] = &[ASK, HAS];
+const RELAYED: &[u64] = &[ASK, HAS, SURVEY, REPORT];
 
 /// The tags of the fields in a frame. [`RUMORS`] is no field: everything after it is rumors.
 mod tag {
@@ -189,6 +192,14 @@ impl Encoder {
             Packet::Search { query, rumors } => put_question(out, SEARCH, *query, rumors),
             &Packet::Searched { query, has_any, has_evicted } => {
                 put_numbers(out, SEARCHED, [query, has_any.into(), has_evicted.into()]);
+            }
+            Packet::Survey(question) => {
+                put_number(out, SURVEY);
+                question.put(out);
+            }
+            Packet::Report(report) => {
+                put_number(out, REPORT);
+                report.put(out);
             }
             Packet::Repeat(rumors) => put_question(out, REPEAT, 0, rumors),
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
@@ -333,6 +344,8 @@ impl Decoder {
                 let [query, has_any, has_evicted] = take_numbers(reader)?;
                 Packet::Searched { query, has_any: has_any != 0, has_evicted: has_evicted != 0 }
             }
+            SURVEY => Packet::Survey(Question::take(reader)?),
+            REPORT => Packet::Report(Report::take(reader)?),
             REPEAT => Packet::Repeat(take_question(reader)?.1),
             NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,
             FLOOD => {

@@ -29,5 +29,6 @@ pub mod retention;
 pub mod selection;
 pub mod starts;
 pub mod store;
+pub mod survey;
 pub mod time;
 pub mod writer;

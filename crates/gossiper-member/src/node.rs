@@ -26,6 +26,7 @@ use crate::meaning::Meaning;
 use crate::members::Members;
 use crate::past::{MEMBERS, Past, REQUIRED, SPARSE};
 use crate::record::{Packet, Record};
+use crate::survey::Question;
 use crate::time::{Clock, Now};
 use crate::writer::Gone;
 
@@ -36,9 +37,11 @@ mod publish;
 mod reach;
 mod relay;
 mod search;
+mod ways;
 
 pub use catch_up::Waiter;
 pub use change::Conflict;
+pub use ways::Answer;
 
 /// How often a node repeats its questions, and how often it looks for streams that can retire.
 const TICK: Duration = Duration::from_secs(1);
@@ -94,6 +97,10 @@ pub enum Input {
     /// The application wants to know which members have a message. Each answers as soon as it has it.
     /// It needs `count` answers.
     Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
+    /// The application asks members how they are, or how they got a message. The node numbers the question.
+    Survey { question: Question, answers: mpsc::UnboundedSender<Answer> },
+    /// The application wants to know how many messages have arrived since each of these times.
+    Arrivals { since: Vec<Instant>, counts: oneshot::Sender<Vec<u64>> },
     /// It is the time that [`Node::next_wakeup`] returned.
     Wakeup,
 }
@@ -153,6 +160,7 @@ pub struct Node {
     search: search::Search,
     changes: change::Changes,
     lags: lag::Lags,
+    ways: ways::Ways,
     catch_ups: Vec<catch_up::CatchUp>,
 }
 
@@ -212,6 +220,7 @@ impl Node {
             search: search::Search::default(),
             changes: change::Changes::default(),
             lags: lag::Lags::default(),
+            ways: ways::Ways::default(),
             catch_ups: Vec::new(),
         };
         node.search.evicted_ms = past.evicted_ms;
@@ -248,6 +257,10 @@ impl Node {
             Input::Lags(answer) => self.ask_counts(answer),
             Input::CatchUp(waiter) => self.catch_ups.push(catch_up::CatchUp::new(waiter)),
             Input::Ask { id, count, holders } => self.ask(id, count, holders),
+            Input::Survey { question, answers } => self.survey(question, answers),
+            Input::Arrivals { since, counts } => {
+                _ = counts.send(since.into_iter().map(|at| self.ways.count_since(at)).collect());
+            }
             Input::Wakeup => {
                 self.pass(core::Input::Wakeup, []);
                 self.relay_answers();
@@ -416,6 +429,8 @@ impl Node {
                 self.on_flood(from, origin, number, question)
             }
             Packet::Answers { to, answers } => self.on_answers(to, answers),
+            Packet::Survey(question) => self.on_survey(from, &question),
+            Packet::Report(report) => self.on_report(from, report),
             Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) => {}
         }
     }
@@ -427,8 +442,10 @@ impl Node {
         let (is_history, before) = (frame.is_history(), self.core.payload_count());
         let ids: Vec<_> = frame.rumors.iter().map(|rumor| rumor.id).collect();
         let arrived = iter::zip(ids, records).filter_map(|(id, record)| Some((Some(id?), record?)));
+        self.ways.begin_frame(from, &frame);
         let (id, dialect, message) = (None, Some(DIALECT), Message::Frame(Box::new(frame)));
         self.pass(core::Input::Received { from, id, dialect, message }, arrived);
+        self.ways.end_frame();
         if is_history && self.core.payload_count() > before {
             self.batch.tasks.push(Task::Wait);
         }
@@ -464,6 +481,7 @@ impl Node {
                     let (_, record) = arrived.find(is_it).expect("it has just arrived");
                     self.require(record.format());
                     self.note_request(id, &record);
+                    self.note_way(id, place, &record);
                     self.fresh.push_back(record.clone());
                     self.batch.push(id, record);
                     self.answer_waiting(id);

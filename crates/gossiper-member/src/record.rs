@@ -9,6 +9,7 @@ use crate::fields::{Malformed, Reader};
 use crate::log::Source;
 use crate::meaning::{MEANINGS, Meaning};
 use crate::members::Member;
+use crate::survey::{Question, Report};
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
@@ -276,6 +277,10 @@ pub enum Packet {
     Flood { origin: NodeId, number: (u64, u64), question: Box<Packet> },
     /// Answers on their way back to that origin, each with its sender.
     Answers { to: NodeId, answers: Vec<(NodeId, Packet)> },
+    /// The sender wants to know how the receiver is, or how it got a message.
+    Survey(Question),
+    /// The answer to that.
+    Report(Report),
 }
 
 #[cfg(test)]

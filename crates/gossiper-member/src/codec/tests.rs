@@ -6,6 +6,7 @@ use proptest::test_runner::TestRunner;
 
 use super::*;
 use crate::members::{Key, Member};
+use crate::survey::{Step, Via};
 
 fn record(len: usize) -> Record {
     Record::new("", 0, &vec![b'r'; len])
@@ -109,6 +110,13 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Searched { query, has_any, has_evicted }
         }),
         1 => vec(digest(), 0..3).prop_map(Packet::Repeat),
+        1 => (option::of(name()), vec(any::<u64>().prop_map(NodeId), 0..3))
+            .prop_map(|(message, members)| Packet::Survey(Question { query: 1, message, members })),
+        1 => any::<([u64; 6], bool)>().prop_map(|([query, time_us, count, delivered, published, age_us], holds)| {
+            let uplink = holds.then_some(NodeId(7));
+            let step = uplink.map(|from| Step { via: Via::CatchUp, from, hops: 2, age_us });
+            Packet::Report(Report { query, time_us, count, delivered, published, uplink, holds, step })
+        }),
         1 => any::<bool>().prop_map(Packet::Need),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {
             Packet::Flood { origin: id.origin, number, question: Box::new(Packet::Ask { query: 1, id }) }

@@ -196,6 +196,15 @@ impl Log {
         }
     }
 
+    /// The last message of a topic before a position, and its own position.
+    pub fn look_back(&self, topic: &str, end: u64) -> Option<(u64, Found)> {
+        let index = self.lock();
+        let topic = index.topics.get(topic)?;
+        iter::successors(topic.last_before(end), |item| topic.last_before(item.position))
+            .filter(|item| !item.has(Item::IS_SILENT))
+            .find_map(|item| Some((item.position, index.messages.find_visible(item.position)?)))
+    }
+
     /// How many of the selected messages come after a position.
     pub(super) fn count_after(&self, selection: &Selection, after: u64) -> usize {
         self.lock()

@@ -218,6 +218,15 @@ impl Topic {
         runs.chain(pinned.map(|pinned| Box::new(pinned.map(|(_, item)| item)) as _))
     }
 
+    /// The last message before a position.
+    pub(super) fn last_before(&self, end: u64) -> Option<&Item> {
+        let runs = self.runs.iter().filter_map(|run| {
+            run.range(..run.partition_point(|item| item.position < end)).next_back()
+        });
+        let pinned = self.state.as_ref().and_then(|state| state.pinned.range(..end).next_back());
+        runs.chain(pinned.map(|(_, item)| item)).max_by_key(|item| item.position)
+    }
+
     pub(super) fn count_after(&self, after: u64) -> usize {
         self.runs_after(after).map(|run| run.size_hint().1.unwrap_or_else(|| run.count())).sum()
     }
