@@ -70,8 +70,10 @@ mod run;
 mod stats;
 mod storage;
 mod subscription;
+mod survey;
 mod topic;
 mod values;
+mod way;
 
 use gossiper_member::{codec, record};
 
@@ -84,6 +86,7 @@ pub use follow::{Begin, Bookmark, Follower, PatternError, Update, literal};
 pub use gossiper::{Closed, Gossiper};
 pub use gossiper_member::codec::ALPN;
 pub use gossiper_member::retention::Retention;
+pub use gossiper_member::survey::Via;
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;
 pub use reader::{Reader, ReaderError, ReaderStatus};
@@ -91,5 +94,7 @@ pub use stats::Stats;
 pub use subscription::{
     Event, Message, MessageId, ParseError, Position, Since, SubscribeError, Subscription,
 };
+pub use survey::{MemberReport, Silence};
 pub use topic::{NotReached, PublishError, Reach, Receipt, Sent, Topic};
 pub use values::TopicSummary;
+pub use way::{Arrival, Way, Whereabouts};

@@ -1,10 +1,10 @@
 //! Publishes to a topic, and subscribes to it.
 
-use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_core::RumorId;
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use crate::gossiper::{Closed, Gossiper};
 use crate::record::{Record, TOPIC_BYTES_MAX};
 use crate::run::Command;
-use crate::subscription::{MessageId, Since, SubscribeError, Subscription};
+use crate::subscription::{Message, MessageId, Position, Since, SubscribeError, Subscription};
 
 /// How long [`Sent::reached`] waits.
 const REACH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -195,6 +195,30 @@ impl Topic {
     /// If the node doesn't know the position to begin at.
     pub fn history(&self, since: Since) -> Result<Subscription, SubscribeError> {
         self.read(since, false)
+    }
+
+    /// Reads the messages backwards: from the newest one, or from the last one `before` a position.
+    /// This reads the disk in the calling thread.
+    ///
+    /// # Errors
+    ///
+    /// If the node doesn't know the position.
+    pub fn newest(
+        &self,
+        before: Option<Position>,
+    ) -> Result<impl Iterator<Item = io::Result<Message>>, SubscribeError> {
+        let (log, names) = (&self.gossiper.0.log, self.gossiper.names());
+        let (starts, newest) = log.end();
+        if before.is_some_and(|it| it.offset > newest || it.start != starts.number(it.offset)) {
+            return Err(SubscribeError::UnknownPosition);
+        }
+        let first = log.look_back(&self.name, before.map_or(newest + 1, |it| it.offset));
+        let found = iter::successors(first, move |(offset, _)| log.look_back(&self.name, *offset));
+        Ok(found.filter_map(move |(offset, found)| {
+            let position = Position { start: starts.number(offset), offset };
+            let stored = log.load(found).transpose()?;
+            Some(stored.map(|it| Message::new(log, &names, self.name.clone(), position, it)))
+        }))
     }
 
     fn read(&self, since: Since, is_live: bool) -> Result<Subscription, SubscribeError> {

@@ -1,0 +1,108 @@
+//! Asks all members how they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use gossiper_core::NodeId;
+use gossiper_member::node::{Answer, Input};
+use gossiper_member::survey::{Question, SURVEYS};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use crate::run::Command;
+use crate::{Closed, Gossiper, MemberStatus};
+
+/// What a member says about itself.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct MemberReport {
+    /// The member above it in the tree. The root has none.
+    pub uplink: Option<String>,
+    /// How many messages it has ever held. Members that are up to date have the same count.
+    pub count: u64,
+    /// How many messages it has received since its start, including its own.
+    pub delivered: u64,
+    /// How many it has published since its start.
+    pub published: u64,
+}
+
+/// Why a member hasn't answered.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Silence {
+    /// It is down.
+    Down {
+        /// How many messages this node has received since it noticed that, up to 10,000.
+        missed: u64,
+    },
+    /// Its version doesn't know the question.
+    TooOld,
+    /// It counts as up, but its answer didn't come in time.
+    TimedOut,
+}
+
+impl Gossiper {
+    /// Asks all members about their place in the tree and their counts, and waits up to `time` for
+    /// those that are up. The oldest member comes first.
+    ///
+    /// Each call sends packets to all members, also in a large cluster.
+    ///
+    /// # Errors
+    ///
+    /// If the node has shut down.
+    pub async fn survey(
+        &self,
+        time: Duration,
+    ) -> Result<Vec<(String, Result<MemberReport, Silence>)>, Closed> {
+        let mut members = self.members();
+        members.sort_unstable_by_key(|member| member.number);
+        let answers = self.ask(&members, Question::default(), time).await?;
+        let report = |Answer { report, .. }| MemberReport {
+            uplink: report.uplink.map(|uplink| self.0.links.name_of(uplink).to_string()),
+            count: report.count,
+            delivered: report.delivered,
+            published: report.published,
+        };
+        Ok(members
+            .into_iter()
+            .zip(answers)
+            .map(|(it, answer)| (it.name, answer.map(report)))
+            .collect())
+    }
+
+    /// Returns the answers of these members, in the same order.
+    pub(crate) async fn ask(
+        &self,
+        members: &[MemberStatus],
+        question: Question,
+        time: Duration,
+    ) -> Result<Vec<Result<Answer, Silence>>, Closed> {
+        let too_old = self.0.links.outdated(SURVEYS);
+        let able = members.iter().filter(|it| it.is_connected && !too_old.contains(&it.name));
+        let mut awaited: BTreeSet<NodeId> = able.map(|member| member.number).collect();
+        let ((answers, mut arriving), (counts, missed)) =
+            (mpsc::unbounded_channel(), oneshot::channel());
+        let since = members.iter().map(|member| member.since).collect();
+        self.command(Command::Input(Input::Arrivals { since, counts }, None))?;
+        self.command(Command::Input(Input::Survey { question, answers }, None))?;
+        let (mut answers, mut counts) = (BTreeMap::new(), Vec::new());
+        let collecting = async {
+            counts = missed.await.unwrap_or_default();
+            while !awaited.is_empty()
+                && let Some(answer) = arriving.recv().await
+            {
+                awaited.remove(&answer.from);
+                answers.insert(answer.from, answer);
+            }
+        };
+        _ = timeout(time, collecting).await;
+        let outcomes =
+            members.iter().enumerate().map(|(at, it)| match answers.remove(&it.number) {
+                Some(answer) => Ok(answer),
+                None if awaited.contains(&it.number) => Err(Silence::TimedOut),
+                None if it.is_connected => Err(Silence::TooOld),
+                None => Err(Silence::Down { missed: counts.get(at).copied().unwrap_or(0) }),
+            });
+        Ok(outcomes.collect())
+    }
+}
