@@ -1,6 +1,7 @@
 //! The routes of the HTTP API. `api/openapi.json` describes them, and a test compares the two.
 
 mod batch;
+mod cluster;
 mod events;
 mod extract;
 mod history;
@@ -11,8 +12,10 @@ mod node;
 mod publish;
 mod readers;
 mod refusal;
+mod search;
 mod sse;
 mod topics;
+mod way;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +30,7 @@ pub(crate) use self::refusal::Refusal;
 use crate::connections::{self, Listener};
 use crate::guard::{self, Guard};
 use crate::lifecycle::Lifecycle;
+use crate::page;
 
 /// The largest message.
 pub(crate) const PAYLOAD_MAX: usize = 1 << 20;
@@ -58,11 +62,15 @@ pub(crate) async fn serve(
 fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router {
     // A layer costs each request time, so only the routes that need this one get it.
     let lifecycle = Extension(lifecycle);
+    let surveys = Extension(Arc::<cluster::Surveys>::default());
+    let questions = Extension(Arc::<way::Questions>::default());
     Router::new()
+        .route("/", get(page::page))
         .route("/v1/topics", get(topics::list))
         .route("/v1/topics/{topic}", delete(topics::remove))
         .route("/v1/topics/{topic}/messages", post(publish::publish).get(history::page))
         .route("/v1/topics/{topic}/batch", post(batch::publish))
+        .route("/v1/topics/{topic}/newest", get(search::newest))
         .route("/v1/topics/{topic}/events", get(events::of_topic))
         .route("/v1/topics/{topic}/keys", get(keys::list))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
@@ -74,6 +82,8 @@ fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router
         .route("/v1/members/{member}/forget", post(membership::forget))
         .route("/v1/leave", post(membership::leave).layer(lifecycle.clone()))
         .route("/v1/messages/{id}", get(node::message))
+        .route("/v1/messages/{id}/way", get(way::way).layer(questions))
+        .route("/v1/cluster", get(cluster::cluster).layer(surveys))
         .route("/v1/caught-up", get(node::caught_up))
         .route("/v1/openapi.json", get(node::openapi))
         .route("/metrics", get(node::metrics).layer(lifecycle.clone()))

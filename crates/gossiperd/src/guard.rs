@@ -20,8 +20,8 @@ use crate::tokens::{Rights, Tokens};
 
 const FRAGMENT: &str = "has only one line, which makes all of that line a token with all rights";
 
-/// With a token, every request must have it. Without one, only programs on this machine get in, and
-/// no web pages: a browser would let any page send requests to loopback.
+/// With a token, every request must have it. Without one, only programs on this machine and the
+/// node's own page get in: a browser would let any page send requests to loopback.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard(Option<watch::Sender<Tokens>>);
 
@@ -62,7 +62,7 @@ impl Guard {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         match &self.0 {
             Some(tokens) => tokens.borrow().rights(text(AUTHORIZATION).and_then(bearer)?),
-            None => (text(ORIGIN).is_none() && text(HOST).is_none_or(is_local))
+            None => (!is_foreign_page(headers) && text(HOST).is_none_or(is_local))
                 .then(|| Rights::all().into()),
         }
     }
@@ -94,6 +94,17 @@ fn bearer(credentials: &str) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim_start_matches(' '))
 }
 
+/// Browsers also name the origin when the node's own page changes something. Behind a proxy, that
+/// differs from the `Host`, but the browser vouches for it in a header that scripts can't set.
+fn is_foreign_page(headers: &HeaderMap) -> bool {
+    let Some(origin) = headers.get(ORIGIN) else { return false };
+    if let Some(site) = headers.get("sec-fetch-site") {
+        return site != "same-origin";
+    }
+    let origin = origin.as_bytes().strip_prefix(b"http://");
+    headers.get(HOST).is_none_or(|host| origin != Some(host.as_bytes()))
+}
+
 /// A foreign name can point to loopback, and a web page could use it.
 pub(crate) fn is_local(host: &str) -> bool {
     let uri: Option<Uri> = format!("http://{host}/").parse().ok();
@@ -111,12 +122,19 @@ pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     if let Some(rights) = guard.rights(request.headers()) {
         return guard.admit(rights, request, next).await;
     }
+    if guard.0.is_some() && request.uri().path() == "/" {
+        // The page has no data, and asks for the token.
+        return next.run(request).await;
+    }
     let reason = match guard.0 {
         Some(_) if request.headers().contains_key(AUTHORIZATION) => "this isn't the API's token",
         Some(_) => {
             "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`"
         }
-        None => "without a token, only programs on this machine may use the API, and no web pages",
+        None => {
+            "without a token, only programs on this machine may use the API, and no web pages \
+                 except its own and those that --allow-origin names"
+        }
     };
     if guard.0.is_none() {
         // No credentials would help.

@@ -1,7 +1,8 @@
 //! `gossiperd`: broadcast between machines, without a broker.
 //!
 //! `cli.rs` has the arguments, `serve.rs` starts nodes, `api.rs` is their HTTP API, and `client.rs`
-//! uses it from a terminal. Until a node is ready, `starting.rs` answers for it.
+//! uses it from a terminal. Until a node is ready, `starting.rs` answers for it. `page.rs` serves
+//! the page for browsers.
 
 mod api;
 mod backup;
@@ -13,6 +14,7 @@ mod guard;
 mod lifecycle;
 mod metrics;
 mod origins;
+mod page;
 mod remote;
 mod retention;
 mod secret;

@@ -17,7 +17,7 @@ use crate::guard::Guard;
 use crate::lifecycle::{self, Lifecycle};
 use crate::signals::Stop;
 use crate::starting::Starting;
-use crate::{Failure, api, connections, print, secret, system};
+use crate::{Failure, api, connections, note, print, secret, system};
 
 /// The size that iroh requests for the buffers of its sockets.
 const UDP_BUFFER: u64 = 7 << 20;
@@ -145,6 +145,8 @@ pub(crate) async fn dev(args: DevArgs) -> Result<(), Failure> {
     let stop = Stop::listen()?;
     let (urls, nodes) = stop.or_exit(start_all(&args, &secret, &stop)).await?;
     let last = urls.last().expect("there is at least one node");
+    // Scripts take the addresses from the first line of stdout.
+    note(&format!("See the cluster in your browser: {}/\n", urls[0]));
     print(format!(
         "{} nodes are running: {}\n\nTry these in other terminals:\n\n  \
          curl -N {last}/v1/topics/greetings/events\n  \

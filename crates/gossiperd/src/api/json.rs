@@ -21,6 +21,8 @@ pub(super) struct Listing {
     #[serde(default)]
     pub(super) after: String,
     pub(super) limit: Option<usize>,
+    #[serde(default)]
+    pub(super) contains: String,
 }
 
 pub(super) struct Page {

@@ -16,6 +16,7 @@ use super::extract::{Nothing, One, Params, Payload, Segments, Topics, duration};
 use super::json::{Listing, Page};
 use super::publish::{Publishing, answer};
 use super::refusal::{Refusal, bad, not_found};
+use super::search::Search;
 
 #[derive(Deserialize)]
 pub(super) struct Key {
@@ -80,18 +81,22 @@ pub(super) async fn get(
 
 pub(super) async fn list(
     Topics(One { topic, .. }): Topics<One>,
-    Params(Listing { after, limit }): Params<Listing>,
+    Params(Listing { after, limit, contains }): Params<Listing>,
 ) -> Result<Json<Value>, Refusal> {
     blocking(move || {
         let (mut page, mut entries) = (Page::new(limit), topic.entries(&after));
+        let (mut search, mut last) = (Search::new(&contains), None);
         while !page.is_full()
-            && let Some(entry) = entries.next()
+            && !search.is_over()
+            && let Some(entry) = entries.next().transpose()?
         {
-            page.push(&entry?);
+            if search.matches(&entry) {
+                page.push(&entry);
+            }
+            last = entry.key;
         }
-        let next = page.items.last().map_or(after.into(), |last| last["key"].clone());
-        let mut answer =
-            json!({ "next": next, "more": page.is_full() && entries.next().is_some() });
+        let next = last.as_deref().unwrap_or(&after);
+        let mut answer = json!({ "next": next, "more": entries.next().is_some() });
         answer["keys"] = page.items.into();
         Ok(Json(answer))
     })

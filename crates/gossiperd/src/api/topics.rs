@@ -7,16 +7,19 @@ use serde_json::{Value, json};
 
 use super::extract::{Caller, Nothing, One, Params, Topics};
 use super::json::{Listing, Page, time_ms};
+use super::search::Search;
 use super::{Refusal, blocking};
 use crate::tokens::Right;
 
 pub(super) async fn list(
     State(gossiper): State<Gossiper>,
     rights: Caller,
-    Params(Listing { after, limit }): Params<Listing>,
+    Params(Listing { after, limit, contains }): Params<Listing>,
 ) -> Result<Json<Value>, Refusal> {
     blocking(move || {
         let (mut page, topics) = (Page::new(limit), gossiper.topics_after(&after));
+        let search = Search::new(&contains);
+        let topics = topics.filter(|topic| search.is_in(&topic.name));
         let mut topics = topics.filter(|topic| rights.allow(Right::Monitor, &literal(&topic.name)));
         while !page.is_full()
             && let Some(topic) = topics.next()

@@ -14,6 +14,9 @@ fn a_refusal_says_whether_a_token_would_help() {
     for (node, header, expected) in [
         (&open, "Host: LOCALHOST:8080", "200 OK"),
         (&open, "Host: other.example", "403 Forbidden"),
+        (&open, "Host: localhost:1\r\nOrigin: http://localhost:1", "200 OK"),
+        (&open, "Host: localhost:1\r\nOrigin: http://localhost:2", "403 Forbidden"),
+        (&open, "Host: other.example\r\nOrigin: http://other.example", "403 Forbidden"),
         (&open, "Origin: null", "403 Forbidden"),
         (&open, "Host: localhost\r\nHost: localhost", "400 Bad"),
         (&closed, "Host: localhost", "www-authenticate: Bearer"),

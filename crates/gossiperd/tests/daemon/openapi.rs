@@ -29,7 +29,7 @@ impl Description {
                 items.iter().for_each(|it| self.check(&schema["items"], it))
             }
             (Some("string"), Value::String(_))
-            | (Some("integer"), Value::Number(_))
+            | (Some("integer" | "number"), Value::Number(_))
             | (Some("boolean"), Value::Bool(_)) => {}
             _ => panic!("{value} doesn't match {schema}"),
         }
@@ -65,6 +65,7 @@ impl Description {
             |it| match it["name"].as_str().unwrap() {
                 name @ ("timeout" | "lifetime") => format!("{name}=1h"),
                 name @ ("reach" | "limit") => format!("{name}=1"),
+                "contains" => "contains=".into(),
                 "from" => "from=start".into(),
                 name => format!("{name}={{topic}}"),
             },

@@ -4,15 +4,12 @@
 //! `required`.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::fs::{self, File};
+use std::fs;
 use std::net::TcpStream;
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, geteuid, kill_process_group};
-
+use crate::browser::Browser;
 use crate::support::{
     Api, Cluster, GOSSIPERD, Node, Process, TOKEN, error_of, find_program, free_address, start,
     stdout, wait_until,
@@ -52,6 +49,9 @@ impl Nginx {
                     location /v1/ {{
                         proxy_pass http://{node};
                         proxy_set_header Authorization 'Bearer {TOKEN}';
+                    }}
+                    location /gossiper/ {{
+                        if ($request_uri ~ ^/gossiper(/.*)) {{ proxy_pass http://{node}$1; }}
                     }}
                     location /login/ {{ return 200 '<h1>Who are you?</h1>'; }}
                     {}
@@ -232,50 +232,14 @@ fn keys_batches_and_readers_work_behind_nginx() {
     );
 }
 
-/// A headless browser with a page. It ends with the test.
-struct Browser {
-    process: Child,
-    log: PathBuf,
-}
-
-impl Browser {
-    /// Returns `None` if the machine has no browser.
-    fn open(cluster: &Cluster, url: &str) -> Option<Self> {
-        let named = env::var("CHROMIUM").unwrap_or_default();
-        let program = find_program(&[&named, "chromium", "chromium-browser", "google-chrome"])?;
-        let log = PathBuf::from(cluster.path("browser.log"));
-        let mut browser = Command::new(program);
-        browser
-            .args(["--headless", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run"])
-            .args(["--disable-background-networking", "--disable-component-update"])
-            .args(["--disable-sync", "--disable-default-apps", "--disable-domain-reliability"])
-            // It also can't look up any name.
-            .arg("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
-            .arg(format!("--user-data-dir={}", cluster.path("browser")))
-            .arg("--enable-logging=stderr");
-        if geteuid().is_root() {
-            browser.arg("--no-sandbox");
-        }
-        let browser = browser.arg(url).stdout(Stdio::null()).stderr(File::create(&log).unwrap());
-        Some(Self { process: browser.process_group(0).spawn().unwrap(), log })
-    }
-
-    /// The lines in the console of the page.
-    fn printed(&self) -> Vec<String> {
-        let log = fs::read_to_string(&self.log).unwrap();
-        let printed = log.lines().filter_map(|line| {
-            let (_, line) = line.split_once(":INFO:CONSOLE")?;
-            let (text, _) = line.split_once("] \"")?.1.rsplit_once("\", source: ")?;
-            Some(text.to_owned())
-        });
-        printed.collect()
-    }
-}
-
-impl Drop for Browser {
-    fn drop(&mut self) {
-        // Its helpers are in its process group.
-        _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
-        _ = self.process.wait();
-    }
+#[test]
+fn the_page_works_under_a_prefix() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let Some(nginx) = Nginx::start(&cluster, &node) else { return };
+    let Some(mut page) = Browser::open(&cluster, &nginx.url("/gossiper/")) else { return };
+    page.wait_for("#headline", "a is the only node");
+    page.submit("#publish-topic", "a/b?");
+    page.wait_for("#story", "a published “hello” in a/b?");
+    assert_eq!(node.api.payloads("a%2Fb%3F"), ["hello"]);
 }

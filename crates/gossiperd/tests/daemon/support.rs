@@ -20,7 +20,7 @@ pub(crate) const GOSSIPERD: &str = env!("CARGO_BIN_EXE_gossiperd");
 pub(crate) const TOKEN: &str = "open-sesame";
 
 /// A test that waits for longer than this has found a bug. No machine is that slow.
-const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Waits until something is true.
 pub(crate) fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {

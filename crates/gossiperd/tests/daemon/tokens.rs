@@ -32,6 +32,8 @@ fn a_token_only_reaches_its_topics() {
         (403, "GET /v1/events?topic=c&topic=*"),
         (403, "GET /v1/events?topic=c&reader=hidden"),
         (403, "GET /v1/topics/a.1.2/events"),
+        (200, "GET /v1/topics/a.1/newest"),
+        (403, "GET /v1/topics/b.1/newest"),
         (403, "GET /v1/topics/b.1/messages"),
         (201, "POST /v1/topics/b.1.2/messages"),
         (403, "POST /v1/topics/b/batch"),

@@ -1,0 +1,79 @@
+//! Searches lists, and reads a topic backwards.
+
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use gossiper_net::Message;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::blocking;
+use super::extract::{One, Params, Topics, position};
+use super::json::Page;
+use super::refusal::{Refusal, bad};
+
+/// A page of a search ends after this time, even if it is empty.
+const SEARCH_TIME: Duration = Duration::from_millis(25);
+
+/// The parameter `contains`. It ignores case, and matches everything if it is empty.
+pub(super) struct Search {
+    text: String,
+    /// When it looked at its first message. So each page gets further than the last one.
+    since: Option<Instant>,
+}
+
+impl Search {
+    pub(super) fn new(text: &str) -> Self {
+        Self { text: text.to_lowercase(), since: None }
+    }
+
+    pub(super) fn is_in(&self, text: &str) -> bool {
+        self.text.is_empty() || text.to_lowercase().contains(&self.text)
+    }
+
+    pub(super) fn matches(&mut self, message: &Message) -> bool {
+        self.since.get_or_insert_with(Instant::now);
+        self.is_in(message.key.as_deref().unwrap_or_default())
+            || self.is_in(&String::from_utf8_lossy(&message.payload))
+    }
+
+    pub(super) fn is_over(&self) -> bool {
+        !self.text.is_empty() && self.since.is_some_and(|since| since.elapsed() > SEARCH_TIME)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Paging {
+    after: Option<String>,
+    limit: Option<usize>,
+    #[serde(default)]
+    contains: String,
+}
+
+pub(super) async fn newest(
+    Topics(One { topic, .. }): Topics<One>,
+    Params(Paging { after, limit, contains }): Params<Paging>,
+) -> Result<Json<Value>, Refusal> {
+    let mut next = after.map(|it| position("after", &it)).transpose()?.map(|it| it.position());
+    blocking(move || {
+        let (mut page, mut search) = (Page::new(limit), Search::new(&contains));
+        let mut messages = topic.newest(next).map_err(bad)?;
+        while !page.is_full()
+            && !search.is_over()
+            && let Some(message) = messages.next().transpose()?
+        {
+            next = Some(message.position);
+            if search.matches(&message) {
+                page.push(&message);
+            }
+        }
+        let mut answer = json!({ "more": messages.next().is_some() });
+        answer["messages"] = page.items.into();
+        if let Some(next) = next {
+            answer["next"] = next.to_string().into();
+        }
+        Ok(Json(answer))
+    })
+    .await?
+}

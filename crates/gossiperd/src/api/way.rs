@@ -1,0 +1,101 @@
+//! When and how a message has reached each member.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use axum::extract::State;
+use axum::{Extension, Json};
+use gossiper_net::{Closed, Gossiper, MessageId, Via, Way, Whereabouts};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, OnceCell};
+use tokio::time::Instant;
+
+use super::cluster::{ANSWER_TIME, silence};
+use super::extract::{Params, Segments};
+use super::refusal::{Refusal, bad, unavailable};
+
+/// For this long, clients with the same question get the same answer.
+const SHARED_FOR: Duration = Duration::from_millis(500);
+
+type Asked = Arc<OnceCell<(Instant, Result<Way, Closed>)>>;
+
+/// The current and the recent questions, by message and page.
+#[derive(Default)]
+pub(super) struct Questions(Mutex<HashMap<(MessageId, String), Asked>>);
+
+impl Questions {
+    async fn ask(&self, gossiper: &Gossiper, id: MessageId, after: &str) -> Result<Way, Closed> {
+        let mut all = self.0.lock().await;
+        all.retain(|_, asked| match asked.get() {
+            Some((answered, _)) => answered.elapsed() < SHARED_FOR,
+            None => Arc::strong_count(asked) > 1,
+        });
+        let asked = all.entry((id, after.into())).or_default().clone();
+        drop(all);
+        let ask = || async {
+            let way = gossiper.way(id, after, ANSWER_TIME).await;
+            (Instant::now(), way)
+        };
+        asked.get_or_init(ask).await.1.clone()
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Paging {
+    #[serde(default)]
+    after: String,
+}
+
+pub(super) async fn way(
+    State(gossiper): State<Gossiper>,
+    Extension(questions): Extension<Arc<Questions>>,
+    Segments(id): Segments<String>,
+    Params(Paging { after }): Params<Paging>,
+) -> Result<Json<Value>, Refusal> {
+    let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
+    let way = questions.ask(&gossiper, id, &after).await.map_err(unavailable)?;
+    let published = way.members.iter().find_map(|(_, whereabouts)| match whereabouts {
+        Whereabouts::Arrived(it) if it.via == Via::Published => Some(it.time),
+        _ => None,
+    });
+    let mut answer =
+        json!({ "id": id.to_string(), "publisher": way.publisher, "more": way.next.is_some() });
+    answer["members"] =
+        way.members.iter().map(|(name, it)| member_json(name, it, published)).collect();
+    if let Some(next) = way.next {
+        answer["next"] = next.into();
+    }
+    Ok(Json(answer))
+}
+
+fn member_json(name: &str, whereabouts: &Whereabouts, published: Option<SystemTime>) -> Value {
+    let state = match whereabouts {
+        Whereabouts::Arrived(_) => "arrived",
+        Whereabouts::Held => "held",
+        Whereabouts::Unknown(why) => silence(*why),
+        _ => "missing",
+    };
+    let mut json = json!({ "name": name, "state": state });
+    let Whereabouts::Arrived(arrival) = whereabouts else { return json };
+    let since = |start| arrival.time.duration_since(start).unwrap_or_default().as_micros() as u64;
+    json["via"] = Value::from(match arrival.via {
+        Via::Published => "published",
+        Via::Tree => "tree",
+        Via::Direct => "direct",
+        Via::CatchUp => "catch_up",
+        _ => "gossip",
+    });
+    json["hops"] = arrival.hops.into();
+    json["time_us"] = since(UNIX_EPOCH).into();
+    json["error_us"] = (arrival.error.as_micros() as u64).into();
+    if arrival.via != Via::Published {
+        json["from"] = arrival.from.as_str().into();
+    }
+    if let Some(published) = published {
+        json["after_us"] = since(published).into();
+    }
+    json
+}

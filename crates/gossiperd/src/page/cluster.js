@@ -1,0 +1,88 @@
+// The cluster: its tree, its rates, and which members are down or behind.
+
+const STATES = { up: "up to date", behind: "behind", down: "down", silent: "no answer", too_old: "too old to say" };
+const WORST_FIRST = ["behind", "down", "silent", "too_old", "up"];
+const CHANGES_MAX = 4;
+
+/** The members by name, oldest first. */
+let cluster = new Map();
+/** The last uplink of each member, also while it doesn't answer. */
+const uplinks = new Map();
+
+const toneOf = (member) => (member.state === "up" && member.behind ? "behind" : member.state);
+const isRoot = (member) => member.state === "up" && !member.uplink;
+const isAway = (member) => ["down", "silent"].includes(member?.state);
+
+const clusterTree = new Tree($("cluster-tree"), "The tree. The table of nodes has the same facts.");
+const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Receives per s", "Publishes per s"], (it) => [
+  el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
+  it.uplink ?? (isRoot(it) ? "(root)" : "–"),
+  it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
+  num(it.delivered_per_s),
+  num(it.published_per_s),
+]);
+
+async function refreshCluster() {
+  const { me, members } = await api("GET", ["cluster"]);
+  const before = cluster;
+  cluster = new Map(members.map((it) => [it.name, it]));
+  $("live").hidden = false;
+  clusterTree.show(members.map((it) => ({ name: it.name, from: it.uplink, isRoot: isRoot(it), tone: toneOf(it), note: noteOn(it, me) })));
+  const rank = (it) => WORST_FIRST.indexOf(toneOf(it));
+  showMembers([...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name)));
+  showVerdict(me, members);
+  if (before.size) logChanges(before, members);
+  for (const it of members) if (it.state === "up") uplinks.set(it.name, it.uplink);
+}
+
+function noteOn(member, me) {
+  if (toneOf(member) !== "up") return STATES[toneOf(member)];
+  return [isRoot(member) && "root", member.name === me && "this node"].filter(Boolean).join(", ");
+}
+
+function showVerdict(me, members) {
+  const [behind, down, silent, old] = WORST_FIRST.map((tone) => members.filter((it) => toneOf(it) === tone));
+  const problems = [
+    down.length && `${subject(down, "is", "are")} down`,
+    silent.length && `${subject(silent, "doesn't", "don't")} answer`,
+    behind.length && `${subject(behind, "is", "are")} behind`,
+  ].filter(Boolean);
+  const well = members.length === 1 ? `${me} is the only node` : `All ${num(members.length)} nodes are up${old.length ? "" : " to date"}`;
+  // The oldest member is the root whenever it is up.
+  const heir = isAway(members[0]) && members.find(isRoot);
+  const about = [
+    heir && `${heir.name} has taken over from ${members[0].name} as the root.`,
+    down.length && "Nodes catch up when they are back.",
+    old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
+    `You are connected to ${me}.`,
+  ];
+  $("verdict").className = `panel verdict ${down.length ? "trouble" : problems.length ? "behind" : "up"}`;
+  say($("headline"), problems.join("; ") || well);
+  say($("about"), about.filter(Boolean).join(" "));
+  document.title = `${problems[0] ?? me} · gossiper`;
+  const figures = {
+    "Nodes up": `${num(members.length - down.length)} of ${num(members.length)}`,
+    "Messages/s": num(cluster.get(me)?.delivered_per_s),
+    Behind: shortened(named(members.filter((it) => it.behind)), 16) || "none",
+  };
+  update($("figures"), Object.entries(figures).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value))));
+}
+
+function logChanges(before, members) {
+  const log = (who, what) => {
+    // Not all members notice a loss in the same second.
+    const text = ` · ${named(who)} ${what}.`;
+    if (who.length && !$("changes").textContent.endsWith(text)) $("changes").append(el("div", {}, clock(Date.now()), text));
+  };
+  const wasDown = (it) => before.get(it.name)?.state === "down";
+  log(members.filter((it) => !before.has(it.name)), "joined");
+  log([...before.values()].filter((it) => !cluster.has(it.name)), "left");
+  log(members.filter((it) => it.state === "down" && !wasDown(it)), "went down");
+  log(members.filter((it) => it.state !== "down" && wasDown(it)), "came back");
+  const moved = members.filter((it) => it.state === "up" && it.uplink !== uplinks.get(it.name));
+  for (const lost of new Set(moved.map((it) => uplinks.get(it.name)))) {
+    const heirs = new Set(moved.filter((it) => uplinks.get(it.name) === lost).map((it) => it.uplink ?? it.name));
+    if (isAway(cluster.get(lost))) log(members.filter((it) => heirs.has(it.name)), `took over from ${lost}`);
+  }
+  while ($("changes").children.length > CHANGES_MAX) $("changes").firstChild.remove();
+}

@@ -1,0 +1,62 @@
+// Starts the page: its colors, its token, and its regular requests.
+
+const THEMES = ["auto", "light", "dark"];
+const REFRESH_MS = 1000;
+
+const systemIsDark = matchMedia("(prefers-color-scheme: dark)");
+let theme = THEMES.find((it) => it === stored("localStorage", "gossiper-theme")) ?? "auto";
+
+function showTheme() {
+  document.documentElement.dataset.theme = theme !== "auto" ? theme : systemIsDark.matches ? "dark" : "light";
+  say($("theme"), `◐ ${theme[0].toUpperCase()}${theme.slice(1)}`);
+  $("theme").setAttribute("aria-label", `Colors: ${theme}`);
+}
+
+systemIsDark.onchange = showTheme;
+$("theme").onclick = () => {
+  theme = stored("localStorage", "gossiper-theme", THEMES[(THEMES.indexOf(theme) + 1) % THEMES.length]);
+  showTheme();
+};
+
+function askForToken() {
+  say($("token-error"), token ? "The node doesn't accept this token." : "");
+  token = storedToken("");
+  // Nothing that the old token has read stays on the page.
+  if (cluster.size) location.reload();
+  $("sign-in").hidden = false;
+  $("token").focus();
+}
+
+$("sign-out").onclick = askForToken;
+$("sign-in").onsubmit = (event) => {
+  event.preventDefault();
+  token = storedToken($("token").value.trim());
+  $("token").value = "";
+  $("sign-in").hidden = true;
+  watchCluster();
+};
+
+async function watchCluster() {
+  let problem = "";
+  try {
+    await refreshCluster();
+    const linked = new URLSearchParams(location.search).get("message");
+    if (linked && !traced) action("way-error", () => trace(linked))();
+  } catch (error) {
+    if (error.status === 401) askForToken();
+    else problem = `${sentence(error)} This page is out of date, and keeps trying.`;
+  }
+  say($("offline"), problem);
+  document.body.classList.toggle("offline", Boolean(problem));
+  $("sign-out").hidden = !token;
+}
+
+/** A tab in the background asks nothing. */
+async function repeat(refresh) {
+  // The cluster's notice and the lists already say what is wrong.
+  if (!document.hidden && $("sign-in").hidden) await refresh().catch(console.warn);
+  setTimeout(repeat, REFRESH_MS, refresh);
+}
+
+showTheme();
+for (const refresh of [watchCluster, refreshWay, refreshTopics]) repeat(refresh);

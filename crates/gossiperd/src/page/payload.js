@@ -1,0 +1,41 @@
+// Shows payloads as text, JSON, or bytes. All three end up in text nodes.
+
+/** How many characters of a payload a list shows, until the reader asks for all. */
+const PREVIEW = 600;
+const INDENT_MAX = 20;
+
+function hex({ payload, payload_base64 }, max) {
+  const bytes = payload === undefined
+    ? Uint8Array.from(atob(payload_base64).slice(0, max), (char) => char.charCodeAt(0))
+    : new TextEncoder().encode(payload.slice(0, max));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+}
+
+/** Indents JSON, and leaves other text alone. `JSON.stringify` would round large numbers. */
+function indented(text) {
+  try {
+    JSON.parse(text);
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  const line = () => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
+  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (part) => {
+    depth += ["{", "["].includes(part) - ["}", "]"].includes(part);
+    if (["{", "[", ","].includes(part)) return part + line();
+    if (["}", "]"].includes(part)) return line() + part;
+    return part === ":" ? ": " : part.trim();
+  });
+}
+
+/** The result may end early, but only after more than `max` characters. */
+function payloadText(message, format, max) {
+  if (format === "bytes" || message.payload === undefined) return hex(message, max);
+  return format === "json" ? indented(message.payload) : message.payload;
+}
+
+/** Names a message in a sentence. */
+function describe({ key, payload, removed }, topic) {
+  if (key) return `${removed ? "the removal" : "a value"} of “${shortened(key, 40)}” in ${topic}`;
+  return `${payload ? `“${shortened(payload, 40)}”` : "a message"} in ${topic}`;
+}

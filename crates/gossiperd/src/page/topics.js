@@ -1,0 +1,175 @@
+// Browses, searches, follows, and changes topics.
+//
+// The lists ask once a second instead of opening streams. So a busy topic can't flood the page, and
+// several tabs don't use up the browser's six connections.
+
+/** One of the API's lists, with its pages. */
+class List {
+  items = [];
+  wanted = ROWS;
+
+  constructor(box, field, row) {
+    Object.assign(this, { field, row });
+    this.list = el("ul", { class: "items" });
+    this.note = el("p", { class: "rest small", role: "status" });
+    this.more = el("button", { class: "rest", hidden: "", onclick: () => this.extend() }, "Show more");
+    box.append(this.list, this.note, this.more);
+  }
+
+  open(path, contains, whenEmpty) {
+    Object.assign(this, { path, contains, whenEmpty, wanted: ROWS, items: [] });
+    this.show();
+    return this.load();
+  }
+
+  extend() {
+    this.wanted = this.items.length + ROWS;
+    return this.load(this.items, this.next);
+  }
+
+  /** A search can take many pages. It stops when the list begins to load something else. */
+  async load(items = [], next) {
+    const run = (this.run = {});
+    try {
+      for (let goesOn = true; goesOn; ) {
+        const page = await api("GET", this.path, { after: next, contains: this.contains, limit: this.wanted - items.length });
+        if (run !== this.run) return;
+        [items, next] = [[...items, ...page[this.field]], page.next];
+        goesOn = page.more && items.length < this.wanted;
+        if (goesOn && items.length < this.items.length) continue;
+        Object.assign(this, { items, next, hasFailed: false });
+        this.show();
+        this.more.hidden = goesOn || !page.more;
+        say(this.note, goesOn ? "Searching…" : items.length ? "" : this.whenEmpty);
+      }
+    } catch (error) {
+      if (run !== this.run) return;
+      this.hasFailed = true;
+      say(this.note, sentence(error));
+    }
+    this.run = null;
+  }
+
+  show() {
+    update(this.list, this.items.map(this.row));
+  }
+}
+
+/** The open topic, and the ids of the messages that are shown in full. */
+let topic = null;
+const expanded = new Set();
+
+const topicList = new List($("topic-list"), "topics", ({ name, keys, messages }) => {
+  const counts = el("span", { class: "small" }, keys && `${count(keys, "value")} · `, count(messages, "message"));
+  const props = { "aria-current": name === topic && "true", onclick: () => openTopic(name) };
+  return el("li", { "data-key": name }, el("button", props, el("b", {}, name), counts));
+});
+const valueList = new List($("values"), "keys", (it) => messageRow(it, true));
+const messageList = new List($("messages"), "messages", (it) => messageRow(it, false));
+
+function messageRow(message, isValue) {
+  const { id, key, publisher, time_ms, lifetime_ms, removed, payload_base64 } = message;
+  const max = expanded.has(id) ? Infinity : PREVIEW;
+  const [text, what] = [payloadText(message, $("format").value, max), describe(message, topic)];
+  const payload = text ? el("bdi", {}, shortened(text, max)) : el("i", {}, removed ? "was removed" : "(empty)");
+  const facts = [payload_base64 && "bytes", lifetime_ms && `lasts ${duration(lifetime_ms * 1000)}`, `by ${publisher}`, clock(time_ms)];
+  const button = (name, onclick) => el("button", { "aria-label": `${name}: ${isValue ? key : what}`, onclick }, name);
+  const buttons = [
+    text.length > max && button("Show all", () => {
+      expanded.add(id);
+      showTopic();
+    }),
+    button("Trace", action("way-error", async () => {
+      await trace(id, what).finally(() => $("way").scrollIntoView());
+      $("story").focus({ preventScroll: true });
+    })),
+    isValue && !payload_base64 && button("Edit", () => {
+      draft(key, message.payload);
+      $("payload").focus();
+    }),
+    isValue && button("Remove", action("topic-error", () => remove(`the key “${key}”`, ["keys", key]))),
+  ];
+  return el(
+    "li",
+    { class: "item", "data-key": isValue ? key : id, "data-id": id },
+    el("pre", {}, key && [el("bdi", { class: "key" }, key), isValue ? " = " : removed ? " " : el("i", {}, " was set to ")], payload),
+    el("span", { class: "small" }, facts.filter(Boolean).join(" · ")),
+    el("span", { class: "buttons" }, buttons),
+  );
+}
+
+function showTopic() {
+  valueList.show();
+  messageList.show();
+}
+
+function openTopic(name) {
+  topic = name;
+  $("topic").hidden = false;
+  $("search").value = "";
+  say($("topic-name"), name);
+  for (const id of ["topic-error", "done"]) say($(id), "");
+  draft("", "");
+  topicList.show();
+  searchTopic();
+}
+
+function searchTopic() {
+  const text = $("search").value;
+  // Following would repeat a search of the whole history for each new message.
+  $("follow").disabled = Boolean(text);
+  valueList.open(["topics", topic, "keys"], text, text ? "No value matches." : "No key has a value.");
+  messageList.open(["topics", topic, "newest"], text, text ? "No message matches." : "No messages yet.");
+}
+
+function searchTopics() {
+  const text = $("topic-search").value;
+  return topicList.open(["topics"], text, text ? "No topic matches. Press Enter to begin this one." : "No topics yet.");
+}
+
+async function refreshTopics() {
+  if (!topicList.run) await (topicList.path ? topicList.load() : searchTopics());
+  if (topic === null) {
+    const first = topicList.items.find((it) => it.keys) ?? topicList.items[0];
+    return first && openTopic(first.name);
+  }
+  if (!$("follow").checked || $("follow").disabled || valueList.run || messageList.run) return;
+  const { messages } = await api("GET", messageList.path, { limit: 1 });
+  const hasChanged = messages[0]?.id !== messageList.items[0]?.id || messageList.hasFailed || valueList.hasFailed;
+  // The values come second, so they are never older than the newest message. Lifetimes end without one.
+  if (hasChanged) await messageList.load();
+  if (hasChanged || valueList.items.some((it) => it.lifetime_ms)) await valueList.load();
+}
+
+function draft(key, payload) {
+  [$("key").value, $("payload").value] = [key, payload];
+  $("key").oninput();
+}
+
+async function change(method, path, body, done) {
+  say($("done"), "");
+  await api(method, ["topics", topic, ...path], {}, body);
+  say($("done"), done);
+  for (const list of [topicList, messageList, valueList]) list.load();
+}
+
+async function remove(what, path) {
+  if (!confirm(`Remove ${what} at every node?`)) return;
+  await change("DELETE", path, undefined, `Removed ${what}.`);
+  $("topic-name").focus();
+}
+
+$("topic-search").oninput = searchTopics;
+$("search").oninput = searchTopic;
+$("format").onchange = showTopic;
+$("key").oninput = () => say($("send"), $("key").value ? "Set value" : "Publish");
+$("remove-topic").onclick = action("topic-error", () => remove(`all messages and values of “${topic}”`, []));
+$("open-topic").onsubmit = action("topic-error", async () => {
+  openTopic($("topic-search").value);
+  $("topic-name").focus();
+});
+$("write").onsubmit = action("topic-error", async () => {
+  const [key, payload] = [$("key").value, $("payload").value];
+  await (key ? change("PUT", ["keys", key], payload, `Set “${key}”.`) : change("POST", ["messages"], payload, "Published."));
+  draft("", "");
+});

@@ -1,0 +1,119 @@
+//! The page in a browser, against real nodes.
+//!
+//! Without Chromium, these tests pass with a note, unless `GOSSIPER_PAGE_TESTS` is `required`.
+
+use crate::browser::Browser;
+use crate::support::{Cluster, Node, TOKEN, wait_until};
+
+fn open(cluster: &Cluster, node: &Node) -> Option<Browser> {
+    Browser::open(cluster, &format!("{}/", node.api.url()))
+}
+
+#[test]
+fn the_page_follows_a_message_past_a_killed_root() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(3, &[]);
+    let Some(mut page) = open(&cluster, &nodes[2]) else { return };
+    page.wait_for("#headline", "All 3 nodes are up to date");
+    page.submit("#publish-payload", "first");
+    page.wait_for("#story", "Every node has received it");
+
+    nodes[0].kill();
+    page.wait_for("#cluster-tree circle.down", "a down");
+    page.wait_for("#about", "b has taken over from a");
+    page.submit("#publish-payload", "second");
+    page.wait_for("#story", "c published “second” in greetings. It reached b by");
+    page.wait_for("#story", "a is down");
+    page.wait_for("#members [data-key=a]", "about");
+
+    nodes[0].start();
+    page.wait_for("#story", "Every node has received it");
+    page.wait_for("#headline", "All 3 nodes are up to date");
+    assert_eq!(page.printed(), [""; 0]);
+
+    nodes[2].kill();
+    page.wait_for("#offline", "The node doesn't answer");
+    nodes[2].start();
+    nodes[1].api.publish("greetings", "third");
+    page.wait_for("#messages", "third");
+    wait_until("the notice is gone", || page.eval("offline.textContent") == "");
+}
+
+#[test]
+fn values_can_be_browsed_and_changed_and_stay_text() {
+    const MARKUP: &str = "<u>x";
+    let cluster = Cluster::new();
+    let node = cluster.node(MARKUP, &[]);
+    let keys = "/v1/topics/%3Cu%3Ex/keys";
+    node.api.expect(200, &format!("PUT {keys}/%3Cu%3Ex"), MARKUP);
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.press("#values [aria-label^=Trace]");
+    for part in ["#headline", "#story", "#way-tree", "#topic-list", "#values .key", "#messages"] {
+        page.wait_for(part, MARKUP);
+    }
+    assert_eq!(page.eval("document.querySelectorAll('u').length"), 0);
+
+    page.fill("#payload", r#"{"a,":[12345678901234567890]}"#);
+    page.submit("#key", "x/y");
+    page.wait_for("#values", "x/y = {");
+    for (format, text) in [("json", "\"a,\": [\n    12345678901234567890\n"), ("bytes", "7b 22 61")]
+    {
+        page.eval(&format!("format.value = '{format}'; format.onchange()"));
+        page.wait_for("#values", text);
+    }
+    page.fill("#search", "X/Y");
+    page.wait_for("#values li:only-child", "x/y");
+    page.eval("confirm = () => true");
+    page.press("#values [aria-label^=Remove]");
+    page.wait_for("#messages", "x/y was removed");
+    node.api.expect(404, &format!("GET {keys}/x/y"), "");
+    page.submit("#key", "..");
+    page.wait_for("#topic-error", "URLs can't carry");
+    page.press("#remove-topic");
+    page.wait_for("#topic-list", "No topics yet");
+    assert_eq!(page.printed(), [""; 0]);
+}
+
+#[test]
+fn the_page_has_the_rights_of_its_token() {
+    let cluster = Cluster::new();
+    cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken guest\nread flags"));
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    node.api.expect(200, "PUT /v1/topics/flags/keys/dark_mode", "on");
+    node.api.publish("hidden", "x");
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.submit("#token", "wrong");
+    page.wait_for("#token-error", "token");
+    page.submit("#token", "guest");
+    page.wait_for("#values", "dark_mode = on");
+    page.wait_for("#topic-list li:only-child", "flags");
+    page.submit("#key", "dark_mode");
+    page.wait_for("#topic-error", "lacks the right `write flags`");
+    page.press("#sign-out");
+    page.wait_for("main:not(:has(.item)) #sign-in", "needs a token");
+}
+
+#[test]
+fn other_origins_and_foreign_names_stay_out() {
+    let cluster = Cluster::new();
+    let other = cluster.node("other", &[]);
+    let closed = cluster.node("closed", &[]);
+    let open = cluster.node("open", &["--allow-origin", &other.api.url()]);
+    let answer = String::from_iter(closed.api.raw("GET / HTTP/1.0\r\n\r\n"));
+    assert!(answer.contains("default-src 'none'") && answer.contains("frame-ancestors 'none'"));
+
+    let Some(mut page) = Browser::open(&cluster, &(other.api.url() + "/healthz")) else { return };
+    let send = |method: &str, url: &str, path: &str| {
+        format!(
+            "fetch('{url}/v1/topics/t/{path}', {{ method: '{method}' }}).then(it => it.status, () => 0)"
+        )
+    };
+    assert_eq!(page.eval(&send("PUT", &open.api.url(), "keys/k")), 200);
+    assert_eq!(page.eval(&send("POST", &closed.api.url(), "messages")), 0);
+    page.go(&(closed.api.url().replace("127.0.0.1", "foreign.test") + "/"));
+    page.wait_for("body", "only programs on this machine");
+    for method in ["GET", "POST"] {
+        assert_eq!(page.eval(&send(method, "", "messages")), 403);
+    }
+    assert!(closed.api.payloads("t").is_empty());
+}
