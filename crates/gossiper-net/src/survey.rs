@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use crate::run::Command;
 use crate::{Closed, Gossiper, MemberStatus};
 
-/// What a member says about itself.
+/// A member's place in the tree, and its counts.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct MemberReport {

@@ -25,7 +25,7 @@ pub struct Way {
     pub next: Option<String>,
 }
 
-/// What a member knows of a message.
+/// A member's answer about a message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Whereabouts {

@@ -12,7 +12,7 @@ use crate::record::{Packet, Record};
 use crate::survey::{Question, Report, Step, Via};
 use crate::time::Now;
 
-/// Of how many messages a node remembers the way. Each takes 56 bytes.
+/// The node remembers the ways of this many messages. Each takes 56 bytes.
 const WAYS_MAX: usize = 10_000;
 
 /// A report, with the times at which this node asked for it and got it.

@@ -2,6 +2,7 @@
 
 mod membership;
 mod state;
+mod ways;
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
