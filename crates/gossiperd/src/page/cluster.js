@@ -14,7 +14,7 @@ const isRoot = (member) => member.state === "up" && !member.uplink;
 const isAway = (member) => ["down", "silent"].includes(member?.state);
 
 const clusterTree = new Tree($("cluster-tree"), "The tree. The table of nodes has the same facts.");
-const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Receives per s", "Publishes per s"], (it) => [
+const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
   el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
   it.uplink ?? (isRoot(it) ? "(root)" : "–"),
   it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
@@ -63,7 +63,7 @@ function showVerdict(me, members) {
   const figures = {
     "Nodes up": `${num(members.length - down.length)} of ${num(members.length)}`,
     "Messages/s": num(cluster.get(me)?.delivered_per_s),
-    Behind: shortened(named(members.filter((it) => it.behind)), 16) || "none",
+    Behind: shortened(named(members.filter((it) => it.behind)), 16) || (members.every((it) => it.state === "up") ? "none" : "unknown"),
   };
   update($("figures"), Object.entries(figures).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value))));
 }

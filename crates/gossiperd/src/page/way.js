@@ -16,6 +16,8 @@ const WITHOUT_WAY = {
 };
 /** The pause between questions about a message that is still missing somewhere grows up to this. */
 const RETRY_MAX_MS = 30000;
+/** A new message gets a millisecond per member to spread, but no more than this. A guess. */
+const HEAD_START_MS = 150;
 
 /** The message that is shown. */
 let traced = null;
@@ -125,6 +127,8 @@ $("trace").onsubmit = action("way-error", () => trace($("trace-id").value.trim()
 $("publish").onsubmit = action("way-error", async () => {
   const [topic, payload] = [$("publish-topic").value, $("publish-payload").value];
   const { id } = await api("POST", ["topics", topic, "messages"], {}, payload);
+  // Questions to all members would slow the message down.
+  await new Promise((resolve) => setTimeout(resolve, Math.min(cluster.size, HEAD_START_MS)));
   await trace(id, describe({ payload }, topic));
   $("way").scrollIntoView({ block: "nearest" });
 });

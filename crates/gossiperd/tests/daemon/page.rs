@@ -19,7 +19,7 @@ fn the_page_follows_a_message_past_a_killed_root() {
     page.wait_for("#story", "Every node has received it");
 
     nodes[0].kill();
-    page.wait_for("#cluster-tree circle.down", "a down");
+    page.wait_for("#cluster-tree .discs.down", "");
     page.wait_for("#about", "b has taken over from a");
     page.submit("#publish-payload", "second");
     page.wait_for("#story", "c published “second” in greetings. It reached b by");

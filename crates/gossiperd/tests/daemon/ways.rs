@@ -1,6 +1,7 @@
 //! The way of a message, and the state of the cluster.
 
 use std::env;
+use std::time::Instant;
 
 use serde_json::Value;
 
@@ -62,6 +63,21 @@ fn a_node_remembers_ten_thousand_ways() {
     members(&node.api, &second, &["arrived"]);
     members(&node.api, &first.replace("/way", "000000/way"), &["missing"]);
     node.api.expect(400, "GET /v1/messages/x/way", "");
+}
+
+#[test]
+fn clients_share_their_questions() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(2, &[]);
+    let (api, way) = (&nodes[0].api, publish(&nodes[0].api, "x"));
+    wait_until("a survey is older than its request", || {
+        let asked = Instant::now();
+        api.get("/v1/cluster")["age_ms"].as_u64() > Some(asked.elapsed().as_millis() as u64)
+    });
+    wait_until("answers agree to the microsecond", || {
+        let first = members(api, &way, &["arrived"; 2]);
+        (0..3).all(|_| members(api, &way, &["arrived"; 2]) == first)
+    });
 }
 
 #[test]
