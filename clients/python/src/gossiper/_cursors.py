@@ -1,0 +1,105 @@
+"""Decides, without I/O, what a subscription delivers and where it resumes."""
+
+from typing import Any, NamedTuple, Protocol, TypeVar
+
+from ._models import Change, Message, message_of, payload_of
+from ._nodes import log
+from ._seen import Seen
+
+T = TypeVar("T")
+
+
+class Event(NamedTuple):
+    id: str
+    kind: str
+    data: Any
+
+
+class Progress(NamedTuple):
+    messages: int
+    """How many messages have arrived, including repeated ones."""
+    exact: str
+    """The id of the last event. If it is short, only one node accepts it."""
+    portable: str
+    """The last long id, which every node accepts."""
+
+
+class Cursor(Protocol[T]):
+    needs_current_node: bool
+
+    def begin(self) -> dict[str, Any]:
+        """Prepares for a new connection, and returns its query."""
+
+    def handle(self, event: Event) -> list[T]:
+        """Returns the items to deliver."""
+
+
+class MessageCursor:
+    needs_current_node = False
+
+    def __init__(self, patterns: list[str], since: str, reader: str | None = None) -> None:
+        if since == "latest":
+            raise ValueError("use latest() to follow the newest values")
+        self.patterns = patterns
+        self.progress = Progress(0, "", since)
+        self._reader = reader
+        self._seen = Seen()
+        self._after_gap = False
+
+    def begin(self) -> dict[str, Any]:
+        # A load balancer can change the node at any time, so short ids are of no use here.
+        query = {"topic": self.patterns, "from": self.progress.portable}
+        # A reader also resumes by position, because the next node may not have heard of it.
+        if self._reader is not None and not self.progress.exact:
+            query["reader"] = self._reader
+        return query
+
+    def handle(self, event: Event) -> list[Message]:
+        count, _, portable = self.progress
+        if "." in event.id or "." not in portable:
+            portable = event.id
+        self.progress = Progress(count + (event.kind == "message"), event.id, portable)
+        if event.kind == "truncated":
+            log.warning("messages of %s may have expired unread", ", ".join(self.patterns))
+            self._after_gap = True
+        elif event.kind == "message":
+            message = message_of(event.data, portable, self._after_gap)
+            if self._seen.add(message, event.data.get("request")):
+                self._after_gap = False
+                return [message]
+        return []
+
+
+class LatestCursor:
+    """Every connection begins with all values. This delivers only the differences."""
+
+    def __init__(self, patterns: list[str]) -> None:
+        self.needs_current_node = False
+        self._patterns = patterns
+        self._values: dict[tuple[str, str], bytes] = {}
+        self._missing: set[tuple[str, str]] = set()
+
+    def begin(self) -> dict[str, Any]:
+        self._missing = set(self._values)
+        return {"topic": self._patterns, "from": "latest"}
+
+    def handle(self, event: Event) -> list[Change]:
+        # From now on, a node that is behind would bring old values back.
+        self.needs_current_node = True
+        match event.kind:
+            case "message":
+                return self._change(event.data["topic"], event.data["key"], payload_of(event.data))
+            case "removed":
+                return self._change(event.data["topic"], event.data["key"], None)
+            case "restarted":
+                self._missing = set(self._values)
+            case "live":
+                return [it for name in sorted(self._missing) for it in self._change(*name, None)]
+        return []
+
+    def _change(self, topic: str, key: str, payload: bytes | None) -> list[Change]:
+        self._missing.discard((topic, key))
+        before = self._values.pop((topic, key), None)
+        if payload is not None:
+            self._values[topic, key] = payload
+        return [] if payload == before else [Change(topic, key, payload)]

@@ -1,0 +1,24 @@
+"""The errors of the client."""
+
+
+class GossiperError(Exception):
+    """The base class. It is also raised if the client is closed, or a server isn't a node."""
+
+
+class RefusedError(GossiperError):
+    """A request was refused with the HTTP status `status`. Repeating it won't help."""
+
+    def __init__(self, reason: str, status: int) -> None:
+        super().__init__(reason, status)
+        self.reason = reason
+        self.status = status
+
+    def __str__(self) -> str:
+        return f"{self.reason} (HTTP {self.status})"
+
+
+class UnavailableError(GossiperError):
+    """No node answered in time. A write may still take effect."""
+
+    idempotency_key: str | None = None
+    """If publishing has failed, this key makes it safe to try again."""

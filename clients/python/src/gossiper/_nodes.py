@@ -1,0 +1,150 @@
+"""Sends requests to one node until it fails, and then to the next."""
+
+import asyncio
+import logging
+import random
+import ssl
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import quote
+
+import httpx
+
+from ._errors import GossiperError, RefusedError, UnavailableError
+
+log = logging.getLogger("gossiper")
+
+EVENTS = "text/event-stream"
+# Further requests wait for their turn. Streams don't count. The number is a guess.
+REQUESTS_MAX = 16
+# The first and the longest pause between attempts, in seconds. Both are guesses.
+PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
+
+
+@dataclass
+class Request:
+    method: str
+    path: str
+    query: dict[str, Any] = field(default_factory=dict)
+    body: bytes | None = None
+    headers: dict[bytes, bytes] = field(default_factory=dict)
+    expects: str = "application/json"
+    wait: float = 0
+    """How long the node may hold its answer back on purpose."""
+
+
+def segment(name: str) -> str:
+    if name in ("", ".", ".."):
+        raise ValueError(f"{name!r} can't be the name of a topic, key, or reader")
+    return quote(name, safe="")
+
+
+def header(what: str, value: str) -> bytes:
+    if not value or not value.isprintable() or value != value.strip():
+        raise ValueError(f"{what} must be printable text without spaces around it")
+    return value.encode()
+
+
+async def pause(failures: int) -> None:
+    longest = min(PAUSE_MIN * 2 ** min(failures - 1, 16), PAUSE_MAX)
+    await asyncio.sleep(random.uniform(longest / 2, longest))
+
+
+class Nodes:
+    def __init__(
+        self,
+        urls: Sequence[str],
+        token: str | None,
+        timeout: float,
+        retry_for: float,
+        idle_timeout: float,
+        verify: ssl.SSLContext | bool,
+    ) -> None:
+        if not urls or not all(url.startswith(("http://", "https://")) for url in urls):
+            raise ValueError(f"expected URLs such as http://127.0.0.1:8080, but got {urls!r}")
+        self._urls = list(dict.fromkeys(url.rstrip("/") for url in urls))
+        self.timeout, self.retry_for, self.idle_timeout = timeout, retry_for, idle_timeout
+        self._turns = asyncio.Semaphore(REQUESTS_MAX)
+        headers = {}
+        if token is not None:
+            headers[b"Authorization"] = b"Bearer " + header("a token", token.strip())
+        self.http = httpx.AsyncClient(
+            headers=headers, verify=verify, timeout=None, limits=httpx.Limits(max_connections=None)
+        )
+
+    @property
+    def current(self) -> str:
+        return self._urls[0]
+
+    def avoid(self, url: str) -> None:
+        self._urls.remove(url)
+        self._urls.append(url)
+
+    def check_open(self) -> None:
+        if self.http.is_closed:
+            raise GossiperError("the client is closed")
+
+    @asynccontextmanager
+    async def attempt(self, url: str, seconds: float) -> AsyncIterator[None]:
+        """Limits the time of some I/O, and moves on to the next node if it fails."""
+        self.check_open()
+        try:
+            async with asyncio.timeout(seconds):
+                yield
+        except (httpx.RequestError, OSError, UnavailableError) as error:
+            self.avoid(url)
+            late = isinstance(error, TimeoutError)
+            reason = f"no answer for {seconds:g} s" if late else str(error) or "connection lost"
+            raise UnavailableError(f"{url}: {reason}") from error
+
+    async def send(self, url: str, request: Request) -> httpx.Response:
+        """Makes one attempt. The caller must close an event stream."""
+        built = self.http.build_request(
+            request.method,
+            url + request.path,
+            params=request.query,
+            content=request.body,
+            headers=request.headers,
+        )
+        async with self.attempt(url, self.timeout + request.wait):
+            response = await self.http.send(built, stream=request.expects == EVENTS)
+            fits = response.headers.get("content-type", "").startswith(request.expects)
+            if response.is_success and fits:
+                return response
+            await response.aread()
+            raise _error_of(url, response)
+
+    async def request(
+        self, request: Request, *, retry: bool = True, retry_for: float | None = None
+    ) -> httpx.Response:
+        """Retries until the time is up, and at least until there was one attempt per node."""
+        end = time.monotonic() + (self.retry_for if retry_for is None else retry_for)
+        failures = 0
+        while True:
+            try:
+                async with self._turns:
+                    return await self.send(self.current, request)
+            except UnavailableError as error:
+                failures += 1
+                if not retry or (failures >= len(self._urls) and time.monotonic() >= end):
+                    raise
+                log.info("%s; retrying", error)
+            await pause(failures)
+
+
+def _error_of(url: str, response: httpx.Response) -> GossiperError:
+    status = response.status_code
+    if response.has_redirect_location:
+        return GossiperError(f"{url} redirects to {response.headers['location']}")
+    if not response.is_error:
+        return GossiperError(f"{url} doesn't answer like a node")
+    try:
+        reason = str(response.json()["error"])
+    except (ValueError, LookupError, TypeError):
+        reason = response.reason_phrase
+    if status >= 500 or status in (408, 429):
+        return UnavailableError(f"{reason} (HTTP {status})")
+    return RefusedError(reason, status)

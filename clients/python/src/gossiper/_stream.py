@@ -1,0 +1,103 @@
+"""Reads server-sent events over as many connections as it takes."""
+
+import json
+import time
+from collections.abc import AsyncIterator
+from typing import Any
+
+import httpx
+
+from ._cursors import Cursor, Event
+from ._errors import GossiperError, RefusedError, UnavailableError
+from ._nodes import EVENTS, Nodes, Request, log, pause
+
+CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "5s"}, wait=5)
+
+
+class Parser:
+    """Parses events as a node writes them: each has an id, and at most one line of data."""
+
+    def __init__(self) -> None:
+        self._rest = b""
+
+    def feed(self, chunk: bytes) -> list[Event]:
+        *blocks, self._rest = (self._rest + chunk).split(b"\n\n")
+        events = []
+        for block in blocks:
+            fields = dict(line.partition(": ")[::2] for line in block.decode().split("\n"))
+            if "id" in fields:
+                kind = fields.get("event", "message" if "data" in fields else "position")
+                events.append(Event(fields["id"], kind, json.loads(fields.get("data", "null"))))
+        return events
+
+
+class Connection:
+    def __init__(self, url: str, response: httpx.Response) -> None:
+        self.url, self.response = url, response
+        self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
+        self._parser = Parser()
+
+    async def read(self) -> list[Event]:
+        chunk = await anext(self._chunks, None)
+        if chunk is None:
+            raise UnavailableError("the stream has ended")
+        return self._parser.feed(chunk)
+
+
+class Stream:
+    def __init__(self, nodes: Nodes, cursor: Cursor[Any], retry_for: float) -> None:
+        self.has_begun = False
+        self._nodes, self._cursor, self._retry_for = nodes, cursor, retry_for
+        self._connection: Connection | None = None
+        self._caught_up: str | None = None
+        self._failures = 0
+        self._failing_since = 0.0
+
+    async def read(self) -> list[Event]:
+        """Returns the next events, or none for a heartbeat. The cursor must be up to date."""
+        while True:
+            url = self._connection.url if self._connection else self._nodes.current
+            try:
+                self._connection = self._connection or await self._connect(url)
+                async with self._nodes.attempt(url, self._nodes.idle_timeout):
+                    events = await self._connection.read()
+            except GossiperError as error:
+                await self.close()
+                self._nodes.check_open()
+                self._fail(url, error)
+                await pause(self._failures)
+                continue
+            self.has_begun |= bool(events)
+            # A node that is starting or can't read its disk also answers, but gets no further.
+            if any(event.kind != "position" for event in events):
+                self._failures = 0
+            return events
+
+    async def close(self) -> None:
+        connection, self._connection = self._connection, None
+        if connection:
+            await connection.response.aclose()
+
+    async def _connect(self, url: str) -> Connection:
+        # The check lasts until a stream opens. A load balancer may fail every second request.
+        if self._cursor.needs_current_node and self._caught_up != url:
+            await self._nodes.send(url, CAUGHT_UP)
+            self._caught_up = url
+        request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
+        response = await self._nodes.send(url, request)
+        self._caught_up = None
+        return Connection(url, response)
+
+    def _fail(self, url: str, error: GossiperError) -> None:
+        """Raises the error if it ends the subscription."""
+        if not isinstance(error, UnavailableError):
+            # A restarting proxy may show a page of its own, or lack the route for a moment.
+            if not self.has_begun or (isinstance(error, RefusedError) and error.status != 404):
+                raise error
+            self._nodes.avoid(url)
+        if self._failures == 0:
+            self._failing_since = time.monotonic()
+            log.warning("%s; reconnecting", error)
+        elif time.monotonic() - self._failing_since >= self._retry_for:
+            raise error
+        self._failures += 1

@@ -1,0 +1,118 @@
+"""Real nodes and proxies, on free ports of the loopback interface."""
+
+import os
+import random
+import shutil
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from typing import Any
+
+import httpx
+
+from gossiper.sync import Gossiper
+
+CLIENTS = Path(__file__).parents[2]
+GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
+# The system doesn't hand out these ports, so they stay free while a node restarts.
+PORTS = iter(random.sample(range(12_000, 16_000), 4_000))
+http = httpx.Client(timeout=None, trust_env=False)
+
+
+def free_address() -> str:
+    while True:
+        port = next(PORTS)
+        with (
+            suppress(OSError),
+            socket.socket() as tcp,
+            socket.socket(type=socket.SOCK_DGRAM) as udp,
+        ):
+            tcp.bind(("127.0.0.1", port))
+            udp.bind(("127.0.0.1", port))
+            return f"127.0.0.1:{port}"
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    while not condition():
+        time.sleep(0.02)
+
+
+class Server:
+    def __init__(self, address: str, command: list[str]) -> None:
+        self.address, self.url, self._command = address, f"http://{address}", command
+
+    def start(self) -> None:
+        self.process = subprocess.Popen(self._command)
+        wait_until(self._answers)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def _answers(self) -> bool:
+        assert self.process.poll() is None, f"{self._command} has ended"
+        with suppress(httpx.TransportError):
+            return http.get(f"{self.url}/v1/members").status_code != 503
+        return False
+
+
+class Cluster(ExitStack):
+    def __init__(self, folder: Path) -> None:
+        super().__init__()
+        self.folder = folder
+        subprocess.run([GOSSIPERD, "secret", folder / "secret"], check=True)
+
+    def node(self, *flags: str) -> Server:
+        """Without `--join`, the node is cut off from all others."""
+        address = free_address()
+        name = "n" + address.partition(":")[2]
+        command = [GOSSIPERD, "serve", "--name", name, "--listen", address, "--http", address]
+        command += [f"--secret-file={self.folder}/secret", f"--data={self.folder}/{name}", *flags]
+        return self._start(address, command)
+
+    def nodes(self, count: int) -> list[Server]:
+        nodes: list[Server] = []
+        for _ in range(count):
+            nodes.append(self.node(*(f"--join={node.address}" for node in nodes)))
+        clients = [self.client(node) for node in nodes]
+        wait_until(lambda: sum(m.connected for it in clients for m in it.members()) == count**2)
+        return nodes
+
+    def nginx(self, nodes: list[Server]) -> Server:
+        address = free_address()
+        servers = "".join(f"server {node.address} max_fails=0;" for node in nodes)
+        text = (CLIENTS / "nginx.conf").read_text().replace("SERVERS", servers)
+        (self.folder / "nginx.conf").write_text(text.replace("ADDRESS", address))
+        nginx = shutil.which("nginx") or "/usr/sbin/nginx"
+        return self._start(address, [nginx, f"-p{self.folder}", "-cnginx.conf", "-eerror.log"])
+
+    def fake(self, answer: Callable[[BaseHTTPRequestHandler], object]) -> str:
+        """Returns the URL of a server that calls `answer`, and then closes the connection."""
+        methods = {f"do_{method}": answer for method in ("GET", "POST", "PUT", "DELETE")}
+        server = HTTPServer(("127.0.0.1", 0), type("Handler", (BaseHTTPRequestHandler,), methods))
+        threading.Thread(target=server.serve_forever, args=[0.02]).start()
+        self.enter_context(server)
+        self.callback(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}"
+
+    def losing_answers(self, node: Server) -> str:
+        def forward(it: BaseHTTPRequestHandler) -> None:
+            body = it.rfile.read(int(it.headers.get("content-length", 0)))
+            http.request(it.command, node.url + it.path, content=body, headers=it.headers.items())
+
+        return self.fake(forward)
+
+    def client(self, *servers: Server | str, **options: Any) -> Gossiper:
+        urls = [it if isinstance(it, str) else it.url for it in servers]
+        return self.enter_context(Gossiper(urls, **{"timeout": 60, "retry_for": 120, **options}))
+
+    def _start(self, address: str, command: list[str]) -> Server:
+        server = Server(address, command)
+        self.callback(server.kill)
+        server.start()
+        return server

@@ -1,0 +1,149 @@
+"""The API with healthy nodes. The blocking client runs the asynchronous one, so this tests both."""
+
+import asyncio
+import re
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cluster import CLIENTS, Cluster, http, wait_until
+
+from gossiper import Change, Gossiper, GossiperError, RefusedError
+
+
+def test_the_examples_in_the_readme_run_and_have_correct_types(cluster: Cluster) -> None:
+    nodes = cluster.nodes(2)
+    readme = (CLIENTS / "python/README.md").read_text()
+    readme = re.sub(r"http://127.0.0.1:808(\d)", lambda it: nodes[int(it[1])].url, readme)
+    for number, code in enumerate(re.findall(r"```python\n(.*?)```", readme, re.DOTALL)):
+        path = cluster.folder / f"example{number}.py"
+        path.write_text(code)
+        output = subprocess.check_output(
+            [sys.executable, path], stderr=subprocess.STDOUT, text=True
+        )
+        assert output.splitlines() == re.findall(r"print.*  # (.*)", code)
+    examples = list(cluster.folder.glob("*.py"))
+    assert examples
+    subprocess.run([sys.executable, "-m", "mypy", "--strict", *examples], check=True)
+
+
+def test_names_and_payloads_arrive_unchanged(cluster: Cluster) -> None:
+    topic = cluster.client(cluster.node()).topic("a/b ü+%?.*.\\.>")
+    payloads = [b"", b"\xff\0", "\ufeffa\u2028b\r".encode(), b"x" * 2**20]
+    ids = [topic.publish(payload).id for payload in payloads] + topic.publish_batch(payloads).ids
+    assert [it.payload for it in topic.history()] == payloads * 2
+    assert [it.id for it in topic.history(since=next(topic.history()).position)] == ids[1:]
+    assert len(topic.publish_batch(it.payload for it in topic.history()).ids) == 8
+    assert topic.publish_batch([]).ids == []
+
+
+def test_keys_are_set_listed_and_removed(cluster: Cluster) -> None:
+    topic = cluster.client(cluster.node()).topic("t")
+    keys = [f"a/../ü {number}" for number in range(6)]
+    for key in keys:
+        topic.set(key, b"\xff" * 2**20)  # These need two pages.
+    assert [it.key for it in topic.entries()] == keys
+    assert topic.get_bytes(keys[0]) == b"\xff" * 2**20
+    topic.remove(keys[0])
+    assert topic.get(keys[0]) is None
+    topic.set(keys[1], "brief", lifetime=0.01)
+    wait_until(lambda: topic.get(keys[1]) is None)
+
+
+def test_patterns_select_topics(cluster: Cluster) -> None:
+    gossiper = cluster.client(cluster.node())
+    for name in ["a.b.c", "a.b", "d.e.f"]:
+        gossiper.topic(name).set("k", "1")
+    assert [it.topic for it in gossiper.history("a.*", "d.>")] == ["a.b", "d.e.f"]
+    assert next(gossiper.latest("a.*")) == Change("a.b", "k", b"1")
+
+
+def test_a_receipt_says_that_too_few_nodes_were_reached(cluster: Cluster) -> None:
+    topic = cluster.client(cluster.node()).topic("t")
+    assert not topic.publish("x", reach=2, reach_timeout=0.01).reached
+
+
+def test_expired_messages_are_reported(cluster: Cluster) -> None:
+    topic = cluster.client(cluster.node("--retain-count=2")).topic("t")
+    topic.set("k", "first")
+    position = next(topic.history()).position
+    for number in range(10):
+        topic.set("k", str(number))
+    wait_until(lambda: next(topic.history(since=position)).after_gap)
+
+
+def test_a_reader_confirms_only_handled_messages(cluster: Cluster) -> None:
+    node = cluster.node()
+    gossiper = cluster.client(node)
+    topic = gossiper.topic("t")
+    topic.publish_batch(["1", "0", "2"])
+    with pytest.raises(ZeroDivisionError):
+        for message in topic.messages(reader="r"):
+            print(1 / message.json())
+    with topic.messages(reader="r") as messages:
+        assert next(messages).text == "0"
+        messages.confirm()
+    with topic.messages(reader="r") as messages:
+        assert next(messages).text == "2"
+        with pytest.raises(TimeoutError):
+            messages.receive(timeout=0.01)
+        wait_until(lambda: http.get(f"{node.url}/v1/readers").json()["readers"][0]["behind"] == 0)
+    gossiper.remove_reader("r")
+    assert next(topic.messages(reader="r")).text == "1"
+
+
+def test_refusals_are_not_retried(cluster: Cluster) -> None:
+    (cluster.folder / "tokens").write_text("token abc\nwrite t\n")
+    node = cluster.node(f"--token-file={cluster.folder}/tokens")
+    with pytest.raises(RefusedError, match="401"):
+        cluster.client(node).members()
+    topic = cluster.client(node, token="abc\n").topic("t")
+    topic.publish("x", idempotency_key="€")
+    with pytest.raises(RefusedError, match="422"):
+        topic.publish("y", idempotency_key="€")
+    with pytest.raises(RefusedError, match="403"):
+        next(topic.messages())
+
+
+def test_mistakes_get_clear_errors(cluster: Cluster) -> None:
+    url = cluster.nginx([cluster.node()]).url
+    for path, reason in [("/login", "like a node"), ("/moved", "redirects"), ("/v1", "404")]:
+        topic = cluster.client(url + path).topic("t")
+        with pytest.raises(GossiperError, match=reason):
+            topic.get("k")
+        with pytest.raises(GossiperError, match=reason):
+            next(topic.messages())
+    with pytest.raises(ValueError, match="name"):
+        topic.remove("..")
+    with pytest.raises(ValueError, match="line feed"):
+        topic.publish_batch(["a\nb"])
+    with pytest.raises(ValueError, match="URL"):
+        Gossiper("node")
+
+
+def test_closing_ends_a_loop_in_another_thread(cluster: Cluster) -> None:
+    gossiper = cluster.client(cluster.node())
+    with ThreadPoolExecutor() as pool, gossiper.messages("t") as messages:
+        loop = pool.submit(lambda: list(messages))
+        gossiper.members()
+        gossiper.close()
+        assert loop.result() == []
+    with pytest.raises(GossiperError, match="closed"):
+        gossiper.members()
+
+
+def test_cancelling_and_breaking_lose_no_message(cluster: Cluster) -> None:
+    async def main(url: str) -> None:
+        async with Gossiper(url) as gossiper:
+            messages = gossiper.messages("t", reader="r")
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(messages), 0.05)
+            await gossiper.topic("t").publish_batch(["a", "b", "c"])
+            assert (await anext(messages)).text == "a"
+            async for _ in messages:
+                break
+        async with Gossiper(url) as gossiper:
+            assert (await anext(gossiper.messages("t", reader="r"))).text == "b"
+
+    asyncio.run(main(cluster.node().url))

@@ -1,0 +1,154 @@
+"""Nodes and proxies that die, hang, restart, or lose answers."""
+
+import json
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler
+from itertools import islice
+from urllib.parse import parse_qs
+
+import pytest
+from cluster import Cluster
+
+from gossiper import Change, Message, UnavailableError
+from gossiper._seen import WINDOW
+from gossiper.sync import Subscription
+
+
+def take(messages: Subscription[Message], count: int) -> list[str]:
+    return [next(messages).text for _ in range(count)]
+
+
+@pytest.mark.parametrize("behind_nginx", [False, True])
+def test_each_message_arrives_once_while_the_nodes_die(
+    cluster: Cluster, behind_nginx: bool
+) -> None:
+    nodes = cluster.nodes(7)
+    # With this many publishers, most events have short ids.
+    for node in nodes:
+        assert cluster.client(node).topic("t").publish("old", reach=7, reach_timeout=60).reached
+    nodes, others = nodes[:4], nodes[4:]
+    gossiper = cluster.client(*([cluster.nginx(nodes)] if behind_nginx else nodes))
+    topic = gossiper.topic("t")
+    with topic.messages() as plain, topic.messages(reader="r", since="now") as named:
+        for node in others:
+            node.kill()
+        pool = ThreadPoolExecutor()
+        results = [pool.submit(take, it, 3 * 300 + 1) for it in (plain, named)]
+        published = []
+        while len(nodes) > 1:
+            batch = [f"{len(nodes)} {number}" for number in range(300)]
+            assert topic.publish_batch(batch, reach=len(nodes), reach_timeout=60).reached
+            published += batch
+            nodes.pop(0).kill()
+        topic.publish("end")
+        assert [it.result() for it in results] == [[*published, "end"]] * 2
+        named.confirm()
+    topic.publish("next")
+    assert take(topic.messages(reader="r"), 1) == ["next"]
+
+
+def test_restarts_before_the_first_message_lose_nothing(cluster: Cluster) -> None:
+    node = cluster.node()
+    nginx, direct = cluster.nginx([node]), cluster.client(node).topic("t")
+    direct.publish("old")
+    with cluster.client(nginx, retry_for=0).messages("t") as messages:
+        for server in [node, nginx]:
+            server.kill()
+            with pytest.raises(TimeoutError):
+                messages.receive(timeout=0.2)
+            server.start()
+            direct.publish(server.url)
+            assert take(messages, 1) == [server.url]
+
+
+def test_clients_leave_a_hung_node(cluster: Cluster) -> None:
+    nodes = cluster.nodes(2)
+    with cluster.client(*nodes, idle_timeout=0.5, timeout=1).messages("t") as messages:
+        nodes[0].process.send_signal(signal.SIGSTOP)
+        cluster.client(*nodes, timeout=1).topic("t").publish("x")
+        assert take(messages, 1) == ["x"]
+
+
+def test_a_publish_with_two_ids_arrives_once(cluster: Cluster) -> None:
+    a, b = cluster.node(), cluster.node()
+    topic = cluster.client(cluster.losing_answers(a), b).topic("t")
+    with cluster.client(a, b).messages("t") as messages:
+        assert topic.publish("x").id != next(messages).id
+        a.kill()
+        assert topic.publish("x").id == next(messages).id
+
+
+def test_a_failed_publish_can_be_repeated(cluster: Cluster) -> None:
+    node = cluster.node()
+    with pytest.raises(UnavailableError) as failure:
+        cluster.client(cluster.losing_answers(node), retry_for=0).topic("t").publish("x")
+    topic = cluster.client(node).topic("t")
+    topic.publish("x", idempotency_key=failure.value.idempotency_key)
+    assert len(list(topic.history())) == 1
+
+
+def test_a_reader_moves_to_a_node_that_has_not_heard_of_it(cluster: Cluster) -> None:
+    a, b = cluster.node(), cluster.node()
+    topic = cluster.client(a, b).topic("t")
+    with topic.messages(reader="r", since="now") as messages:
+        a.kill()
+        topic.publish_batch(["1", "2"])
+        assert take(messages, 2) == ["1", "2"]
+    assert take(topic.messages(reader="r"), 1) == ["2"]
+
+
+def test_latest_reports_only_the_differences_after_a_gap(cluster: Cluster) -> None:
+    a, b = cluster.nodes(2)
+    topic = cluster.client(a, b).topic("t")
+    for key in ["same", "changed", "removed"]:
+        topic.set(key, "1", reach=2, reach_timeout=60)
+    nginx = cluster.nginx([a, b])
+    with cluster.client(nginx).latest("t") as changes:
+        assert [it.value for it in islice(changes, 3)] == ["1"] * 3
+        nginx.kill()
+        a.kill()
+        topic.set("changed", "2")
+        topic.remove("removed")
+        nginx.start()
+        assert next(changes) == Change("t", "changed", b"2")
+        assert next(changes) == Change("t", "removed", None)
+
+
+def test_a_retried_set_is_one_change(cluster: Cluster) -> None:
+    node = cluster.node()
+    lossy = cluster.losing_answers(node)
+    with cluster.client(node).latest("t") as changes:
+        cluster.client(lossy, node).topic("t").set("k", "1")
+        assert next(changes).value == "1"
+        with pytest.raises(UnavailableError):
+            cluster.client(lossy, node).topic("t").remove("k", retry=False)
+        assert next(changes).value is None
+
+
+def test_history_gives_up(cluster: Cluster) -> None:
+    with pytest.raises(UnavailableError):
+        next(cluster.client(cluster.fake(lambda _: None), retry_for=0).history("t"))
+
+
+def test_broken_streams_and_long_replays_repeat_nothing(cluster: Cluster) -> None:
+    def events(*numbers: int) -> str:
+        common = {"topic": "t", "publisher": "a", "time_ms": 0}
+        data = (json.dumps({**common, "id": f"a-1-{n}", "payload": str(n)}) for n in numbers)
+        return "".join(f"id: short\ndata: {it}\n\n" for it in data)
+
+    def answer(request: BaseHTTPRequestHandler) -> None:
+        positions.extend(parse_qs(request.path)["from"])
+        request.wfile.write(answers.pop(0).encode())
+
+    last, ok = 2 * WINDOW, "HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n"
+    positions: list[str] = []
+    answers = [
+        ok + ": the node is starting\n\n",
+        ok + "id: long.1\n\n" + events(*range(last), last + 1) + "id: long.2\ndata: {",
+        "HTTP/1.0 404 Not Found\r\n\r\n",
+        ok + "id: long.0\nevent: restarted\ndata: {}\n\n" + events(*range(last + 3)),
+    ]
+    received = take(cluster.client(cluster.fake(answer)).messages("t"), last + 3)
+    assert list(map(int, received)) == [*range(last), last + 1, last, last + 2]
+    assert positions == ["now", "now", "long.1", "long.1"]
