@@ -1,0 +1,50 @@
+// Converts names and payloads to and from their form in HTTP.
+
+const encoder = new TextEncoder();
+export const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** Copies bytes, so that all attempts send the same. @param {string | Uint8Array} payload */
+export function encode(payload) {
+  if (typeof payload === "string") return encoder.encode(payload);
+  if (payload instanceof Uint8Array) return new Uint8Array(payload);
+  throw new TypeError("expected a string or a Uint8Array: use JSON.stringify() for other values");
+}
+
+/** @param {{ payload?: string, payload_base64: string }} data */
+export function contentOf(data) {
+  if (data.payload !== undefined) return { text: data.payload, payload: encode(data.payload) };
+  const payload = Uint8Array.from(atob(data.payload_base64), (char) => char.charCodeAt(0));
+  return { text: decoder.decode(payload), payload };
+}
+
+/** @param {string} topic @param {any} data @returns {import("../types.js").Entry} */
+export function entryOf(topic, data) {
+  const { text, payload } = contentOf(data);
+  return { topic, key: data.key, value: text, payload };
+}
+
+/** @param {string} name */
+export function segment(name) {
+  if (typeof name !== "string" || ["", ".", ".."].includes(name)) {
+    throw new TypeError(`${JSON.stringify(name)} can't be the name of a topic, key, or reader`);
+  }
+  return encodeURIComponent(name);
+}
+
+/** `fetch` sends one byte per character. @param {string} what @param {string} value */
+export function header(what, value) {
+  if (typeof value !== "string" || !/^\P{Cc}+$/u.test(value) || value !== value.trim()) {
+    throw new TypeError(`${what} must be printable text without spaces around it`);
+  }
+  return String.fromCharCode(...encode(value));
+}
+
+/** @typedef {Record<string, string | number | string[] | undefined>} Query */
+
+/** @param {Query} query */
+export function search(query) {
+  const pairs = Object.entries(query).flatMap(([name, values]) =>
+    [values ?? []].flat().map((value) => [name, String(value)]),
+  );
+  return pairs.length > 0 ? `?${new URLSearchParams(pairs)}` : "";
+}

@@ -1,0 +1,30 @@
+export class GossiperError extends Error {
+  name = "GossiperError";
+}
+
+export class RefusedError extends GossiperError {
+  name = "RefusedError";
+
+  /** @param {string} reason @param {number} status */
+  constructor(reason, status) {
+    super(`${reason} (HTTP ${status})`);
+    this.reason = reason;
+    this.status = status;
+  }
+}
+
+export class UnavailableError extends GossiperError {
+  name = "UnavailableError";
+  /** @type {string | undefined} */
+  idempotencyKey;
+}
+
+/**
+ * Whether a request that has worked before may work again. A restarting proxy may show a page of
+ * its own, or lack the route for a moment.
+ * @param {unknown} error
+ * @returns {error is GossiperError}
+ */
+export function mayPass(error) {
+  return error instanceof RefusedError ? error.status === 404 : error instanceof GossiperError;
+}

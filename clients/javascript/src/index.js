@@ -1,0 +1,2 @@
+export { Gossiper } from "./client.js";
+export { GossiperError, RefusedError, UnavailableError } from "./errors.js";

@@ -1,0 +1,177 @@
+// Sends requests to one node until it fails, and then to the next.
+
+import { header, search } from "./encoding.js";
+import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+
+export const EVENTS = "text/event-stream";
+const JSON_TYPE = "application/json";
+// The first and the longest pause between attempts. Both are guesses.
+const PAUSE_MIN = 50;
+const PAUSE_MAX = 2000;
+// Longer timers would fire at once.
+const TIMER_MAX = 2 ** 31 - 1;
+
+/**
+ * @typedef {object} Request
+ * @property {string} path
+ * @property {string} [method]
+ * @property {import("./encoding.js").Query} [query]
+ * @property {BodyInit} [body]
+ * @property {Record<string, string>} [headers]
+ * @property {string} [expects] The content type of the answer.
+ * @property {number} [wait] How long the node may hold its answer back on purpose.
+ * @property {AbortSignal} [signal]
+ * @property {boolean} [retry]
+ * @property {number} [retryFor]
+ */
+
+export class Nodes {
+  #urls;
+  /** @type {Record<string, string>} */
+  #headers = {};
+  /** @type {Set<AbortController>} */
+  #running = new Set();
+  #isClosed = false;
+
+  /** @param {(string | URL)[]} urls @param {import("../types.js").Options} options */
+  constructor(urls, options) {
+    if (urls.length === 0) throw new TypeError("expected at least one URL");
+    this.#urls = [...new Set(urls.map(baseOf))];
+    if (options.token !== undefined) {
+      this.#headers.authorization = `Bearer ${header("a token", options.token.trim())}`;
+    }
+    this.timeout = options.timeout ?? 10_000;
+    this.retryFor = options.retryFor ?? 30_000;
+    this.idleTimeout = options.idleTimeout ?? 35_000;
+    this.warn = options.onWarning ?? ((warning) => console.warn(`gossiper: ${warning}`));
+  }
+
+  get current() {
+    return this.#urls[0];
+  }
+
+  /** @param {string} url */
+  avoid(url) {
+    this.#urls = [...this.#urls.filter((other) => other !== url), url];
+  }
+
+  close() {
+    this.#isClosed = true;
+    for (const controller of this.#running) controller.abort();
+  }
+
+  /** Retries until the time is up, and at least once per node. @param {Request} request */
+  async request(request) {
+    const end = performance.now() + (request.retryFor ?? this.retryFor);
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.send(this.current, request);
+      } catch (error) {
+        if (!(error instanceof UnavailableError) || request.retry === false) throw error;
+        if (failures >= this.#urls.length && performance.now() >= end) throw error;
+      }
+      await this.pause(failures, request.signal);
+    }
+  }
+
+  /**
+   * Makes one attempt. The caller must cancel the body of an event stream.
+   * @param {string} url @param {Request} request
+   * @returns {Promise<{ status: number, body: any }>}
+   */
+  send(url, { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0, signal }) {
+    return this.attempt(url, this.timeout + wait, signal, async (signal) => {
+      const response = await fetch(url + path + search(query), {
+        method,
+        body,
+        signal,
+        headers: { ...this.#headers, ...headers },
+        // Following a redirect can turn a POST into a GET, which would look like a success.
+        redirect: "manual",
+        cache: "no-store",
+      });
+      const { ok, status } = response;
+      const type = response.headers.get("content-type") ?? "";
+      if (!ok || !type.startsWith(expects)) throw await errorOf(url, response);
+      if (expects === EVENTS) return { status, body: response.body?.getReader() };
+      if (expects === JSON_TYPE) return { status, body: await response.json() };
+      return { status, body: new Uint8Array(await response.arrayBuffer()) };
+    });
+  }
+
+  /**
+   * Limits the time of some I/O, and moves on to the next node if it fails.
+   * @template T
+   * @param {string} url @param {number} time @param {AbortSignal | undefined} signal
+   * @param {(signal: AbortSignal) => Promise<T>} work
+   */
+  async attempt(url, time, signal, work) {
+    try {
+      return await this.#within(time, signal, work);
+    } catch (/** @type {any} */ error) {
+      this.check(signal);
+      if (error instanceof GossiperError && !(error instanceof UnavailableError)) throw error;
+      this.avoid(url);
+      const reason = error.cause?.message || error.message;
+      throw new UnavailableError(`${url}: ${reason}`, { cause: error });
+    }
+  }
+
+  /** @param {number} failures @param {AbortSignal} [signal] */
+  async pause(failures, signal) {
+    const time = Math.min(PAUSE_MIN * 2 ** (failures - 1), PAUSE_MAX) * (1 - Math.random() / 2);
+    await this.#within(time, signal, () => new Promise(() => {})).catch(() => this.check(signal));
+  }
+
+  /** @param {AbortSignal} [signal] */
+  check(signal) {
+    signal?.throwIfAborted();
+    if (this.#isClosed) throw new GossiperError("the client is closed");
+  }
+
+  /**
+   * Rejects when the time is up, the signal aborts, or the client closes.
+   * @template T
+   * @param {number} time @param {AbortSignal | undefined} signal
+   * @param {(signal: AbortSignal) => Promise<T>} work
+   * @returns {Promise<T>}
+   */
+  async #within(time, signal, work) {
+    this.check(signal);
+    const controller = new AbortController();
+    const abort = () => controller.abort();
+    const timer = setTimeout(abort, Math.min(time, TIMER_MAX));
+    signal?.addEventListener("abort", abort);
+    this.#running.add(controller);
+    try {
+      return await new Promise((resolve, reject) => {
+        controller.signal.onabort = () => reject(new Error(`no answer for ${time} ms`));
+        work(controller.signal).then(resolve, reject);
+      });
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", abort);
+      this.#running.delete(controller);
+    }
+  }
+}
+
+/** In a page, the URL may be a path. @param {string | URL} url */
+function baseOf(url) {
+  if (!/^(https?:\/)?\//.test(String(url))) {
+    throw new TypeError(`expected a URL such as http://127.0.0.1:8080, but got ${url}`);
+  }
+  return new URL(url, globalThis.location?.href).href.replace(/\/+$/, "");
+}
+
+/** @param {string} url @param {Response} response */
+async function errorOf(url, response) {
+  const { ok, status, statusText } = response;
+  const reason = (await response.json().catch(() => null))?.error ?? statusText;
+  if (ok) return new GossiperError(`${url} doesn't answer like a node`);
+  if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
+  if (status >= 500 || status === 408 || status === 429) {
+    return new UnavailableError(`${reason} (HTTP ${status})`);
+  }
+  return new RefusedError(reason, status);
+}

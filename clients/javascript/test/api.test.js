@@ -1,0 +1,133 @@
+// The API with healthy nodes.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
+import { Gossiper } from "gossiper";
+import { PACKAGE, take, test, waitUntil } from "./cluster.js";
+
+test("the examples in the README run and have correct types", async (cluster) => {
+  const run = (program, ...flags) =>
+    promisify(execFile)(program, flags, { cwd: cluster.folder, timeout: 120_000 });
+  cluster.write("package.json", '{"type":"module"}');
+  const archive = (await run("npm", "pack", PACKAGE)).stdout.trim();
+  await run("npm", "install", "--offline", "--no-audit", `./${archive}`);
+  const nodes = await cluster.nodes(2);
+  let readme = readFileSync(`${PACKAGE}README.md`, "utf8");
+  readme = readme.replace(/http:\/\/127.0.0.1:808(\d)/g, (_, number) => nodes[number].url);
+  const examples = [];
+  for (const [, code] of readme.matchAll(/```js\n(.*?)```/gs)) {
+    const { stdout } = await run(process.execPath, cluster.write("example.js", code));
+    assert.equal(stdout, code.match(/(?<=console.log.* \/\/ ).*\n/g).join(""));
+    examples.push(cluster.write(`example${examples.length}.ts`, code));
+  }
+  const flags = ["--strict", "--noEmit", "--skipDefaultLibCheck", "--module", "nodenext"];
+  await run(`${PACKAGE}node_modules/.bin/tsc`, ...flags, ...examples);
+});
+
+test("names and payloads arrive unchanged", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("a/b ü+%?.*.\\.>");
+  const texts = ["", "\ufeffa\u2028b: c\r", "€".repeat(300_000)];
+  const payloads = [Uint8Array.of(255, 0), ...texts.map((it) => new TextEncoder().encode(it))];
+  const ids = [];
+  for (const payload of payloads) ids.push((await topic.publish(payload)).id);
+  ids.push(...(await topic.publishBatch(payloads)).ids);
+  assert.deepEqual(await take(topic.history(), Infinity, "payload"), [...payloads, ...payloads]);
+  const [since] = await take(topic.history(), 1, "position");
+  assert.deepEqual(await take(topic.history({ since }), Infinity, "id"), ids.slice(1));
+});
+
+test("keys are set, listed, and removed", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("t");
+  const keys = [..."012345"].map((number) => `a/../ü ${number}`);
+  for (const key of keys) await topic.set(key, "x".repeat(2 ** 20)); // These need two pages.
+  assert.deepEqual(
+    (await topic.entries()).map((it) => it.key),
+    keys,
+  );
+  await topic.set("k", "");
+  assert.equal(await topic.get("k"), "");
+  await topic.remove("k");
+  assert.equal(await topic.get("k"), undefined);
+  await topic.set("k", "brief", { lifetime: 10 });
+  await waitUntil(async () => (await topic.get("k")) === undefined);
+});
+
+test("patterns select topics", async (cluster) => {
+  const gossiper = cluster.client(await cluster.node());
+  for (const name of ["a.b.c", "a.b", "d.e.f"]) await gossiper.topic(name).set("k", name);
+  assert.deepEqual(await take(gossiper.history(["a.*", "d.>"])), ["a.b", "d.e.f"]);
+  assert.deepEqual(await take(gossiper.latest("a.*"), 1, "topic"), ["a.b"]);
+});
+
+test("a receipt says that too few nodes were reached", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("t");
+  assert.equal((await topic.publish("x", { reach: 2, reachTimeout: 10 })).reached, false);
+});
+
+test("expired messages are reported", async (cluster) => {
+  const topic = cluster.client(await cluster.node("--retain-count=2")).topic("t");
+  await topic.set("k", "first");
+  const [since] = await take(topic.history(), 1, "position");
+  for (const value of "0123456789") await topic.set("k", value);
+  await waitUntil(async () => (await take(topic.history({ since }), Infinity, "afterGap"))[0]);
+});
+
+test("a reader confirms only handled messages", async (cluster) => {
+  const node = await cluster.node();
+  const gossiper = cluster.client(node);
+  const read = () => gossiper.messages("t", { reader: "r" });
+  await gossiper.topic("t").publishBatch(["1", "bad", "2"]);
+  await assert.rejects(async () => {
+    for await (const message of read()) JSON.parse(message.text);
+  }, SyntaxError);
+  const [second, third] = [read(), read()];
+  assert.deepEqual(await take(second, 1), ["bad"]);
+  await second.confirm();
+  const rest = take(third);
+  const readers = async () => (await (await fetch(`${node.url}/v1/readers`)).json()).readers;
+  await waitUntil(async () => (await readers())[0].behind === 0);
+  await third.close();
+  assert.deepEqual(await rest, ["2"]);
+  await gossiper.topic("t").messages({ reader: "other" }).ready();
+  await gossiper.removeReader("other");
+  assert.equal((await readers()).length, 1);
+});
+
+test("refusals are not retried", async (cluster) => {
+  const node = await cluster.node("--token-file", cluster.write("tokens", "token abc\nwrite t\n"));
+  await assert.rejects(cluster.client(node).members(), { name: "RefusedError", status: 401 });
+  const topic = cluster.client(node, { token: "abc\n" }).topic("t");
+  await topic.publish("x", { idempotencyKey: "€" });
+  await assert.rejects(topic.publish("y", { idempotencyKey: "€" }), { status: 422 });
+  await assert.rejects(topic.messages().ready(), { status: 403 });
+});
+
+test("mistakes get clear errors", async (cluster) => {
+  const { url } = await cluster.nginx([await cluster.node()]);
+  const reasons = { login: /like a node/, moved: /redirects/, v1: /404/ };
+  for (const [path, reason] of Object.entries(reasons)) {
+    const topic = cluster.client({ url: `${url}/${path}` }).topic("t");
+    await assert.rejects(topic.get("k"), reason);
+    await assert.rejects(topic.messages().next(), reason);
+  }
+  const topic = cluster.client({ url }).topic("t");
+  await assert.rejects(topic.remove(".."), /name/);
+  await assert.rejects(topic.publish({}), /JSON.stringify/);
+  await assert.rejects(topic.publishBatch(["a\nb"]), /line feed/);
+  assert.throws(() => new Gossiper("node"), /URL/);
+});
+
+test("signals and closing end waiting calls", async (cluster) => {
+  const silent = cluster.client(await cluster.serve(() => {}), { timeout: Infinity });
+  const soon = () => ({ signal: AbortSignal.timeout(50) });
+  await assert.rejects(silent.members(soon()), { name: "TimeoutError" });
+  await Promise.all([assert.rejects(silent.members(), /closed/), silent.close()]);
+  const gossiper = cluster.client(await cluster.node());
+  await assert.rejects(gossiper.messages("t", soon()).next(), { name: "TimeoutError" });
+  const loop = take(await gossiper.messages("t").ready());
+  await gossiper.close();
+  assert.deepEqual(await loop, []);
+  await assert.rejects(gossiper.messages("t").next(), /closed/);
+});

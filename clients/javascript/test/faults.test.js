@@ -1,0 +1,145 @@
+// Nodes and proxies that die, hang, restart, or lose answers.
+
+import assert from "node:assert/strict";
+import { setTimeout } from "node:timers/promises";
+import { UnavailableError } from "gossiper";
+import { WINDOW } from "../src/seen.js";
+import { take, test } from "./cluster.js";
+
+const range = (count) => [...Array(count).keys()];
+const all = (nodes) => ({ reach: nodes.length, reachTimeout: 60_000 });
+
+for (const route of ["a list", "nginx"]) {
+  test(`each message arrives once while the nodes die, with ${route}`, async (cluster) => {
+    const nodes = await cluster.nodes(7);
+    // With this many publishers, most events have short ids.
+    for (const node of nodes) await cluster.client(node).topic("t").publish("old", all(nodes));
+    const others = nodes.splice(4);
+    const topic = cluster.client(route === "nginx" ? await cluster.nginx(nodes) : nodes).topic("t");
+    const plain = await topic.messages().ready();
+    const named = await topic.messages({ reader: "r", since: "now" }).ready();
+    for (const node of others) await node.kill();
+    const results = [plain, named].map((it) => take(it, 3 * 300 + 1));
+    const published = [];
+    while (nodes.length > 1) {
+      const batch = range(300).map((number) => `${nodes.length} ${number}`);
+      assert.ok((await topic.publishBatch(batch, all(nodes))).reached);
+      published.push(...batch);
+      await nodes.shift().kill();
+    }
+    await topic.publish("end");
+    for (const result of results) assert.deepEqual(await result, [...published, "end"]);
+    await named.confirm();
+    await topic.publish("next");
+    assert.deepEqual(await take(topic.messages({ reader: "r" }), 1), ["next"]);
+  });
+}
+
+test("restarts before the first message lose nothing", async (cluster) => {
+  const node = await cluster.node();
+  const nginx = await cluster.nginx([node]);
+  const direct = cluster.client(node).topic("t");
+  await direct.publish("old");
+  const messages = await cluster.client(nginx, { retryFor: 0 }).messages("t").ready();
+  for (const server of [node, nginx]) {
+    await server.kill();
+    const next = take(messages, 1);
+    assert.equal(await Promise.race([next, setTimeout(200, "waiting")]), "waiting");
+    await server.start();
+    await direct.publish(server.url);
+    assert.deepEqual(await next, [server.url]);
+  }
+});
+
+test("clients leave a hung node", async (cluster) => {
+  const nodes = await cluster.nodes(2);
+  const impatient = () => cluster.client(nodes, { idleTimeout: 500, timeout: 1000 }).topic("t");
+  const messages = await impatient().messages().ready();
+  nodes[0].process.kill("SIGSTOP");
+  await impatient().publish("x");
+  assert.deepEqual(await take(messages, 1), ["x"]);
+});
+
+test("a publish with two ids arrives once", async (cluster) => {
+  const [a, b] = [await cluster.node(), await cluster.node()];
+  const topic = cluster.client([await cluster.losingAnswers(a), b]).topic("t");
+  const messages = await cluster.client([a, b]).messages("t").ready();
+  assert.notDeepEqual([(await topic.publish("x")).id], await take(messages, 1, "id"));
+  await a.kill();
+  assert.deepEqual([(await topic.publish("x")).id], await take(messages, 1, "id"));
+});
+
+test("a failed publish can be repeated", async (cluster) => {
+  const node = await cluster.node();
+  const lossy = cluster.client(await cluster.losingAnswers(node), { retryFor: 0 }).topic("t");
+  const { idempotencyKey } = await lossy.publish("x").catch((error) => error);
+  const topic = cluster.client(node).topic("t");
+  await topic.publish("x", { idempotencyKey });
+  assert.deepEqual(await take(topic.history()), ["x"]);
+});
+
+test("a reader moves to a node that has not heard of it", async (cluster) => {
+  const [a, b] = [await cluster.node(), await cluster.node()];
+  const topic = cluster.client([a, b]).topic("t");
+  const messages = await topic.messages({ reader: "r", since: "now" }).ready();
+  await a.kill();
+  await topic.publishBatch(["1", "2"]);
+  assert.deepEqual(await take(messages, 2), ["1", "2"]);
+  await messages.close();
+  assert.deepEqual(await take(topic.messages({ reader: "r" }), 1), ["2"]);
+});
+
+test("latest reports only the differences after a gap", async (cluster) => {
+  const nodes = await cluster.nodes(2);
+  const topic = cluster.client(nodes).topic("t");
+  for (const key of ["same", "changed", "removed"]) await topic.set(key, "1", all(nodes));
+  const nginx = await cluster.nginx(nodes);
+  const changes = cluster.client(nginx).latest("t");
+  assert.deepEqual(await take(changes, 3, "value"), ["1", "1", "1"]);
+  await nginx.kill();
+  await nodes[0].kill();
+  await topic.set("changed", "2");
+  await topic.remove("removed");
+  await nginx.start();
+  assert.deepEqual(await take(changes, 1, "value"), ["2"]);
+  const { key, value } = (await changes.next()).value;
+  assert.deepEqual([key, value], ["removed", undefined]);
+});
+
+test("a retried set is one change", async (cluster) => {
+  const node = await cluster.node();
+  const lossy = await cluster.losingAnswers(node);
+  const topic = () => cluster.client([lossy, node]).topic("t");
+  const changes = await cluster.client(node).latest("t").ready();
+  await topic().set("k", "1");
+  assert.deepEqual(await take(changes, 1, "value"), ["1"]);
+  await assert.rejects(topic().remove("k", { retry: false }), UnavailableError);
+  assert.deepEqual(await take(changes, 1, "value"), [undefined]);
+});
+
+test("history gives up", async (cluster) => {
+  const broken = await cluster.serve((_, response) => response.destroy());
+  const history = cluster.client(broken, { retryFor: 0 }).history("t");
+  await assert.rejects(history.next(), UnavailableError);
+});
+
+test("broken streams and long replays repeat nothing", async (cluster) => {
+  const data = (n) => JSON.stringify({ id: `a-1-${n}`, topic: "t", time_ms: 0, payload: `${n}` });
+  const events = (numbers) => numbers.map((n) => `id: short\ndata: ${data(n)}\n\n`).join("");
+  const last = 2 * WINDOW;
+  const answers = [
+    [200, ": the node is starting\n\n"],
+    [200, `id: long.1\n\n${events([...range(last), last + 1])}id: long.2\ndata: {`],
+    [404, ""],
+    [200, `id: long.0\nevent: restarted\ndata: {}\n\n${events(range(last + 3))}`],
+  ];
+  const positions = [];
+  const server = await cluster.serve((request, response) => {
+    positions.push(new URLSearchParams(request.url).get("from"));
+    const [status, body] = answers.shift();
+    response.writeHead(status, { "content-type": "text/event-stream" }).end(body);
+  });
+  const received = await take(cluster.client(server).messages("t"), last + 3);
+  assert.deepEqual(received.map(Number), [...range(last), last + 1, last, last + 2]);
+  assert.deepEqual(positions, ["now", "now", "long.1", "long.1"]);
+});
