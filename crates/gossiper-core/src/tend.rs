@@ -73,7 +73,9 @@ impl Node {
         if before.uplink != uplink && (!before.neighbors.is_empty() || self.shape.is_sparse()) {
             // The old uplink may have acknowledged values without passing them on.
             uplink.iter().for_each(|&peer| self.link(peer).doubt());
-            before.uplink.iter().for_each(|&peer| self.link(peer).answer_soon());
+            // In a sparse cluster, the new one doesn't know of this child until then.
+            let told = before.uplink.into_iter().chain(uplink.filter(|_| self.shape.is_sparse()));
+            told.for_each(|peer| self.link(peer).answer_soon());
         }
         if before.uplink.is_some_and(|peer| self.peers.speaks(peer) == Speaks::Plain) {
             self.serve_plain_neighbors(&before);

@@ -20,6 +20,7 @@ use crate::{Frame, Instant, NodeId, Rumor, RumorId, StreamDigest};
 /// Bounds for the bytes in flight. A frame has a quarter of them, or half of the least.
 const WINDOW_MIN: usize = 24 << 10;
 const WINDOW_MAX: usize = 8 << 20;
+const WINDOW_START: usize = 128 << 10;
 /// The window settles where round trips take this much longer than the fastest one. A new value
 /// travels half of a round trip, so it is delayed by less than its usual time.
 const DELAY: f64 = 1.4;
@@ -55,7 +56,7 @@ impl Transfer {
         Self {
             in_flight,
             sent,
-            window: 2 * WINDOW_MIN,
+            window: WINDOW_START,
             trip: None,
             fastest: Duration::MAX,
             slow_answers: SLOW_ANSWERS_MAX,

@@ -13,7 +13,7 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId, StreamDigest};
+use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 
 use crate::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number, put_with};
 use crate::log::{Log, Source};
@@ -21,6 +21,13 @@ use crate::members;
 use crate::ranges::stream_of;
 use crate::record::{Packet, Record};
 use crate::survey::{Question, Report};
+
+mod parts;
+
+use parts::{
+    put_digest, put_numbers, put_question, put_ranges, put_relayed, take_digest, take_numbers,
+    take_question, take_ranges, take_relayed,
+};
 
 /// The name and version of the protocol. An endpoint accepts it next to other protocols.
 pub const ALPN: &[u8] = b"gossiper/1";
@@ -440,109 +447,6 @@ impl Decoder {
         let payload = Payload::kept(record.as_bytes().len());
         Ok((Rumor { id: Some(last.id), hops: last.hops, payload }, record))
     }
-}
-
-/// Writes a packet within another one, after its sender.
-fn put_relayed(out: &mut Vec<u8>, from: NodeId, packet: &Packet) {
-    put_with(out, 3, |out| {
-        put_number(out, from.0);
-        Encoder::default().encode(packet, out);
-    });
-}
-
-fn take_relayed(mut reader: Reader) -> Result<Vec<(NodeId, Packet)>, Malformed> {
-    let mut packets = Vec::new();
-    while !reader.is_empty() && packets.len() < RUMORS_MAX {
-        let Field::Bytes(3, mut field) = reader.field()? else { continue };
-        let (from, _length) = (NodeId(field.number()?), field.array::<3>()?);
-        if RELAYED.contains(&field.clone().number()?) {
-            packets.extend(Decoder::default().decode(field.0)?.map(|packet| (from, packet)));
-        }
-    }
-    Ok(packets)
-}
-
-/// Writes a packet with the number of a query, and the messages that it is about.
-fn put_question(out: &mut Vec<u8>, kind: u64, query: u64, rumors: &[StreamDigest]) {
-    put_numbers(out, kind, [query]);
-    put_with(out, 2, |out| put_digest(out, rumors));
-}
-
-fn take_question(mut reader: Reader) -> Result<(u64, Vec<StreamDigest>), Malformed> {
-    let (mut query, mut rumors) = (0, Vec::new());
-    while !reader.is_empty() {
-        match reader.field()? {
-            Field::Number(1, number) => query = number,
-            Field::Bytes(2, digest) => rumors = take_digest(digest)?,
-            _ => {}
-        }
-    }
-    Ok((query, rumors))
-}
-
-/// Writes a packet of numbers, whose tags count up from 1.
-fn put_numbers<const N: usize>(out: &mut Vec<u8>, kind: u64, numbers: [u64; N]) {
-    put_number(out, kind);
-    (1..).zip(numbers).for_each(|(tag, number)| put(out, tag, number));
-}
-
-/// Reads fields with numbers, whose tags count up from 1.
-fn take_numbers<const N: usize>(mut reader: Reader) -> Result<[u64; N], Malformed> {
-    let mut numbers = [0; N];
-    while !reader.is_empty() {
-        if let Field::Number(tag @ 1.., number) = reader.field()?
-            && let Some(known) = numbers.get_mut(tag as usize - 1)
-        {
-            *known = number;
-        }
-    }
-    Ok(numbers)
-}
-
-/// Writes closed ranges in rising order: how far each starts after the last one, and its length.
-fn put_ranges(out: &mut Vec<u8>, mut end: u64, ranges: &[(u64, u64)]) {
-    for &(first, last) in ranges {
-        put_number(out, first.wrapping_sub(end));
-        put_number(out, last.wrapping_sub(first));
-        end = last;
-    }
-}
-
-fn take_ranges(
-    reader: &mut Reader,
-    mut end: u64,
-    max: usize,
-) -> Result<Vec<(u64, u64)>, Malformed> {
-    let mut ranges = Vec::new();
-    while !reader.is_empty() && ranges.len() < max {
-        let first = end.checked_add(reader.number()?).ok_or(Malformed)?;
-        end = first.checked_add(reader.number()?).ok_or(Malformed)?;
-        ranges.push((first, end));
-    }
-    Ok(ranges)
-}
-
-fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
-    for stream in streams {
-        put_number(out, stream.origin.0);
-        put_number(out, stream.incarnation);
-        put_number(out, stream.upto);
-        put_number(out, stream.beyond.len() as u64);
-        put_ranges(out, stream.upto, &stream.beyond);
-    }
-}
-
-fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malformed> {
-    let (mut streams, mut room) = (Vec::new(), DIGEST_MAX.1 as u64);
-    while !reader.is_empty() {
-        let (origin, incarnation) = (NodeId(reader.number()?), reader.number()?);
-        let (upto, count) = (reader.number()?, reader.number()?);
-        room =
-            room.checked_sub(count).filter(|_| streams.len() <= DIGEST_MAX.0).ok_or(Malformed)?;
-        let beyond = take_ranges(&mut reader, upto, count as usize)?;
-        streams.push(StreamDigest { origin, incarnation, upto, beyond });
-    }
-    Ok(streams)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod dial;
 mod events;
+mod output;
 pub(crate) mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use gossiper_core::{NodeId, Shape};
 use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
+pub use self::output::{Output, Reason};
 use self::sparse::{MESH, MESH_MAX, OLD_MESH_MAX, Sparse};
 use crate::greeting::Greeting;
 use crate::members::{Key, Learned, Member, Members};
@@ -34,68 +36,6 @@ const FANOUT: usize = 4;
 /// A node sends a random peer its whole list so long after a change, for those that have missed
 /// something. Then the time doubles.
 const COMPARE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
-
-/// What the host must do.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Output {
-    /// Connect to the node with this key at one of these hosts. Then call [`Links::connected`] or
-    /// [`Links::failed`].
-    Dial {
-        /// The node's key.
-        key: Key,
-        /// `host:port`, or addresses of relays.
-        hosts: Vec<String>,
-    },
-    /// Close a connection, and give this reason.
-    Close {
-        /// The host's number for the connection.
-        connection: usize,
-        /// Why.
-        reason: Reason,
-    },
-    /// Send these records to a member.
-    Tell {
-        /// The receiver.
-        to: NodeId,
-        /// The records.
-        members: Vec<Member>,
-    },
-    /// Send a member [`Packet::Need`](crate::record::Packet::Need).
-    Need { to: NodeId, is_needed: bool },
-}
-
-/// Why a connection is closed. The number is part of the protocol.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reason {
-    /// It isn't needed anymore.
-    Closed = 0,
-    /// The other node doesn't belong to the cluster.
-    Refused = 1,
-    /// There is a better one.
-    Replaced = 2,
-    /// Another node has the same name.
-    SameName = 3,
-    /// The other node can't read the cluster's messages.
-    Outdated = 4,
-    /// The other node needs a full mesh, and the cluster is too large for that.
-    TooLarge = 5,
-}
-
-impl Reason {
-    /// Words for the other node's log.
-    #[must_use]
-    pub fn words(self) -> &'static str {
-        match self {
-            Self::Outdated => {
-                "your version of gossiper can't read the messages of this cluster: upgrade it"
-            }
-            Self::TooLarge => {
-                "this cluster has too many members for your version of gossiper: upgrade it"
-            }
-            _ => "",
-        }
-    }
-}
 
 /// The connection to a member.
 #[derive(Debug)]

@@ -15,23 +15,21 @@ use bytes::Bytes;
 use gossiper_core::{
     self as core, Config, DIALECT, Frame, Message, NodeId, Outbox, Payload, RumorId, Topology,
 };
-use tokio::sync::{mpsc, oneshot};
 
 use crate::codec::DIGEST_MAX;
-use crate::commit::{Backlog, Batch, Committer, Publisher, Task};
+use crate::commit::{Backlog, Batch, Committer, Task};
 use crate::links::Event;
 use crate::links::sparse::{MESH, MESH_MAX};
 use crate::log::{Log, Source};
-use crate::meaning::Meaning;
 use crate::members::Members;
 use crate::past::{MEMBERS, Past, REQUIRED, SPARSE};
 use crate::record::{Packet, Record};
-use crate::survey::Question;
 use crate::time::{Clock, Now};
 use crate::writer::Gone;
 
 mod catch_up;
 mod change;
+mod interface;
 mod lag;
 mod publish;
 mod reach;
@@ -41,6 +39,7 @@ mod ways;
 
 pub use catch_up::Waiter;
 pub use change::Conflict;
+pub use interface::{Input, Limits, Output};
 pub use ways::Answer;
 
 /// How often a node repeats its questions, and how often it looks for streams that can retire.
@@ -49,73 +48,6 @@ const SWEEP: Duration = Duration::from_secs(10);
 /// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
 /// could be more than a link lets wait.
 const GATHERED_MAX: usize = 8;
-
-/// Limits that take years to reach. Simulations set others.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// See [`core::Node::retire`].
-    pub spent_streams: usize,
-    pub retired_streams: usize,
-    /// After this many messages, a node begins another stream. Sequence numbers have 32 bits.
-    pub stream_messages: u64,
-    /// The node counts as if it had seen this many messages since its start.
-    pub earlier_messages: usize,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            spent_streams: 256,
-            retired_streams: 8_192,
-            stream_messages: 1 << 31,
-            earlier_messages: 0,
-        }
-    }
-}
-
-/// Everything that can happen to a node.
-#[derive(Debug)]
-pub enum Input {
-    /// A member has come, gone, or changed.
-    Member(Event),
-    /// A packet has arrived from a member.
-    Received { from: NodeId, packet: Packet },
-    /// The message at this place in the core can't be read from the disk.
-    Unreadable(usize),
-    /// Messages were removed.
-    Gone(Gone),
-    /// The message of this node's own query is stored here.
-    Holds { query: u64 },
-    /// The application publishes a message.
-    Publish { record: Record, publisher: Publisher },
-    /// The application publishes a message with a meaning.
-    Change { record: Record, meaning: Meaning, publisher: Publisher },
-    /// The application wants to know how many messages each member lacks.
-    Lags(oneshot::Sender<Vec<(NodeId, u64)>>),
-    /// The application waits until the node has caught up.
-    CatchUp(Waiter),
-    /// The application wants to know which members have a message. Each answers as soon as it has it.
-    /// It needs `count` answers.
-    Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
-    /// The application asks members how they are, or how they got a message. The node numbers the question.
-    Survey { question: Question, answers: mpsc::UnboundedSender<Answer> },
-    /// The application wants to know how many messages have arrived since each of these times.
-    Arrivals { since: Vec<Instant>, counts: oneshot::Sender<Vec<u64>> },
-    /// It is the time that [`Node::next_wakeup`] returned.
-    Wakeup,
-}
-
-/// What the host must do.
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all outputs are packets")]
-pub enum Output {
-    /// Send a packet to a member.
-    Send { to: NodeId, packet: Packet },
-    /// The cluster has a message in this format. See [`Links::require`](crate::links::Links::require).
-    Require(u64),
-    /// See [`Links::visit`](crate::links::Links::visit).
-    Visit(NodeId),
-}
 
 /// A message with its name, if it has one.
 type Arrived = (Option<RumorId>, Record);

@@ -4,6 +4,8 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
+use gossiper_core::StreamDigest;
+
 use super::*;
 use crate::members::{Key, Member};
 use crate::survey::{Step, Via};

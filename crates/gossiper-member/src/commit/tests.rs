@@ -230,3 +230,32 @@ fn a_disk_that_hangs_while_it_deletes_messages_counts_as_failed() {
     thread.join().unwrap();
     assert!(backlog.failure(after(2).at + HANGS).is_none());
 }
+
+/// Has a message from a peer.
+fn received(sequence: u64, record: Record) -> Batch<u64> {
+    let mut batch = Batch::default();
+    batch.push(RumorId { origin: NodeId(2), incarnation: 1, sequence }, record);
+    batch
+}
+
+#[test]
+fn messages_do_not_keep_the_packets_that_brought_them() {
+    let (mut committer, _) = start(&disk(), Retentions::default());
+    for bytes in [1, 10_000] {
+        let record = Record::new("t", TIME_MS, &vec![7; bytes]);
+        let _batch = committer.submit(received(1, record.clone()), now().at);
+        assert!(record.as_bytes().is_unique(), "{bytes}");
+    }
+}
+
+#[test]
+fn a_message_from_a_peer_is_written_before_it_is_shown_and_synced_at_the_next_tick() {
+    let (disk, began) = (disk(), now());
+    let (mut committer, mut worker) = start(&disk, Retentions::default());
+    let batch = committer.submit(received(1, Record::new("t", TIME_MS, b"from a peer")), began.at);
+    carry_out(&mut worker, vec![batch], began);
+    assert_eq!((worker.writer.log().end().1, count(&disk.copy())), (1, 1));
+    assert!(!disk.has_synced(b"from a peer"));
+    carry_out(&mut worker, Vec::new(), after(1));
+    assert!(disk.has_synced(b"from a peer"));
+}

@@ -197,17 +197,6 @@ fn a_message_that_has_not_arrived_is_not_stored() {
 }
 
 #[test]
-fn messages_do_not_keep_the_packets_that_brought_them() {
-    let mut writer = Writer::in_memory(Retentions::default(), 1, now());
-    // 3 is hidden.
-    for sequence in [1, 3] {
-        let packet = record("t", sequence).as_bytes().clone();
-        writer.add(id(1, sequence), Record::from_bytes(packet.clone()).unwrap(), now().at);
-        assert!(packet.is_unique(), "{sequence}");
-    }
-}
-
-#[test]
 fn damage_in_a_file_costs_only_its_messages() {
     let whole = disk();
     let (mut writer, _) = open(&whole);

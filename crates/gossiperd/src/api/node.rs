@@ -20,7 +20,7 @@ use super::{blocking, sse};
 use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 
-/// How long `/v1/messages/{id}` collects answers.
+/// How long `/v1/messages/{id}` collects answers, per hop.
 const HOLDERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long `/v1/caught-up` waits by default. nginx gives up after a minute.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -86,7 +86,9 @@ pub(super) async fn message(
     Segments(id): Segments<String>,
 ) -> Result<Json<Value>, Refusal> {
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
-    let reach = gossiper.reach(id, gossiper.members().len(), HOLDERS_TIMEOUT).await;
+    let members = gossiper.members();
+    let hops = if members.iter().all(|it| it.is_direct == it.is_connected) { 1 } else { 4 };
+    let reach = gossiper.reach(id, members.len(), hops * HOLDERS_TIMEOUT).await;
     if reach.at.is_empty() {
         let reason = "no reachable member has this message; it may have expired";
         return Err(Refusal(StatusCode::NOT_FOUND, reason.into()));

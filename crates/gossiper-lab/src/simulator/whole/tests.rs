@@ -72,7 +72,7 @@ fn a_sabotaged_machine_breaks_each_guarantee() {
     ];
     for guarantee in all {
         let scenario = small(match guarantee {
-            Stored => &[(5_000, What::PowerLoss)],
+            Stored => &[(8_000, What::PowerLoss)],
             Starts | Small => &[(5_000, What::Kill)],
             Listed => &[(5_000, What::Leave)],
             _ => &[],

@@ -1,0 +1,69 @@
+//! The work that the links leave to their host.
+
+use gossiper_core::NodeId;
+
+#[cfg(doc)]
+use super::Links;
+use crate::members::{Key, Member};
+
+/// What the host must do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Output {
+    /// Connect to the node with this key at one of these hosts. Then call [`Links::connected`] or
+    /// [`Links::failed`].
+    Dial {
+        /// The node's key.
+        key: Key,
+        /// `host:port`, or addresses of relays.
+        hosts: Vec<String>,
+    },
+    /// Close a connection, and give this reason.
+    Close {
+        /// The host's number for the connection.
+        connection: usize,
+        /// Why.
+        reason: Reason,
+    },
+    /// Send these records to a member.
+    Tell {
+        /// The receiver.
+        to: NodeId,
+        /// The records.
+        members: Vec<Member>,
+    },
+    /// Send a member [`Packet::Need`](crate::record::Packet::Need).
+    Need { to: NodeId, is_needed: bool },
+}
+
+/// Why a connection is closed. The number is part of the protocol.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reason {
+    /// It isn't needed anymore.
+    Closed = 0,
+    /// The other node doesn't belong to the cluster.
+    Refused = 1,
+    /// There is a better one.
+    Replaced = 2,
+    /// Another node has the same name.
+    SameName = 3,
+    /// The other node can't read the cluster's messages.
+    Outdated = 4,
+    /// The other node needs a full mesh, and the cluster is too large for that.
+    TooLarge = 5,
+}
+
+impl Reason {
+    /// Words for the other node's log.
+    #[must_use]
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Outdated => {
+                "your version of gossiper can't read the messages of this cluster: upgrade it"
+            }
+            Self::TooLarge => {
+                "this cluster has too many members for your version of gossiper: upgrade it"
+            }
+            _ => "",
+        }
+    }
+}
