@@ -98,6 +98,8 @@ pub struct Encoder {
     large: Vec<(usize, Bytes)>,
     /// The last [`HUGE`] messages.
     huge: VecDeque<RumorId>,
+    /// The receiver. It may ask for its own messages again, to compare them.
+    to: Option<NodeId>,
 }
 
 /// Reads the packets of one stream.
@@ -142,6 +144,10 @@ impl Said {
 }
 
 impl Encoder {
+    pub fn new(to: NodeId) -> Self {
+        Self { to: Some(to), ..Self::default() }
+    }
+
     /// Appends the sources of a packet's messages that the peer may not know. The packet follows.
     pub fn introduce(&mut self, packet: &Packet, log: &Log, now: Instant, out: &mut Vec<u8>) {
         let Packet::Frame { frame, .. } = packet else { return };
@@ -304,7 +310,7 @@ impl Encoder {
         }
         *last = Stream { id, hops: rumor.hops };
         put_number(out, record.as_bytes().len() as u64);
-        if record.as_bytes().len() >= HUGE.0 {
+        if record.as_bytes().len() >= HUGE.0 && self.to != Some(id.origin) {
             self.huge.push_front(id);
             self.huge.truncate(HUGE.1);
         }

@@ -178,6 +178,10 @@ impl Members {
         self.names.len()
     }
 
+    pub fn contains(&self, number: NodeId) -> bool {
+        self.names.contains_key(&number)
+    }
+
     /// How often a record has changed.
     pub fn changes(&self) -> u64 {
         self.changes

@@ -273,7 +273,9 @@ impl Node {
         // Earlier versions list all streams, so their summaries would never agree.
         let has_outdated = self.peers.values().any(|peer| peer.is_outdated);
         let spent_max = if has_outdated { usize::MAX } else { self.limits.spent_streams };
-        let done = self.core.retire(spent_max, self.limits.retired_streams);
+        let done = self
+            .core
+            .retire_among(spent_max, self.limits.retired_streams, |it| members.contains(it));
         self.batch.tasks.extend(done.dropped.into_iter().map(Task::Drop));
         let mut sources = self.log.sources();
         done.retired.into_iter().for_each(|stream| sources.remove(stream));

@@ -124,8 +124,12 @@ async fn serve(stream: TcpStream, router: Router, mut stopping: watch::Receiver<
         _ = stopping.changed() => {}
         _ = &mut connection => return,
     }
+    // hyper would close it at once.
+    if !is_used.load(Ordering::Relaxed) && timeout(LAST_CALL, &mut connection).await.is_ok() {
+        return;
+    }
     connection.as_mut().graceful_shutdown();
-    if timeout(LAST_CALL, &mut connection).await.is_err() && is_used.load(Ordering::Relaxed) {
+    if is_used.load(Ordering::Relaxed) {
         _ = connection.await;
     }
 }

@@ -18,6 +18,8 @@ use crate::api::Refusal;
 use crate::secret::warn_if_public;
 use crate::tokens::{Rights, Tokens};
 
+/// Browsers send this also where they send no `Origin`, such as for an image.
+pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
 const FRAGMENT: &str = "has only one line, which makes all of that line a token with all rights";
 
 /// With a token, every request must have it. Without one, only programs on this machine and the
@@ -97,10 +99,10 @@ fn bearer(credentials: &str) -> Option<&str> {
 /// Browsers also name the origin when the node's own page changes something. Behind a proxy, that
 /// differs from the `Host`, but the browser vouches for it in a header that scripts can't set.
 fn is_foreign_page(headers: &HeaderMap) -> bool {
-    let Some(origin) = headers.get(ORIGIN) else { return false };
-    if let Some(site) = headers.get("sec-fetch-site") {
-        return site != "same-origin";
+    if let Some(site) = headers.get(FETCH_SITE) {
+        return site != "same-origin" && site != "none";
     }
+    let Some(origin) = headers.get(ORIGIN) else { return false };
     let origin = origin.as_bytes().strip_prefix(b"http://");
     headers.get(HOST).is_none_or(|host| origin != Some(host.as_bytes()))
 }
@@ -114,7 +116,15 @@ pub(crate) fn is_local(host: &str) -> bool {
 }
 
 /// Refuses requests that the guard doesn't admit.
-pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
+pub(crate) async fn check(
+    State(guard): State<Guard>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if request.uri().path() == "/" {
+        // Other sites may link to the page.
+        request.headers_mut().remove(FETCH_SITE);
+    }
     if request.headers().get_all(HOST).iter().count() > 1 {
         return Refusal(StatusCode::BAD_REQUEST, "send only one Host header".into())
             .into_response();

@@ -47,7 +47,12 @@ async fn answer(
     let origin = request.headers().get(header::ORIGIN);
     let is_allowed = origin.is_some_and(|origin| origins.iter().any(|allowed| origin == allowed));
     // From here on, the request is like one from a program: its `Host` or its token decides.
-    let origin = if is_allowed { request.headers_mut().remove(header::ORIGIN) } else { None };
+    let origin = if is_allowed {
+        request.headers_mut().remove(crate::guard::FETCH_SITE);
+        request.headers_mut().remove(header::ORIGIN)
+    } else {
+        None
+    };
     let mut response = if is_allowed && request.method() == Method::OPTIONS {
         let allowed = [
             (header::ACCESS_CONTROL_ALLOW_METHODS, METHODS),

@@ -38,6 +38,10 @@ impl Starting {
             .fallback(|State(status): State<Status>| async move {
                 Refusal(StatusCode::SERVICE_UNAVAILABLE, status.text())
             })
+            // The next request may already be one for the node.
+            .layer(axum::middleware::map_response(async |response: axum::response::Response| {
+                ([(header::CONNECTION, "close")], response)
+            }))
             .with_state(status.clone());
         let (end, ended) = oneshot::channel::<()>();
         let accepting = tokio::spawn(async {

@@ -47,6 +47,17 @@ impl Node {
     ///
     /// The node remembers the `retired_max` streams that have retired last.
     pub fn retire(&mut self, spent_max: usize, retired_max: usize) -> Retirement {
+        let members = self.members.clone();
+        self.retire_among(spent_max, retired_max, |node| members.is_peer(node))
+    }
+
+    /// Like [`retire`](Self::retire), for a node whose peers are only some of the members.
+    pub fn retire_among(
+        &mut self,
+        spent_max: usize,
+        retired_max: usize,
+        is_member: impl Fn(crate::NodeId) -> bool,
+    ) -> Retirement {
         let Streams { list, index, hasher, own, retired, .. } = &mut self.streams;
         let retired = retired.get_or_insert_default();
         retired.recalled.retain(|_, at| self.now - *at < RECALLED_FOR);
@@ -65,7 +76,7 @@ impl Node {
             let has_rumors = stream.held_in((1, u64::MAX)).next().is_some();
             let is_needed = match next.replace((origin, has_rumors)) {
                 Some((same, next_has_rumors)) if same == origin => next_has_rumors,
-                _ => origin == self.me || self.members.is_peer(origin),
+                _ => origin == self.me || is_member(origin),
             };
             let stays = has_rumors || is_needed || at == *own || retired.recalled.contains_key(&id);
             if stays { listed.push((id, at)) } else { spent.push((id, at)) }

@@ -59,8 +59,12 @@ impl Node {
         number: (u64, u64),
         question: Box<Packet>,
     ) {
-        if origin == self.me || self.relay.routes.get(&origin).is_some_and(|it| it.number >= number)
-        {
+        // A restored member can have a lower incarnation than before.
+        let is_later = |it: &Route| {
+            it.number >= number
+                && (it.number.0 == number.0 || self.now.at - it.since < ROUTE_TIME / 60)
+        };
+        if origin == self.me || self.relay.routes.get(&origin).is_some_and(is_later) {
             return;
         }
         self.relay.routes.insert(origin, Route { number, peer: from, since: self.now.at });

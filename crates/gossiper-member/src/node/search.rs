@@ -17,6 +17,9 @@ use crate::record::Packet;
 /// How long a search waits for a member to connect, and for a connected one to answer.
 pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);
 const ANSWERS_IN: Duration = Duration::from_secs(20);
+/// In a large cluster, some member is always away. If it may have the messages, a node asks all members
+/// once more after this time, and then gives up.
+const LAST_CALL: Duration = Duration::from_secs(3_600);
 /// How many gaps may stay open for a member that is away. Every digest lists them.
 const GAPS_MAX: usize = 16_384;
 /// For this long after a node has removed messages for lack of room, it tells others that they may not
@@ -30,6 +33,8 @@ pub(super) struct Search {
     /// The peers that have said so. Only their answers show whether it was for lack of room.
     tellers: BTreeSet<NodeId>,
     round: Option<Round>,
+    /// See [`LAST_CALL`].
+    last_call: Option<Instant>,
     /// When this node last removed messages for lack of room, by the log's clock.
     pub(super) evicted_ms: Option<i64>,
 }
@@ -67,7 +72,7 @@ impl Node {
         let Some(mut round) = self.search.round.take().or_else(|| self.begin_round()) else {
             return;
         };
-        let (mut waits, mut is_complete) = (false, !self.peers.is_empty() || !self.is_sparse);
+        let (mut waits, mut is_complete) = (false, true);
         for (&to, peer) in &self.peers {
             if round.answered.contains(&to) || peer.is_outdated {
                 is_complete &= !(peer.is_outdated && round.has_evicted);
@@ -81,13 +86,7 @@ impl Node {
             is_complete &= !round.has_evicted && !self.search.tellers.contains(&to);
         }
         if self.is_sparse && !waits {
-            if round.flooded.is_none() {
-                self.ask_members(Packet::Search {
-                    query: round.query,
-                    rumors: round.rumors.clone(),
-                });
-            }
-            waits = self.now.at - *round.flooded.get_or_insert(self.now.at) < CONNECTS_IN;
+            (waits, is_complete) = self.search_beyond_peers(&mut round);
         }
         if waits && self.now.at - round.since < ANSWERS_IN {
             self.search.round = Some(round);
@@ -106,6 +105,26 @@ impl Node {
             self.search.tellers.clear();
         }
         self.go_on_searching();
+    }
+
+    /// Returns whether the round still waits, and whether its result is final.
+    fn search_beyond_peers(&mut self, round: &mut Round) -> (bool, bool) {
+        let now = self.now.at;
+        let have_expired = !round.has_evicted && self.search.tellers.is_subset(&round.answered);
+        self.search.last_call.take_if(|at| now > *at + LAST_CALL);
+        if self.peers.is_empty()
+            || !have_expired && self.search.last_call.is_some_and(|at| now < at)
+        {
+            return (false, false);
+        }
+        if round.flooded.is_none() {
+            self.ask_members(Packet::Search { query: round.query, rumors: round.rumors.clone() });
+        }
+        let waits = now - *round.flooded.get_or_insert(now) < CONNECTS_IN;
+        if !waits && !have_expired {
+            self.search.last_call = self.search.last_call.xor(Some(now + LAST_CALL));
+        }
+        (waits, have_expired || self.search.last_call.is_none())
     }
 
     fn begin_round(&mut self) -> Option<Round> {

@@ -78,15 +78,17 @@ impl Node {
         let via = match via {
             Via::Tree if self.core.is_bypass(from, place) => Via::Direct,
             // A short history fits into one frame, which looks like gossip.
-            Via::Gossip if self.predates_connection(from, record) => Via::CatchUp,
+            Via::Gossip if self.predates_connection(from, id, record) => Via::CatchUp,
             via => via,
         };
         let hops = self.core.hops(place).unwrap_or(0);
         self.ways.push(Way { id, at: self.now.at, from, hops, via });
     }
 
-    fn predates_connection(&self, peer: NodeId, record: &Record) -> bool {
-        let age_ms = self.now.time_ms() - record.time_ms() as i64;
+    fn predates_connection(&self, peer: NodeId, id: RumorId, record: &Record) -> bool {
+        let ahead_ms = self.log.sources().ahead_ms((id.origin, id.incarnation));
+        let their_ms = ahead_ms.map_or(self.now.time_ms(), |ms| self.clock.ms(self.now.at) + ms);
+        let age_ms = their_ms - record.time_ms() as i64;
         self.peers
             .get(&peer)
             .is_some_and(|it| age_ms >= (self.now.at - it.since).as_millis() as i64)

@@ -184,7 +184,7 @@ impl Links {
                 Some(writer) => writer,
                 None => self.greet(&connection).await?,
             };
-            self.write(queue, &shared, writer).await?;
+            self.write(peer, queue, &shared, writer).await?;
             // The peer closes the connection when it has read everything.
             Err(connection.closed().await.into())
         };

@@ -215,11 +215,12 @@ impl Links {
     /// Writes packets until the queue is closed and empty.
     pub(super) async fn write(
         &self,
+        to: NodeId,
         mut queue: mpsc::Receiver<Packet>,
         shared: &Shared,
         mut stream: SendStream,
     ) -> io::Result<()> {
-        let (mut encoder, mut out) = (Encoder::default(), Vec::new());
+        let (mut encoder, mut out) = (Encoder::new(to), Vec::new());
         let count = |is_written: bool| self.0.stats.packets_dropped.add(u64::from(!is_written));
         loop {
             let mut next = if out.is_empty() { queue.recv().await } else { queue.try_recv().ok() };

@@ -132,5 +132,8 @@ pub(super) async fn cluster(
     let age_ms = survey.at.elapsed().as_millis() as u64;
     let mut answer = json!({ "me": gossiper.name(), "age_ms": age_ms });
     answer["members"] = survey.rows.iter().map(row_json).collect();
+    if let Some(error) = gossiper.storage_error() {
+        answer["storage_error"] = error.to_string().into();
+    }
     Ok(Json(answer))
 }

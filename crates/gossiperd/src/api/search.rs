@@ -22,17 +22,23 @@ pub(super) struct Search {
     since: Option<Instant>,
 }
 
+/// A sigma has another lower case at the end of a word.
+fn fold(text: &str) -> String {
+    let text = text.to_lowercase();
+    if text.is_ascii() { text } else { text.replace('ς', "σ") }
+}
+
 impl Search {
     pub(super) fn new(text: &str) -> Self {
-        Self { text: text.to_lowercase(), since: None }
+        Self { text: fold(text), since: None }
     }
 
-    pub(super) fn is_in(&self, text: &str) -> bool {
-        self.text.is_empty() || text.to_lowercase().contains(&self.text)
+    pub(super) fn is_in(&mut self, text: &str) -> bool {
+        self.since.get_or_insert_with(Instant::now);
+        self.text.is_empty() || fold(text).contains(&self.text)
     }
 
     pub(super) fn matches(&mut self, message: &Message) -> bool {
-        self.since.get_or_insert_with(Instant::now);
         self.is_in(message.key.as_deref().unwrap_or_default())
             || self.is_in(&String::from_utf8_lossy(&message.payload))
     }

@@ -18,12 +18,16 @@ pub(super) async fn list(
 ) -> Result<Json<Value>, Refusal> {
     blocking(move || {
         let (mut page, topics) = (Page::new(limit), gossiper.topics_after(&after));
-        let search = Search::new(&contains);
-        let topics = topics.filter(|topic| search.is_in(&topic.name));
+        let (mut search, mut next) = (Search::new(&contains), after.as_str().into());
         let mut topics = topics.filter(|topic| rights.allow(Right::Monitor, &literal(&topic.name)));
         while !page.is_full()
+            && !search.is_over()
             && let Some(topic) = topics.next()
         {
+            next = Value::from(&*topic.name);
+            if !search.is_in(&topic.name) {
+                continue;
+            }
             page.items.push(json!({
                 "name": *topic.name,
                 "messages": topic.messages,
@@ -32,7 +36,6 @@ pub(super) async fn list(
                 "newest_ms": time_ms(topic.newest),
             }));
         }
-        let next = page.items.last().map_or(after.into(), |last| last["name"].clone());
         Json(json!({ "topics": page.items, "next": next, "more": topics.next().is_some() }))
     })
     .await

@@ -19,6 +19,9 @@ use super::refusal::{Refusal, bad, unavailable};
 /// For this long, clients with the same question get the same answer.
 const SHARED_FOR: Duration = Duration::from_millis(500);
 
+/// Questions and their answers share the peers' queues with messages.
+const QUESTIONS_MAX: usize = 128;
+
 type Asked = Arc<OnceCell<(Instant, Result<Way, Closed>)>>;
 
 /// The current and the recent questions, by message and page.
@@ -26,19 +29,24 @@ type Asked = Arc<OnceCell<(Instant, Result<Way, Closed>)>>;
 pub(super) struct Questions(Mutex<HashMap<(MessageId, String), Asked>>);
 
 impl Questions {
-    async fn ask(&self, gossiper: &Gossiper, id: MessageId, after: &str) -> Result<Way, Closed> {
+    async fn ask(&self, gossiper: &Gossiper, id: MessageId, after: &str) -> Result<Way, Refusal> {
         let mut all = self.0.lock().await;
         all.retain(|_, asked| match asked.get() {
             Some((answered, _)) => answered.elapsed() < SHARED_FOR,
             None => Arc::strong_count(asked) > 1,
         });
+        if all.len() >= QUESTIONS_MAX {
+            return Err(unavailable(
+                "the node is tracing too many messages: try again in a second",
+            ));
+        }
         let asked = all.entry((id, after.into())).or_default().clone();
         drop(all);
         let ask = || async {
             let way = gossiper.way(id, after, ANSWER_TIME).await;
             (Instant::now(), way)
         };
-        asked.get_or_init(ask).await.1.clone()
+        asked.get_or_init(ask).await.1.clone().map_err(unavailable)
     }
 }
 
@@ -56,7 +64,7 @@ pub(super) async fn way(
     Params(Paging { after }): Params<Paging>,
 ) -> Result<Json<Value>, Refusal> {
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
-    let way = questions.ask(&gossiper, id, &after).await.map_err(unavailable)?;
+    let way = questions.ask(&gossiper, id, &after).await?;
     let published = way.members.iter().find_map(|(_, whereabouts)| match whereabouts {
         Whereabouts::Arrived(it) if it.via == Via::Published => Some(it.time),
         _ => None,

@@ -63,3 +63,13 @@ fn an_invalid_origin_gets_a_reason() {
         assert!(error_of(&["dev", "--allow-origin", origin]).contains(reason), "{origin}");
     }
 }
+
+#[test]
+fn another_site_can_link_to_the_page_but_not_load_the_api_as_an_image() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    for (path, status) in [("/", "200"), ("/v1/events?topic=t&reader=billing", "403")] {
+        let request = format!("GET {path} HTTP/1.0\r\nSec-Fetch-Site: cross-site\r\n\r\n");
+        assert!(node.api.raw(&request).next().unwrap().contains(status), "{path}");
+    }
+}

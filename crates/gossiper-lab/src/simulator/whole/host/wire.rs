@@ -91,7 +91,7 @@ impl Wire {
             is_severed: false,
             queue: VecDeque::new(),
             queue_bytes: 0,
-            encoder: Encoder::default(),
+            encoder: Encoder::new(peer),
             decoder: Decoder::default(),
             sent: VecDeque::new(),
             unsent: VecDeque::new(),

@@ -63,8 +63,7 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let may_give_up = |&number: &usize| {
             let message = &self.published[number];
-            (message.has_expired
-                || message.is_evicted && (!node.misses_members || self.nodes.len() > 80))
+            (message.has_expired || message.is_evicted && !node.misses_members)
                 && !node.folder.has_had(number)
                 && self.sources(machine, number).all(|(_, _, kept)| self.is_news(number, kept))
         };
