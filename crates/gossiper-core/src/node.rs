@@ -246,7 +246,7 @@ impl Node {
     /// Says how the host is connected to the cluster. A wake-up is due at once.
     pub fn set_shape(&mut self, shape: Shape) {
         if !core::mem::replace(&mut self.shape, shape).is_sparse() && shape.is_sparse() {
-            // From now on, only children count that have said so. Their answers do.
+            // From now on, a child counts only once its answer confirms that it is one.
             self.links.values_mut().for_each(|link| link.doubt());
         }
         self.refresh_place();

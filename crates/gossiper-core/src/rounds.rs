@@ -55,7 +55,7 @@ impl Node {
         let interval = self.round_interval();
         let calm = interval.saturating_mul(CALM_ROUNDS).as_nanos();
         let quiet = ((self.now - self.learned_at).as_nanos() / calm) as u64;
-        // If the uplink has died, no other node may be able to bypass it, and this one only hears nothing.
+        // If the uplink has died, no other node may be able to bypass it, and this node just sees silence.
         let is_troubled = self.is_troubled() || self.shape.is_sparse() && self.is_quiet();
         let is_well = !is_troubled && self.is_well();
         let one_in = match () {

@@ -35,7 +35,7 @@ const BYTES_PER_STREAM: usize = 256;
 /// The first frame takes about this long at 100 kbit/s.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 
-/// What is on its way to a peer that catches up.
+/// The data that is on its way to a peer that catches up.
 #[derive(Debug)]
 pub(crate) struct Transfer {
     /// The time, the last rumor, and the size of each frame.

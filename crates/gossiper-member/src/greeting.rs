@@ -8,7 +8,7 @@ use crate::members::Member;
 /// The largest greeting. Its member record may have 16 addresses with 260 bytes each.
 pub const GREETING_MAX: usize = 8 << 10;
 
-/// What a node says about itself.
+/// A node's description of itself.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Greeting {
     /// Identifies the sender's start. A restarted node has a higher one.

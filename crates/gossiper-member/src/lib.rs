@@ -1,7 +1,7 @@
 //! A member of a gossiper cluster, without I/O.
 //!
 //! Everything that `gossiper-net` decides is here: which messages a node keeps, in which order
-//! subscribers see them, whom it dials, and which connections it keeps. There are no threads, sockets,
+//! subscribers see them, which peers it dials, and which connections it keeps. There are no threads, sockets,
 //! and clocks, so that a simulator can play whole clusters in virtual time, with all the faults that
 //! machines have.
 //!

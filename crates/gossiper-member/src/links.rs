@@ -91,7 +91,7 @@ pub struct Links {
     compares_at: Instant,
     compare_after: Duration,
     outputs: Vec<Output>,
-    /// What [`events`](Self::events) has said: all members, and when their connections began.
+    /// The state that [`events`](Self::events) has reported: all members, and when their connections began.
     told: BTreeMap<NodeId, Option<(usize, Instant)>>,
     told_shape: Shape,
     random: Random,
@@ -147,7 +147,7 @@ impl Links {
         self.links.get(&peer).map(|link| link.connection)
     }
 
-    /// What this node says at the beginning of each connection.
+    /// The greeting that this node sends at the beginning of each connection.
     #[must_use]
     pub fn greeting(&self) -> Greeting {
         let (incarnation, member) = (self.incarnation, self.members.me().clone());

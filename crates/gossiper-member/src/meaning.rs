@@ -1,4 +1,4 @@
-//! What a message means to its topic: the fields of format 2.
+//! The meaning of a message for its topic: the fields of format 2.
 
 use std::sync::Arc;
 

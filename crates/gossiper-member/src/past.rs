@@ -1,4 +1,4 @@
-//! What a node knows from before its start.
+//! A node's state from before its start.
 
 use std::io;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -24,7 +24,7 @@ pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
-/// What the log says at the start.
+/// The state of the log at startup.
 #[derive(Debug)]
 pub struct Past {
     pub name: String,

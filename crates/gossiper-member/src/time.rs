@@ -12,7 +12,7 @@ const PLAUSIBLE_MS: (i64, i64) = (1_577_836_800_000, 4_102_444_800_000);
 /// How often a clock is stored. A machine without a battery goes on from there.
 const NOTED_EVERY_MS: i64 = 3_600_000;
 
-/// What the clocks say.
+/// A reading of the clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// A clock that only goes forward.
@@ -33,7 +33,7 @@ impl Now {
 pub struct Clock {
     started: Instant,
     started_ms: i64,
-    /// What it showed when it was last stored, and how far the time of day was ahead of it.
+    /// The clock's reading when it was last stored, and how far the time of day was ahead of it.
     noted: (i64, i64),
 }
 

@@ -38,7 +38,7 @@ impl From<Status<'_>> for MemberStatus {
     }
 }
 
-/// What has happened to a member, as this node sees it.
+/// A change in a member's state, as this node sees it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum MemberChange {

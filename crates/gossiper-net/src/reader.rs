@@ -61,7 +61,7 @@ pub enum ReaderError {
     Io(#[from] io::Error),
 }
 
-/// What the cluster keeps of a reader.
+/// The state that the cluster keeps for a reader.
 struct Kept {
     bookmark: bookmark::Bookmark,
     patterns: Vec<String>,

@@ -16,7 +16,7 @@ use crate::migrate::upgrade_opened;
 /// The size of the log's files.
 pub(crate) const FILE_BYTES: u32 = if cfg!(test) { 64 << 10 } else { store::FILE_BYTES };
 
-/// What the system's clocks say.
+/// Reads the system's clocks.
 pub(crate) fn now() -> Now {
     Now { at: Instant::now(), time: SystemTime::now() }
 }

@@ -13,7 +13,7 @@ use crate::follow::{Begin, Follower};
 use crate::subscription::{Message, Position};
 use crate::topic::{PublishError, Sent, Topic, check_key};
 
-/// What a node has of a topic.
+/// A node's view of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TopicSummary {

@@ -77,7 +77,7 @@ fn masked(text: &str) -> String {
     masked
 }
 
-/// The lines that any machine prints, without their figures. What is said about a challenge depends
+/// The lines that any machine prints, without their figures. The text about a challenge depends
 /// on its parameters, which the runs here don't have.
 fn certain(text: &str) -> Vec<String> {
     let text = masked(text);

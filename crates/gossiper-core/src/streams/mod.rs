@@ -26,7 +26,7 @@ use crate::{NodeId, RumorId, StreamDigest};
 const ALIASES_MAX: usize = 1 << 20;
 
 /// How many ranges a digest lists. Rumors after these count as missing and are sent again. If there
-/// are gaps that nobody can fill, this may even keep a node from getting later ones. So a digest may
+/// are gaps that no node can fill, this may even keep a node from getting later ones. So a digest may
 /// become as large as a frame of rumors.
 pub(crate) const RANGES_MAX: usize = 1 << 16;
 /// How many of them each stream has in any case. So one with many gaps leaves room for the others.
@@ -280,7 +280,7 @@ pub(crate) fn by_id(digest: &[StreamDigest]) -> BTreeMap<StreamId, &StreamDigest
     digest.iter().map(|stream| ((stream.origin, stream.incarnation), stream)).collect()
 }
 
-/// What a peer lacks of a stream after a number.
+/// The parts of a stream that a peer lacks after a number.
 fn lacking<'a>(
     stream: &'a Stream,
     their: Option<&'a StreamDigest>,

@@ -27,7 +27,7 @@ pub(super) struct Retired {
     pub(super) free: Vec<u32>,
 }
 
-/// What [`Node::retire`] has done. Each stream is given as its origin and its incarnation.
+/// The result of [`Node::retire`]. Each stream is given as its origin and its incarnation.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Retirement {

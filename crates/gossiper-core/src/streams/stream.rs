@@ -132,7 +132,7 @@ impl Stream {
         self.close_gap();
     }
 
-    /// What the node knows about a closed range, in rising order: rumors with their payloads, and
+    /// The node's knowledge of a closed range, in rising order: rumors with their payloads, and
     /// ranges that it has forgotten.
     pub(super) fn known_in(
         &self,

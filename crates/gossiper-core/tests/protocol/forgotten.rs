@@ -1,4 +1,4 @@
-//! What nodes tell each other about rumors that they have forgotten.
+//! How nodes report rumors that they have forgotten.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -274,7 +274,7 @@ impl Cluster {
         }
     }
 
-    /// A node that is told that a rumor is forgotten never asks for it again. So nobody may say that
+    /// A node that learns that a rumor is forgotten never asks for it again. So no node may say that
     /// about a rumor that it holds.
     fn check_forgotten(&self, place: usize, message: &Message) {
         let Message::Frame(frame) = message else { return };

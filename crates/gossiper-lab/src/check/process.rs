@@ -60,7 +60,7 @@ pub(super) struct Process {
     /// Lines that came while waiting for the exit.
     kept: VecDeque<Printed>,
     is_closed: bool,
-    /// What it has printed since its last line break.
+    /// The bytes that the process has printed since its last line break.
     unfinished: Arc<Mutex<Vec<u8>>>,
     stderr: Arc<Stderr>,
 }

@@ -24,7 +24,7 @@ pub enum Outcome {
     Skip(String),
 }
 
-/// What an answer says about whether the node knows the request.
+/// Whether an answer shows that the node knows the request.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct Answer {
     /// Its type; empty if it has none.
@@ -49,7 +49,7 @@ pub struct Failure {
     pub(super) name: String,
     pub(super) complaint: Option<Complaint>,
     /// Whether the node knows the requests that only the case's task has. `None` if it wasn't sent
-    /// any, or nobody asked.
+    /// any, or it wasn't asked.
     pub(super) knows_own: Option<bool>,
     /// The number of the step, and of all steps.
     pub(super) step: String,

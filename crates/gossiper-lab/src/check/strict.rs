@@ -6,7 +6,7 @@ use super::report::Answer;
 use super::request::Request;
 use crate::lines::{Parsed, answer};
 
-/// What `gossiper test` would object to in a line. It may answer the `request`.
+/// The flaw that `gossiper test` would object to in a line. The line may answer the `request`.
 pub(super) fn flaw(request: Option<&Request>, line: &[u8]) -> Option<String> {
     let parsed = match Parsed::of(line) {
         Ok(parsed) => parsed,

@@ -1,4 +1,4 @@
-//! What every cluster goes through, whether its nodes are programs or simulated.
+//! The conditions that every cluster goes through, whether its nodes are programs or simulated.
 
 pub mod fault;
 pub mod network;

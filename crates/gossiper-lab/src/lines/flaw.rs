@@ -23,7 +23,7 @@ pub(crate) fn lacks_line_break(unfinished: &[u8]) -> bool {
     text.starts_with(b"{") && matches!(values.next(), Some(Ok(_)))
 }
 
-/// What is wrong with a line that isn't a message. Empty if it doesn't even look like one.
+/// The flaw in a line that isn't a message. Empty if it doesn't even look like one.
 pub(crate) fn of(line: &[u8]) -> String {
     let is_wide = line.starts_with(b"\xff\xfe") || line.starts_with(b"\xfe\xff");
     if is_wide || line.iter().take(2).any(|&byte| byte == 0) {
@@ -50,7 +50,7 @@ fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text)
 }
 
-/// What is wrong with a line that starts like an object.
+/// The flaw in a line that starts like an object.
 fn of_object(line: &[u8]) -> String {
     let mut values = Deserializer::from_slice(line).into_iter::<Value>();
     let object = match values.next() {
@@ -70,7 +70,7 @@ fn of_object(line: &[u8]) -> String {
     }
 }
 
-/// What is wrong with a line that isn't JSON, although it starts like it.
+/// The flaw in a line that isn't JSON, although it starts like it.
 fn of_syntax(line: &[u8], error: &serde_json::Error) -> String {
     let first = line[1..].trim_ascii_start().first();
     if std::str::from_utf8(line).is_err() {
@@ -86,7 +86,7 @@ fn of_syntax(line: &[u8], error: &serde_json::Error) -> String {
     }
 }
 
-/// What is wrong with an object that isn't a message.
+/// The flaw in an object that isn't a message.
 fn of_fields(line: &[u8], object: &Map<String, Value>) -> String {
     let shown = |value: &Value| crate::text::cut(&value.to_string(), VALUE_CHARS_MAX);
     for name in ["src", "dest"] {

@@ -76,7 +76,7 @@ pub struct Cluster {
     /// The types of unanswered requests, by node and number.
     open: BTreeMap<(usize, u64), String>,
     misconducts: Misconducts,
-    /// Sentences about mistakes that nobody has taken yet.
+    /// Sentences about mistakes that haven't been taken yet.
     mistakes: Vec<String>,
     happened: Vec<Event>,
     poll: Poll,

@@ -214,7 +214,7 @@ impl Node {
         Printed::Some
     }
 
-    /// What it has printed since its last line break.
+    /// The bytes that the node has printed since its last line break.
     pub(super) fn unfinished_line(&self) -> &[u8] {
         &self.line
     }

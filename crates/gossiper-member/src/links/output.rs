@@ -6,7 +6,7 @@ use gossiper_core::NodeId;
 use super::Links;
 use crate::members::{Key, Member};
 
-/// What the host must do.
+/// An action that the host must take.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     /// Connect to the node with this key at one of these hosts. Then call [`Links::connected`] or

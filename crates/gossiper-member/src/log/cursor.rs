@@ -30,7 +30,7 @@ pub enum Begin {
     LatestAgain,
 }
 
-/// What a subscriber gets.
+/// An item that a subscriber gets.
 #[derive(Clone, Debug)]
 pub enum Yield {
     /// A message and its position.
@@ -45,7 +45,7 @@ pub enum Yield {
     Live,
 }
 
-/// What the host must do next.
+/// The host's next step.
 #[derive(Debug)]
 pub enum Step {
     Yield(Yield),

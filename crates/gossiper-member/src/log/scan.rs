@@ -21,7 +21,7 @@ const READ_BYTES: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
 /// How many messages it looks at while it holds the log's lock.
 const SCAN_MAX: usize = if cfg!(test) { 100 } else { 8_192 };
 
-/// What a subscriber finds in the log.
+/// An item that a subscriber finds in the log.
 #[derive(Debug)]
 pub enum Look {
     /// The next messages, for [`Log::load_all`].

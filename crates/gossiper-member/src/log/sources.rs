@@ -1,4 +1,4 @@
-//! Who has published each stream, and by which clock.
+//! Which node has published each stream, and by which clock.
 //!
 //! A node says this before the first message of a stream that it sends on a connection. So names
 //! stay with their messages, whatever happens to the member list. And a node can tell the true age
@@ -31,7 +31,7 @@ const CLOCK: &str = "clock";
 pub struct Source {
     pub stream: StreamId,
     pub name: Arc<str>,
-    /// What its clock shows: in a packet now, and otherwise when the log's clock shows 0. Publishers
+    /// The time on its clock: in a packet now, and otherwise when the log's clock shows 0. Publishers
     /// of earlier versions don't say.
     pub clock_ms: Option<i64>,
     /// The last message that it knew of itself when the stream began.
@@ -156,7 +156,7 @@ impl Sources {
         self.unstored.extend(self.known.remove(&stream).map(|source| source.stream));
     }
 
-    /// What the log's clock shows.
+    /// The time that the log's clock shows.
     pub fn now_ms(&self) -> i64 {
         self.clock.ms(self.now.at)
     }

@@ -29,7 +29,7 @@ pub(super) struct State {
     /// Requests that have expired for subscribers, but may still be repeated.
     pub(super) lingering: VecDeque<Item>,
 
-    /// What removals of the topic have covered.
+    /// The messages that removals of the topic have covered.
     cleared: BTreeMap<NodeId, RumorId>,
     pub(super) cleared_version: u64,
     cleared_at: u64,
@@ -122,7 +122,7 @@ impl State {
                     self.unset(&key);
                     self.ended.push(key);
                 }
-                // It stays like the removal of a key that nobody can set.
+                // It stays like the removal of a key that no client can set.
                 item.set(Item::IS_SILENT | Item::IS_VALUE);
                 let value = Value { version: u64::MAX, id, position, ends_ms: 0, needed_ms };
                 self.set(format!("{INTERNAL}{position}").into(), value);

@@ -11,7 +11,7 @@ use super::{Found, Index, Log};
 use crate::meaning::{CLEARED_MAX, Meaning, YEAR_MS};
 use crate::selection::INTERNAL;
 
-/// What a topic has.
+/// The contents of a topic.
 #[derive(Clone, Debug)]
 pub struct Summary {
     pub name: Arc<str>,

@@ -23,7 +23,7 @@ pub struct Waiter {
 
 pub(super) struct CatchUp {
     waiter: Waiter,
-    /// What is still missing of all that each member had when it first said so.
+    /// The messages still missing from those that each member had when it first said so.
     digests: BTreeMap<NodeId, Vec<StreamDigest>>,
     /// Messages that no reachable member has any more.
     skipped: BTreeMap<StreamId, Ranges>,

@@ -68,7 +68,7 @@ pub enum Input {
     Wakeup,
 }
 
-/// What the host must do.
+/// An action that the host must take.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all outputs are packets")]
 pub enum Output {

@@ -28,7 +28,7 @@ const EVICTED_FOR_MS: i64 = 7 * 24 * 3_600_000;
 
 #[derive(Default)]
 pub(super) struct Search {
-    /// What peers have forgotten, and this node lacks.
+    /// The messages that peers have forgotten, and this node lacks.
     wanted: BTreeMap<StreamId, Ranges>,
     /// The peers that have said so. Only their answers show whether it was for lack of room.
     tellers: BTreeSet<NodeId>,

@@ -1,4 +1,4 @@
-//! What the store needs of a folder.
+//! The operations that the store needs from a folder.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;

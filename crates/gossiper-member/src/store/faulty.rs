@@ -17,7 +17,7 @@ enum Change {
 
 #[derive(Clone, Debug, Default)]
 struct Content {
-    /// What readers see, and what is left without power.
+    /// The bytes that readers see, and those that survive a power loss.
     seen: Vec<u8>,
     lasting: Vec<u8>,
     unsynced: Vec<Change>,

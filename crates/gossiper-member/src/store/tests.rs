@@ -63,7 +63,7 @@ struct Promises {
 }
 
 impl Promises {
-    /// Compares the store with what it has promised. What is there after a start stays.
+    /// Compares the store with what it has promised. Data that is there after a start stays.
     fn check(&mut self, store: &mut Store, places: &mut BTreeMap<u64, Place>) {
         assert_eq!(store.damage(), [""; 0]);
         for id in &self.kept {
@@ -314,7 +314,7 @@ fn a_start_without_permission_to_read_fails() {
         Store::open(Box::new(disk.clone()), 2, FILE_BYTES, &mut |_, _, _| ()).err().unwrap();
     assert_eq!(error.kind(), io::ErrorKind::PermissionDenied);
     assert!(error.to_string().starts_with("file 1 can't be read: "), "{error}");
-    // What the device has lost doesn't come back, so the others must do.
+    // Data that the device has lost doesn't come back, so the others must do.
     disk.state().unreadable.insert(1, EIO);
     assert_eq!(damage(&disk).0.len(), 1);
     disk.state().unreadable.clear();

@@ -552,7 +552,7 @@ fn try_everything(seed: u64) {
     let retentions = Retentions { topics, ..Retentions::default() };
     let open = |disk: &Faulty| open_with(disk, retentions.clone()).0;
     let (mut writer, mut client) = (open(&disk), Client::default());
-    // What peers still have to send, and what has expired there.
+    // The messages that peers still have to send, and those that have expired there.
     let all = (0..3).flat_map(|origin| (1..=COUNT).map(move |sequence| (origin, sequence)));
     let (mut rest, mut expired) = (all.clone().collect::<BTreeSet<_>>(), BTreeSet::new());
     while !rest.is_empty() {

@@ -209,7 +209,7 @@ impl Links {
     }
 }
 
-/// What a node signs with its secrets. It is different for each connection and direction (RFC 5705),
+/// The bytes that a node signs with its secrets. They differ for each connection and direction (RFC 5705),
 /// so a proof is useless anywhere else.
 fn statement(connection: &Connection, node: EndpointId) -> Option<[u8; 64]> {
     let mut statement = [0; 64];

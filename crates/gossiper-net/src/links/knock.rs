@@ -2,7 +2,7 @@
 //!
 //! iroh only dials keys. So this node *knocks*: it begins a handshake whose first packet has its own
 //! key, signed with the cluster's secrets. A member doesn't answer that, but dials back. This needs no
-//! other port, and admits nobody: the new connection is checked like any other.
+//! other port, and admits no node: the new connection is checked like any other.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;

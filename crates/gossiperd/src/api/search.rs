@@ -22,7 +22,7 @@ pub(super) struct Search {
     since: Option<Instant>,
 }
 
-/// A sigma has another lower case at the end of a word.
+/// Sigma has a different lowercase form at the end of a word.
 fn fold(text: &str) -> String {
     let text = text.to_lowercase();
     if text.is_ascii() { text } else { text.replace('ς', "σ") }

@@ -13,7 +13,7 @@ const STORM_FACTOR: u64 = 4;
 /// Each second allows as many messages as this many values, so that heartbeats are no flood.
 const VALUES_PER_S: u64 = 10;
 
-/// What a run has shown, for those who look for the cause.
+/// The observations from a run that help find the cause.
 pub(super) struct Evidence<'a> {
     pub(super) spreads: &'a [Spread],
     pub(super) hanging: &'a [Hanging],

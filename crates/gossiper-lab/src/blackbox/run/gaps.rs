@@ -1,4 +1,4 @@
-//! What nodes lack at the end of a run, although no fault keeps it from them any more.
+//! The values that nodes lack at the end of a run, although no fault keeps those values from them any more.
 
 use std::time::Duration;
 
@@ -69,7 +69,7 @@ impl Run {
         dropped
     }
 
-    /// What live nodes lack. Call [`Self::settle`] first.
+    /// The values that live nodes lack. Call [`Self::settle`] first.
     pub(super) fn gaps(
         &self,
         spreads: &[Spread],
@@ -116,7 +116,7 @@ impl Run {
     }
 
     /// For each node, whether it is certain that it lacks what it wasn't seen to have. An error
-    /// instead of an answer leaves that open, and so does a node that nobody has asked.
+    /// instead of an answer leaves that open, and so does a node that was never asked.
     fn judged(&self, last_reads: Instant, hanging: &[Hanging]) -> Vec<bool> {
         let has_told =
             |node| self.probes.told_at(node).is_some_and(|at| last_reads <= at + PATIENCE);

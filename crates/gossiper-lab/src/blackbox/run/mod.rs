@@ -146,7 +146,7 @@ pub struct Run {
     silences: Silences,
     repeats: Repeats,
     errors: ErrorReplies,
-    /// What each node has printed since its last line break.
+    /// The bytes that each node has printed since its last line break.
     unfinished: Vec<Vec<u8>>,
     under_way_bytes: usize,
     /// Nodes that the host still has to kill.

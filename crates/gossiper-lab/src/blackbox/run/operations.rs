@@ -204,7 +204,7 @@ fn unanswered(ask: Ask) -> Outcome {
     }
 }
 
-/// What a valid answer says.
+/// The content of a valid answer.
 enum Answer {
     Done,
     Values(Vec<i64>),

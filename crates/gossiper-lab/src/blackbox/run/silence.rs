@@ -10,7 +10,7 @@ use super::CLIENT_TIMEOUT;
 /// until the end. On a slow machine, a sound node may answer after its client has given up.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
 
-/// What a node leaves unanswered.
+/// The requests that a node leaves unanswered.
 #[derive(Clone, Copy, Debug, Default)]
 struct Silence {
     /// When it got the first broadcast that it has left unanswered since.

@@ -54,7 +54,8 @@ impl Run {
         }
     }
 
-    /// What a node has printed since its last line break. This can explain why it seems silent.
+    /// Records the text that a node has printed since its last line break. This can explain why it seems
+    /// silent.
     pub fn on_unfinished_line(&mut self, node: usize, text: &[u8]) {
         let unfinished = &mut self.unfinished[node];
         unfinished.clear();

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::counted;
 use crate::history::{History, Operation};
 
-/// What is wrong with the ids of a run.
+/// The problems with the ids of a run.
 pub(super) struct Ids {
     /// The sentence about ids that more than one answer had.
     pub(super) duplicates: Option<String>,

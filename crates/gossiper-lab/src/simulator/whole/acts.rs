@@ -1,4 +1,4 @@
-//! What clients do with keys, requests, and bookmarks, and how a seed draws it.
+//! Client operations on keys, requests, and bookmarks, and how a seed draws them.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ pub struct Act {
     pub does: Does,
 }
 
-/// What a client can do. Keys and requests have topics of their own.
+/// A client operation. Keys and requests have topics of their own.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Does {

@@ -1,4 +1,4 @@
-//! What nodes promise, and what a run has shown.
+//! The guarantees of nodes, and the outcome of a run.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -71,7 +71,7 @@ pub struct Breach {
     pub guarantee: Guarantee,
     /// When, in ms, including skipped hours.
     pub at_ms: u64,
-    /// What happened.
+    /// A description of what happened.
     pub what: String,
 }
 
@@ -91,7 +91,7 @@ impl Counts {
     }
 }
 
-/// What has happened in a run.
+/// The outcome of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     /// The first breach of each guarantee, by time.

@@ -16,11 +16,11 @@ use crate::threads;
 pub struct Hunt {
     /// The failed seeds, each with the promise that was broken.
     pub failures: Vec<(u64, Breach)>,
-    /// What has happened in all runs.
+    /// The totals of all runs.
     pub tally: Tally,
 }
 
-/// What has happened in many runs. It shows that the swarm has tested something.
+/// A tally of many runs. It shows that the swarm has tested something.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Tally {
     /// The number of seeds.

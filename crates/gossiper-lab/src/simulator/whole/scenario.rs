@@ -1,4 +1,4 @@
-//! What happens in a run.
+//! The events of a run.
 
 use gossiper_member::node::Limits;
 use serde::{Deserialize, Serialize};
@@ -31,10 +31,10 @@ pub struct Scenario {
     pub topics: Vec<Keep>,
     /// The published messages.
     pub publishes: Vec<Publish>,
-    /// What clients do with keys, requests, and bookmarks.
+    /// Client operations on keys, requests, and bookmarks.
     #[serde(default)]
     pub acts: Vec<Act>,
-    /// What happens to machines.
+    /// The incidents that happen to machines.
     pub incidents: Vec<Incident>,
     /// The time at which all faults end.
     pub calm_at_ms: u64,
@@ -107,7 +107,7 @@ pub struct Incident {
     pub what: What,
 }
 
-/// What can happen to a machine.
+/// An event that can happen to a machine.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum What {
@@ -115,7 +115,7 @@ pub enum What {
     Restart,
     /// The node is killed, and restarted.
     Kill,
-    /// The power fails. What the disk hasn't synced is lost.
+    /// The power fails. Data that the disk hasn't synced is lost.
     PowerLoss,
     /// The node is restarted without its data.
     DataLoss,
@@ -131,7 +131,7 @@ pub enum What {
     Rename,
     /// The node is restarted at another address.
     Move,
-    /// The same, but nobody tells the others. This happens only while all members are connected.
+    /// The same, but the others aren't notified. This happens only while all members are connected.
     Drift,
     /// The machine starts for the first time.
     Join,

@@ -17,7 +17,7 @@ const STEP_MS: u64 = 100;
 const PHASE_MS: u64 = 10_000;
 const PATIENCE_MS: u64 = 120_000;
 
-/// What a cluster of whole nodes costs. A time is `None` if two minutes weren't enough.
+/// The costs of a cluster of whole nodes. A time is `None` if two minutes weren't enough.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Figures {

@@ -28,12 +28,12 @@ pub(super) struct Acting {
     id: Option<RumorId>,
 }
 
-/// What a node shows of keys and requests.
+/// A node's view of keys and requests.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Shown {
     /// For each key, the number of the act that `get` returns.
     pub(crate) values: [Option<usize>; KEYS],
-    /// What a new subscriber gets: the numbers of acts, and of requests.
+    /// The changes that a new subscriber gets: the numbers of acts, and of requests.
     pub(crate) changes: Vec<(usize, RumorId)>,
     pub(crate) requests: Vec<(usize, RumorId)>,
 }

@@ -17,7 +17,7 @@ use crate::seed::Stream;
 use crate::whole::scenario::{Incident, What};
 use crate::world::{Course, Event, Player, Turn, World};
 
-/// What lies between the machines.
+/// The network between the machines.
 pub(crate) struct Network {
     /// The incidents that haven't ended.
     pub(crate) incidents: Vec<Incident>,

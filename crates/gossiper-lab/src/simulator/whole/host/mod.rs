@@ -1,4 +1,4 @@
-//! What `gossiper-net` and the operating system do for a node, in virtual time.
+//! The work that `gossiper-net` and the operating system do for a node, in virtual time.
 //!
 //! Only `process.rs`, `storage.rs`, and `acts.rs` drive [`gossiper_member`]. The other files just
 //! carry its packets.
@@ -27,7 +27,7 @@ use super::scenario::{Kind, Scenario};
 /// When a run begins, in ms since 1970.
 pub(crate) const EPOCH_MS: u64 = 1_797_508_800_000;
 
-/// What a node is started with.
+/// The settings that a node is started with.
 #[derive(Clone, Debug)]
 pub(crate) struct Setup {
     pub(crate) scenario: Arc<Scenario>,
@@ -76,7 +76,7 @@ impl Setup {
     }
 }
 
-/// What is wrong with a disk.
+/// The faults of a disk.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(crate) struct Health {
     pub(crate) is_full: bool,
@@ -120,7 +120,7 @@ pub(crate) enum Input {
     },
 }
 
-/// What machines tell the run.
+/// A machine's report to the run.
 #[derive(Clone, Debug)]
 pub(crate) enum Report {
     /// `publish` has returned this id, or an error.
@@ -141,7 +141,7 @@ pub(crate) enum Report {
     Skipped,
 }
 
-/// What all nodes have sent.
+/// The traffic that all nodes have sent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Traffic {
     /// The size of all packets, and of the messages in them.

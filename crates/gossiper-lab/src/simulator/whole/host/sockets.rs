@@ -15,8 +15,8 @@ const DIAL: Duration = Duration::from_secs(10);
 /// How often it repeats its greeting meanwhile.
 const GREET_AGAIN: Duration = Duration::from_secs(1);
 
-/// What machines send each other. `id` identifies the connection. A machine that restarts can accept
-/// the same dial twice. `life` keeps these connections apart, as the keys of QUIC do.
+/// The datagrams that machines send each other. `id` identifies the connection. A machine that restarts
+/// can accept the same dial twice. `life` keeps these connections apart, as the keys of QUIC do.
 #[derive(Clone, Debug)]
 pub(crate) enum Datagram {
     Dial { id: usize, key: Key, address: String, greeting: Box<Greeting> },
@@ -44,7 +44,7 @@ pub(super) struct Dial {
     again: Instant,
 }
 
-/// What the node must know about its connections.
+/// A connection event that the node must handle.
 pub(super) enum Change {
     /// There is a `dial` if this machine has dialed.
     Greeted {

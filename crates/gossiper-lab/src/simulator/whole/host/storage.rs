@@ -24,7 +24,7 @@ use crate::whole::scenario::{Keep, Kind};
 /// A start of the log, and an offset.
 pub(crate) type Position = (u32, u64);
 
-/// What a subscription yields.
+/// An item that a subscription yields.
 #[derive(Clone, Debug)]
 pub(crate) enum Item {
     Message(Message),
@@ -42,7 +42,7 @@ pub(crate) struct Message {
     pub(crate) publisher: Option<String>,
 }
 
-/// What the thread for the disk tells the node.
+/// A result that the disk thread reports to the node.
 pub(super) enum Done {
     Send(NodeId, Box<Packet>),
     Gone(Gone),

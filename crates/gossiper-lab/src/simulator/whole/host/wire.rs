@@ -65,7 +65,7 @@ pub(super) struct Wire {
     queue_bytes: usize,
     encoder: Encoder,
     decoder: Decoder,
-    /// What the other end hasn't acknowledged, and when each part was first sent.
+    /// The segments that the other end hasn't acknowledged, and when each was first sent.
     sent: VecDeque<(Segment, Instant)>,
     unsent: VecDeque<Segment>,
     next: u64,

@@ -148,7 +148,7 @@ impl Judge<'_> {
         });
     }
 
-    /// What must hold at last, and why it doesn't yet.
+    /// The guarantees that must hold in the end, and why they don't yet.
     pub(crate) fn open_acts(&self) -> Vec<(Guarantee, Option<String>)> {
         let waiting = self.running().find_map(|(_, node)| node.acting.first());
         let mut open =

@@ -1,11 +1,11 @@
-//! What a client gets that takes its bookmark from node to node.
+//! The messages that a client gets when it takes its bookmark from node to node.
 
 use std::collections::BTreeSet;
 
 use super::{Guarantee, Judge};
 use crate::whole::host::Item;
 
-/// What the client of a topic has read.
+/// The messages that the client of a topic has read.
 #[derive(Debug, Default)]
 pub(super) struct Roamer {
     numbers: BTreeSet<usize>,

@@ -51,7 +51,7 @@ struct Published {
     is_orphan: bool,
     /// Whether its publisher was restored from a backup without it.
     is_forgotten: bool,
-    /// Whether its id is lower than one that its publisher has forgotten, because its clock was set back, too.
+    /// Whether its id is below one that its publisher has forgotten, as the clock was also set back.
     is_outranked: bool,
     /// Whether a node has removed it because of its retention, or for lack of room.
     has_expired: bool,
@@ -68,7 +68,7 @@ impl Published {
     }
 }
 
-/// What a data folder has. Backups and copies take this along.
+/// The contents of a data folder. Backups and copies take them along.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Folder {
     /// The visible messages, and since when.
@@ -90,7 +90,7 @@ pub(super) struct Folder {
     clock: Option<(i64, i64)>,
 }
 
-/// What the judge knows about the node on a machine.
+/// The judge's record of the node on a machine.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     pub(super) folder: Folder,

@@ -1,4 +1,4 @@
-//! What subscribers get: each message once, in order, under its publisher's name, or a notice.
+//! Checks that subscribers get each message once, in order, under its publisher's name, or a notice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::{Guarantee, Judge, UNAWARE_MS};
 use crate::whole::host::{Item, Message};
 use crate::whole::scenario::{Incident, What};
 
-/// What the subscriber of a topic on a machine has read.
+/// The messages that the subscriber of a topic on a machine has read.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Seen {
     numbers: BTreeSet<usize>,

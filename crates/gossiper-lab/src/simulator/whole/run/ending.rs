@@ -1,4 +1,4 @@
-//! What must hold when all faults are over.
+//! The conditions that must hold when all faults are over.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What each incident does.
+//! The effect of each incident.
 
 use std::mem;
 

@@ -61,7 +61,7 @@ pub(super) fn play_sabotaged(scenario: &Scenario, sabotage: Option<Guarantee>) -
     Run::new(scenario, sabotage).play()
 }
 
-/// Plays a scenario, and tells what happens.
+/// Plays a scenario, and traces its events.
 pub fn play_traced<'a>(scenario: &'a Scenario, trace: &'a mut Trace<'a>) -> Outcome {
     let logged = Logged::default();
     let _logging = tracing::subscriber::set_default(logged.clone());

@@ -31,10 +31,10 @@ pub(super) struct Site {
     pub(super) old_names: Vec<String>,
     /// When it has joined, if it came late.
     pub(super) joined_at: Option<u64>,
-    /// The address at which others are told to join it.
+    /// The address that other nodes use to join it.
     pub(super) known_address: String,
     has_started: bool,
-    /// The names and addresses that its running node was told to join.
+    /// The names and addresses that its running node was configured to join.
     joins: Vec<(String, String)>,
 }
 
