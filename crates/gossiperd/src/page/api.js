@@ -20,7 +20,7 @@ let token = storedToken();
 /** `path` is a list of names, which may have any characters. */
 async function api(method, path, query = {}, body) {
   // The browser would resolve them, and send the request to another route.
-  if (path.includes(".") || path.includes("..")) throw new Error("URLs can't carry the names . and ..");
+  if (path.includes(".") || path.includes("..")) throw new Error("URLs can't carry the names “.” and “..”");
   const url = new URL(API + path.map(encodeURIComponent).join("/"));
   url.search = new URLSearchParams(Object.entries(query).filter(([, value]) => value));
   const headers = token ? { Authorization: `Bearer ${token}` } : {};

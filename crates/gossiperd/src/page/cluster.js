@@ -3,11 +3,17 @@
 const STATES = { up: "up to date", behind: "behind", down: "down", silent: "no answer", too_old: "too old to say" };
 const WORST_FIRST = ["behind", "down", "silent", "too_old", "up"];
 const CHANGES_MAX = 4;
+/** A node that was away takes the others for down until it has found them again. The log waits this long. */
+const SETTLE_MS = 5000;
 
 /** The members by name, oldest first. */
 let cluster = new Map();
 /** The last uplink of each member, also while it doesn't answer. */
 const uplinks = new Map();
+/** Which node has answered last, and when. */
+let contact = null;
+/** The members as the log knows them, and when it may go on. */
+let [logged, logResumes] = [cluster, 0];
 
 const toneOf = (member) => (member.state === "up" && member.behind ? "behind" : member.state);
 const isRoot = (member) => member.state === "up" && !member.uplink;
@@ -16,7 +22,7 @@ const isAway = (member) => ["down", "silent"].includes(member?.state);
 const clusterTree = new Tree($("cluster-tree"), "The tree. The table of nodes has the same facts.");
 const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
   el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
-  it.uplink ?? (isRoot(it) ? "(root)" : "–"),
+  it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? "(root)" : "–",
   it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
   num(it.delivered_per_s),
   num(it.published_per_s),
@@ -24,15 +30,26 @@ const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent
 
 async function refreshCluster() {
   const { me, members } = await api("GET", ["cluster"]);
-  const before = cluster;
+  if (contact?.isLost) logResumes = Date.now() + SETTLE_MS;
+  contact = { me, time: Date.now() };
   cluster = new Map(members.map((it) => [it.name, it]));
   $("live").hidden = false;
   clusterTree.show(members.map((it) => ({ name: it.name, from: it.uplink, isRoot: isRoot(it), tone: toneOf(it), note: noteOn(it, me) })));
   const rank = (it) => WORST_FIRST.indexOf(toneOf(it));
   showMembers([...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name)));
   showVerdict(me, members);
-  if (before.size) logChanges(before, members);
+  if (Date.now() < logResumes) return;
+  if (logged.size) logChanges(logged, members);
+  logged = cluster;
   for (const it of members) if (it.state === "up") uplinks.set(it.name, it.uplink);
+}
+
+function showNoContact() {
+  if (!contact) return;
+  contact.isLost = true;
+  say($("headline"), `No contact with ${contact.me}`);
+  say($("about"), `This is what it said at ${clock(contact.time)}. The other nodes may be fine, and each has this page.`);
+  document.title = `No contact with ${contact.me} · gossiper`;
 }
 
 function noteOn(member, me) {
@@ -50,18 +67,20 @@ function showVerdict(me, members) {
   const well = members.length === 1 ? `${me} is the only node` : `All ${num(members.length)} nodes are up${old.length ? "" : " to date"}`;
   // The oldest member is the root whenever it is up.
   const heir = isAway(members[0]) && members.find(isRoot);
+  const isAlone = members.length > 1 && members.every((it) => it.name === me || isAway(it));
   const about = [
     heir && `${heir.name} has taken over from ${members[0].name} as the root.`,
     down.length && "Nodes catch up when they are back.",
     old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
     `You are connected to ${me}.`,
+    isAlone && "It reaches no other node, so it may be the one that is cut off, with old values.",
   ];
   $("verdict").className = `panel verdict ${down.length ? "trouble" : problems.length ? "behind" : "up"}`;
   say($("headline"), problems.join("; ") || well);
   say($("about"), about.filter(Boolean).join(" "));
   document.title = `${problems[0] ?? me} · gossiper`;
   const figures = {
-    "Nodes up": `${num(members.length - down.length)} of ${num(members.length)}`,
+    "Nodes up": `${num(members.length - down.length - silent.length)} of ${num(members.length)}`,
     "Messages/s": num(cluster.get(me)?.delivered_per_s),
     Behind: shortened(named(members.filter((it) => it.behind)), 16) || (members.every((it) => it.state === "up") ? "none" : "unknown"),
   };

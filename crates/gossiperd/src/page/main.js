@@ -2,6 +2,8 @@
 
 const THEMES = ["auto", "light", "dark"];
 const REFRESH_MS = 1000;
+/** A paused node accepts a request and says nothing. The page warns long before it gives up. */
+const LATE_MS = 4000;
 
 const systemIsDark = matchMedia("(prefers-color-scheme: dark)");
 let theme = THEMES.find((it) => it === stored("localStorage", "gossiper-theme")) ?? "auto";
@@ -36,18 +38,25 @@ $("sign-in").onsubmit = (event) => {
   watchCluster();
 };
 
+function showProblem(problem) {
+  say($("offline"), problem && `${problem} This page is out of date, and keeps trying.`);
+  document.body.classList.toggle("offline", Boolean(problem));
+  if (problem) showNoContact();
+}
+
 async function watchCluster() {
   let problem = "";
+  const late = setTimeout(showProblem, LATE_MS, "The node doesn't answer.");
   try {
     await refreshCluster();
     const linked = new URLSearchParams(location.search).get("message");
     if (linked && !traced) action("way-error", () => trace(linked))();
   } catch (error) {
     if (error.status === 401) askForToken();
-    else problem = `${sentence(error)} This page is out of date, and keeps trying.`;
+    else problem = sentence(error);
   }
-  say($("offline"), problem);
-  document.body.classList.toggle("offline", Boolean(problem));
+  clearTimeout(late);
+  showProblem(problem);
   $("sign-out").hidden = !token;
 }
 

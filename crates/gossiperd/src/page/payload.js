@@ -1,7 +1,7 @@
 // Shows payloads as text, JSON, or bytes. All three end up in text nodes.
 
 /** How many characters of a payload a list shows, until the reader asks for all. */
-const PREVIEW = 600;
+const PREVIEW = 240;
 const INDENT_MAX = 20;
 
 function hex({ payload, payload_base64 }, max) {
@@ -32,6 +32,13 @@ function indented(text) {
 function payloadText(message, format, max) {
   if (format === "bytes" || message.payload === undefined) return hex(message, max);
   return format === "json" ? indented(message.payload) : message.payload;
+}
+
+/** Points out what can't be seen, such as the line break that `echo` adds. */
+function unseen(payload = "") {
+  if (payload.endsWith("\n")) return "ends with a line break";
+  if (payload !== payload.trimEnd()) return "ends with white space";
+  return payload !== payload.trimStart() && "begins with white space";
 }
 
 /** Names a message in a sentence. */

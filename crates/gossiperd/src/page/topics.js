@@ -58,6 +58,8 @@ class List {
 /** The open topic, and the ids of the messages that are shown in full. */
 let topic = null;
 const expanded = new Set();
+/** The newest message at the last look. During a search, the history may not show it. */
+let newestId;
 
 const topicList = new List($("topic-list"), "topics", ({ name, keys, messages }) => {
   const counts = el("span", { class: "small" }, keys && `${count(keys, "value")} · `, count(messages, "message"));
@@ -72,7 +74,7 @@ function messageRow(message, isValue) {
   const max = expanded.has(id) ? Infinity : PREVIEW;
   const [text, what] = [payloadText(message, $("format").value, max), describe(message, topic)];
   const payload = text ? el("bdi", {}, shortened(text, max)) : el("i", {}, removed ? "was removed" : "(empty)");
-  const facts = [payload_base64 && "bytes", lifetime_ms && `lasts ${duration(lifetime_ms * 1000)}`, `by ${publisher}`, clock(time_ms)];
+  const facts = [payload_base64 && "bytes", unseen(message.payload), lifetime_ms && `lasts ${duration(lifetime_ms * 1000)}`, `by ${publisher}`, clock(time_ms)];
   const button = (name, onclick) => el("button", { "aria-label": `${name}: ${isValue ? key : what}`, onclick }, name);
   const buttons = [
     text.length > max && button("Show all", () => {
@@ -114,10 +116,15 @@ function openTopic(name) {
   searchTopic();
 }
 
+function showTitles() {
+  const follows = $("follow").checked;
+  say($("values-title"), follows ? "Current values" : "Values (paused)");
+  say($("history-title"), `History, newest first${follows && !$("search").value ? "" : " (paused)"}`);
+}
+
 function searchTopic() {
   const text = $("search").value;
-  // Following would repeat a search of the whole history for each new message.
-  $("follow").disabled = Boolean(text);
+  showTitles();
   valueList.open(["topics", topic, "keys"], text, text ? "No value matches." : "No key has a value.");
   messageList.open(["topics", topic, "newest"], text, text ? "No message matches." : "No messages yet.");
 }
@@ -133,11 +140,14 @@ async function refreshTopics() {
     const first = topicList.items.find((it) => it.keys) ?? topicList.items[0];
     return first && openTopic(first.name);
   }
-  if (!$("follow").checked || $("follow").disabled || valueList.run || messageList.run) return;
+  if (!$("follow").checked || valueList.run || messageList.run) return;
   const { messages } = await api("GET", messageList.path, { limit: 1 });
-  const hasChanged = messages[0]?.id !== messageList.items[0]?.id || messageList.hasFailed || valueList.hasFailed;
+  const known = messageList.contains ? newestId : messageList.items[0]?.id;
+  newestId = messages[0]?.id;
+  const hasChanged = newestId !== known || messageList.hasFailed || valueList.hasFailed;
+  // A search of the whole history is too costly to repeat for each new message.
+  if (messageList.contains ? messageList.hasFailed : hasChanged) await messageList.load();
   // The values come second, so they are never older than the newest message. Lifetimes end without one.
-  if (hasChanged) await messageList.load();
   if (hasChanged || valueList.items.some((it) => it.lifetime_ms)) await valueList.load();
 }
 
@@ -161,6 +171,7 @@ async function remove(what, path) {
 
 $("topic-search").oninput = searchTopics;
 $("search").oninput = searchTopic;
+$("follow").onchange = showTitles;
 $("format").onchange = showTopic;
 $("key").oninput = () => say($("send"), $("key").value ? "Set value" : "Publish");
 $("remove-topic").onclick = action("topic-error", () => remove(`all messages and values of “${topic}”`, []));

@@ -94,8 +94,10 @@ function showWay(message) {
   const arrived = members.filter(hasArrived);
   timeArrivals(arrived, message.members);
   $("way-result").hidden = false;
-  const note = (it) => (!hasArrived(it) ? WITHOUT_WAY[it.state][0] : it.from ? duration(it.after) : "published");
-  wayTree.show(members.map((it) => ({ name: it.name, from: it.from, isRoot: hasArrived(it), tone: wayTone(it), note: note(it), share: it.share })));
+  const note = (it) => (!hasArrived(it) ? WITHOUT_WAY[it.state][0] : it.from && it.name !== message.publisher ? duration(it.after) : "published");
+  // The way begins at the publisher, even if that has lost the message and got it back.
+  const from = (it) => (it.name === message.publisher ? undefined : it.from);
+  wayTree.show(members.map((it) => ({ name: it.name, from: from(it), isRoot: hasArrived(it), tone: wayTone(it), note: note(it), share: it.share })));
   showArrivals([...arrived, ...members.filter((it) => !hasArrived(it))]);
   const used = Object.entries(VIAS).filter(([via]) => arrived.some((it) => it.via === via));
   update($("legend"), used.map(([via, { name, means }]) => el("li", { class: `dot by-${via}` }, el("b", {}, name), `: ${means}.`)));
@@ -113,6 +115,7 @@ function story({ publisher, what }, members, arrived) {
     const when = () => (arrived[0].from ? "" : ` ${some.length > 1 ? "within" : "after"} ${duration(some.at(-1).after)}`);
     if (some.length) sentences.push(`It reached ${named(some)} ${how}${when()}.`);
   }
+  if (arrived.some((it) => it.name === publisher && it.from)) sentences.push(`${publisher} had lost its own copy.`);
   for (const [state, [, one, many]] of Object.entries(WITHOUT_WAY)) {
     const some = members.filter((it) => it.state === state);
     if (some.length) sentences.push(`${subject(some, one, many)}.`);
