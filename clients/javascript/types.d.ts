@@ -110,7 +110,7 @@ export interface Subscription<T> extends AsyncIterable<T> {
   ready(): Promise<Subscription<T>>;
   /** Confirms all messages that a reader has delivered, including the current one. */
   confirm(): Promise<void>;
-  /** Ends the subscription. A waiting loop ends without an error. */
+  /** Ends the subscription. A loop finishes its current message, and ends without an error. */
   close(): Promise<void>;
 }
 

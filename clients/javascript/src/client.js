@@ -1,13 +1,14 @@
 // The client and its topics. types.d.ts documents them.
 
 import { LatestCursor, MessageCursor } from "./cursors.js";
-import { decoder, encode, entryOf, header, segment } from "./encoding.js";
-import { RefusedError, UnavailableError } from "./errors.js";
+import { decoder, encode, entryOf, header, milliseconds, patternsOf, segment } from "./encoding.js";
+import { UnavailableError } from "./errors.js";
 import { Nodes } from "./nodes.js";
 import { Reader } from "./reader.js";
 import { Subscription } from "./subscription.js";
 
 /** @import * as api from "../types.js" */
+/** @import { Request } from "./nodes.js" */
 
 const LINE_FEED = 10;
 
@@ -29,27 +30,28 @@ export class Gossiper {
 
   /** @type {api.Gossiper["messages"]} */
   messages(patterns, { reader: name, since = name ? "start" : "now", signal } = {}) {
-    const cursor = new MessageCursor([patterns].flat(), since, this.#nodes.warn, name);
+    const cursor = new MessageCursor(patternsOf(patterns), since, this.#nodes.warn, name);
     const reader = name === undefined ? undefined : new Reader(this.#nodes, name, cursor);
     return new Subscription(this.#nodes, this.#active, cursor, { reader, signal });
   }
 
   /** @type {api.Gossiper["history"]} */
   history(patterns, { since = "start", signal } = {}) {
-    const cursor = new MessageCursor([patterns].flat(), since, this.#nodes.warn);
+    const cursor = new MessageCursor(patternsOf(patterns), since, this.#nodes.warn);
     return new Subscription(this.#nodes, this.#active, cursor, { isHistory: true, signal });
   }
 
   /** @type {api.Gossiper["latest"]} */
   latest(patterns, { signal } = {}) {
-    const cursor = new LatestCursor([patterns].flat());
+    const cursor = new LatestCursor(patternsOf(patterns));
     return new Subscription(this.#nodes, this.#active, cursor, { signal });
   }
 
   /** @type {api.Gossiper["members"]} */
   async members({ signal } = {}) {
+    const request = { path: "/v1/members", field: "members", signal };
     /** @type {api.Member[]} */
-    const members = (await this.#nodes.request({ path: "/v1/members", signal })).body.members;
+    const members = (await this.#nodes.request(request)).body.members;
     return members.map(({ name, connected, addresses }) => ({ name, connected, addresses }));
   }
 
@@ -82,7 +84,7 @@ class Topic {
 
   /** @type {api.Topic["publish"]} */
   async publish(payload, options = {}) {
-    return this.#publish(`${this.#path}/messages`, encode(payload), options);
+    return this.#publish({ path: `${this.#path}/messages` }, encode(payload), options);
   }
 
   /** @type {api.Topic["publishBatch"]} */
@@ -100,12 +102,12 @@ class Topic {
       body.set(part, offset);
       offset += part.length;
     }
-    return this.#publish(`${this.#path}/batch`, body, options);
+    return this.#publish({ path: `${this.#path}/batch`, field: "ids" }, body, options);
   }
 
   /** @type {api.Topic["set"]} */
   async set(key, value, { lifetime, retry, ...options } = {}) {
-    const query = lifetime === undefined ? {} : { lifetime: duration(lifetime) };
+    const query = lifetime === undefined ? {} : { lifetime: duration("lifetime", lifetime) };
     const body = encode(value);
     return this.#write({ method: "PUT", path: this.#pathOf(key), query, body, retry }, options);
   }
@@ -124,21 +126,17 @@ class Topic {
   /** @type {api.Topic["getBytes"]} */
   async getBytes(key, { signal } = {}) {
     const request = { path: this.#pathOf(key), expects: "application/octet-stream", signal };
-    try {
-      return (await this.#nodes.request(request)).body;
-    } catch (error) {
-      // The status isn't enough: a wrong URL also gets 404.
-      if (error instanceof RefusedError && error.reason === "the key has no value") return;
-      throw error;
-    }
+    // The status isn't enough: a wrong URL also gets 404.
+    return (await this.#nodes.request({ ...request, tolerates: "the key has no value" })).body;
   }
 
   /** @type {api.Topic["entries"]} */
   async entries({ signal } = {}) {
     const entries = [];
     const query = { limit: 1000, after: "" };
+    const request = { path: `${this.#path}/keys`, query, field: "keys", signal };
     for (;;) {
-      const { body } = await this.#nodes.request({ path: `${this.#path}/keys`, query, signal });
+      const { body } = await this.#nodes.request(request);
       for (const data of body.keys) entries.push(entryOf(this.name, data));
       if (!body.more) return entries;
       query.after = body.next;
@@ -165,31 +163,31 @@ class Topic {
     return `${this.#path}/keys/${segment(key)}`;
   }
 
-  /** @param {string} path @param {BodyInit} body @param {api.PublishOptions} options */
-  async #publish(path, body, { idempotencyKey = randomKey(), ...options }) {
+  /** @param {Request} request @param {BodyInit} body @param {api.PublishOptions} options */
+  async #publish(request, body, { idempotencyKey = randomKey(), ...options }) {
     const headers = { "idempotency-key": header("an idempotency key", idempotencyKey) };
     try {
-      return await this.#write({ method: "POST", path, body, headers }, options);
+      return await this.#write({ ...request, method: "POST", body, headers }, options);
     } catch (error) {
       if (error instanceof UnavailableError) error.idempotencyKey = idempotencyKey;
       throw error;
     }
   }
 
-  /** @param {import("./nodes.js").Request} request @param {api.WriteOptions} options */
+  /** @param {Request} request @param {api.WriteOptions} options */
   async #write(request, { reach, reachTimeout = 5000, signal }) {
     if (reach !== undefined) {
-      request.query = { ...request.query, reach, timeout: duration(reachTimeout) };
+      request.query = { ...request.query, reach, timeout: duration("reachTimeout", reachTimeout) };
       request.wait = reachTimeout;
     }
-    const { status, body } = await this.#nodes.request({ ...request, signal });
+    const { status, body } = await this.#nodes.request({ field: "id", ...request, signal });
     return { reached: status !== 202, at: [], lacking: [], ...body };
   }
 }
 
-/** @param {number} milliseconds */
-function duration(milliseconds) {
-  return `${Math.ceil(milliseconds)}ms`;
+/** @param {string} what @param {number} time */
+function duration(what, time) {
+  return `${Math.ceil(milliseconds(what, time))}ms`;
 }
 
 /** Pages without HTTPS lack `crypto.randomUUID`. */

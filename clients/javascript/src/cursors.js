@@ -26,6 +26,7 @@ export class MessageCursor {
    * @param {(warning: string) => void} warn @param {string} [reader]
    */
   constructor(patterns, since, warn, reader) {
+    if (typeof since !== "string") throw new TypeError('since is "now", "start", or a position');
     if (since === "latest") throw new TypeError("use latest() to follow the newest values");
     this.patterns = patterns;
     /** The number of messages, the last id, and the last long id, which every node accepts. */

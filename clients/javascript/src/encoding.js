@@ -31,6 +31,19 @@ export function segment(name) {
   return encodeURIComponent(name);
 }
 
+/** @param {string | readonly string[]} patterns */
+export function patternsOf(patterns) {
+  const list = [patterns].flat();
+  if (list.length > 0 && list.every((pattern) => typeof pattern === "string")) return list;
+  throw new TypeError("expected a topic's name or pattern, or an array of them");
+}
+
+/** @param {string} what @param {number} time */
+export function milliseconds(what, time, least = 0) {
+  if (typeof time === "number" && time >= least) return time;
+  throw new TypeError(`${what} must be a number of milliseconds, at least ${least}`);
+}
+
 /** `fetch` sends one byte per character. @param {string} what @param {string} value */
 export function header(what, value) {
   if (typeof value !== "string" || !/^\P{Cc}+$/u.test(value) || value !== value.trim()) {

@@ -1,6 +1,6 @@
 // Sends requests to one node until it fails, and then to the next.
 
-import { header, search } from "./encoding.js";
+import { header, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
 
 export const EVENTS = "text/event-stream";
@@ -18,7 +18,9 @@ const TIMER_MAX = 2 ** 31 - 1;
  * @property {import("./encoding.js").Query} [query]
  * @property {BodyInit} [body]
  * @property {Record<string, string>} [headers]
- * @property {string} [expects] The content type of the answer.
+ * @property {string} [expects] The content type of the answer, or "" for no content.
+ * @property {string} [field] A field that a node's JSON answer always has.
+ * @property {string} [tolerates] A node's error that counts as an answer without a body.
  * @property {number} [wait] How long the node may hold its answer back on purpose.
  * @property {AbortSignal} [signal]
  * @property {boolean} [retry]
@@ -38,11 +40,11 @@ export class Nodes {
     if (urls.length === 0) throw new TypeError("expected at least one URL");
     this.#urls = [...new Set(urls.map(baseOf))];
     if (options.token !== undefined) {
-      this.#headers.authorization = `Bearer ${header("a token", options.token.trim())}`;
+      this.#headers.authorization = `Bearer ${header("a token", options.token?.trim?.())}`;
     }
-    this.timeout = options.timeout ?? 10_000;
-    this.retryFor = options.retryFor ?? 30_000;
-    this.idleTimeout = options.idleTimeout ?? 35_000;
+    this.timeout = milliseconds("timeout", options.timeout ?? 10_000, 1);
+    this.retryFor = milliseconds("retryFor", options.retryFor ?? 30_000);
+    this.idleTimeout = milliseconds("idleTimeout", options.idleTimeout ?? 35_000, 1);
     this.warn = options.onWarning ?? ((warning) => console.warn(`gossiper: ${warning}`));
   }
 
@@ -79,8 +81,9 @@ export class Nodes {
    * @param {string} url @param {Request} request
    * @returns {Promise<{ status: number, body: any }>}
    */
-  send(url, { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0, signal }) {
-    return this.attempt(url, this.timeout + wait, signal, async (signal) => {
+  send(url, request) {
+    const { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0 } = request;
+    return this.attempt(url, this.timeout + wait, request.signal, async (signal) => {
       const response = await fetch(url + path + search(query), {
         method,
         body,
@@ -91,10 +94,22 @@ export class Nodes {
         cache: "no-store",
       });
       const { ok, status } = response;
-      const type = response.headers.get("content-type") ?? "";
-      if (!ok || !type.startsWith(expects)) throw await errorOf(url, response);
+      if (!ok) {
+        const reason = (await response.json().catch(() => null))?.error;
+        if (reason && reason === request.tolerates) return { status, body: undefined };
+        throw errorOf(url, response, reason);
+      }
+      const type = response.headers.get("content-type")?.toLowerCase() ?? "";
+      if (expects ? !type.startsWith(expects) : status !== 204) {
+        response.body?.cancel().catch(() => {});
+        throw errorOf(url, response);
+      }
       if (expects === EVENTS) return { status, body: response.body?.getReader() };
-      if (expects === JSON_TYPE) return { status, body: await response.json() };
+      if (expects === JSON_TYPE) {
+        const body = await response.json();
+        if (request.field && !body?.[request.field]) throw errorOf(url, response);
+        return { status, body };
+      }
       return { status, body: new Uint8Array(await response.arrayBuffer()) };
     });
   }
@@ -112,8 +127,7 @@ export class Nodes {
       this.check(signal);
       if (error instanceof GossiperError && !(error instanceof UnavailableError)) throw error;
       this.avoid(url);
-      const reason = error.cause?.message || error.message;
-      throw new UnavailableError(`${url}: ${reason}`, { cause: error });
+      throw new UnavailableError(`${url}: ${describe(error)}`, { cause: error });
     }
   }
 
@@ -158,20 +172,35 @@ export class Nodes {
 
 /** In a page, the URL may be a path. @param {string | URL} url */
 function baseOf(url) {
-  if (!/^(https?:\/)?\//.test(String(url))) {
-    throw new TypeError(`expected a URL such as http://127.0.0.1:8080, but got ${url}`);
+  const page = globalThis.location?.href;
+  const form = page ? /^(https?:\/)?\//i : /^https?:\/\//i;
+  // `fetch` refuses passwords, and the API's paths can't follow a query or a fragment.
+  if (/\/\/[^/]*@|[?#]/.test(String(url))) {
+    throw new TypeError("a node's URL can't have a user, a password, a ?query, or a #fragment");
   }
-  return new URL(url, globalThis.location?.href).href.replace(/\/+$/, "");
+  if (!form.test(String(url)) || /,\s*https?:/.test(String(url))) {
+    throw new TypeError(
+      `expected a URL such as http://127.0.0.1:8080, or an array, but got ${url}`,
+    );
+  }
+  return new URL(url, page).href.replace(/\/+$/, "");
 }
 
-/** @param {string} url @param {Response} response */
-async function errorOf(url, response) {
-  const { ok, status, statusText } = response;
-  const reason = (await response.json().catch(() => null))?.error ?? statusText;
+/** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */
+function describe(error) {
+  const reason = (error.cause?.message || error.cause?.code || error.message).trim();
+  if (!(error instanceof TypeError) || !globalThis.location) return reason;
+  return `${reason} (the node is unreachable, or lacks --allow-origin ${location.origin})`;
+}
+
+/** @param {string} url @param {Response} response @param {unknown} [error] The body's `error`. */
+function errorOf(url, { ok, status, statusText }, error) {
+  // HTTP/2 has no status text.
+  const reason = typeof error === "string" ? error : statusText || "no reason given";
   if (ok) return new GossiperError(`${url} doesn't answer like a node`);
   if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
   if (status >= 500 || status === 408 || status === 429) {
     return new UnavailableError(`${reason} (HTTP ${status})`);
   }
-  return new RefusedError(reason, status);
+  return new RefusedError(reason === error ? reason : `${url}: ${reason}`, status);
 }

@@ -6,7 +6,13 @@ import { EVENTS } from "./nodes.js";
 /** @import { Cursor, Event } from "./cursors.js" */
 /** @import { Nodes } from "./nodes.js" */
 
-const CAUGHT_UP = { path: "/v1/caught-up", query: { timeout: "5s" }, wait: 5000 };
+// A node waits ten seconds for a crashed member. The living ones usually answer much sooner.
+const CAUGHT_UP = {
+  path: "/v1/caught-up",
+  query: { timeout: "2s" },
+  wait: 2000,
+  tolerates: "the node hasn't caught up yet",
+};
 
 class Connection {
   #decoder = new TextDecoder();

@@ -85,6 +85,12 @@ export class Subscription {
           if (isHistory && event.kind === "live") return await this.close();
           for (const item of cursor.handle(event)) {
             yield item;
+            // A `close()` during the work couldn't confirm it yet. An abort may have cut it short.
+            if (signal.aborted && !this.#signal?.aborted) {
+              await this.close();
+              this.#reader?.markHandled();
+              await this.#confirmLast();
+            }
             signal.throwIfAborted();
           }
           // The application asks for more, so it has handled everything so far.
@@ -110,9 +116,13 @@ export class Subscription {
     this.#signal?.removeEventListener("abort", this.#onAbort);
     this.#stop.abort();
     this.#stream.close();
+    await this.#confirmLast();
+    this.#active.delete(this);
+  }
+
+  async #confirmLast() {
     await this.#reader?.tryConfirm().catch((error) => {
       this.#nodes.warn(`can't confirm the last messages: ${error.message}`);
     });
-    this.#active.delete(this);
   }
 }

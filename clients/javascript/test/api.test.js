@@ -95,6 +95,53 @@ test("a reader confirms only handled messages", async (cluster) => {
   assert.equal((await readers()).length, 1);
 });
 
+test("closing confirms the message in progress once it is handled", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("t");
+  await topic.publishBatch(["1", "2", "3"]);
+  const read = (signal) => topic.messages({ reader: "r", signal });
+  const stop = new AbortController();
+  const [finished, left] = [read(), read()];
+  for await (const _ of finished) await finished.close();
+  for await (const _ of left) {
+    await left.close();
+    break;
+  }
+  await assert.rejects(async () => {
+    for await (const _ of read(stop.signal)) stop.abort();
+  }, /abort/);
+  assert.deepEqual(await take(read(), 1), ["2"]);
+});
+
+test("another service's answer is no success", async (cluster) => {
+  let status = 200;
+  const server = await cluster.serve((_, response) => {
+    response.writeHead(status, { "content-type": "application/json" }).end('{"error":{}}');
+  });
+  const gossiper = cluster.client(server);
+  const topic = gossiper.topic("t");
+  const calls = [topic.publish("x"), topic.publishBatch(["x"]), topic.set("k", "x")];
+  calls.push(topic.entries(), gossiper.members(), gossiper.removeReader("r"));
+  await Promise.all(calls.map((call) => assert.rejects(call, /like a node/)));
+  status = 404;
+  await assert.rejects(topic.get("k"), { reason: `${server.url}: Not Found` });
+});
+
+test("invalid arguments fail at once", async (cluster) => {
+  const { url } = await cluster.node();
+  for (const bad of [url.replace("//", "//me:secret@"), `${url}/#secret`, `${url}?secret`]) {
+    assert.throws(() => new Gossiper(bad), /^TypeError(?!.*secret)/);
+  }
+  assert.throws(() => new Gossiper(`${url},${url}`), /array/);
+  assert.throws(() => new Gossiper(url, { token: null }), /a token/);
+  for (const options of [{ timeout: "5000" }, { retryFor: NaN }, { idleTimeout: 0 }]) {
+    assert.throws(() => new Gossiper(url, options), /milliseconds/);
+  }
+  const gossiper = cluster.client({ url });
+  assert.throws(() => gossiper.messages({ reader: "r" }), /pattern/);
+  assert.throws(() => gossiper.messages("t", { since: null }), /position/);
+  await assert.rejects(gossiper.topic("t").set("k", "x", { lifetime: "30s" }), /milliseconds/);
+});
+
 test("refusals are not retried", async (cluster) => {
   const node = await cluster.node("--token-file", cluster.write("tokens", "token abc\nwrite t\n"));
   await assert.rejects(cluster.client(node).members(), { name: "RefusedError", status: 401 });

@@ -25,7 +25,7 @@ async function page(urls, foreign) {
   await topic.remove("k");
   seen.push(typeof (await topic.get("k")));
   seen.push(await new Gossiper(urls).members().catch((error) => error.status));
-  seen.push(await new Gossiper(foreign, { retryFor: 0 }).members().catch((error) => error.name));
+  seen.push(await new Gossiper(foreign, { retryFor: 0 }).members().catch(String));
   return seen;
 }
 
@@ -70,5 +70,6 @@ test("a page from an allowed origin survives the loss of a node", async (cluster
     await fetch("/result", { method: "POST", body: JSON.stringify(result) });
   </script>`;
   const seen = await Promise.race([result, open(cluster, site.url)]);
-  assert.deepEqual(seen, ["before", "after", "on", "on", "undefined", 401, "UnavailableError"]);
+  assert.deepEqual(seen.slice(0, -1), ["before", "after", "on", "on", "undefined", 401]);
+  assert.match(seen.at(-1), /^UnavailableError.*--allow-origin http/);
 });

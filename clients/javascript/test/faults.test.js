@@ -106,6 +106,19 @@ test("latest reports only the differences after a gap", async (cluster) => {
   assert.deepEqual([key, value], ["removed", undefined]);
 });
 
+test("latest doesn't wait until a crashed node counts as down", async (cluster) => {
+  const nodes = await cluster.nodes(3);
+  const topic = cluster.client(nodes).topic("t");
+  await topic.set("k", "1", all(nodes));
+  const changes = topic.latest();
+  await changes.next();
+  await nodes[0].kill();
+  await topic.set("k", "2");
+  const start = performance.now();
+  assert.deepEqual(await take(changes, 1, "value"), ["2"]);
+  assert.ok(performance.now() - start < 6000); // It takes two seconds, and the full wait ten.
+});
+
 test("a retried set is one change", async (cluster) => {
   const node = await cluster.node();
   const lossy = await cluster.losingAnswers(node);
