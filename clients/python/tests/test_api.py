@@ -5,6 +5,8 @@ import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from http.server import BaseHTTPRequestHandler
+from typing import Any
 
 import pytest
 from cluster import CLIENTS, Cluster, http, wait_until
@@ -147,3 +149,47 @@ def test_cancelling_and_breaking_lose_no_message(cluster: Cluster) -> None:
             assert (await anext(gossiper.messages("t", reader="r"))).text == "b"
 
     asyncio.run(main(cluster.node().url))
+
+
+@pytest.mark.parametrize(
+    "url", ["http://", "http://a:1,http://b:2", "http://a:80800", "http://a/#/topics", "http://a?b"]
+)
+def test_a_malformed_url_fails_at_once(url: str) -> None:
+    with pytest.raises(ValueError, match="URL"):
+        Gossiper(["http://127.0.0.1:8080", url])
+
+
+def test_wrong_types_get_clear_errors(cluster: Cluster) -> None:
+    gossiper: Any = cluster.client(cluster.node())
+    for subscribe in [gossiper.messages, gossiper.history, gossiper.latest]:
+        with pytest.raises(TypeError, match="separate"):
+            subscribe(["a", "b"])
+    with pytest.raises(TypeError, match="must be str"):
+        gossiper.topic("t").get(4711)
+    with pytest.raises(TypeError, match="must be str"):
+        gossiper.topic("t").publish("x", idempotency_key=4711)
+
+
+def test_a_password_in_a_url_stays_secret(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO")
+    sent = []
+
+    def answer(request: BaseHTTPRequestHandler) -> None:
+        sent.append(request.headers["authorization"])
+        request.send_error(502)
+
+    url = cluster.fake(answer).replace("//", "//me:hunter2@")
+    with pytest.raises(GossiperError) as failure:
+        cluster.client(url, retry_for=0).members()
+    assert "hunter2" not in f"{failure.value} {caplog.text}"
+    assert sent == ["Basic bWU6aHVudGVyMg=="]
+    with pytest.raises(ValueError, match="not both"):
+        Gossiper(url, token="abc")
+
+
+def test_a_local_node_needs_no_proxy(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("http_proxy", cluster.fake(lambda it: it.send_error(403)))
+    monkeypatch.setenv("no_proxy", "")
+    assert cluster.client(cluster.node()).members()

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs
 import pytest
 from cluster import Cluster
 
-from gossiper import Change, Message, UnavailableError
+from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
 from gossiper._seen import WINDOW
 from gossiper.sync import Subscription
 
@@ -152,3 +152,34 @@ def test_broken_streams_and_long_replays_repeat_nothing(cluster: Cluster) -> Non
     received = take(cluster.client(cluster.fake(answer)).messages("t"), last + 3)
     assert list(map(int, received)) == [*range(last), last + 1, last, last + 2]
     assert positions == ["now", "now", "long.1", "long.1"]
+
+
+def test_latest_does_not_wait_long_for_a_crashed_node(cluster: Cluster) -> None:
+    nodes = cluster.nodes(3)
+    topic = cluster.client(*nodes).topic("t")
+    topic.set("k", "1", reach=3, reach_timeout=60)
+    with topic.latest() as changes:
+        assert next(changes).value == "1"
+        nodes[0].kill()
+        topic.set("k", "2")
+        # It takes two seconds. The nodes need ten to notice the crash.
+        assert changes.receive(timeout=8).value == "2"
+
+
+def test_history_tries_every_node(cluster: Cluster) -> None:
+    broken = [cluster.fake(lambda _: None) for _ in range(2)]
+    assert list(cluster.client(*broken, cluster.node(), retry_for=0).history("t")) == []
+
+
+def test_a_client_does_not_stay_with_a_wrong_url(cluster: Cluster) -> None:
+    wrong = cluster.fake(lambda it: it.send_error(404))
+    gossiper = cluster.client(wrong, cluster.node())
+    with pytest.raises(RefusedError, match=wrong):
+        gossiper.members()
+    assert gossiper.members()
+
+
+def test_a_login_page_is_no_success(cluster: Cluster) -> None:
+    page = b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n"
+    with pytest.raises(GossiperError, match="like a node"):
+        cluster.client(cluster.fake(lambda it: it.wfile.write(page))).remove_reader("r")

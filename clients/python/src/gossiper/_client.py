@@ -62,18 +62,18 @@ class Gossiper:
         """Like `Topic.messages`, for patterns such as `orders.*` and `config.>`."""
         if since is None:
             since = "now" if reader is None else "start"
-        cursor = MessageCursor(list(patterns), since, reader)
+        cursor = MessageCursor(_patterns(patterns), since, reader)
         named = None if reader is None else Reader(self._nodes, reader, cursor)
         return Subscription(self._nodes, self._active, cursor, reader=named)
 
     def history(self, *patterns: str, since: str = "start") -> Subscription[Message]:
         """Like `Topic.history`, for patterns."""
-        cursor = MessageCursor(list(patterns), since)
+        cursor = MessageCursor(_patterns(patterns), since)
         return Subscription(self._nodes, self._active, cursor, is_history=True)
 
     def latest(self, *patterns: str) -> Subscription[Change]:
         """Like `Topic.latest`, for patterns."""
-        return Subscription(self._nodes, self._active, LatestCursor(list(patterns)))
+        return Subscription(self._nodes, self._active, LatestCursor(_patterns(patterns)))
 
     async def members(self) -> list[Member]:
         """Returns all nodes of the cluster."""
@@ -82,7 +82,7 @@ class Gossiper:
 
     async def remove_reader(self, name: str) -> None:
         """Makes the cluster forget a reader and its position."""
-        await self._nodes.request(Request("DELETE", f"/v1/readers/{segment(name)}", expects=""))
+        await self._nodes.request(Request("DELETE", f"/v1/readers/{segment(name)}", expects=None))
 
 
 class Topic:
@@ -214,6 +214,12 @@ class Topic:
         except UnavailableError as error:
             error.idempotency_key = key
             raise
+
+
+def _patterns(patterns: tuple[str, ...]) -> list[str]:
+    if not patterns or not all(isinstance(it, str) for it in patterns):
+        raise TypeError('pass one or more patterns as separate strings, as in ("a.*", "b")')
+    return list(patterns)
 
 
 def _encode(payload: str | bytes) -> bytes:

@@ -53,7 +53,7 @@ class Reader:
 
     async def _store(self, position: str, retry_for: float | None) -> None:
         body = json.dumps({"position": position}).encode()
-        store = Request("POST", self._path, body=body, expects="")
+        store = Request("POST", self._path, body=body, expects=None)
         try:
             await self._nodes.request(store, retry_for=retry_for)
         except RefusedError as error:

@@ -9,9 +9,10 @@ import httpx
 
 from ._cursors import Cursor, Event
 from ._errors import GossiperError, RefusedError, UnavailableError
-from ._nodes import EVENTS, Nodes, Request, log, pause
+from ._nodes import EVENTS, Nodes, NotCaughtUpError, Request, log, pause
 
-CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "5s"}, wait=5)
+# A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
+CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
 
 
 class Parser:
@@ -70,6 +71,8 @@ class Stream:
             self.has_begun |= bool(events)
             # A node that is starting or can't read its disk also answers, but gets no further.
             if any(event.kind != "position" for event in events):
+                if self._failures:
+                    log.info("%s: connected again", url)
                 self._failures = 0
             return events
 
@@ -81,7 +84,10 @@ class Stream:
     async def _connect(self, url: str) -> Connection:
         # The check lasts until a stream opens. A load balancer may fail every second request.
         if self._cursor.needs_current_node and self._caught_up != url:
-            await self._nodes.send(url, CAUGHT_UP)
+            try:
+                await self._nodes.send(url, CAUGHT_UP)
+            except NotCaughtUpError:
+                log.info("%s may still be catching up; following it anyway", url)
             self._caught_up = url
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
         response = await self._nodes.send(url, request)
@@ -98,6 +104,7 @@ class Stream:
         if self._failures == 0:
             self._failing_since = time.monotonic()
             log.warning("%s; reconnecting", error)
-        elif time.monotonic() - self._failing_since >= self._retry_for:
-            raise error
         self._failures += 1
+        is_late = time.monotonic() - self._failing_since >= self._retry_for
+        if is_late and self._failures >= self._nodes.count:
+            raise error
