@@ -26,13 +26,16 @@ pub struct MemberReport {
     pub published: u64,
 }
 
+/// A member can be dead for this long before it counts as down.
+const NOTICED_IN: Duration = Duration::from_secs(5);
+
 /// Why a member hasn't answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Silence {
     /// It is down.
     Down {
-        /// How many messages this node has received since it noticed that, up to 10,000.
+        /// How many messages this node has received since it may have died, up to 10,000.
         missed: u64,
     },
     /// Its version doesn't know the question.
@@ -82,7 +85,8 @@ impl Gossiper {
         let mut awaited: BTreeSet<NodeId> = able.map(|member| member.number).collect();
         let ((answers, mut arriving), (counts, missed)) =
             (mpsc::unbounded_channel(), oneshot::channel());
-        let since = members.iter().map(|member| member.since).collect();
+        let since =
+            members.iter().map(|it| it.since.checked_sub(NOTICED_IN).unwrap_or(it.since)).collect();
         self.command(Command::Input(Input::Arrivals { since, counts }, None))?;
         self.command(Command::Input(Input::Survey { question, answers }, None))?;
         let (mut answers, mut counts) = (BTreeMap::new(), Vec::new());

@@ -121,7 +121,7 @@ pub(crate) struct ServeArgs {
     /// A file with a token that API clients must send; needed unless the API listens on loopback
     ///
     /// It may also list several tokens: a line `token SECRET` for each, followed by lines such as
-    /// `read orders.>`. The rights are read, write, admin, and monitor.
+    /// `read orders.>` or `admin >`. The rights are read, write, admin, and monitor.
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 

@@ -29,7 +29,8 @@ function update(parent, children) {
     const before = old.get(keyOf(child, at));
     if (before?.isEqualNode(child)) return before;
     if (before?.contains(document.activeElement)) {
-      focused = child.querySelectorAll("button")[[...before.querySelectorAll("button")].indexOf(document.activeElement)];
+      const buttons = [...child.querySelectorAll("button")];
+      focused = buttons.find((it) => it.textContent === document.activeElement.textContent) ?? buttons[0];
     }
     return child;
   });

@@ -29,7 +29,7 @@ const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent
 ]);
 
 async function refreshCluster() {
-  const { me, members } = await api("GET", ["cluster"]);
+  const { me, members, storage_error } = await api("GET", ["cluster"]);
   if (contact?.isLost) logResumes = Date.now() + SETTLE_MS;
   contact = { me, time: Date.now() };
   cluster = new Map(members.map((it) => [it.name, it]));
@@ -38,6 +38,11 @@ async function refreshCluster() {
   const rank = (it) => WORST_FIRST.indexOf(toneOf(it));
   showMembers([...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name)));
   showVerdict(me, members);
+  if (storage_error) {
+    $("verdict").className = "panel verdict trouble";
+    say($("headline"), `${me} can't store messages`);
+    say($("about"), `It says: ${storage_error}. Meanwhile, it doesn't listen to the other nodes, which may be fine.`);
+  }
   if (Date.now() < logResumes) return;
   if (logged.size) logChanges(logged, members);
   logged = cluster;

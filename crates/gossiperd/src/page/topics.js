@@ -3,6 +3,9 @@
 // The lists ask once a second instead of opening streams. So a busy topic can't flood the page, and
 // several tabs don't use up the browser's six connections.
 
+/** With large payloads, a list ends after about this many bytes, until its reader asks for more. */
+const LIST_BYTES = 2 << 20;
+
 /** One of the API's lists, with its pages. */
 class List {
   items = [];
@@ -10,7 +13,7 @@ class List {
 
   constructor(box, field, row) {
     Object.assign(this, { field, row });
-    this.list = el("ul", { class: "items" });
+    this.list = el("ul", { class: "items", tabindex: "-1" });
     this.note = el("p", { class: "rest small", role: "status" });
     this.more = el("button", { class: "rest", hidden: "", onclick: () => this.extend() }, "Show more");
     box.append(this.list, this.note, this.more);
@@ -35,10 +38,12 @@ class List {
         const page = await api("GET", this.path, { after: next, contains: this.contains, limit: this.wanted - items.length });
         if (run !== this.run) return;
         [items, next] = [[...items, ...page[this.field]], page.next];
-        goesOn = page.more && items.length < this.wanted;
+        const bytes = items.reduce((sum, it) => sum + (it.payload ?? it.payload_base64 ?? "").length, 0);
+        goesOn = page.more && items.length < this.wanted && (bytes < LIST_BYTES || items.length < this.items.length);
         if (goesOn && items.length < this.items.length) continue;
         Object.assign(this, { items, next, hasFailed: false });
         this.show();
+        if (document.activeElement === this.more && (goesOn || !page.more)) this.list.focus({ preventScroll: true });
         this.more.hidden = goesOn || !page.more;
         say(this.note, goesOn ? "Searching…" : items.length ? "" : this.whenEmpty);
       }
@@ -85,8 +90,9 @@ function messageRow(message, isValue) {
       await trace(id, what).finally(() => $("way").scrollIntoView());
       $("story").focus({ preventScroll: true });
     })),
-    isValue && !payload_base64 && button("Edit", () => {
-      draft(key, message.payload);
+    // Form fields would change these line ends.
+    isValue && !payload_base64 && !/[\r\n]/.test(key) && !message.payload.includes("\r") && button("Edit", () => {
+      draft(key, message.payload, lifetime_ms);
       $("payload").focus();
     }),
     isValue && button("Remove", action("topic-error", () => remove(`the key “${key}”`, ["keys", key]))),
@@ -151,14 +157,18 @@ async function refreshTopics() {
   if (hasChanged || valueList.items.some((it) => it.lifetime_ms)) await valueList.load();
 }
 
-function draft(key, payload) {
+/** An edited value keeps its lifetime. */
+let edited = {};
+
+function draft(key, payload, lifetime_ms) {
+  edited = { key, query: lifetime_ms && { lifetime: `${lifetime_ms}ms` } };
   [$("key").value, $("payload").value] = [key, payload];
   $("key").oninput();
 }
 
-async function change(method, path, body, done) {
+async function change(method, path, body, done, query = {}) {
   say($("done"), "");
-  await api(method, ["topics", topic, ...path], {}, body);
+  await api(method, ["topics", topic, ...path], query, body);
   say($("done"), done);
   for (const list of [topicList, messageList, valueList]) list.load();
 }
@@ -181,6 +191,7 @@ $("open-topic").onsubmit = action("topic-error", async () => {
 });
 $("write").onsubmit = action("topic-error", async () => {
   const [key, payload] = [$("key").value, $("payload").value];
-  await (key ? change("PUT", ["keys", key], payload, `Set “${key}”.`) : change("POST", ["messages"], payload, "Published."));
+  const query = key === edited.key ? edited.query : {};
+  await (key ? change("PUT", ["keys", key], payload, `Set “${key}”.`, query) : change("POST", ["messages"], payload, "Published."));
   draft("", "");
 });

@@ -69,6 +69,8 @@ async function askWay(message) {
 /** Asks again while a member may have something new to say. */
 async function refreshWay() {
   if (!traced || Date.now() < traced.due) return;
+  const isGone = ![...traced.members.values()].some((it) => hasArrived(it) || it.state === "held");
+  if (isGone && traced.pause === RETRY_MAX_MS) return;
   const isOpen = ({ name, state }) => {
     const known = traced.members.get(name)?.state;
     return known !== "arrived" && known !== "held" && known !== state;
@@ -103,8 +105,8 @@ function showWay(message) {
   update($("legend"), used.map(([via, { name, means }]) => el("li", { class: `dot by-${via}` }, el("b", {}, name), `: ${means}.`)));
   say($("story"), story(message, members, arrived));
   const start = arrived[0]?.from ? "the first arrival that a node remembers" : "publishing";
-  const error = duration(Math.max(100, ...arrived.map((it) => it.error_us)));
-  say($("accuracy"), arrived.length > 1 ? `Times count from ${start}. If the nodes' clocks differ, that is corrected to within ${error}.` : "");
+  const error = duration(Math.max(100, ...arrived.slice(1).map((it) => it.error_us + arrived[0].error_us)));
+  say($("accuracy"), arrived.length > 1 ? `Times count from ${start}. If the nodes' clocks differ, that is corrected to within ${error}. Subscribers also wait for the publisher's earlier messages.` : "");
 }
 
 function story({ publisher, what }, members, arrived) {
