@@ -91,7 +91,8 @@ export class Nodes {
         headers: { ...this.#headers, ...headers },
         // Following a redirect can turn a POST into a GET, which would look like a success.
         redirect: "manual",
-        cache: "no-store",
+        // Chromium repeats the preflight of each request that bypasses its cache.
+        cache: (method ?? "GET") === "GET" ? "no-store" : "default",
       });
       const { ok, status } = response;
       if (!ok) {

@@ -169,7 +169,7 @@ pub(crate) struct ForgetArgs {
 #[derive(Args, Debug)]
 pub(crate) struct DevArgs {
     /// How many nodes to run
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=500))]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) nodes: u16,
 
     /// Where the first node's HTTP API listens; the others take the next ports

@@ -41,7 +41,14 @@ impl Judge<'_> {
     /// The limit that allows a message to expire on a machine.
     pub(super) fn expiry(&self, machine: usize, number: usize) -> Option<&'static str> {
         let message = &self.published[number];
-        let leaps = self.nodes[machine].folder.leaps.iter().filter(|(at, _)| *at >= message.at);
+        // A node passes its idea of a message's age on to those that get the message from it.
+        let arrived = self.nodes[machine].folder.kept.get(&number).copied().unwrap_or(0);
+        let leaps = self.nodes.iter().enumerate().flat_map(|(place, node)| {
+            node.folder
+                .leaps
+                .iter()
+                .filter(move |it| it.0 >= message.at && (place == machine || it.0 <= arrived))
+        });
         let error = TOLERANCE_MS + leaps.map(|(_, ms)| ms).sum::<u64>();
         let age = self.scenario.age_ms(machine, message.topic);
         if age.is_some_and(|age| self.now - message.at + error >= age) {
