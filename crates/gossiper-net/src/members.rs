@@ -73,7 +73,7 @@ pub enum ForgetError {
     #[error("no member has this name")]
     Unknown,
     /// The member is connected, or is this node.
-    #[error("this member is running: let it leave, or stop it first")]
+    #[error("this member is running: let it leave, or stop it first and wait a few seconds")]
     Running,
 }
 

@@ -19,8 +19,8 @@ const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
 /// The note with the offsets at which the node has learned that it has missed messages, the last one first.
 pub(super) const MISSED: &str = "missed";
-/// The note with the first position that readers have seen, but a failed write has taken back.
-pub(super) const DROPPED: &str = "dropped";
+/// The note with the first position whose entry couldn't be written yet.
+pub(super) const UNWRITTEN: &str = "unwritten";
 /// The note with the time at which the node last removed messages for lack of room, and the one in
 /// which version 0.2 lists such messages.
 const EVICTED: (&str, &str) = ("evicted at", "evicted");
@@ -134,11 +134,11 @@ impl Writer {
             Some(starts) => Starts::decode(starts.clone())?,
             None => Starts::new(random.bits()),
         };
-        if let Some(position) = self.number(DROPPED)? {
+        if let Some(position) = self.number(UNWRITTEN)? {
             starts.begin(self.newest.min(position.saturating_sub(1)), random.bits());
         }
         self.begin_start(starts, random.bits());
-        self.set_note(DROPPED, Bytes::new());
+        self.set_note(UNWRITTEN, Bytes::new());
         if is_new {
             self.miss();
         }

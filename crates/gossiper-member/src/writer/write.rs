@@ -7,9 +7,7 @@
 use std::collections::VecDeque;
 use std::{io, mem};
 
-use bytes::Bytes;
-
-use super::notes::DROPPED;
+use super::notes::UNWRITTEN;
 use super::{Staged, Writer};
 use crate::commit::GROUP_BYTES;
 use crate::log::Entry;
@@ -36,7 +34,7 @@ impl Unsynced {
             self.push(entry.clone(), entry.append_to(store)?);
             self.dropped.pop_front();
         }
-        store.set_note(DROPPED, Bytes::new());
+
         Ok(())
     }
 
@@ -45,9 +43,15 @@ impl Unsynced {
             store.forget(place);
             self.dropped.push_front(entry);
         }
-        if let Some(first) = self.dropped.iter().find(|entry| entry.position > 0) {
-            store.set_note(DROPPED, Bytes::copy_from_slice(&first.position.to_le_bytes()));
-        }
+    }
+
+    /// Other notes can get to the disk before these entries and the `staged` ones. A start without them
+    /// must not accept their positions.
+    fn note_unwritten<'a>(&self, staged: impl Iterator<Item = &'a Staged>, store: &mut Store) {
+        let mut positions =
+            self.dropped.iter().map(|it| it.position).chain(staged.map(|it| it.position));
+        let first = positions.find(|&position| position > 0);
+        store.set_note(UNWRITTEN, first.into_iter().flat_map(u64::to_le_bytes).collect());
     }
 }
 
@@ -121,9 +125,11 @@ impl Writer {
             result = self.unsynced.append_dropped(store).and_then(|()| {
                 entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)))
             });
+            self.unsynced.note_unwritten(self.staged.range(places.len()..), store);
             syncs = syncs || result.is_err() || entries.iter().any(changes_keys);
             if let Err(error) = if syncs { store.sync() } else { store.flush() } {
                 self.unsynced.on_failure(store);
+                self.unsynced.note_unwritten(self.staged.iter(), store);
                 self.forget(places);
                 return Err(error);
             }

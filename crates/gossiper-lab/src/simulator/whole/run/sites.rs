@@ -187,7 +187,12 @@ impl Run<'_> {
 
     pub(super) fn set_clock(&mut self, place: usize, wall_ms: u64) {
         self.note_clock(place, false);
-        if wall_ms.abs_diff(self.wall_ms(place)) > TOLERANCE_MS as u64 {
+        // The node only sees the sum of the jumps, and small ones can cancel part of this one.
+        let small = self.scenario.incidents.iter().map(|it| match it.what {
+            What::Clock(ms) if it.machine == place && ms.abs() <= TOLERANCE_MS => ms.unsigned_abs(),
+            _ => 0,
+        });
+        if wall_ms.abs_diff(self.wall_ms(place)) > TOLERANCE_MS as u64 + small.sum::<u64>() {
             self.judge.nodes[place].unaware_until = 0;
         }
         self.sites[place].ahead = wall_ms as i64 - self.true_ms() as i64;
