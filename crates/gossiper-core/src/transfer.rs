@@ -29,6 +29,9 @@ const DELAY: f64 = 1.4;
 const BYTES_PER_MS_MIN: usize = 4 << 10;
 /// A peer that waits for its disk delays all frames in flight. More show that the path is slower.
 const SLOW_ANSWERS_MAX: usize = 8;
+/// After this many windows, the window shrinks for a moment, as in BBR. Otherwise, a slow first answer
+/// would remain the fastest one, because the window keeps all later ones waiting.
+const PROBE_AFTER: usize = 16;
 /// A frame has at least this many bytes per stream in the digest that answers it.
 const BYTES_PER_STREAM: usize = 256;
 
@@ -48,6 +51,8 @@ pub(crate) struct Transfer {
     fastest: Duration,
     /// How many answers in a row were slow although the window was small.
     slow_answers: usize,
+    /// The bytes that have arrived since the last [probe](PROBE_AFTER).
+    arrived: usize,
 }
 
 impl Transfer {
@@ -60,6 +65,7 @@ impl Transfer {
             trip: None,
             fastest: Duration::MAX,
             slow_answers: SLOW_ANSWERS_MAX,
+            arrived: 0,
         }
     }
 
@@ -76,7 +82,11 @@ impl Transfer {
             }
             let bytes: usize = self.in_flight.drain(..=last).map(|frame| frame.2).sum();
             let change = bytes as f64 * (DELAY * self.fastest.div_duration_f64(sample) - 1.0);
-            let window = self.window.saturating_add_signed(change.max(2.0 * change) as isize);
+            let mut window = self.window.saturating_add_signed(change.max(2.0 * change) as isize);
+            self.arrived += bytes;
+            if self.arrived > PROBE_AFTER * self.window {
+                (window, self.arrived) = (window / 4, 0);
+            }
             self.window = window.clamp(WINDOW_MIN, WINDOW_MAX);
         } else if let Some(&(sent, ..)) = self.in_flight.front()
             && now - sent > self.trip.map_or(FIRST_ANSWER, |it| it.max(timeout).saturating_mul(4))
