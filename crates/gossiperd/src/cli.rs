@@ -142,8 +142,12 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-fn address(text: &str) -> Result<Address, InvalidAddress> {
-    if text.contains('@') { text.trim().parse() } else { Address::any(text.trim()) }
+fn address(text: &str) -> Result<Address, String> {
+    let address = if text.contains('@') { text.trim().parse() } else { Address::any(text.trim()) };
+    address.map_err(|error: InvalidAddress| match text.contains(',') {
+        true => "give one address, and repeat --join for the others".into(),
+        false => error.to_string(),
+    })
 }
 
 #[derive(Args, Debug)]
