@@ -117,11 +117,16 @@ impl Writer {
     }
 
     fn write(&mut self, must_sync: bool) -> io::Result<()> {
+        let dropped = self.unsynced.dropped.len();
+        self.unsynced.dropped.retain(|entry| self.log.has(entry.offset));
+        if self.unsynced.dropped.len() < dropped {
+            // No entry will ever say that the node has held these.
+            self.write_notes();
+        }
         let mut entries = self.next_entries()?;
         let (mut places, mut result) = (Vec::new(), Ok(()));
         let mut syncs = must_sync || self.unsynced.bytes >= GROUP_BYTES;
         if let Some(store) = &mut self.store {
-            self.unsynced.dropped.retain(|entry| self.log.has(entry.offset));
             result = self.unsynced.append_dropped(store).and_then(|()| {
                 entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)))
             });
