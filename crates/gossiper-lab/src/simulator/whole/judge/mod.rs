@@ -148,6 +148,8 @@ pub(super) struct Judge<'a> {
     roamers: BTreeMap<usize, Roamer>,
     /// Messages from before this time may seem younger than they are, after trouble with a clock.
     pub(super) ageless_until: u64,
+    /// The [leaps](Folder::leaps) of all nodes, whatever has become of their folders.
+    leaps: Vec<(u64, u64)>,
     /// Until when the network may have held up packets for seconds.
     pub(super) delayed_until: u64,
 }
@@ -173,6 +175,7 @@ impl<'a> Judge<'a> {
             act_ids: BTreeSet::new(),
             roamers: BTreeMap::new(),
             ageless_until: 0,
+            leaps: Vec::new(),
             delayed_until: 0,
         }
     }

@@ -30,6 +30,7 @@ impl Judge<'_> {
         let (least, most) = node.folder.clock.unwrap_or((ahead, ahead));
         if ahead > least {
             node.folder.leaps.push((self.now, ahead.abs_diff(least)));
+            self.leaps.extend(node.folder.leaps.last());
             self.outcome.limits.add("clock set while down", 1);
         }
         if ahead < most {
@@ -43,12 +44,11 @@ impl Judge<'_> {
         let message = &self.published[number];
         // A node passes its idea of a message's age on to those that get the message from it.
         let arrived = self.nodes[machine].folder.kept.get(&number).copied().unwrap_or(0);
-        let leaps = self.nodes.iter().enumerate().flat_map(|(place, node)| {
-            node.folder
-                .leaps
-                .iter()
-                .filter(move |it| it.0 >= message.at && (place == machine || it.0 <= arrived))
-        });
+        let own = &self.nodes[machine].folder.leaps;
+        let leaps = self
+            .leaps
+            .iter()
+            .filter(|it| it.0 >= message.at && (it.0 <= arrived || own.contains(it)));
         let error = TOLERANCE_MS + leaps.map(|(_, ms)| ms).sum::<u64>();
         let age = self.scenario.age_ms(machine, message.topic);
         if age.is_some_and(|age| self.now - message.at + error >= age) {

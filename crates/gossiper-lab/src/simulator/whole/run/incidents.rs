@@ -173,7 +173,7 @@ impl Run<'_> {
         let is_early = |it: &Incident| {
             it.machine == place
                 && it.at_ms < stored_at
-                && matches!(it.what, What::Kill | What::PowerLoss)
+                && matches!(it.what, What::Kill | What::PowerLoss | What::Pause | What::HangingDisk)
         };
         let is_known = self.has_disk(place)
             && !self.scenario.incidents.iter().any(is_early)
