@@ -72,7 +72,7 @@ impl Cluster {
 
     fn best_window(&mut self, args: &Args) -> Result<usize> {
         let windows = args.window.map_or(WINDOWS.to_vec(), |window| vec![window]);
-        let tries = windows.into_iter().map(|window| self.measure(window, args.seconds() / 2.0));
+        let tries = windows.into_iter().map(|window| self.measure(window, args.seconds().min(1.0)));
         Ok(by_rate(tries.collect::<Result<_>>()?).last().ok_or("no window")?.window)
     }
 

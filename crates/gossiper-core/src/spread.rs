@@ -75,10 +75,10 @@ impl Node {
     pub(crate) fn own_tree(&self, value: ValueIx) -> Option<OwnTree<'_>> {
         let size = self.store.size(value);
         let name = self.store.name(value).filter(|_| size >= LARGE)?;
-        let (Overlay::Computed(_), Shape::Mesh { run_bytes }) = (&self.overlay, self.shape) else {
+        let (Overlay::Computed(_), Shape::Mesh) = (&self.overlay, self.shape) else {
             return None;
         };
-        Some(OwnTree::new(&self.members, self.streams.id_of(name), run_bytes as usize / size))
+        Some(OwnTree::new(&self.members, self.streams.id_of(name), size))
     }
 
     /// Pushes a value in a message of its own. On the value's first hop, `has_traveled` is false.

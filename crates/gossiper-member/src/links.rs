@@ -18,7 +18,7 @@ use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
 pub use self::output::{Output, Reason};
-use self::sparse::{MESH, MESH_MAX, OLD_MESH_MAX, Sparse};
+use self::sparse::{MESH_MAX, OLD_MESH_MAX, Sparse};
 use crate::greeting::Greeting;
 use crate::members::{Key, Learned, Member, Members};
 use crate::past::Past;
@@ -118,7 +118,7 @@ impl Links {
             compare_after: COMPARE.0,
             outputs: Vec::new(),
             told: BTreeMap::new(),
-            told_shape: MESH,
+            told_shape: Shape::Mesh,
             random: Random(seed),
         };
         links.reshape(now);

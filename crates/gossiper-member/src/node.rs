@@ -19,7 +19,7 @@ use gossiper_core::{
 use crate::codec::DIGEST_MAX;
 use crate::commit::{Backlog, Batch, Committer, Task};
 use crate::links::Event;
-use crate::links::sparse::{MESH, MESH_MAX};
+use crate::links::sparse::MESH_MAX;
 use crate::log::{Log, Source};
 use crate::members::Members;
 use crate::past::{MEMBERS, Past, REQUIRED, SPARSE};
@@ -164,7 +164,7 @@ impl Node {
         if members.clone().count() < MESH_MAX.0 {
             members.for_each(|member| node.on_member(Event::Known(member.number)));
         }
-        node.core.set_shape(MESH);
+
         node
     }
 

@@ -13,6 +13,9 @@ use crate::{NodeId, RumorId};
 /// Rumors from this size on have a tree of their own. Below, the shared tree needs fewer messages.
 pub(crate) const LARGE: usize = 1024;
 
+/// Rumors in a row take the same tree up to about this many bytes, so that they share frames.
+const RUN: usize = 32 * 1024;
+
 /// With more children, a rumor takes fewer hops, and each node needs longer to upload all copies.
 const CHILDREN: usize = 4;
 
@@ -30,10 +33,10 @@ pub(crate) struct OwnTree<'a> {
 }
 
 impl<'a> OwnTree<'a> {
-    /// `in_a_row` rumors take the same tree.
-    pub(crate) fn new(members: &'a Roster, id: RumorId, in_a_row: usize) -> Self {
+    /// `size` is the rumor's size in bytes.
+    pub(crate) fn new(members: &'a Roster, id: RumorId, size: usize) -> Self {
         let mut tree = Self { members, origin: members.place_of(id.origin), first: 0 };
-        let run = id.sequence / in_a_row.max(1) as u64;
+        let run = id.sequence / (RUN / size).max(1) as u64;
         // Rumors that several nodes publish at the same time take different trees.
         let turn = run.wrapping_add(tree.origin.unwrap_or_default() as u64);
         tree.first = (turn % tree.count().max(1) as u64) as usize;
@@ -115,7 +118,7 @@ mod tests {
             count in 1..60_u64,
             origin in 0..70_u64,
             sequence in 1..1_000_u64,
-            in_a_row in 0..32_usize,
+            size in LARGE..2 * RUN,
             suspects in proptest::collection::btree_set((0..60_u64).prop_map(NodeId), 0..10),
         ) {
             let origin = NodeId(origin);
@@ -123,7 +126,7 @@ mod tests {
             let view = Sees(suspects.into_iter().filter(|&suspect| suspect != origin).collect());
             let id = RumorId { origin, incarnation: 1, sequence };
             let roster = Roster::new(NodeId(0), members);
-            let tree = OwnTree::new(&roster, id, in_a_row);
+            let tree = OwnTree::new(&roster, id, size);
             let mut reached = BTreeSet::from([origin]);
             let mut ahead = Vec::from([origin]);
             if origin.0 >= count {

@@ -5,15 +5,12 @@ use crate::NodeId;
 use crate::members::Roster;
 
 /// How a host is connected to the cluster. It only matters for a computed tree.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Shape {
     /// The node's peers are all other members.
-    Mesh {
-        /// Large rumors in a row take the same tree up to about this many bytes, so that they share
-        /// frames. If nodes differ in this, gossip has to bring some of the rumors.
-        run_bytes: u32,
-    },
+    #[default]
+    Mesh,
     /// The node's peers are only some members, and each says which one is its uplink. Large rumors take
     /// the same tree as all others.
     Sparse {
@@ -21,12 +18,6 @@ pub enum Shape {
         /// place. Only nodes before this one count, so there are no cycles.
         uplink: Option<NodeId>,
     },
-}
-
-impl Default for Shape {
-    fn default() -> Self {
-        Self::Mesh { run_bytes: 32 << 10 }
-    }
 }
 
 impl Shape {

@@ -20,9 +20,6 @@ use crate::record::SPARSE;
 pub(crate) const MESH_MAX: (usize, usize) = (64, 80);
 /// A version that needs a full mesh can't join a cluster that has this many members.
 pub(super) const OLD_MESH_MAX: usize = 100;
-/// The shape of a full mesh without earlier versions. With their shorter runs, a lone publisher of
-/// 10 KB messages is about a fifth slower.
-pub(crate) const MESH: Shape = Shape::Mesh { run_bytes: 128 << 10 };
 /// How many children an inner node has. A message then takes at most four hops among 1,641 members.
 const CHILDREN: usize = 40;
 const RINGS: u64 = 2;
@@ -64,8 +61,7 @@ impl Links {
     pub(super) fn shape(&self) -> Shape {
         match &self.sparse {
             Some(sparse) => Shape::Sparse { uplink: sparse.uplink },
-            None if self.links.values().any(|link| link.format < SPARSE) => Shape::default(),
-            None => MESH,
+            None => Shape::Mesh,
         }
     }
 
