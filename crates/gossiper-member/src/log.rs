@@ -43,8 +43,8 @@ pub use values::Summary;
 
 /// How long a subscriber may take to learn that a key has ended. Then it gets all values again.
 const ENDED_FOR_MS: i64 = 600_000;
-/// A subscriber gets a notice at each of the last so many places where messages are missing. If it only
-/// got the last one, it could change nodes before.
+/// How many recent gaps get a notice of their own. With only one notice at the last gap, a subscriber
+/// could change nodes before it gets there.
 const MISSES_MAX: usize = 16;
 /// How many topics a node remembers. Beyond that, it forgets the ones without messages, the longest
 /// unused first. Their subscribers then don't learn that messages have expired.

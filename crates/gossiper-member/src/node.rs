@@ -46,7 +46,7 @@ pub use ways::Answer;
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_secs(10);
 /// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
-/// could be more than a link lets wait.
+/// could overflow a link's queue.
 const GATHERED_MAX: usize = 8;
 
 /// A message with its name, if it has one.

@@ -22,7 +22,7 @@ const PREVIOUS_BYTES: usize = 16;
 /// must know, and then the fields as one byte string. So readers can skip fields.
 const FIELDS: u64 = 1 << 46;
 
-/// Up to which size messages share an allocation, and how many of them.
+/// The largest message that shares an allocation, and the most messages in one.
 const SHARED_MAX: (usize, usize) = (512, 32);
 
 /// The newest format of messages that this version reads. Members tell each other theirs. A message

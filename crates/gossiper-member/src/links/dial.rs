@@ -23,7 +23,7 @@ const DIAL_TIME_MAX: Duration = Duration::from_millis(500);
 /// A member that is away for less than this is probably restarting. It is a guess.
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
-/// All nodes of a large cluster may have the same one to join. While it is down, they wait this much
+/// All nodes of a large cluster may join the same member. While it is down, they wait this much
 /// longer per member.
 const JOIN_DELAY: Duration = Duration::from_millis(100);
 /// How many members a node tries at once that it can't reach, although the others can.
@@ -143,8 +143,8 @@ impl Links {
         self.reshape(now);
     }
 
-    /// In a large cluster, tells the others that a member is down. It may only be out of this node's
-    /// reach and refute that, so this happens ever more rarely. A node that reaches none knows nothing.
+    /// In a large cluster, tells the others that a member is down. Reports back off, because the member
+    /// may be up for everyone else. A node without connections reports nothing.
     pub(super) fn report_down(&mut self, key: Key, now: Instant) {
         if self.is_sparse()
             && !self.links.is_empty()

@@ -34,11 +34,16 @@ impl Node {
     ) {
         let query = self.next_query();
         self.reach.queries.insert(query, (id, holders));
-        if count <= self.peers.len() + 1 {
-            // The others are only asked if the peers don't answer soon.
-            self.ask_peers(&Packet::Ask { query, id });
+        // If there are enough peers, the other members are only asked when those don't answer soon.
+        self.send_query(query, id, count > self.peers.len() + 1);
+    }
+
+    fn send_query(&mut self, query: u64, id: RumorId, asks_all: bool) {
+        let question = Packet::Ask { query, id };
+        if asks_all {
+            self.ask_members(question);
         } else {
-            self.ask_members(Packet::Ask { query, id });
+            self.ask_peers(&question);
         }
         self.on_ask(self.me, query, id);
     }
@@ -47,12 +52,7 @@ impl Node {
     pub(super) fn ask_again(&mut self) {
         self.reach.queries.retain(|_, (_, holders)| !holders.is_closed());
         for (query, (id, _)) in self.reach.queries.clone() {
-            if query <= self.reach.overdue {
-                self.ask_members(Packet::Ask { query, id });
-            } else {
-                self.ask_peers(&Packet::Ask { query, id });
-            }
-            self.on_ask(self.me, query, id);
+            self.send_query(query, id, query <= self.reach.overdue);
         }
         self.reach.overdue = self.last_query;
     }

@@ -14,6 +14,8 @@ use crate::record::Packet;
 
 /// How long a node remembers a question. A stalled peer can bring it again much later.
 const ROUTE_TIME: Duration = Duration::from_secs(600);
+/// After this time, a lower incarnation counts as new, because its member may have been restored.
+const RESTORED_AFTER: Duration = Duration::from_secs(10);
 /// How long answers wait for others. One by one, a thousand would overflow a peer's queue.
 const GATHER_TIME: Duration = Duration::from_millis(2);
 
@@ -59,10 +61,9 @@ impl Node {
         number: (u64, u64),
         question: Box<Packet>,
     ) {
-        // A restored member can have a lower incarnation than before.
         let is_later = |it: &Route| {
             it.number >= number
-                && (it.number.0 == number.0 || self.now.at - it.since < ROUTE_TIME / 60)
+                && (it.number.0 == number.0 || self.now.at - it.since < RESTORED_AFTER)
         };
         if origin == self.me || self.relay.routes.get(&origin).is_some_and(is_later) {
             return;

@@ -2,7 +2,7 @@
 //!
 //! That peer may have a shorter retention, a wrong clock, or a full disk. So the node first asks all
 //! members whether they still have any of these messages. In a large cluster, it begins with its peers,
-//! and of the others, only those answer that have some.
+//! and other members answer only if they have some.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -48,7 +48,7 @@ struct Round {
     asked: BTreeMap<NodeId, Instant>,
     answered: BTreeSet<NodeId>,
     has_evicted: bool,
-    /// When it went to the members that are no peers.
+    /// When it went to the members that aren't peers.
     flooded: Option<Instant>,
 }
 
