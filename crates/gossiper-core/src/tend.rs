@@ -208,6 +208,14 @@ impl Node {
             let has_budget = self.has_budget();
             if has_budget {
                 self.speak(peer, due, around);
+                for _ in 1..around.rates.frames {
+                    let has_more =
+                        self.links.get(&peer).is_some_and(|it| it.owes_values() && !it.is_busy());
+                    if due != Due::Values || !has_more {
+                        break;
+                    }
+                    self.speak(peer, due, around);
+                }
             }
             has_budget
         })

@@ -18,12 +18,16 @@ use crate::streams::{Lacking, StreamId, by_id};
 use crate::{Frame, Instant, NodeId, Rumor, RumorId, StreamDigest};
 
 /// Bounds for the bytes in flight. A frame has a quarter of them, or half of the least.
-const WINDOW_MIN: usize = 24 << 10;
+const WINDOW_MIN: usize = 16 << 10;
 const WINDOW_MAX: usize = 8 << 20;
 const WINDOW_START: usize = 128 << 10;
 /// The window settles where round trips take this much longer than the fastest one. A new value
 /// travels half of a round trip, so it is delayed by less than its usual time.
 const DELAY: f64 = 1.4;
+/// A round trip below this consists mostly of the work for its own window, so an average would justify
+/// any window. A single such trip can be the fastest one.
+const SHORT_TRIP: Duration = Duration::from_millis(5);
+
 /// Round trips also vary for other reasons. A window of up to this many bytes per millisecond, and
 /// at most a full frame, doesn't count as the cause of a delay.
 const BYTES_PER_MS_MIN: usize = 4 << 10;
@@ -79,6 +83,9 @@ impl Transfer {
                 if self.window < harmless.min(FRAME_BYTES_MAX) { self.slow_answers + 1 } else { 0 };
             if trip < self.fastest || self.slow_answers > SLOW_ANSWERS_MAX {
                 self.fastest = trip;
+            }
+            if sample < SHORT_TRIP {
+                self.fastest = self.fastest.min(sample);
             }
             let bytes: usize = self.in_flight.drain(..=last).map(|frame| frame.2).sum();
             let change = bytes as f64 * (DELAY * self.fastest.div_duration_f64(sample) - 1.0);

@@ -23,7 +23,7 @@ pub(crate) enum Due {
     Probe,
 }
 
-/// The delays that all links of a node share. They scale with its settings.
+/// The delays and limits that all links of a node share. They scale with its settings.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rates {
     /// How long an acknowledgement waits for a frame to ride on after the last frame has arrived.
@@ -36,6 +36,9 @@ pub(crate) struct Rates {
     timeout: Duration,
     /// How much longer than usual a round trip may take before the link keeps less in flight.
     pub(super) queueing: Duration,
+    /// How many frames a batch of values may take. A neighbor forwards only whole frames, so on narrow
+    /// links, long ones keep the nodes behind it idle. Where each message counts, it takes one.
+    pub(crate) frames: usize,
 }
 
 impl Rates {
@@ -47,6 +50,7 @@ impl Rates {
             ack_delay_max: timeout.saturating_mul(4),
             reorder: timeout / 10,
             queueing: timeout / 5,
+            frames: if config.only_frames { 8 } else { 1 },
             timeout,
         }
     }

@@ -428,7 +428,8 @@ impl Link {
         let (mut values, mut bytes) = (Vec::new(), 0);
         while let Some(&value) = out.owed.first().filter(|_| out.flow.has_room(bytes)) {
             let size = size(value);
-            let is_full = values.len() == FRAME_RUMORS_MAX || bytes + size > FRAME_BYTES_MAX;
+            let is_full = values.len() == FRAME_RUMORS_MAX
+                || bytes + size > FRAME_BYTES_MAX / around.rates.frames;
             if is_full && !values.is_empty() {
                 break;
             }
