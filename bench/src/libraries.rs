@@ -71,7 +71,10 @@ impl Cluster {
     }
 
     fn best_window(&mut self, args: &Args) -> Result<usize> {
-        let windows = args.window.map_or(WINDOWS.to_vec(), |window| vec![window]);
+        // The first load finds the connections cold, and a single try is noisy.
+        let windows = args
+            .window
+            .map_or(WINDOWS.repeat(if args.full { 2 } else { 1 }), |window| vec![window]);
         let tries = windows.into_iter().map(|window| self.measure(window, args.seconds().min(1.0)));
         Ok(by_rate(tries.collect::<Result<_>>()?).last().ok_or("no window")?.window)
     }

@@ -5,12 +5,11 @@ use std::{env, fs};
 
 use clap::ValueEnum;
 use gossiper_net::{Builder, Gossiper, Retention, Secret, Since, Topic};
-use iroh::EndpointAddr;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::meter::{disk_bytes, peak_megabytes, stopwatch};
-use crate::{Result, network};
+use crate::{Result, bare_iroh, network};
 
 const MILLION: usize = 1_000_000;
 const MEMBERS: u16 = 100;
@@ -33,6 +32,8 @@ pub(crate) enum Task {
     JoinIroh,
     /// 16 bare iroh endpoints send 10 KB at a time, without any protocol
     StreamIroh,
+    /// Two bare iroh endpoints keep only two messages of 10 KB in flight, at 100 Mbit/s
+    PaceIroh,
 }
 
 /// Runs each task in a process of its own. A start takes two, so that its memory is that of a start.
@@ -55,7 +56,7 @@ pub(crate) fn all(tasks: &[Task]) -> Result {
 }
 
 pub(crate) fn one(task: Task) -> Result {
-    network::set_up(if task == Task::CatchUpNarrow { 100 } else { 0 })?;
+    network::set_up(if matches!(task, Task::CatchUpNarrow | Task::PaceIroh) { 100 } else { 0 })?;
     let runtime = tokio::runtime::Runtime::new()?;
     runtime.block_on(async {
         match task {
@@ -64,18 +65,19 @@ pub(crate) fn one(task: Task) -> Result {
             Task::CatchUp => catch_up(MILLION, 100).await,
             Task::CatchUpNarrow => catch_up(10_000, 10_000).await,
             Task::Join => join().await,
-            Task::JoinIroh => join_iroh().await,
-            Task::StreamIroh => stream_iroh().await,
+            Task::JoinIroh => bare_iroh::mesh(MEMBERS).await,
+            Task::StreamIroh => bare_iroh::full_streams().await,
+            Task::PaceIroh => bare_iroh::paced_stream().await,
         }
     })?;
     std::process::exit(0)
 }
 
-fn secret() -> Secret {
+pub(crate) fn secret() -> Secret {
     "07".repeat(32).parse().expect("it is a secret")
 }
 
-fn host(number: u16) -> String {
+pub(crate) fn host(number: u16) -> String {
     format!("127.0.0.1:{}", 41_000 + number)
 }
 
@@ -172,6 +174,7 @@ async fn delay(from: &Gossiper, to: &Gossiper, goes_on: impl Fn(usize) -> bool) 
 
 /// Publishing counts with one receiver, like catching up. New messages come from that second node.
 async fn catch_up(count: usize, bytes: usize) -> Result {
+    const SINGLES: usize = 500;
     let (first, second) = (start(0, durable(0)).await?, start(1, durable(1)).await?);
     second.caught_up().await?;
     let time = stopwatch();
@@ -180,6 +183,10 @@ async fn catch_up(count: usize, bytes: usize) -> Result {
         first.topic("t").publish(vec![7; bytes]).await?.reached(2).await?;
     }
     let (publishing, time) = (time().1 * 1e6 / count as f64, stopwatch());
+    for _ in 0..SINGLES {
+        first.topic("t").publish(vec![7; bytes]).await?.reached(2).await?;
+    }
+    let (singly, count, time) = (time().1 * 1e6 / SINGLES as f64, count + SINGLES, stopwatch());
     let new = start(2, durable(2)).await?;
     let has = || new.topics().find(|topic| &*topic.name == "t").map_or(0, |topic| topic.messages);
     while has() == 0 {
@@ -192,7 +199,7 @@ async fn catch_up(count: usize, bytes: usize) -> Result {
         (delay(&second, &new, |done| done < 100).await?, (count * bytes * 8) as f64 / 1e6);
     println!(
         "catching up on {count} x {bytes} B: {seconds:.1} s, {:.0} Mbit/s; {cpu:.1} us of CPU each, publishing \
-         {publishing:.1}; new messages take {meanwhile:.1} ms, usually {usual:.1}",
+         {publishing:.1} in groups and {singly:.0} singly; new messages take {meanwhile:.1} ms, usually {usual:.1}",
         mbit / seconds
     );
     Ok(())
@@ -212,74 +219,5 @@ async fn join() -> Result {
     }
     let (seconds, cpu) = time();
     println!("{MEMBERS} nodes know each other: {seconds:.1} s, {cpu:.1} s of CPU");
-    std::process::exit(0)
-}
-
-/// The connections of a full mesh, with nothing on them.
-async fn join_iroh() -> Result {
-    let (time, mut endpoints, mut tasks) = (stopwatch(), Vec::new(), JoinSet::new());
-    for number in 0..MEMBERS {
-        endpoints.push(
-            gossiper_net::endpoint(secret().key_for(&host(number)), host(number).parse()?).await?,
-        );
-    }
-    endpoints.iter().for_each(|endpoint| endpoint.set_alpns(vec![b"bench".to_vec()]));
-    for number in 0..endpoints.len() {
-        let (dialer, others) = (endpoints[number].clone(), endpoints[number + 1..].to_vec());
-        tasks.spawn(async move {
-            let mut connections = Vec::new();
-            for other in others {
-                let to = EndpointAddr::new(other.id()).with_ip_addr(other.bound_sockets()[0]);
-                let accept = async { other.accept().await.expect("it is open").await };
-                let (dialed, accepted) = tokio::join!(dialer.connect(to, b"bench"), accept);
-                connections.push((dialed.expect("it connects"), accepted.expect("it connects")));
-            }
-            connections
-        });
-    }
-    let (_connections, (seconds, cpu)) = (tasks.join_all().await, time());
-    println!(
-        "{MEMBERS} bare iroh endpoints connect to each other: {seconds:.1} s, {cpu:.1} s of CPU"
-    );
-    std::process::exit(0)
-}
-
-/// The most that any library on iroh can deliver: 16 streams that are always full.
-async fn stream_iroh() -> Result {
-    const COUNT: usize = 8_000;
-    let (mut endpoints, mut tasks) = (Vec::new(), JoinSet::<Result>::new());
-    for number in 0..16 {
-        endpoints.push(
-            gossiper_net::endpoint(secret().key_for(&host(number)), host(number).parse()?).await?,
-        );
-    }
-    let time = stopwatch();
-    for (from, other) in endpoints.iter().zip(endpoints.iter().cycle().skip(1)) {
-        other.set_alpns(vec![b"bench".to_vec()]);
-        let to = EndpointAddr::new(other.id()).with_ip_addr(other.bound_sockets()[0]);
-        let accept = async { other.accept().await.expect("it is open").await };
-        let (dialed, accepted) = tokio::join!(from.connect(to, b"bench"), accept);
-        let (dialed, accepted) = (dialed?, accepted?);
-        accepted.set_receive_window((4_u32 << 20).into());
-        tasks.spawn(async move {
-            let mut chunks = vec![bytes::Bytes::from_static(&[7; 10_000]); COUNT];
-            dialed.open_uni().await?.write_all_chunks(&mut chunks).await?;
-            dialed.closed().await;
-            Ok(())
-        });
-        tasks.spawn(async move {
-            let (mut stream, mut buffer) = (accepted.accept_uni().await?, vec![0; 64 << 10]);
-            while stream.read(&mut buffer).await?.is_some() {}
-            accepted.close(0_u8.into(), b"");
-            Ok(())
-        });
-    }
-    tasks.join_all().await.into_iter().collect::<Result>()?;
-    let ((seconds, cpu), count) = (time(), (COUNT * endpoints.len()) as f64);
-    println!(
-        "bare iroh streams: {:.0} x 10000 B per second, {:.0} us of CPU each",
-        count / seconds,
-        cpu * 1e6 / count
-    );
     std::process::exit(0)
 }

@@ -3,6 +3,7 @@
 //! Every cluster runs in a network namespace, so that it counts only its own traffic, and each node's
 //! bandwidth can be limited. The subjects take turns, because a machine's speed varies.
 
+mod bare_iroh;
 mod gossiper;
 mod iroh_gossip;
 mod ledger;
