@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossiper_member::store::{Disk, Read, end_of, is_in_use};
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{Access, FallocateFlags, access, fallocate};
 use rustix::io::retry_on_intr;
 
 use crate::backup;
@@ -167,7 +167,11 @@ impl Disk for Folder {
         let opened = self.file(file)?;
         sync_file(&opened)?;
         // A deleted file still takes writes. Some file systems don't count links.
-        if opened.metadata()?.nlink() == 0 && self.list()?.iter().all(|it| it.0 != file) {
+        // After a call of `metadata`, Linux stores the exact time of the next write, which slows its sync.
+        if access(self.path(file), Access::EXISTS).is_err()
+            && opened.metadata()?.nlink() == 0
+            && self.list()?.iter().all(|it| it.0 != file)
+        {
             return Err(io::Error::other(
                 "files of the log were deleted, and their messages are lost",
             ));
