@@ -14,7 +14,7 @@ use crate::ranges::stream_of;
 use crate::record::Record;
 use crate::retention::Retentions;
 use crate::starts::Starts;
-use crate::store::{self, Place, Read};
+use crate::store::{self, Place, Read, Span};
 use crate::time::Now;
 
 mod cursor;
@@ -193,6 +193,24 @@ impl Log {
         }
     }
 
+    /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
+    /// memory. Errors are left to that.
+    pub fn read_ahead<'a>(&self, found: impl Iterator<Item = &'a mut Found>) {
+        let Some(disk) = &self.0.disk else { return };
+        let mut on_disk = Vec::from_iter(found.filter_map(|found| match *found {
+            Found::Disk { place, .. } => Some((place, found)),
+            Found::Memory(_) => None,
+        }));
+        for run in on_disk.chunk_by_mut(|it, next| it.0.is_just_before(next.0)) {
+            let Ok(span) = Span::read(&**disk, run[0].0, run[run.len() - 1].0) else { continue };
+            for (place, found) in run {
+                if let Ok(Entry { id, record, .. }) = span.entry(*place).and_then(Entry::decode) {
+                    **found = Found::Memory(Stored { id, record });
+                }
+            }
+        }
+    }
+
     /// Whether a message from this node's application is stored.
     pub fn is_stored(&self, place: usize) -> bool {
         let index = self.lock();
@@ -203,6 +221,12 @@ impl Log {
     pub fn end(&self) -> (Arc<Starts>, u64) {
         let index = self.lock();
         (index.starts.clone(), index.newest)
+    }
+
+    /// Whether this log has given out a position.
+    pub fn knows(&self, start: u32, offset: u64) -> bool {
+        let index = self.lock();
+        offset <= index.newest && start == index.starts.number(offset)
     }
 
     /// Replaces the starts. Returns them without those that are no longer needed.
@@ -218,7 +242,8 @@ impl Log {
     }
 
     /// Reads what [`look`](Self::look) has found. This can wait for the disk.
-    pub fn load_all(&self, found: Vec<(u64, Found)>) -> io::Result<Next> {
+    pub fn load_all(&self, mut found: Vec<(u64, Found)>) -> io::Result<Next> {
+        self.read_ahead(found.iter_mut().map(|(_, found)| found));
         let mut messages = Vec::with_capacity(found.len());
         for (position, found) in found {
             match self.load(found) {

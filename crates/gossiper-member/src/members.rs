@@ -347,7 +347,11 @@ impl Members {
     pub fn expire(&mut self, now: Instant) -> Vec<Member> {
         let is_gone = |entry: &Entry, time| !entry.is_connected && now >= entry.since + time;
         self.by_name.retain(|_, entry| !(entry.member.has_left && is_gone(entry, FORGOTTEN_AFTER)));
-        self.remove(|status| now >= status.since + REMOVED_AFTER, now)
+        // The news of a rename can lose against a version that this node has never seen.
+        let me = self.me().clone();
+        let is_old_name =
+            |it: &Member| me.former.contains(&it.number) && it.addresses == me.addresses;
+        self.remove(|it| now >= it.since + REMOVED_AFTER || is_old_name(it.member), now)
     }
 
     /// Removes some of the unreachable members. Returns their records, which the others should get.

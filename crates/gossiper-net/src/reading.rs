@@ -79,7 +79,7 @@ impl Reading {
 
 /// The messages that the core has at these places. Those that have expired are `None`.
 pub(crate) async fn records(log: &Log, places: &[usize]) -> Vec<io::Result<Option<Record>>> {
-    let found = log.find(places);
+    let mut found = log.find(places);
     let load = |log: &Log, found: Option<Found>| match found {
         Some(found) => Ok(log.load(found)?.map(|stored| stored.record)),
         None => Ok(None),
@@ -88,7 +88,10 @@ pub(crate) async fn records(log: &Log, places: &[usize]) -> Vec<io::Result<Optio
         return found.into_iter().map(|found| load(log, found)).collect();
     }
     let log = log.clone();
-    let load = move || found.into_iter().map(|found| load(&log, found)).collect();
+    let load = move || {
+        log.read_ahead(found.iter_mut().flatten());
+        found.into_iter().map(|found| load(&log, found)).collect()
+    };
     // This only fails when the application ends.
     in_background(load).await.unwrap_or_default()
 }

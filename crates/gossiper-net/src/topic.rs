@@ -209,7 +209,7 @@ impl Topic {
     ) -> Result<impl Iterator<Item = io::Result<Message>>, SubscribeError> {
         let (log, names) = (&self.gossiper.0.log, self.gossiper.names());
         let (starts, newest) = log.end();
-        if before.is_some_and(|it| it.offset > newest || it.start != starts.number(it.offset)) {
+        if before.is_some_and(|it| !log.knows(it.start, it.offset)) {
             return Err(SubscribeError::UnknownPosition);
         }
         let first = log.look_back(&self.name, before.map_or(newest + 1, |it| it.offset));

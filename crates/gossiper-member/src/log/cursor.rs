@@ -90,9 +90,8 @@ impl Cursor {
                 cursor.ready.push_back(Yield::Restarted)
             }
             Begin::After(bookmark) => {
-                cursor.foreign = Some(bookmark).filter(|it| !cursor.knows(it));
-                let may_skip_unread = cursor.foreign.is_some()
-                    && cursor.view.covered.values().any(|&id| cursor.log.sources().is_behind(id));
+                cursor.foreign = Some(bookmark).filter(|it| !cursor.log.knows(it.start, it.offset));
+                let may_skip_unread = cursor.foreign.is_some() && cursor.may_skip_unread(newest);
                 cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(0)));
             }
             Begin::Latest => cursor.view.wants = Wants::Newest(newest),
@@ -112,15 +111,17 @@ impl Cursor {
         cursor
     }
 
-    /// Whether the position of a bookmark is one of this log.
-    pub fn knows(&self, bookmark: &Bookmark) -> bool {
-        let (starts, newest) = self.log.end();
-        bookmark.offset <= newest && bookmark.start == starts.number(bookmark.offset)
+    /// Whether the log knows too little of a publisher to tell which of its messages were read elsewhere.
+    fn may_skip_unread(&self, newest: u64) -> bool {
+        let shown = self.log.frontier(&self.view.selection, newest);
+        let mut covered = self.view.covered.iter();
+        covered
+            .any(|(origin, &id)| self.log.sources().lacks_any(shown.get(origin).map(|it| it.1), id))
     }
 
     /// Leaves out everything that a bookmark covers. Returns whether the log can use it.
     pub fn skip(&mut self, bookmark: &Bookmark) -> bool {
-        let is_known = self.knows(bookmark);
+        let is_known = self.log.knows(bookmark.start, bookmark.offset);
         self.after = self.after.max(if is_known { bookmark.offset } else { 0 });
         (self.starts, self.foreign, self.frontier) = (self.log.end().0, None, None);
         let covered = bookmark.read.iter().flat_map(|read| {

@@ -7,9 +7,9 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::sync::Arc;
 use std::time::Instant;
+use std::{iter, mem};
 
 use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId};
@@ -127,11 +127,19 @@ impl Sources {
         }
     }
 
-    /// Whether only earlier streams of a message's publisher are known. Then [`precedes`](Self::precedes)
-    /// can't tell whether it was restored in between.
-    pub fn is_behind(&self, id: RumorId) -> bool {
-        let last = self.known.range((id.origin, 0)..=(id.origin, u64::MAX)).next_back();
-        last.is_some_and(|(&stream, source)| stream < stream_of(id) && source.previous.is_some())
+    /// Whether the source of a stream is unknown that lies between a publisher's last `shown` message and
+    /// a later one. Then [`precedes`](Self::precedes) can't tell whether it was restored in between.
+    pub fn lacks_any(&self, shown: Option<RumorId>, later: RumorId) -> bool {
+        let before = |&stream: &StreamId| {
+            let incarnation = self.previous(stream)?.incarnation;
+            (1..stream.1).contains(&incarnation).then_some((stream.0, incarnation))
+        };
+        let streams = iter::successors(Some(stream_of(later)), before);
+        streams.take_while(|&it| Some(it) > shown.map(stream_of)).any(|stream| {
+            let last = self.known.range((stream.0, 0)..=stream).next_back();
+            // Publishers of earlier versions never say what a stream follows.
+            last.is_some_and(|(&known, source)| known < stream && source.previous.is_some())
+        })
     }
 
     /// The source of a stream, for a packet.

@@ -168,16 +168,35 @@ fn damaged(Place { file, start, .. }: Place) -> io::Error {
 
 /// Like [`read`], but returns errors of the device as they are. It may succeed later.
 pub(super) fn read_exact(disk: &dyn Read, place: Place) -> io::Result<Bytes> {
-    // The file could be reused at any moment. As the header is read first, an entry that is already
-    // overwritten doesn't match it.
-    let header = FileHeader::read(disk, place.file)?;
-    let header =
-        header.filter(|header| header.number == place.file).ok_or_else(|| damaged(place))?;
-    let mut bytes = vec![0; place.len as usize];
-    disk.read(place.file, place.start, &mut bytes)?;
-    let (sum, content) = bytes.split_first_chunk().ok_or_else(|| damaged(place))?;
-    if u32::from_le_bytes(*sum) != checksum(header.salt, place.start, [content]) {
-        return Err(damaged(place));
+    Span::read(disk, place, place)?.entry(place)
+}
+
+/// The bytes of a file from one entry to another.
+pub struct Span {
+    salt: u32,
+    start: u32,
+    bytes: Bytes,
+}
+
+impl Span {
+    pub fn read(disk: &dyn Read, first: Place, last: Place) -> io::Result<Self> {
+        // The file could be reused at any moment. As the header is read first, an entry that is already
+        // overwritten doesn't match it.
+        let header = FileHeader::read(disk, first.file)?;
+        let header = header.filter(|it| it.number == first.file).ok_or_else(|| damaged(first))?;
+        let mut bytes = vec![0; (last.start - first.start + last.len) as usize];
+        disk.read(first.file, first.start, &mut bytes)?;
+        Ok(Self { salt: header.salt, start: first.start, bytes: bytes.into() })
     }
-    Ok(Bytes::from(bytes).slice(ENTRY_HEADER as usize..))
+
+    /// The head and the body of one of its entries. They don't keep the memory of the others.
+    pub fn entry(&self, place: Place) -> io::Result<Bytes> {
+        let bytes = &self.bytes[(place.start - self.start) as usize..][..place.len as usize];
+        let (sum, content) = bytes.split_first_chunk().ok_or_else(|| damaged(place))?;
+        if u32::from_le_bytes(*sum) != checksum(self.salt, place.start, [content]) {
+            return Err(damaged(place));
+        }
+        let (entry, is_alone) = (&bytes[ENTRY_HEADER as usize..], bytes.len() == self.bytes.len());
+        Ok(if is_alone { self.bytes.slice_ref(entry) } else { Bytes::copy_from_slice(entry) })
+    }
 }

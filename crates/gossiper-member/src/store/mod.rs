@@ -19,10 +19,10 @@ mod load;
 mod tidy;
 
 pub use disk::{Disk, Read};
-pub use entry::read;
 use entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, put_trailer,
 };
+pub use entry::{Span, read};
 pub use load::{end_of, is_in_use};
 
 /// The kind of notes. The store's users have the kinds from 16. A reader skips unknown kinds below
@@ -49,6 +49,12 @@ pub struct Place {
 }
 
 impl Place {
+    /// Whether it is cheaper to read both entries and the bytes between them than to read twice.
+    pub fn is_just_before(self, next: Self) -> bool {
+        self.file == next.file
+            && next.start.checked_sub(self.start + self.len).is_some_and(|gap| gap <= 512)
+    }
+
     /// How many bytes the head and the body have.
     pub fn content_len(self) -> u32 {
         self.len.saturating_sub(ENTRY_HEADER)

@@ -160,8 +160,8 @@ impl Process {
     /// Subscribes after a position, and reads all there is.
     pub(crate) fn read(&self, topic: usize, position: &mut Option<Position>) -> Vec<Item> {
         let (log, topic, mut items) = (&self.storage.log, topic_name(topic), Vec::new());
-        let (starts, newest) = log.end();
-        if position.take_if(|(start, at)| *at > newest || *start != starts.number(*at)).is_some() {
+        let starts = log.end().0;
+        if position.take_if(|(start, at)| !log.knows(*start, *at)).is_some() {
             items.push(Item::UnknownPosition);
         }
         loop {

@@ -38,7 +38,7 @@ pub(crate) struct Segment {
     /// Its place in the stream, from 1.
     number: u64,
     size: usize,
-    /// If packets take several parts, the last one has all their bytes, which saves copying.
+    /// If a packet takes several parts, the last one has all its bytes, which saves copying.
     bytes: Bytes,
     /// Everything before this has arrived.
     acked: u64,
@@ -226,23 +226,27 @@ impl Wire {
         traffic: &mut Traffic,
         complete: &mut impl FnMut(&mut Packet, &mut Encoder, &mut Vec<u8>),
     ) {
-        let mut out = Vec::new();
+        let (mut out, mut ends) = (Vec::new(), vec![0]);
         while self.encoder.len(&out) < WINDOW.1
             && let Some(mut packet) = self.queue.pop_front()
         {
             self.queue_bytes -= size(&packet);
             complete(&mut packet, &mut self.encoder, &mut out);
+            let start = self.encoder.len(&out);
             if self.encoder.encode(&packet, &mut out) {
+                // The encoder leaves out huge messages that the stream has carried before.
+                traffic.message_bytes += size(&packet).min(self.encoder.len(&out) - start) as u64;
                 count(&packet, traffic);
             }
+            ends.extend([start, self.encoder.len(&out)]);
         }
-        let bytes: Bytes = self.encoder.take(&mut out).concat().into();
-        traffic.bytes += bytes.len() as u64;
-        let mut rest = bytes.len();
-        while rest > 0 {
-            let size = rest.min(self.window_max / 8).min(WINDOW.0);
-            rest -= size;
-            let bytes = if rest == 0 { bytes.clone() } else { Bytes::new() };
+        let all: Bytes = self.encoder.take(&mut out).concat().into();
+        traffic.bytes += all.len() as u64;
+        let whole = |upto| ends[ends.partition_point(|&end| end <= upto) - 1];
+        let size_max = (self.window_max / 8).min(WINDOW.0);
+        for start in (0..all.len()).step_by(size_max) {
+            let size = size_max.min(all.len() - start);
+            let bytes = all.slice(whole(start)..whole(start + size));
             self.unsent.push_back(Segment { number: self.next, size, bytes, acked: 0 });
             self.next += 1;
         }
@@ -250,7 +254,6 @@ impl Wire {
 }
 
 fn count(packet: &Packet, traffic: &mut Traffic) {
-    traffic.message_bytes += size(packet) as u64;
     match packet {
         Packet::Members(members) => {
             traffic.member_packets += 1;
