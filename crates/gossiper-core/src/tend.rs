@@ -5,7 +5,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::link::{Due, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
+use crate::link::{Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
 use crate::node::Node;
 use crate::overlay::{Overlay, Place, View, sparse_place};
 use crate::peers::{Peers, Speaks};
@@ -206,19 +206,25 @@ impl Node {
     fn speak_to_all(&mut self, due: Vec<(NodeId, Due)>, around: &Surroundings) -> bool {
         due.into_iter().all(|(peer, due)| {
             let has_budget = self.has_budget();
-            if has_budget {
+            if has_budget && due == Due::Values && self.config.only_frames {
+                self.send_batch(peer, around);
+            } else if has_budget {
                 self.speak(peer, due, around);
-                for _ in 1..around.rates.frames {
-                    let has_more =
-                        self.links.get(&peer).is_some_and(|it| it.owes_values() && !it.is_busy());
-                    if due != Due::Values || !has_more {
-                        break;
-                    }
-                    self.speak(peer, due, around);
-                }
             }
             has_budget
         })
+    }
+
+    /// Sends a neighbor as many short frames as a long one would fill.
+    fn send_batch(&mut self, peer: NodeId, around: &Surroundings) {
+        let end = self.link(peer).bytes_in_flight() + FRAME_BYTES_MAX;
+        while let link = self.link(peer)
+            && link.owes_values()
+            && !link.is_busy()
+            && link.bytes_in_flight() < end
+        {
+            self.speak(peer, Due::Values, around);
+        }
     }
 
     /// Returns when the next link needs attention.

@@ -84,7 +84,7 @@ impl Transfer {
             if trip < self.fastest || self.slow_answers > SLOW_ANSWERS_MAX {
                 self.fastest = trip;
             }
-            if sample < SHORT_TRIP {
+            if sample < SHORT_TRIP && trip < 4 * SHORT_TRIP {
                 self.fastest = self.fastest.min(sample);
             }
             let bytes: usize = self.in_flight.drain(..=last).map(|frame| frame.2).sum();

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use super::{Link, PLAIN_MAX, Rtt};
+use super::{FRAME_BYTES_MAX, Link, PLAIN_MAX, Rtt};
 use crate::{Config, Instant, Summary};
 
 /// The longest time between two comparisons that change nothing. A guess.
@@ -36,9 +36,9 @@ pub(crate) struct Rates {
     timeout: Duration,
     /// How much longer than usual a round trip may take before the link keeps less in flight.
     pub(super) queueing: Duration,
-    /// How many frames a batch of values may take. A neighbor forwards only whole frames, so on narrow
-    /// links, long ones keep the nodes behind it idle. Where each message counts, it takes one.
-    pub(crate) frames: usize,
+    /// How many bytes of payload a frame has at most. A neighbor forwards only whole frames, so on narrow
+    /// links, long ones keep the nodes behind it idle. Maelstrom counts messages, so there they are long.
+    pub(super) frame_bytes: usize,
 }
 
 impl Rates {
@@ -50,7 +50,7 @@ impl Rates {
             ack_delay_max: timeout.saturating_mul(4),
             reorder: timeout / 10,
             queueing: timeout / 5,
-            frames: if config.only_frames { 8 } else { 1 },
+            frame_bytes: if config.only_frames { 32 << 10 } else { FRAME_BYTES_MAX },
             timeout,
         }
     }

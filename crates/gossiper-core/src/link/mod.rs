@@ -167,6 +167,10 @@ impl Link {
         self.out.awaited + self.plain.len()
     }
 
+    pub(crate) fn bytes_in_flight(&self) -> usize {
+        self.out.flow.bytes
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
         !self.out.owed.is_empty() && !self.out.flow.has_room(0)
     }
@@ -428,8 +432,8 @@ impl Link {
         let (mut values, mut bytes) = (Vec::new(), 0);
         while let Some(&value) = out.owed.first().filter(|_| out.flow.has_room(bytes)) {
             let size = size(value);
-            let is_full = values.len() == FRAME_RUMORS_MAX
-                || bytes + size > FRAME_BYTES_MAX / around.rates.frames;
+            let is_full =
+                values.len() == FRAME_RUMORS_MAX || bytes + size > around.rates.frame_bytes;
             if is_full && !values.is_empty() {
                 break;
             }

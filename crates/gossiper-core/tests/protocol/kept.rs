@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use gossiper_core::{Config, Input, Instant, Node, NodeId, Payload, RumorId, Strategy, Topology};
+use gossiper_core::{
+    Config, Input, Instant, Message, Node, NodeId, Outbox, Output, Payload, RumorId, Strategy,
+    Topology,
+};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
@@ -316,4 +319,20 @@ fn nodes_agree_whatever_they_have_forgotten() {
         let sent = messages_in(&mut cluster, 100);
         assert!(sent <= count * 20, "seed {seed}: {sent} messages at rest");
     }
+}
+
+#[test]
+fn a_batch_of_large_payloads_leaves_in_short_frames() {
+    let config = Config { only_frames: true, strategy: Strategy::Tree, ..Config::default() };
+    let mut node = Node::new(NodeId(0), &[NodeId(1)], config, 1, 1, Instant::START);
+    let mut outbox = Outbox::default();
+    for _ in 0..10 {
+        node.gather(Instant::START, Input::Broadcast(Payload::kept(10_000)), &mut outbox);
+    }
+    node.handle(Instant::START, Input::Wakeup, &mut outbox);
+    let lengths = outbox.drain().filter_map(|output| match output {
+        Output::Send { message: Message::Frame(frame), .. } => Some(frame.rumors.len()),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(lengths), [3, 3, 3, 1]);
 }
