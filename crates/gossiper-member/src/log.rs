@@ -391,6 +391,13 @@ impl Log {
         topics.map(|(name, topic)| (name.clone(), topic.removed)).collect()
     }
 
+    /// The position and the id of each publisher's last removed message in a topic.
+    pub fn last_removed(&self, topic: &str) -> Vec<(u64, RumorId)> {
+        let index = self.lock();
+        let origins = index.topics.get(topic).into_iter().flat_map(|topic| &topic.origins.0);
+        origins.filter_map(|origin| origin.removed).collect()
+    }
+
     /// After a restart: the highest offset in use, which may belong to no message.
     pub fn set_newest(&self, newest: u64) {
         self.lock().newest = newest;

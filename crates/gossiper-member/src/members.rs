@@ -347,10 +347,13 @@ impl Members {
     pub fn expire(&mut self, now: Instant) -> Vec<Member> {
         let is_gone = |entry: &Entry, time| !entry.is_connected && now >= entry.since + time;
         self.by_name.retain(|_, entry| !(entry.member.has_left && is_gone(entry, FORGOTTEN_AFTER)));
-        // The news of a rename can lose against a version that this node has never seen.
+        // The news of a rename can lose against a version that this node has never seen. No other
+        // node can run at its addresses, unless those are only relays.
         let me = self.me().clone();
-        let is_old_name =
-            |it: &Member| me.former.contains(&it.number) && it.addresses == me.addresses;
+        let is_direct = me.addresses.iter().any(|address| !address.contains("://"));
+        let is_old_name = |it: &Member| {
+            is_direct && me.former.contains(&it.number) && it.addresses == me.addresses
+        };
         self.remove(|it| now >= it.since + REMOVED_AFTER || is_old_name(it.member), now)
     }
 

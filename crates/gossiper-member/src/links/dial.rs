@@ -96,8 +96,9 @@ impl Links {
     /// A renamed node may be a copy whose original still runs. If it doesn't, that is no error.
     pub(super) fn dial_original(&mut self, now: Instant) {
         let me = self.members.me().clone();
-        let original =
-            self.members.records().find(|it| it.has_left && me.former.contains(&it.number));
+        let original = me.former.iter().rev().find_map(|&number| {
+            self.members.records().find(|it| it.has_left && it.number == number)
+        });
         let Some(original) = original.cloned() else { return };
         let hosts = original.addresses.into_iter().filter(|host| !me.addresses.contains(host));
         hosts.for_each(|host| self.join(original.key, host, now));

@@ -128,7 +128,7 @@ impl Cursor {
             if !is_known || read.is_ahead {
                 return self.log.resolve(&self.view.selection, read);
             }
-            // After a restart, the log doesn't know the ids of what it has removed.
+            // After a restart, the log may not know the ids of what it has removed.
             let frontier = self.log.frontier(&self.view.selection, bookmark.offset);
             let forgotten = read
                 .named

@@ -56,6 +56,8 @@ impl Log {
 pub struct Expiry {
     /// Which messages of each topic have expired.
     pub topics: BTreeMap<String, Removals>,
+    /// The position and the id of each publisher's last such message.
+    pub origins: BTreeMap<String, Vec<(u64, RumorId)>>,
     /// An offset, and the hidden messages up to there. The entries of other hidden messages are from
     /// before they became visible.
     pub hidden: Option<(u64, BTreeSet<u64>)>,
@@ -149,6 +151,9 @@ impl Loader {
         let empty = expiry.topics.into_iter();
         index.topics.extend(empty.map(|(name, removed)| (name.into(), Topic::load(removed))));
         for (name, topic) in &mut index.topics {
+            for (position, id) in expiry.origins.remove(&**name).unwrap_or_default() {
+                topic.origins.restore(position, id);
+            }
             topic.last = topic.last.max(topic.removed.last);
             index.active.insert(topic.last, name.clone());
         }

@@ -40,17 +40,30 @@ impl Origins {
         self.0.binary_search_by_key(&origin, |it| it.last.1.origin)
     }
 
-    pub(super) fn add(&mut self, position: u64, id: RumorId) -> &mut Origin {
+    fn entry(&mut self, position: u64, id: RumorId) -> &mut Origin {
         let at = self.find(id.origin).unwrap_or_else(|at| {
             let (last, marks) = ((position, id), VecDeque::new());
             self.0.reserve_exact(1);
             self.0.insert(at, Origin { last, removed: None, count: 0, time: 0, marks });
             at
         });
-        let Origin { last, count, marks, .. } = &mut self.0[at];
+        &mut self.0[at]
+    }
+
+    /// After a restart, and after the messages: takes in a publisher's last removed message.
+    pub(super) fn restore(&mut self, position: u64, id: RumorId) {
+        let Origin { last, removed, .. } = self.entry(position, id);
+        for known in [last, removed.get_or_insert((position, id))] {
+            *known = (known.0.max(position), known.1.max(id));
+        }
+    }
+
+    pub(super) fn add(&mut self, position: u64, id: RumorId) -> &mut Origin {
+        let origin = self.entry(position, id);
+        let Origin { last, count, marks, .. } = origin;
         marks.extend((position - last.0 >= NEAR).then_some(last.0));
         (*last, *count) = ((position, id.max(last.1)), *count + 1);
-        &mut self.0[at]
+        origin
     }
 
     pub(super) fn remove(&mut self, position: u64, id: RumorId) {

@@ -140,7 +140,8 @@ pub fn rename(stored: &mut Vec<Member>, old: NodeId, name: &str, number: NodeId)
     // Others may know later versions than this folder, even from a renamed copy. The new number grows
     // with the time.
     own.version = own.version.saturating_add(1 << 20).max(number.0 >> 12);
-    let new = Member { name: name.to_owned(), number, former: vec![old], ..own.clone() };
+    let former = [&own.former[own.former.len().saturating_sub(FORMER_MAX - 1)..], &[old]].concat();
+    let new = Member { name: name.to_owned(), number, former, ..own.clone() };
     own.has_left = true;
     stored.retain(|member| member.name != name);
     stored.push(new);

@@ -1,6 +1,6 @@
 //! The notes that the log keeps besides its entries.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
@@ -34,8 +34,12 @@ const DAMAGE: &str = "damage";
 /// So many offsets are left out after damage, because lost messages may have had them. Otherwise,
 /// subscribers could take new messages for those.
 const OFFSETS_LOST: u64 = 1 << 32;
-/// The notes that have the [`Removals`] of a topic begin with this.
+/// The notes that have the [`Removals`] of a topic begin with this. Each publisher's last removed message
+/// follows, which version 0.4.0 and earlier ignore.
 const REMOVED: &str = "removed ";
+
+/// How many ids these notes have in all. Each file repeats them. A topic stores all of its ids or none.
+const REMOVED_IDS_MAX: usize = 4_096;
 
 impl Writer {
     /// The last value of a note.
@@ -81,11 +85,10 @@ impl Writer {
         self.gaps.iter_mut().for_each(|(_, until)| *until = self.newest.min(*until));
         self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
         self.gaps.extend(open.into_iter().map(|id| (id, u64::MAX)));
-        let numbers = self
-            .gaps
-            .iter()
-            .flat_map(|&(id, until)| [id.origin.0, id.incarnation, id.sequence, until]);
-        self.set_note(GAPS, numbers.flat_map(u64::to_le_bytes).collect());
+        self.set_note(
+            GAPS,
+            self.gaps.iter().flat_map(|&(id, until)| encode_id(id, until)).collect(),
+        );
         self.log.set_gaps(self.gaps.clone());
     }
 
@@ -118,10 +121,7 @@ impl Writer {
         } else if let Some(held) = self.note(HELD).cloned() {
             self.order.restore_held(held)?;
         }
-        for mut gap in self.note(GAPS).cloned().unwrap_or_default().chunks_exact(32) {
-            let [origin, incarnation, sequence, until] = [(); 4].map(|()| gap.get_u64_le());
-            self.gaps.push((RumorId { origin: NodeId(origin), incarnation, sequence }, until));
-        }
+        self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).collect());
         self.missed = self.number(MISSED)?.unwrap_or(0);
         for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
             self.log.add_miss(miss.get_u64_le());
@@ -167,11 +167,26 @@ impl Writer {
         for topic in forgotten {
             store.set_note(&format!("{REMOVED}{topic}"), Bytes::new());
         }
+        let mut room = REMOVED_IDS_MAX;
         for (topic, Removals { all, last }) in removed {
-            let upto = [all, last].map(u64::to_le_bytes).concat().into();
+            let ids = Some(self.log.last_removed(&topic)).filter(|ids| ids.len() <= room);
+            room -= ids.as_ref().map_or(0, Vec::len);
+            let ids = ids.into_iter().flatten().flat_map(|(at, id)| encode_id(id, at));
+            let upto = [all, last].into_iter().flat_map(u64::to_le_bytes).chain(ids).collect();
             store.set_note(&format!("{REMOVED}{topic}"), upto);
         }
     }
+}
+
+fn encode_id(id: RumorId, position: u64) -> impl Iterator<Item = u8> {
+    [id.origin.0, id.incarnation, id.sequence, position].into_iter().flat_map(u64::to_le_bytes)
+}
+
+fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, u64)> {
+    bytes.chunks_exact(32).map(|mut numbers| {
+        let [origin, incarnation, sequence, position] = [(); 4].map(|()| numbers.get_u64_le());
+        (RumorId { origin: NodeId(origin), incarnation, sequence }, position)
+    })
 }
 
 /// Encodes the offsets of the hidden messages as closed ranges. `newest` comes first, and says up to
@@ -196,15 +211,15 @@ fn decode_hidden(mut bytes: Bytes) -> io::Result<(u64, BTreeSet<u64>)> {
 
 /// Which entries the notes replace.
 pub(super) fn expiry(store: &Store) -> io::Result<Expiry> {
-    let removed =
-        store.notes().filter_map(|(name, value)| Some((name.strip_prefix(REMOVED)?, value)));
-    let removed = removed.map(|(topic, value)| {
-        let mut value = value.clone();
+    let hidden = store.note(HIDDEN).cloned().map(decode_hidden).transpose()?;
+    let mut expiry = Expiry { hidden, ..Expiry::default() };
+    for (name, value) in store.notes() {
+        let (Some(topic), mut value) = (name.strip_prefix(REMOVED), &value[..]) else { continue };
         let all = value.try_get_u64_le()?;
-        Ok((topic.into(), Removals { all, last: value.try_get_u64_le().unwrap_or(all) }))
-    });
-    Ok(Expiry {
-        topics: removed.collect::<io::Result<BTreeMap<_, _>>>()?,
-        hidden: store.note(HIDDEN).cloned().map(decode_hidden).transpose()?,
-    })
+        expiry
+            .topics
+            .insert(topic.into(), Removals { all, last: value.try_get_u64_le().unwrap_or(all) });
+        expiry.origins.insert(topic.into(), decode_ids(value).map(|(id, at)| (at, id)).collect());
+    }
+    Ok(expiry)
 }
