@@ -1,4 +1,4 @@
-//! Measures iroh without any protocol. No library on top of it can cost less.
+//! Measures iroh without any protocol. It has gossiper's transport settings.
 
 use bytes::Bytes;
 use iroh::endpoint::Connection;
@@ -89,7 +89,8 @@ pub(crate) async fn full_streams() -> Result {
     std::process::exit(0)
 }
 
-/// A stream with two messages in flight. It fills a narrow link without a queue, as catching up must.
+/// A stream with two messages in flight. One would leave a narrow link idle, and three would delay
+/// new messages too much.
 pub(crate) async fn paced_stream() -> Result {
     let endpoints = endpoints(2).await?;
     let ((dialed, accepted), time) = (connect(&endpoints[0], &endpoints[1]).await?, stopwatch());
@@ -98,7 +99,7 @@ pub(crate) async fn paced_stream() -> Result {
     let mut answered = dialed.accept_uni().await?;
     let sending = tokio::spawn(async move {
         while answered.read_exact(&mut [0]).await.is_ok() {
-            messages.write_all(&[7; BYTES]).await.expect("it is connected");
+            messages.write_chunk(Bytes::from_static(&[7; BYTES])).await.expect("it is connected");
         }
     });
     let receiving = tokio::spawn(async move {

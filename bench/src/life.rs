@@ -174,7 +174,7 @@ async fn delay(from: &Gossiper, to: &Gossiper, goes_on: impl Fn(usize) -> bool) 
 
 /// Publishing counts with one receiver, like catching up. New messages come from that second node.
 async fn catch_up(count: usize, bytes: usize) -> Result {
-    const SINGLES: usize = 500;
+    const SINGLES: usize = 2_000;
     let (first, second) = (start(0, durable(0)).await?, start(1, durable(1)).await?);
     second.caught_up().await?;
     let time = stopwatch();

@@ -167,7 +167,7 @@ impl Disk for Folder {
         let opened = self.file(file)?;
         sync_file(&opened)?;
         // A deleted file still takes writes. Some file systems don't count links.
-        // After a call of `metadata`, Linux stores the exact time of the next write, which slows its sync.
+        // After a call of `metadata`, recent Linux stores the exact time of the next write, which slows its sync.
         if access(self.path(file), Access::EXISTS).is_err()
             && opened.metadata()?.nlink() == 0
             && self.list()?.iter().all(|it| it.0 != file)

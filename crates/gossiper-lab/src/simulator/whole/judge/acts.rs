@@ -60,6 +60,7 @@ impl Judge<'_> {
         self.outcome.totals.add(name, 1);
         let (number, seen) = (self.acts.len(), self.nodes[by].folder.changes.clone());
         self.acts.push(Acted { does, at: self.now, by, seen, is_acknowledged: false });
+        self.nodes[by].publishes_since.get_or_insert(self.now);
         self.nodes[by].acting.insert(number);
         number
     }
@@ -127,9 +128,12 @@ impl Judge<'_> {
         let delayed = self.nodes.iter().map(Node::stalled_until).fold(self.delayed_until, u64::max);
         let act = value.map(|number| &self.acts[number]);
         let act = act.filter(|act| self.ageless_until == 0 && act.at >= delayed);
-        if let Some(end) = act.and_then(Acted::ends_at) {
+        if let Some(act) = act
+            && let Some(end) = act.ends_at()
+        {
+            let held_up = self.held_up_ms(act.by, delayed);
             let late = self.now.saturating_sub(end);
-            self.check(Guarantee::Ends, late <= 2 * TOLERANCE_MS, || {
+            self.check(Guarantee::Ends, late <= 2 * TOLERANCE_MS + held_up, || {
                 format!("key {key} has outlived its lifetime by {late} ms on machine {machine}")
             });
         }

@@ -100,14 +100,18 @@ impl Judge<'_> {
     }
 
     /// The messages that a machine lacks without an excuse.
-    pub(super) fn lacking(&self, machine: usize) -> impl Iterator<Item = usize> {
+    fn lacking(&self, machine: usize) -> impl Iterator<Item = usize> {
+        self.missing(machine).filter(move |&number| self.expiry(machine, number).is_none())
+    }
+
+    /// The messages that a machine could still get.
+    pub(super) fn missing(&self, machine: usize) -> impl Iterator<Item = usize> {
         let folder = &self.nodes[machine].folder;
         (0..self.published.len()).filter(move |&number| {
             !folder.has_had(number)
                 && !folder.given_up.contains(&number)
                 && !self.published[number].is_void
                 && !self.is_shadowed(machine, number)
-                && self.expiry(machine, number).is_none()
         })
     }
 

@@ -76,6 +76,8 @@ pub(super) struct Folder {
     removed: BTreeSet<usize>,
     /// Messages that it may have stored and removed within a single write.
     unseen: BTreeSet<usize>,
+    /// Messages that the next start may or may not find.
+    unsynced: BTreeSet<usize>,
     /// Messages that the node was allowed to give up, or to stop waiting for.
     given_up: BTreeSet<usize>,
     overtaken: BTreeSet<usize>,
@@ -104,6 +106,8 @@ pub(super) struct Node {
     pub(super) full_until: u64,
     /// Until when it was paused.
     pub(super) paused_until: u64,
+    /// When it first published. From then on, a held-up packet can mislead others about its clock.
+    publishes_since: Option<u64>,
     /// When it last ended.
     ended_at: u64,
     /// When its clock was last set.
@@ -220,6 +224,7 @@ impl<'a> Judge<'a> {
         if may_repeat {
             node.seen.iter_mut().for_each(Seen::on_reused_position);
         }
+        node.publishes_since.get_or_insert(self.now);
         node.waiting.insert(number, asks);
         self.topics[topic].push(number);
         self.outcome.totals.add("messages", 1);
@@ -312,6 +317,7 @@ impl<'a> Judge<'a> {
             Some(since) < until
                 || message.by == machine && message.is_acknowledged && !message.is_orphan
         });
+        folder.unsynced.extend(node.folder.kept.keys().filter(|it| !folder.kept.contains_key(it)));
         folder
     }
 

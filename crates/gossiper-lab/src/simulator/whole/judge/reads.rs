@@ -33,6 +33,11 @@ impl Seen {
 }
 
 impl Judge<'_> {
+    /// Whether a message may be published again under another id.
+    pub(super) fn may_double(&self, number: usize) -> bool {
+        self.published[number].may_repeat || self.is_unconfirmed(number)
+    }
+
     /// Whether a restored machine may publish a message from before its snapshot again, because its
     /// peer can't show a copy in time.
     fn is_unconfirmed(&self, number: usize) -> bool {
@@ -95,12 +100,12 @@ impl Judge<'_> {
         if !self.inspect(machine, topic, message) {
             return;
         }
-        let is_unconfirmed = self.is_unconfirmed(message.number);
+        let may_repeat = self.may_double(message.number);
         let (number, node) = (message.number, &mut self.nodes[machine]);
         let (published, seen) = (&self.published[number], &mut node.seen[topic]);
         seen.numbers.insert(number);
         let before = seen.pass.insert(number, message.id);
-        let may_repeat = published.may_repeat || is_unconfirmed;
+
         let is_once = before.is_none_or(|id| may_repeat && id != message.id);
         let newest = seen.newest.entry((published.by, published.era)).or_default();
         *newest = number.max(*newest);

@@ -1,9 +1,10 @@
 //! When a node may remove a message, and when it must.
 
 use std::collections::BTreeSet;
+use std::mem;
 
-use super::{Guarantee, Judge, Node, OVERHEAD};
-use crate::whole::scenario::{Keep, Kind};
+use super::{Guarantee, Judge, Node, OVERHEAD, Published};
+use crate::whole::scenario::{Keep, Kind, What};
 
 /// How far a node may be wrong about the age of a message.
 pub(super) const TOLERANCE_MS: u64 = 3_000;
@@ -39,6 +40,21 @@ impl Judge<'_> {
         self.on_clock(machine, ahead, true);
     }
 
+    /// For how long faults that have ended by `until` may have held up the packet that tells a publisher's
+    /// clock. Its later messages can seem that much younger, too.
+    pub(super) fn held_up_ms(&self, by: usize, until: u64) -> u64 {
+        use What::{CutOff, FailingDisk, FullDisk, HangingDisk, Loss, Pause, Split};
+        let faults = self.scenario.incidents.iter().filter(|it| {
+            it.at_ms <= self.now
+                && matches!(
+                    it.what,
+                    CutOff | FailingDisk | FullDisk | HangingDisk | Loss(_) | Pause | Split
+                )
+        });
+        let since = self.nodes[by].publishes_since.unwrap_or(until);
+        faults.map(|it| it.for_ms).sum::<u64>().min(until.saturating_sub(since))
+    }
+
     /// The limit that allows a message to expire on a machine.
     pub(super) fn expiry(&self, machine: usize, number: usize) -> Option<&'static str> {
         let message = &self.published[number];
@@ -68,11 +84,14 @@ impl Judge<'_> {
             // If its age got lost, a message counts from its arrival or from the node's start.
             let Node { folder, clock_set_at, .. } = &self.nodes[machine];
             let seems_newer = |number: &&usize| {
+                let Published { at, by, .. } = self.published[**number];
                 let arrived = folder.kept.get(number).map_or(0, |&at| at.max(*clock_set_at));
                 !is_older(arrived)
-                    && (self.ageless_until > 0 || self.published[**number].at < stalled_until)
+                    && (self.ageless_until > 0
+                        || at < stalled_until
+                        || !is_older(at + self.held_up_ms(by, stalled_until)))
             };
-            let repeated = topic.iter().filter(|&&it| self.published[it].may_repeat);
+            let repeated = topic.iter().filter(|&&it| self.may_double(it));
             for &rival in older.iter().filter(seems_newer).chain(repeated) {
                 (count, bytes) = (count + 1, bytes + self.published[rival].bytes + OVERHEAD);
             }
@@ -89,7 +108,7 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let size = |&number: &usize| {
             let message = &self.published[number];
-            (message.bytes + OVERHEAD) * (1 + u64::from(message.may_repeat))
+            (message.bytes + OVERHEAD) * (1 + u64::from(self.may_double(number)))
         };
         match self.scenario.machines[machine] {
             Kind::Total(most)
@@ -109,6 +128,13 @@ impl Judge<'_> {
         kept: &BTreeSet<usize>,
         guarantee: Guarantee,
     ) -> usize {
+        for number in mem::take(&mut self.nodes[machine].folder.unsynced) {
+            if !kept.contains(&number) && self.expiry(machine, number).is_some() {
+                // The start may have found it, and removed it at once.
+                self.nodes[machine].folder.unseen.insert(number);
+                self.published[number].has_expired = true;
+            }
+        }
         let before = self.nodes[machine].folder.kept.keys().copied();
         let gone = before.filter(|number| !kept.contains(number));
         let gone: Vec<_> = gone.map(|number| (number, self.expiry(machine, number))).collect();
@@ -147,9 +173,8 @@ impl Judge<'_> {
             folder
                 .overtaken
                 .extend((0..self.published.len()).filter(|it| !folder.kept.contains_key(it)));
-            for number in self.lacking(machine).collect::<Vec<_>>() {
+            for number in self.missing(machine).collect::<Vec<_>>() {
                 self.nodes[machine].folder.unseen.insert(number);
-
                 self.published[number].is_evicted = true;
             }
         }
