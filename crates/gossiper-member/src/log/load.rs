@@ -1,6 +1,6 @@
 //! Builds the index of the log at the start, from the heads of all entries.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::mem;
 use std::sync::Arc;
 
@@ -30,6 +30,10 @@ pub struct Loader {
     early: BTreeMap<u64, u64>,
     /// The offsets of the hidden messages.
     hidden: BTreeSet<u64>,
+    /// The offsets in `early`.
+    shown: HashSet<u64>,
+    /// The entries that others replace.
+    surplus: Vec<Place>,
     newest: u64,
 }
 
@@ -68,6 +72,10 @@ impl Loader {
     pub fn add(&mut self, place: Place, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };
         let Head { offset, position, id, .. } = head;
+        if position == 0 && self.shown.contains(&offset) {
+            // A write has failed halfway, and so has its repetition.
+            return self.surplus.push(place);
+        }
         self.slots.push(Slot { offset, place: 0, on_disk: place, name: self.names.add(id) });
         self.newest = self.newest.max(offset).max(position);
         if position == 0 {
@@ -77,6 +85,7 @@ impl Loader {
         self.hidden.remove(&offset);
         if position != offset {
             self.early.insert(position, offset);
+            self.shown.insert(offset);
         }
         let time = u32::try_from(head.time_ms.div_ceil(1000)).unwrap_or(u32::MAX);
         self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
@@ -104,7 +113,7 @@ impl Loader {
         sources: &Sources,
         each_visible: impl FnMut(RumorId),
     ) -> (Index, Vec<u64>) {
-        let mut surplus = Vec::new();
+        let mut surplus = self.surplus;
         if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
             self.slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk));

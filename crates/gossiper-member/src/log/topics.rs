@@ -159,8 +159,9 @@ impl Topic {
             self.state.get_or_insert_default().add(&mut item, id, meaning, (time_ms, times.now_ms));
         }
         self.len += usize::from(!item.has(Item::IS_SILENT));
-        // After a restart, some messages are there although retention has passed them.
-        if clears || is_cleared || position <= self.removed.all {
+        // After a restart, some messages are there although retention has passed them. The last one must
+        // not come back, because the notice for the others has its position.
+        if clears || is_cleared || position <= self.removed.all || position == self.removed.last {
             self.pass(item, messages);
         } else {
             self.bytes += item.bytes();

@@ -137,14 +137,18 @@ impl Judge<'_> {
                 if seen.numbers.contains(&number) || is_excused {
                     continue;
                 }
-                if node.folder.kept.contains_key(&number) {
+                // A message that was removed for lack of room can come back at a start.
+                let is_told = seen.truncated_at.is_some_and(|at| at >= message.at);
+                let was_removed =
+                    node.folder.unseen.contains(&number) || node.folder.removed.contains(&number);
+                if node.folder.kept.contains_key(&number) && !(was_removed && is_told) {
                     return Some(format!(
                         "the subscriber on machine {machine} skipped message {number}"
                     ));
                 }
                 // If all traces of a message are lost, no node can report it.
                 let is_known = || self.running().any(|(_, it)| it.folder.removed.contains(&number));
-                if seen.truncated_at.is_none_or(|at| at < message.at) && is_known() {
+                if !is_told && is_known() {
                     return Some(format!(
                         "machine {machine} missed message {number} without a notice"
                     ));
