@@ -63,6 +63,22 @@ fn read(writer: &Writer, from: Option<&Bookmark>, max: usize) -> (Vec<RumorId>, 
 }
 
 #[test]
+fn after_a_restart_only_those_who_missed_an_expired_message_get_a_notice() {
+    let (folder, mut other) = (disk(), open(&disk(), usize::MAX, 2, now()));
+    let mut writer = open(&folder, 1, 1, now());
+    let many = || (1..=3_000).map(|sequence| id(2, sequence));
+    add(&mut writer, many().take(1).chain([id(1, 1)]).chain(many().skip(1)));
+    writer.tick(now());
+    while writer.tidy().unwrap() {}
+    drop(writer);
+    let writer = open(&folder, 1, 3, now());
+
+    add(&mut other, many().chain([id(1, 1)]));
+    let notices = |count| read(&writer, Some(&read(&other, None, count).2), usize::MAX).1;
+    assert_eq!((notices(3_000), notices(3_001)), (1, 0));
+}
+
+#[test]
 fn a_client_that_changes_nodes_all_the_time_gets_each_message_once() {
     for seed in 0..10 {
         let (mut random, origins) = (Random(seed), [1, 3, 34][seed as usize % 3]);

@@ -125,6 +125,17 @@ fn messages_survive_a_restart() {
 }
 
 #[test]
+fn removed_messages_that_a_start_finds_do_not_hide_the_notice() {
+    let disk = disk();
+    let (mut writer, _) = open(&disk);
+    // The third message was older than the first, and went before it.
+    writer.set_note("removed t", [0, 3].map(u64::to_le_bytes).concat().into());
+    add(&mut writer, 1, 1..=5);
+    let (writer, _) = open(&disk.copy());
+    assert_eq!(read_all(writer.log(), "t", 0), (vec![1, 2, 4, 5], 1));
+}
+
+#[test]
 fn without_a_folder_all_messages_are_in_memory() {
     let mut writer = Writer::in_memory(Retentions::default(), 1, now());
     add(&mut writer, 1, (1..=1000).filter(|number| *number != 500));
