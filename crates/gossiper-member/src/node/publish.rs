@@ -26,6 +26,9 @@ const UNSURE_BYTES: usize = 4 << 20;
 /// How many of them it compares with a peer's copies: on each new connection, and when it knows that
 /// it was set back. Each copy takes a place in the peer's queue.
 const COMPARED: (usize, usize) = (16, 512);
+
+/// On a new connection, it compares more of them if they have about this many bytes together.
+const COMPARED_BYTES: usize = 64 << 10;
 /// A machine that was set back loses its connections within five seconds.
 const LOST_WITHIN: Duration = Duration::from_secs(6);
 /// How long a new peer may take to show that a name is taken, and how long all peers may.
@@ -150,7 +153,9 @@ impl Node {
         }
         let Own { incarnation, sequence, ref unsure, .. } = self.own;
         let streams = unsure.chunk_by(|it, next| it.1.incarnation == next.1.incarnation);
-        let parts = streams.flat_map(|it| it.chunks(unsure.len().div_ceil(COMPARED.0)));
+        let count = unsure.len() * COMPARED_BYTES / self.own.unsure_bytes.max(1);
+        let step = unsure.len().div_ceil(count.clamp(COMPARED.0, COMPARED.1 / 4));
+        let parts = streams.flat_map(|it| it.chunks(step));
         let unsure = parts.map(|it| (it[0].1, it[it.len() - 1].1.sequence));
         let next = RumorId { origin: self.me, incarnation, sequence: sequence + 1 };
         self.ask_for_copies(to, unsure.chain([(next, next.sequence)]).collect());
