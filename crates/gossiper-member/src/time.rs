@@ -8,7 +8,7 @@ use bytes::{Buf as _, Bytes};
 pub const TOLERANCE_MS: i64 = 2_000;
 
 /// The years 2020 and 2100. A clock that shows a time outside of these isn't set.
-const PLAUSIBLE_MS: (i64, i64) = (1_577_836_800_000, 4_102_444_800_000);
+pub const PLAUSIBLE_MS: (i64, i64) = (1_577_836_800_000, 4_102_444_800_000);
 /// How often a clock is stored. A machine without a battery goes on from there.
 const NOTED_EVERY_MS: i64 = 3_600_000;
 

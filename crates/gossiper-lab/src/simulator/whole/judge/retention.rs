@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::mem;
 
+use gossiper_member::time::PLAUSIBLE_MS;
+
 use super::{Guarantee, Judge, Node, OVERHEAD, Published};
+use crate::whole::host::EPOCH_MS;
 use crate::whole::scenario::{Keep, Kind, What};
 
 /// How far a node may be wrong about the age of a message.
@@ -34,7 +37,10 @@ impl Judge<'_> {
             self.leaps.extend(node.folder.leaps.last());
             self.outcome.limits.add("clock set while down", 1);
         }
-        if ahead < most {
+        // A clock outside of the plausible years says nothing about that time.
+        let now_ms = (EPOCH_MS + self.now) as i64;
+        let was_unset = now_ms + least < PLAUSIBLE_MS.0 || now_ms + ahead - least >= PLAUSIBLE_MS.1;
+        if ahead < most || ahead > least && was_unset {
             self.ageless_until = self.now;
         }
         self.on_clock(machine, ahead, true);
