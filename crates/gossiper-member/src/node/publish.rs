@@ -66,9 +66,10 @@ impl Own {
     }
 
     /// A packet has arrived on a connection that began at `since`. Connections don't survive when a
-    /// machine is set back, so that hasn't happened since.
+    /// machine is set back, so that hasn't happened since. If it has happened before, the node may only
+    /// notice when its older connections end.
     fn on_packet(&mut self, since: Instant, now: Instant) {
-        let is_sure = |at| at >= since + PEER_CHECKS_IN || now >= since + PEERS_CHECK_IN;
+        let is_sure = |at| at >= since + LOST_WITHIN || now >= since + PEERS_CHECK_IN;
         while self.doubts.is_empty()
             && let Some((.., record)) = self.unsure.pop_if(|(at, ..)| is_sure(*at))
         {
