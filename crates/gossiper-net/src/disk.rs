@@ -125,7 +125,14 @@ impl Disk for Folder {
 
     fn create(&mut self, file: u32, len: u32) -> io::Result<()> {
         let path = self.path(file);
-        let created = create_new(&path)?;
+        let created = create_new(&path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                let folder = self.path.display();
+                let reason = format!("{folder} is gone: put it back, or restart the node");
+                io::Error::new(error.kind(), reason)
+            }
+            _ => error,
+        })?;
         if let Err(error) = allocate(&created, len) {
             // The volume is full, so what the system has already reserved must go.
             _ = fs::remove_file(&path);
@@ -173,7 +180,8 @@ impl Disk for Folder {
             && self.list()?.iter().all(|it| it.0 != file)
         {
             return Err(io::Error::other(
-                "files of the log were deleted, and their messages are lost",
+                "files of the log were deleted, and their messages are lost: restart the node to get \
+                 them from its peers",
             ));
         }
         Ok(())
@@ -252,6 +260,19 @@ mod tests {
         store.forget(old);
         fs::remove_file(folder.path(old.file)).unwrap();
         store.tidy(old.file, &mut |_, _, _| false, &mut |_, _| ()).unwrap_err();
+    }
+
+    #[test]
+    fn errors_about_deleted_files_say_what_to_do() {
+        let path = tempfile::tempdir().unwrap();
+        let mut folder = Folder::new(path.path()).unwrap();
+        folder.create(1, 100).unwrap();
+        folder.sync(1).unwrap();
+        fs::remove_file(folder.path(1)).unwrap();
+        assert!(folder.sync(1).unwrap_err().to_string().contains("restart the node"));
+        fs::remove_dir(path.path()).unwrap();
+        let error = folder.create(2, 100).unwrap_err().to_string();
+        assert!(error.starts_with(&format!("{} is gone", path.path().display())), "{error}");
     }
 
     #[test]
