@@ -75,7 +75,12 @@ impl Transfer {
 
     /// The peer's digest shows which frames have arrived. Those that take too long are lost.
     fn on_digest(&mut self, has: impl Fn(RumorId) -> bool, now: Instant, timeout: Duration) {
-        if let Some(last) = self.in_flight.iter().rposition(|&(_, id, _)| has(id)) {
+        let last = self.in_flight.iter().rposition(|&(_, id, _)| has(id));
+        if let (Some(last @ 1..), None) = (last, self.trip) {
+            // The peer hasn't answered the first frame, because it was catching up with another node. This
+            // may be seconds later, and must not pass for the fastest round trip.
+            self.in_flight.drain(..=last);
+        } else if let Some(last) = last {
             let sample = (now - self.in_flight[last].0).max(Duration::from_millis(1));
             let trip = *self.trip.insert(self.trip.map_or(sample, |trip| (3 * trip + sample) / 4));
             let harmless = BYTES_PER_MS_MIN.saturating_mul(sample.as_millis() as usize);
@@ -89,7 +94,9 @@ impl Transfer {
             }
             let bytes: usize = self.in_flight.drain(..=last).map(|frame| frame.2).sum();
             let change = bytes as f64 * (DELAY * self.fastest.div_duration_f64(sample) - 1.0);
-            let mut window = self.window.saturating_add_signed(change.max(2.0 * change) as isize);
+            // An answer can seem far too fast, if another peer has sent the same rumors.
+            let change = change.max(2.0 * change).min(bytes as f64);
+            let mut window = self.window.saturating_add_signed(change as isize);
             self.arrived += bytes;
             if self.arrived > PROBE_AFTER * self.window {
                 (window, self.arrived) = (window / 4, 0);
