@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, StreamDigest};
 
-use super::{Node, Output};
+use super::{Node, Output, TICK};
 use crate::commit::Task;
 use crate::ranges::{Ranges, StreamId};
 use crate::record::Packet;
@@ -116,6 +116,10 @@ impl Node {
             || !have_expired && self.search.last_call.is_some_and(|at| now < at)
         {
             return (false, false);
+        }
+        if now - round.since < TICK {
+            // After a partition, all nodes search at once, and each new connection can begin a round.
+            return (true, false);
         }
         if round.flooded.is_none() {
             self.ask_members(Packet::Search { query: round.query, rumors: round.rumors.clone() });
