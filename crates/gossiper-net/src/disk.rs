@@ -233,7 +233,7 @@ mod tests {
     use gossiper_member::store::Store;
 
     use super::*;
-    use crate::storage::volume_tests::{VOLUME, with_volume};
+    use crate::storage::tests::volume::{VOLUME, with_volume};
 
     fn mount(options: &[&str], volume: &str) {
         assert!(Command::new("mount").args(options).arg(volume).status().unwrap().success());

@@ -43,6 +43,4 @@ pub(crate) fn open(path: &Path, retentions: Retentions) -> Result<Writer, StoreE
 }
 
 #[cfg(test)]
-mod tests;
-#[cfg(test)]
-pub(crate) mod volume_tests;
+pub(crate) mod tests;

@@ -6,8 +6,8 @@ use gossiper_member::store::{self, faulty::Faulty};
 use rusqlite::params;
 
 use super::*;
-use crate::folder::copy_folder;
-use crate::storage::volume_tests::{VOLUME, with_volume};
+use crate::storage::tests::copy_folder;
+use crate::storage::tests::volume::{VOLUME, with_volume};
 
 /// The data folder that a node of commit a87fcab has left behind.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/a87fcab/folder");

@@ -1,9 +1,11 @@
 //! Tests that need a real folder. Those of the log's rules are in `gossiper-member`.
 
-use std::env;
+pub(crate) mod volume;
+
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 use std::time::UNIX_EPOCH;
+use std::{env, fs};
 
 use gossiper_core::{NodeId, RumorId};
 
@@ -12,6 +14,19 @@ use crate::record::Record;
 
 /// Tells a test that runs as a process of its own which folder to use.
 const FOLDER: &str = "GOSSIPER_TEST_FOLDER";
+
+/// Copies a folder that no node uses.
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let (path, copy) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
+        if path.is_dir() {
+            copy_folder(&path, &copy);
+        } else {
+            fs::copy(path, copy).unwrap();
+        }
+    }
+}
 
 #[test]
 fn two_processes_cannot_share_a_folder() {
@@ -27,8 +42,8 @@ fn nothing_is_acknowledged_in_a_file_that_was_deleted() {
     let data = folder.path().join("data");
     let mut writer = open(&data, Retentions::default()).unwrap();
     writer.commit().unwrap();
-    for file in std::fs::read_dir(data.join("log")).unwrap() {
-        std::fs::remove_file(file.unwrap().path()).unwrap();
+    for file in fs::read_dir(data.join("log")).unwrap() {
+        fs::remove_file(file.unwrap().path()).unwrap();
     }
     assert!(crate::backup(&data, folder.path().join("backup")).is_err());
     let id = RumorId { origin: NodeId(1), incarnation: 7, sequence: 1 };

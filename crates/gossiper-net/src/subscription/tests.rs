@@ -5,9 +5,9 @@ use super::*;
 use gossiper_member::retention::{Retention, Retentions};
 use gossiper_member::writer::Writer;
 
-use crate::folder::copy_folder;
 use crate::record::Record;
 use crate::storage;
+use crate::storage::tests::copy_folder;
 
 fn open(folder: &Path) -> Writer {
     storage::open(folder, Retentions::default()).unwrap()

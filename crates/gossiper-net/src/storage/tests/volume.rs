@@ -60,7 +60,7 @@ async fn count(node: &Gossiper) -> usize {
 
 #[test]
 fn a_volume_that_is_larger_than_the_retention_is_never_full() {
-    with_volume("48m", "storage::volume_tests::with_a_small_retention");
+    with_volume("48m", "storage::tests::volume::with_a_small_retention");
 }
 
 #[tokio::test]
@@ -79,7 +79,7 @@ async fn with_a_small_retention() {
 
 #[test]
 fn a_full_volume_costs_the_oldest_messages() {
-    with_volume("100m", "storage::volume_tests::with_more_messages_than_fit");
+    with_volume("100m", "storage::tests::volume::with_more_messages_than_fit");
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn with_more_messages_than_fit() {
 
 #[test]
 fn a_node_goes_on_when_other_files_leave_room_again() {
-    with_volume("100m", "storage::volume_tests::with_other_files");
+    with_volume("100m", "storage::tests::volume::with_other_files");
 }
 
 #[tokio::test]
@@ -136,7 +136,7 @@ async fn with_other_files() {
 
 #[test]
 fn a_full_volume_costs_no_messages_that_a_backup_keeps_there() {
-    with_volume("10m", "storage::volume_tests::with_a_backup");
+    with_volume("10m", "storage::tests::volume::with_a_backup");
 }
 
 #[tokio::test]
