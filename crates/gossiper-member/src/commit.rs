@@ -205,9 +205,14 @@ impl Backlog {
         state.failure.clone()
     }
 
-    /// Whether too many messages wait for the disk. The node must not take in more.
-    pub fn is_large(&self) -> bool {
-        self.bytes() > BACKLOG_BYTES
+    /// Whether the host may give the node packets. While the disk is behind or fails, peers keep them.
+    pub fn takes_packets(&self, now: Instant) -> bool {
+        self.failure(now).is_none() && self.bytes() <= BACKLOG_BYTES
+    }
+
+    /// The same for the application's calls. If the disk fails, publishers must get their errors.
+    pub fn takes_calls(&self, now: Instant) -> bool {
+        self.bytes() <= BACKLOG_BYTES || self.failure(now).is_some()
     }
 
     /// How many bytes of messages wait for the disk.

@@ -4,6 +4,7 @@
 //! length-prefixed byte string instead of a number. So a reader can skip unknown fields.
 
 use bytes::{Buf, Bytes};
+use gossiper_core::{NodeId, RumorId};
 
 /// The largest field. A digest of 262,144 streams with a gap in each takes up to 7.6 MiB.
 pub const FIELD_MAX: usize = 8 << 20;
@@ -38,6 +39,16 @@ pub fn put_with(out: &mut Vec<u8>, tag: u64, write: impl FnOnce(&mut Vec<u8>)) {
     write(&mut bytes);
     put_number(out, tag << 1 | 1);
     put_bytes(out, &bytes);
+}
+
+/// Writes a field with the names of messages.
+pub fn put_ids(out: &mut Vec<u8>, tag: u64, ids: &[RumorId]) {
+    put_list(out, tag, ids.iter().flat_map(|id| [id.origin.0, id.incarnation, id.sequence]));
+}
+
+/// Writes a field with several numbers.
+pub fn put_list(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u64>) {
+    put_with(out, tag, |out| numbers.into_iter().for_each(|number| put_number(out, number)));
 }
 
 /// A field and its tag.
@@ -78,6 +89,11 @@ impl Reader {
         let array = *self.0.first_chunk().ok_or(Malformed)?;
         self.0.advance(N);
         Ok(array)
+    }
+
+    pub fn id(&mut self) -> Result<RumorId, Malformed> {
+        let (origin, incarnation) = (NodeId(self.number()?), self.number()?);
+        Ok(RumorId { origin, incarnation, sequence: self.number()? })
     }
 
     pub fn text(self) -> Result<String, Malformed> {

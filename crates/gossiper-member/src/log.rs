@@ -79,8 +79,6 @@ pub enum Next {
     Messages(Vec<(u64, Stored)>),
     /// Messages up to this offset have expired, here or before they arrived.
     Removed(u64),
-    /// Nothing new will come.
-    Closed,
 }
 
 #[derive(Debug, Default)]

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use gossiper_core::{NodeId, RumorId};
+use gossiper_core::RumorId;
 use siphasher::sip::SipHasher13;
 
-use crate::fields::{Field, Malformed, Reader, put, put_number, put_with};
+use crate::fields::{Field, Malformed, Reader, put, put_ids, put_with};
 
 /// The [format](crate::record::FORMAT) of messages with a meaning.
 pub const MEANINGS: u64 = 2;
@@ -68,8 +68,7 @@ impl Meaning {
             }
             Self::Clear { upto, version } => {
                 put(out, 2, *version);
-                let numbers = upto.iter().flat_map(|id| [id.origin.0, id.incarnation, id.sequence]);
-                put_with(out, 7, |out| numbers.for_each(|number| put_number(out, number)));
+                put_ids(out, 7, upto);
             }
         }
         fields
@@ -94,8 +93,7 @@ impl Meaning {
             Some((_, mut ids)) => {
                 let mut upto = Vec::new();
                 while !ids.is_empty() {
-                    let (origin, incarnation) = (NodeId(ids.number()?), ids.number()?);
-                    upto.push(RumorId { origin, incarnation, sequence: ids.number()? });
+                    upto.push(ids.id()?);
                 }
                 Self::Clear { upto, version }
             }

@@ -42,7 +42,8 @@ pub use change::Conflict;
 pub use interface::{Input, Limits, Output};
 pub use ways::Answer;
 
-/// How often a node repeats its questions, and how often it looks for streams that can retire.
+/// How often a node repeats its questions and gives the disk work, and how often it looks for streams
+/// that can retire.
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_secs(10);
 /// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
@@ -87,6 +88,7 @@ pub struct Node {
     is_sparse: bool,
     /// The member list for the disk, and after how many changes it was encoded.
     list: (Bytes, u64),
+    needs_members: bool,
     relay: relay::Relay,
     last_query: u64,
     own: publish::Own,
@@ -148,6 +150,7 @@ impl Node {
             peers: BTreeMap::new(),
             is_sparse: false,
             list: (Bytes::new(), 0),
+            needs_members: true,
             relay: relay::Relay::default(),
             own: publish::Own::new(&past.name, past.incarnation, clock.ahead_ms(now)),
             reach: reach::Reach::default(),
@@ -169,7 +172,8 @@ impl Node {
     }
 
     /// Handles an input. Then the host carries out the [`outputs`](Self::outputs). After one or more
-    /// inputs, it passes a wake-up if one is due, and calls [`submit`](Self::submit).
+    /// inputs, it checks [`next_wakeup`](Self::next_wakeup), [`needs_members`](Self::needs_members), and
+    /// [`has_work`](Self::has_work), in this order.
     pub fn handle(&mut self, input: Input, now: Now) {
         self.now = now;
         self.watch_clock();
@@ -183,7 +187,7 @@ impl Node {
                 }
                 self.pass(core::Input::Forget([expired, evicted].concat()), []);
             }
-            Input::Holds { query } => self.on_holder(query, self.me),
+
             Input::Publish { record, publisher } => self.publish(record, publisher),
             Input::Change { record, meaning, publisher } => {
                 self.change(&record, meaning, publisher)
@@ -199,7 +203,8 @@ impl Node {
                 self.pass(core::Input::Wakeup, []);
                 self.relay_answers();
                 if now.at - self.ticked >= TICK {
-                    self.ticked = now.at;
+                    // Members can move without an event.
+                    (self.ticked, self.needs_members) = (now.at, true);
                     self.ask_again();
                     self.forget_routes();
                     self.settle_changes();
@@ -217,12 +222,17 @@ impl Node {
         self.outputs.drain(..)
     }
 
-    /// When the host must pass [`Input::Wakeup`] next. It must do so at least once a second, and call
-    /// [`submit`](Self::submit).
+    /// When the host must pass [`Input::Wakeup`] next.
     #[must_use]
-    pub fn next_wakeup(&self) -> Option<Instant> {
+    pub fn next_wakeup(&self) -> Instant {
         let core = self.core.next_wakeup().map(|at| self.started + (at - core::Instant::START));
-        core.into_iter().chain(self.relay.sends_at).min()
+        core.into_iter().chain(self.relay.sends_at).fold(self.ticked + TICK, Instant::min)
+    }
+
+    /// Whether the host must call [`store_members`](Self::store_members) now.
+    #[must_use]
+    pub fn needs_members(&self) -> bool {
+        self.needs_members
     }
 
     /// Whether the host must call [`submit`](Self::submit) now.
@@ -255,8 +265,9 @@ impl Node {
         }
     }
 
-    /// Stores the member list. The host calls this at the start, once a second, and at the end.
+    /// Stores the member list. The host also calls this at the start and at the end.
     pub fn store_members(&mut self, members: &Members) {
+        self.needs_members = false;
         let is_due = self.swept.is_none_or(|at| self.now.at - at >= SWEEP);
         if is_due || self.list.1 != members.changes() {
             self.list = (members.encode(self.now.at), members.changes());
@@ -322,6 +333,7 @@ impl Node {
                 self.core.set_shape(shape);
             }
             Event::Known(number) => {
+                self.needs_members = true;
                 self.on_count(number, u64::MAX, false);
                 self.peers.insert(number, peer(false, false));
                 self.pass(core::Input::PeerUp(number), []);

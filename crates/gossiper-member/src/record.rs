@@ -17,7 +17,7 @@ pub const TOPIC_BYTES_MAX: usize = 255;
 const TIME_BYTES: usize = 6;
 /// This bit of the time says that [`Previous`] follows.
 const FOLLOWS: u64 = 1 << 47;
-const PREVIOUS_BYTES: usize = 16;
+
 /// This bit of the time says that fields come before the payload: the [format](FORMAT) that a reader
 /// must know, and then the fields as one byte string. So readers can skip fields.
 const FIELDS: u64 = 1 << 46;
@@ -89,20 +89,19 @@ impl Record {
 
     /// Returns the same message as the first one after a restart.
     pub fn after(&self, previous: Previous) -> Self {
-        let mut bytes = BytesMut::with_capacity(self.0.len() + PREVIOUS_BYTES);
-        let (head, rest) = self.0.split_at(self.topic_end() + TIME_BYTES);
-        bytes.put_slice(&head[..self.topic_end()]);
-        bytes.put_uint_le(self.time() | FOLLOWS, TIME_BYTES);
-        bytes.put_u64_le(previous.incarnation);
-        bytes.put_u64_le(previous.sequence);
-        bytes.put_slice(rest);
-        Self(bytes.freeze())
+        let numbers = [previous.incarnation, previous.sequence].map(u64::to_le_bytes);
+        self.changed(self.time() | FOLLOWS, self.topic_end() + TIME_BYTES, numbers.as_flattened())
     }
 
     /// Returns the same message with another time.
     pub fn at(&self, time_ms: u64) -> Self {
-        let (mut bytes, flags) = (self.0.to_vec(), self.time() & (FOLLOWS | FIELDS));
-        (&mut bytes[self.topic_end()..]).put_uint_le(time_ms.min(FIELDS - 1) | flags, TIME_BYTES);
+        self.changed(time_ms.min(FIELDS - 1) | self.time() & (FOLLOWS | FIELDS), 0, &[])
+    }
+
+    /// Returns a copy with another time and its flags, and with `extras` inserted at a place.
+    fn changed(&self, time: u64, at: usize, extras: &[u8]) -> Self {
+        let mut bytes = [&self.0[..at], extras, &self.0[at..]].concat();
+        (&mut bytes[self.topic_end()..]).put_uint_le(time, TIME_BYTES);
         Self(bytes.into())
     }
 
@@ -233,12 +232,7 @@ impl Record {
         let mut extras = Vec::new();
         crate::fields::put_number(&mut extras, format);
         crate::fields::put_bytes(&mut extras, fields);
-        let mut bytes = self.0.to_vec();
-        let (start, end) = (self.topic_end(), self.checked_extras().payload_start);
-        bytes.splice(end..end, extras);
-        let time = (self.time() | FIELDS).to_le_bytes();
-        bytes[start..start + TIME_BYTES].copy_from_slice(&time[..TIME_BYTES]);
-        Self(bytes.into())
+        self.changed(self.time() | FIELDS, self.payload_start(), &extras)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use gossiper_core::{NodeId, RumorId};
 
-use crate::fields::{Field, Malformed, Reader, put, put_number, put_with};
+use crate::fields::{Field, Malformed, Reader, put, put_ids, put_list};
 
 /// From this [format](crate::record::FORMAT) on, members answer surveys.
 pub const SURVEYS: u64 = 3;
@@ -61,15 +61,11 @@ pub struct Step {
     pub age_us: u64,
 }
 
-fn put_list<const N: usize>(out: &mut Vec<u8>, tag: u64, numbers: [u64; N]) {
-    put_with(out, tag, |out| numbers.into_iter().for_each(|number| put_number(out, number)));
-}
-
 impl Question {
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         put(out, 1, self.query);
         if let Some(id) = self.message {
-            put_list(out, 2, [id.origin.0, id.incarnation, id.sequence]);
+            put_ids(out, 2, &[id]);
         }
         self.members.iter().for_each(|member| put(out, 3, member.0));
     }
@@ -79,11 +75,7 @@ impl Question {
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, query) => question.query = query,
-                Field::Bytes(2, mut id) => {
-                    let (origin, incarnation) = (NodeId(id.number()?), id.number()?);
-                    question.message =
-                        Some(RumorId { origin, incarnation, sequence: id.number()? });
-                }
+                Field::Bytes(2, mut id) => question.message = Some(id.id()?),
                 Field::Number(3, member) if question.members.len() < ASKED_MAX => {
                     question.members.push(NodeId(member));
                 }

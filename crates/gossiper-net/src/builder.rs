@@ -20,7 +20,6 @@ use crate::committer::Committer;
 use crate::folder::StoreError;
 use crate::gossiper::{Gossiper, Inner};
 use crate::links::{Links, Me};
-use crate::record::Packet;
 use crate::run::Task;
 use crate::stats::Counters;
 use crate::storage::{self, now, random};
@@ -184,9 +183,9 @@ impl Builder {
                 return Err(error);
             }
         };
-        let ((_, mut is_over), own) = (gossiper.0.links.watch(), endpoint.clone());
+        let ((_, end), own) = (gossiper.0.links.watch(), endpoint.clone());
         tokio::spawn(async move {
-            _ = is_over.wait_for(|&is_over| is_over).await;
+            end.cancelled().await;
             own.close().await;
         });
         gossiper.1 = Some(gossiper.router(endpoint).spawn());
@@ -249,12 +248,12 @@ impl Builder {
             counters.clone(),
         );
         links.change(|links, now| links.resume(&past, now));
-        let (sender, holds) = (links.clone(), reports_in.clone());
+        let (sender, own) = (links.clone(), reports_in.clone());
         let (committer, worker) = Worker::new(
             writer,
-            move |to, packet| match packet {
-                Packet::Has { query } if to == number => _ = holds.send(Input::Holds { query }),
-                packet => _ = sender.send(to, packet),
+            move |to, packet| match to == number {
+                true => _ = own.send(Input::Received { from: to, packet }),
+                false => _ = sender.send(to, packet),
             },
             // After the node's end, this fails and doesn't matter.
             move |gone| _ = reports_in.send(Input::Gone(gone)),
@@ -264,12 +263,7 @@ impl Builder {
             Node::new(&past, log.clone(), committer, Limits::default(), Box::new(random), now());
         links.with_members(|members| node.store_members(members));
         let backlog = node.backlog().clone();
-        let task = Task {
-            node,
-            links: links.clone(),
-            committer: Committer::start(worker)?,
-            has_new_members: false,
-        };
+        let task = Task { node, links: links.clone(), committer: Committer::start(worker)? };
         tokio::spawn(task.run(events, commands, reports));
         let inner = Inner {
             name,

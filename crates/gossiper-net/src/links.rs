@@ -16,13 +16,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
-use gossiper_member::links::{self, Event, Output, Reason};
+use gossiper_member::links::{self, Output, Reason};
 use gossiper_member::log::Log;
 use gossiper_member::members::{Key, Member, Members};
+use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, VarInt};
 use iroh::{Endpoint, Watcher};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
 
 use self::addresses::advertised;
 use self::peer::Wire;
@@ -53,20 +55,8 @@ pub(crate) struct Me {
     pub(crate) addresses: Vec<String>,
 }
 
-/// News from the connections.
-#[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "nearly all events are packets")]
-pub(crate) enum LinkEvent {
-    Member(Event),
-    /// The message at this place in the core can't be read from the disk.
-    Unreadable(usize),
-    /// A packet. As long as `room` is held, its sender has less room for others.
-    Received {
-        from: NodeId,
-        packet: Packet,
-        room: OwnedSemaphorePermit,
-    },
-}
+/// News for the node. While the permit of a packet is held, its sender has less room for others.
+pub(crate) type LinkEvent = (Input, Option<OwnedSemaphorePermit>);
 
 /// The connections to other members. They are closed when the receiver of the events is dropped.
 #[derive(Clone)]
@@ -82,7 +72,7 @@ struct Inner {
     /// There may be new events, or another time to wake up.
     has_changed: watch::Sender<()>,
     greetings: Semaphore,
-    is_over: watch::Sender<bool>,
+    end: CancellationToken,
 }
 
 struct State {
@@ -119,7 +109,7 @@ impl Links {
             state: Mutex::new(State { links, wires: HashMap::new(), callers: HashSet::new() }),
             has_changed: watch::Sender::new(()),
             greetings: Semaphore::new(GREETINGS_MAX),
-            is_over: watch::Sender::new(false),
+            end: CancellationToken::new(),
         }));
         links.spawn(links.clone().announce());
         links.spawn(links.clone().wake_up());
@@ -163,13 +153,7 @@ impl Links {
 
     /// Runs a task until the connections are closed for good.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let mut is_over = self.0.is_over.subscribe();
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = is_over.wait_for(|&is_over| is_over) => {}
-                () = task => {}
-            }
-        });
+        tokio::spawn(self.0.end.clone().run_until_cancelled_owned(task));
     }
 
     /// Queues a packet for a peer. It never waits. Returns `false` if there is no connection, or if
@@ -211,11 +195,6 @@ impl Links {
         self.state().links.outdated(format)
     }
 
-    /// See [`links::Links::require`].
-    pub(crate) fn require(&self, format: u64) -> bool {
-        self.change(|links, now| links.require(format, now))
-    }
-
     /// The name of the member that has or had this number, even if it has left.
     pub(crate) fn name_of(&self, number: NodeId) -> Arc<str> {
         match self.state().links.members().name_of(number) {
@@ -224,9 +203,9 @@ impl Links {
         }
     }
 
-    /// One receiver that hears when the members may have changed, and one for the node's end.
-    pub(crate) fn watch(&self) -> (watch::Receiver<()>, watch::Receiver<bool>) {
-        (self.0.has_changed.subscribe(), self.0.is_over.subscribe())
+    /// A receiver that hears when the members may have changed, and a token for the node's end.
+    pub(crate) fn watch(&self) -> (watch::Receiver<()>, CancellationToken) {
+        (self.0.has_changed.subscribe(), self.0.end.clone())
     }
 
     pub(crate) fn with_members<T>(&self, read: impl FnOnce(&Members) -> T) -> T {
@@ -255,7 +234,7 @@ impl Links {
             }
         };
         _ = timeout(CLOSE_TIMEOUT, closed).await;
-        self.0.is_over.send_replace(true);
+        self.0.end.cancel();
     }
 
     /// Tells the node what has changed. Only this task does, so the events are in order. A slow node
@@ -265,7 +244,7 @@ impl Links {
         while !self.0.events.is_closed() {
             let events = self.state().links.events();
             for event in events {
-                _ = self.0.events.send(LinkEvent::Member(event)).await;
+                _ = self.0.events.send((Input::Member(event), None)).await;
             }
             self.state().admit_packets();
             tokio::select! {

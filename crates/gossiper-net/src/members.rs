@@ -118,7 +118,7 @@ impl MemberEvents {
     /// Waits for the next change, until the node shuts down. This method is cancel safe.
     pub async fn next(&mut self) -> Option<(MemberChange, MemberStatus)> {
         while self.ready.is_empty() {
-            let (mut has_changed, mut is_over) = self.links.watch();
+            let (mut has_changed, end) = self.links.watch();
             let mut gone = std::mem::take(&mut self.known);
             for member in self.links.members() {
                 let change = match gone.remove(&member.name) {
@@ -139,7 +139,7 @@ impl MemberEvents {
             if self.ready.is_empty() {
                 tokio::select! {
                     _ = has_changed.changed() => {}
-                    _ = is_over.wait_for(|&is_over| is_over) => break,
+                    () = end.cancelled() => break,
                 }
             }
         }

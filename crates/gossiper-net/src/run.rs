@@ -2,13 +2,11 @@
 //!
 //! It never waits for a peer. It waits for the disk only when too many messages are queued for it.
 
-use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use gossiper_member::commit::{Backlog, GROUP_BYTES};
-use gossiper_member::links::Event;
 use gossiper_member::node::{Input, Node, Output};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::sleep_until;
@@ -21,9 +19,6 @@ use crate::storage::now;
 
 /// How many inputs are handled before their messages are stored together.
 const INPUTS_MAX: usize = 512;
-/// The disk needs a call every second. Members can also move without an event.
-const TICK: Duration = Duration::from_secs(1);
-
 /// A command from the application.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all commands publish something")]
@@ -43,7 +38,6 @@ pub(crate) struct Task {
     pub(crate) node: Node,
     pub(crate) links: Links,
     pub(crate) committer: Committer<Packet>,
-    pub(crate) has_new_members: bool,
 }
 
 impl Task {
@@ -55,23 +49,18 @@ impl Task {
         mut reports: mpsc::UnboundedReceiver<Input>,
     ) {
         let backlog = self.node.backlog().clone();
-        let mut ticked = Instant::now();
-        let mut sleep = pin!(sleep_until(ticked.into()));
+        let mut sleep = pin!(sleep_until(Instant::now().into()));
         loop {
-            let tick = ticked + TICK;
-            let wakeup = self.node.next_wakeup().unwrap_or(tick).min(tick);
+            let wakeup = self.node.next_wakeup();
             // Setting a timer can cost a system call, and an early wake-up is harmless.
             if sleep.is_elapsed() || wakeup < sleep.deadline().into_std() {
                 sleep.as_mut().reset(wakeup.into());
             }
             let mut stop = None;
-            // While the disk is behind, the peers keep their packets. If it fails, publishers get an error.
-            let (is_behind, has_failed) =
-                (backlog.is_large(), backlog.failure(Instant::now()).is_some());
-            let takes_events = !is_behind && !has_failed;
-            let takes_commands = !is_behind || has_failed;
+            let takes_events = backlog.takes_packets(Instant::now());
+            let takes_commands = backlog.takes_calls(Instant::now());
             tokio::select! {
-                Some(event) = events.recv(), if takes_events => self.on_event(event),
+                Some((input, _room)) = events.recv(), if takes_events => self.handle(input),
                 command = commands.recv(), if takes_commands => match command {
                     Some(command) => stop = self.on_command(command),
                     None => break,
@@ -87,8 +76,8 @@ impl Task {
             for _ in 0..INPUTS_MAX {
                 if self.node.waiting_bytes() >= GROUP_BYTES {
                     break;
-                } else if takes_events && let Ok(event) = events.try_recv() {
-                    self.on_event(event);
+                } else if takes_events && let Ok((input, _room)) = events.try_recv() {
+                    self.handle(input);
                 } else if takes_commands
                     && stop.is_none()
                     && let Ok(command) = commands.try_recv()
@@ -98,12 +87,11 @@ impl Task {
                     break;
                 }
             }
-            if mem::take(&mut self.has_new_members) || ticked.elapsed() >= TICK {
-                ticked = Instant::now();
+            if self.node.next_wakeup() <= Instant::now() {
                 self.handle(Input::Wakeup);
+            }
+            if self.node.needs_members() {
                 self.links.with_members(|members| self.node.store_members(members));
-            } else if self.node.next_wakeup().is_some_and(|due| due <= Instant::now()) {
-                self.handle(Input::Wakeup);
             }
             if self.node.has_work() {
                 self.submit();
@@ -134,19 +122,6 @@ impl Task {
     fn submit(&mut self) {
         let batch = self.node.submit(Instant::now());
         self.committer.carry_out(batch);
-    }
-
-    fn on_event(&mut self, event: LinkEvent) {
-        match event {
-            LinkEvent::Member(event) => {
-                self.has_new_members |= matches!(event, Event::Known(_));
-                self.handle(Input::Member(event));
-            }
-            LinkEvent::Unreadable(place) => self.handle(Input::Unreadable(place)),
-            LinkEvent::Received { from, packet, room: _room } => {
-                self.handle(Input::Received { from, packet });
-            }
-        }
     }
 
     /// Returns what [`Command::Stop`] says.
@@ -183,7 +158,9 @@ impl Task {
             match output {
                 Output::Send { to, packet } => _ = self.links.send(to, packet),
                 Output::Visit(member) => self.links.change(|links, now| links.visit(member, now)),
-                Output::Require(format) => _ = self.links.require(format),
+                Output::Require(format) => {
+                    _ = self.links.change(|links, now| links.require(format, now))
+                }
             }
         }
     }
@@ -193,7 +170,7 @@ impl Task {
 pub(crate) async fn has_caught_up(backlog: &Arc<Backlog>) {
     loop {
         let progress = backlog.progress.notified();
-        if !backlog.is_large() && backlog.failure(Instant::now()).is_none() {
+        if backlog.takes_packets(Instant::now()) {
             return;
         }
         progress.await;

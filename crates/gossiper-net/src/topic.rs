@@ -8,6 +8,7 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_core::RumorId;
+use gossiper_member::log::Found;
 use gossiper_member::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
 use gossiper_member::node::{Conflict, Input};
 use gossiper_member::selection::INTERNAL;
@@ -207,18 +208,20 @@ impl Topic {
         &self,
         before: Option<Position>,
     ) -> Result<impl Iterator<Item = io::Result<Message>>, SubscribeError> {
-        let (log, names) = (&self.gossiper.0.log, self.gossiper.names());
-        let (starts, newest) = log.end();
+        let log = &self.gossiper.0.log;
         if before.is_some_and(|it| !log.knows(it.start, it.offset)) {
             return Err(SubscribeError::UnknownPosition);
         }
-        let first = log.look_back(&self.name, before.map_or(newest + 1, |it| it.offset));
+        let first = log.look_back(&self.name, before.map_or(log.end().1 + 1, |it| it.offset));
         let found = iter::successors(first, move |(offset, _)| log.look_back(&self.name, *offset));
-        Ok(found.filter_map(move |(offset, found)| {
-            let position = Position { start: starts.number(offset), offset };
-            let stored = log.load(found).transpose()?;
-            Some(stored.map(|it| Message::new(log, &names, self.name.clone(), position, it)))
-        }))
+        Ok(found.filter_map(|(offset, found)| self.load(offset, found).transpose()))
+    }
+
+    /// Reads a message in the calling thread, unless it has just expired.
+    pub(crate) fn load(&self, offset: u64, found: Found) -> io::Result<Option<Message>> {
+        let (log, names) = (&self.gossiper.0.log, self.gossiper.names());
+        let position = Position { start: log.end().0.number(offset), offset };
+        Ok(log.load(found)?.map(|it| Message::new(log, &names, self.name.clone(), position, it)))
     }
 
     fn read(&self, since: Since, is_live: bool) -> Result<Subscription, SubscribeError> {

@@ -10,7 +10,7 @@ use gossiper_member::selection::Selection;
 
 use crate::Gossiper;
 use crate::follow::{Begin, Follower};
-use crate::subscription::{Message, Position};
+use crate::subscription::Message;
 use crate::topic::{PublishError, Sent, Topic, check_key};
 
 /// A node's view of a topic.
@@ -149,10 +149,8 @@ impl Topic {
         let log = &self.gossiper.0.log;
         while let Some((offset, found)) = log.value(&self.name, key, Instant::now()) {
             // Otherwise, another value has just replaced it.
-            if let Some(stored) = log.load(found)? {
-                let position = Position { start: log.end().0.number(offset), offset };
-                let names = self.gossiper.names();
-                return Ok(Some(Message::new(log, &names, self.name.clone(), position, stored)));
+            if let Some(message) = self.load(offset, found)? {
+                return Ok(Some(message));
             }
         }
         Ok(None)

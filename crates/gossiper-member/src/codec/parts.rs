@@ -1,6 +1,6 @@
 //! Parts that several kinds of packets have.
 
-use gossiper_core::{NodeId, StreamDigest};
+use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::{DIGEST_MAX, Decoder, Encoder, RELAYED, RUMORS_MAX};
 use crate::fields::{Field, Malformed, Reader, put, put_number, put_with};
@@ -99,8 +99,8 @@ pub(super) fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
 pub(super) fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malformed> {
     let (mut streams, mut room) = (Vec::new(), DIGEST_MAX.1 as u64);
     while !reader.is_empty() {
-        let (origin, incarnation) = (NodeId(reader.number()?), reader.number()?);
-        let (upto, count) = (reader.number()?, reader.number()?);
+        let (RumorId { origin, incarnation, sequence: upto }, count) =
+            (reader.id()?, reader.number()?);
         room =
             room.checked_sub(count).filter(|_| streams.len() <= DIGEST_MAX.0).ok_or(Malformed)?;
         let beyond = take_ranges(&mut reader, upto, count as usize)?;

@@ -122,24 +122,21 @@ impl Links {
         let is_overdue = now - *dial.failing_since.get_or_insert(now) >= RESTART_TIME;
         let warns = !dial.has_warned && (is_overdue || !is_member && !dial.joined.is_empty());
         dial.has_warned |= warns;
-        let mut extra = Duration::ZERO;
-        match failure {
-            Failure::Refused(_) => extra = REFUSED_DELAY,
-            Failure::Stranger if warns => {
-                tracing::warn!("the node at {hosts} has another name or another secret");
+        let trouble = match failure {
+            Failure::Refused(_) => None,
+            Failure::Stranger => {
+                Some(format!("the node at {hosts} has another name or another secret"))
             }
-            Failure::Other(error) if warns => {
-                tracing::warn!("can't connect to {hosts}, trying again: {error}");
+            Failure::Other(error) => {
+                Some(format!("can't connect to {hosts}, trying again: {error}"))
             }
-            Failure::Stranger if is_first => {
-                tracing::info!("the node at {hosts} has another name or another secret");
-            }
-            Failure::Other(error) if is_first => {
-                tracing::info!("can't connect to {hosts}, trying again: {error}");
-            }
+        };
+        match &trouble {
+            Some(trouble) if warns => tracing::warn!("{trouble}"),
+            Some(trouble) if is_first => tracing::info!("{trouble}"),
             _ => tracing::debug!("still can't connect to {hosts}: {failure:?}"),
         }
-        self.schedule(key, extra, now);
+        self.schedule(key, trouble.map_or(REFUSED_DELAY, |_| Duration::ZERO), now);
         self.report_down(key, now);
         self.reshape(now);
     }

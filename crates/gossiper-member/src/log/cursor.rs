@@ -191,7 +191,6 @@ impl Cursor {
                 self.ready
                     .extend((self.view.wants == Wants::All).then_some(Yield::Truncated(upto)));
             }
-            Next::Closed => {}
         }
     }
 

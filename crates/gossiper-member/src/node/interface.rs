@@ -41,14 +41,12 @@ impl Default for Limits {
 pub enum Input {
     /// A member has come, gone, or changed.
     Member(Event),
-    /// A packet has arrived from a member.
+    /// A packet has arrived from a member. One that has waited for the disk can be from this node.
     Received { from: NodeId, packet: Packet },
     /// The message at this place in the core can't be read from the disk.
     Unreadable(usize),
     /// Messages were removed.
     Gone(Gone),
-    /// The message of this node's own query is stored here.
-    Holds { query: u64 },
     /// The application publishes a message.
     Publish { record: Record, publisher: Publisher },
     /// The application publishes a message with a meaning.

@@ -90,6 +90,14 @@ impl Node {
         }
     }
 
+    /// Answers the member that has asked, which may be this node.
+    pub(super) fn answer(&mut self, to: NodeId, answer: Packet) {
+        match self.address(to, answer) {
+            (to, packet) if to == self.me => self.on_packet(to, packet),
+            (to, packet) => self.outputs.push(Output::Send { to, packet }),
+        }
+    }
+
     pub(super) fn on_answers(&mut self, to: NodeId, answers: Vec<(NodeId, Packet)>) {
         if to == self.me {
             answers.into_iter().for_each(|(from, answer)| self.on_packet(from, answer));

@@ -144,8 +144,7 @@ impl Node {
         let has_any = rumors.iter().any(|rumors| self.core.offers_any(rumors));
         let packet = Packet::Searched { query, has_any, has_evicted: self.has_evicted() };
         if has_any || self.is_connected(to) {
-            let (to, packet) = self.address(to, packet);
-            self.outputs.push(Output::Send { to, packet });
+            self.answer(to, packet);
         }
     }
 

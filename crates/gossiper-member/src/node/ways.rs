@@ -7,7 +7,7 @@ use std::time::{Instant, UNIX_EPOCH};
 use gossiper_core::{Frame, NodeId, RumorId};
 use tokio::sync::mpsc;
 
-use super::{Node, Output};
+use super::Node;
 use crate::record::{Packet, Record};
 use crate::survey::{Question, Report, Step, Via};
 use crate::time::Now;
@@ -128,12 +128,7 @@ impl Node {
                 age_us: (self.now.at - at).as_micros() as u64,
             }),
         };
-        if from == self.me {
-            self.on_report(from, report);
-        } else {
-            let (to, packet) = self.address(from, Packet::Report(report));
-            self.outputs.push(Output::Send { to, packet });
-        }
+        self.answer(from, Packet::Report(report));
     }
 
     pub(super) fn on_report(&self, from: NodeId, report: Report) {

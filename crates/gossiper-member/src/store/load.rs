@@ -7,36 +7,12 @@ use std::ops::Range;
 
 use bytes::Buf as _;
 
-use super::entry::{
-    ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, is_lost, newer,
-    read, trailer,
-};
-use super::{ALL_NOTES, FILES, Full, MUST_KNOW, NOTE, Place, Read, Store};
+use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
+use super::scan::{Extent, Scan};
+use super::{ALL_NOTES, FILES, Full, MUST_KNOW, NOTE, Place, Store};
 
 /// Where a note is, and where its previous value is.
 type Notes = BTreeMap<Box<[u8]>, [Option<Place>; 2]>;
-
-/// Whether a file has entries. Others are spare.
-pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
-    let header = if len < FILE_HEADER { None } else { FileHeader::read(disk, file)? };
-    Ok(header.is_some_and(|header| header.number == file))
-}
-
-/// Where the entries of a file end that is in use.
-pub fn end_of(disk: &dyn Read, file: u32, len: u32) -> io::Result<u32> {
-    let header = FileHeader::read(disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
-    Ok(each_entry(disk, header, len, None, &mut |_, _, _| ())?.end)
-}
-
-/// The entries of a file, as far as they are whole.
-pub(super) struct Extent {
-    /// Where they end.
-    pub(super) end: u32,
-    /// Whether they came from the file's index.
-    is_complete: bool,
-    /// Where synced entries aren't whole any more.
-    pub(super) damage: Vec<Range<u32>>,
-}
 
 impl Store {
     pub(super) fn load(&mut self, entry: &mut dyn FnMut(Place, u8, &[u8])) -> io::Result<()> {
@@ -62,7 +38,8 @@ impl Store {
                     entry(place, kind, head);
                 }
             };
-            let extent = match each_entry(&*self.disk, header, len, promised, &mut take) {
+            let mut scan = Scan { disk: &*self.disk, header, len, promised, take: &mut take };
+            let extent = match scan.run() {
                 Ok(extent) => extent,
                 Err(error) => {
                     // It stays as it is. The next start may be able to read it.
@@ -171,102 +148,4 @@ fn unreadable(file: u32, error: io::Error) -> io::Result<String> {
 
 fn cannot_read(file: u32, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("file {file} can't be read: {error}"))
-}
-
-/// Hands over the entries of a file, from its index if it has one. `promised` is where they end
-/// according to the next file.
-pub(super) fn each_entry(
-    disk: &dyn Read,
-    header: FileHeader,
-    len: u32,
-    promised: Option<u32>,
-    take: &mut dyn FnMut(Place, Shape, &[u8]),
-) -> io::Result<Extent> {
-    if let Some(end) = read_index(disk, header, len, promised, take)? {
-        return Ok(Extent { end, is_complete: true, damage: Vec::new() });
-    }
-    scan(disk, header, len, promised, take)
-}
-
-/// Returns where the entries end, or `None` if the file has no index.
-fn read_index(
-    disk: &dyn Read,
-    header: FileHeader,
-    len: u32,
-    promised: Option<u32>,
-    take: &mut dyn FnMut(Place, Shape, &[u8]),
-) -> io::Result<Option<u32>> {
-    let mut bytes = [0; TRAILER as usize];
-    if len < FILE_HEADER + TRAILER {
-        return Ok(None);
-    }
-    disk.read(header.number, len - TRAILER, &mut bytes)?;
-    let Some((end, size, sum)) = trailer(&bytes) else { return Ok(None) };
-    if end.checked_add(size) != Some(len - TRAILER) || promised.is_some_and(|at| at != end) {
-        return Ok(None);
-    }
-    let mut index = vec![0; size as usize];
-    disk.read(header.number, end, &mut index)?;
-    if checksum(header.salt, end, [&index[..]]) != sum {
-        return Ok(None);
-    }
-    let (mut rest, mut start) = (&index[..], FILE_HEADER);
-    while let Some(shape) = Shape::decode(rest) {
-        let (entry, later) = rest.split_at(shape.index_size() as usize);
-        let place = Place { file: header.number, start, len: shape.size() };
-        take(place, shape, &entry[INDEX_HEADER as usize..]);
-        (rest, start) = (later, start + shape.size());
-    }
-    Ok(Some(end))
-}
-
-/// Reads the entries themselves. They end at the first one that isn't whole, unless a later one says
-/// that it was synced.
-fn scan(
-    disk: &dyn Read,
-    header: FileHeader,
-    len: u32,
-    promised: Option<u32>,
-    take: &mut dyn FnMut(Place, Shape, &[u8]),
-) -> io::Result<Extent> {
-    let mut bytes = vec![0; promised.unwrap_or(len).min(len) as usize];
-    disk.read(header.number, 0, &mut bytes)?;
-    let (mut end, mut damage) = (scan_from(FILE_HEADER, &bytes, header, take), Vec::new());
-    while let Some(synced) = find_synced(end, &bytes, header) {
-        damage.push(end..synced);
-        end = scan_from(synced, &bytes, header, take);
-    }
-    damage.extend(promised.filter(|promised| end < *promised).map(|promised| end..promised));
-    Ok(Extent { end, is_complete: false, damage })
-}
-
-/// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.
-fn find_synced(start: u32, bytes: &[u8], header: FileHeader) -> Option<u32> {
-    let content = Shape::SYNCED.encode();
-    let mut places = (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
-    let found = places.find(|(place, entry)| {
-        entry.ends_with(&content)
-            && entry.starts_with(&checksum(header.salt, *place, [&content[..]]).to_le_bytes())
-    });
-    found.map(|(place, _)| place)
-}
-
-/// Hands over the entries from a place up to the first one that isn't whole. Returns where they end.
-fn scan_from(
-    mut start: u32,
-    bytes: &[u8],
-    header: FileHeader,
-    take: &mut dyn FnMut(Place, Shape, &[u8]),
-) -> u32 {
-    while let Some(rest) = bytes.get(start as usize..)
-        && let Some((sum, content)) = rest.split_first_chunk()
-        && let Some(shape) = Shape::decode(content)
-        && let Some(content) = content.get(..(INDEX_HEADER + shape.len) as usize)
-        && u32::from_le_bytes(*sum) == checksum(header.salt, start, [content])
-    {
-        let place = Place { file: header.number, start, len: shape.size() };
-        take(place, shape, &content[INDEX_HEADER as usize..shape.index_size() as usize]);
-        start += shape.size();
-    }
-    start
 }

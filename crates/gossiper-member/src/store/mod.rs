@@ -16,6 +16,7 @@ mod disk;
 mod entry;
 pub mod faulty;
 mod load;
+mod scan;
 mod tidy;
 
 pub use disk::{Disk, Read};
@@ -23,7 +24,7 @@ use entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, put_trailer,
 };
 pub use entry::{Span, read};
-pub use load::{end_of, is_in_use};
+pub use scan::{end_of, is_in_use};
 
 /// The kind of notes. The store's users have the kinds from 16. A reader skips unknown kinds below
 /// [`MUST_KNOW`], and refuses the others.

@@ -9,7 +9,7 @@ use std::io;
 use bytes::Bytes;
 
 use super::entry::{FileHeader, Shape, read_exact};
-use super::load::each_entry;
+use super::scan::Scan;
 use super::{FILES, Full, Place, Store, is_note, numbers};
 
 /// So many files are kept for new entries instead of removed.
@@ -130,17 +130,14 @@ impl Store {
     ) -> io::Result<Vec<(Place, Shape, Option<Bytes>)>> {
         let header = FileHeader::read(&*self.disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
         let mut needed = Vec::new();
-        let extent = each_entry(
-            &*self.disk,
-            header,
-            full.len,
-            Some(full.end),
-            &mut |place, shape, head| {
-                if !is_note(shape.kind) && is_needed(place, shape.kind, head) {
-                    needed.push((place, shape));
-                }
-            },
-        )?;
+        let take = &mut |place, shape: Shape, head: &[u8]| {
+            if !is_note(shape.kind) && is_needed(place, shape.kind, head) {
+                needed.push((place, shape));
+            }
+        };
+        let extent =
+            Scan { disk: &*self.disk, header, len: full.len, promised: Some(full.end), take }
+                .run()?;
         if !extent.damage.is_empty() {
             // Some entries behind the damage may still be whole.
             return Err(io::ErrorKind::InvalidData.into());

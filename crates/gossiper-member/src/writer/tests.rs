@@ -70,12 +70,12 @@ fn add_many(writer: &mut Writer) {
     (0..20).for_each(|part| add(writer, 1, part * 100 + 1..=part * 100 + 100));
 }
 
-/// The next part of a topic, or [`Next::Closed`] if there is nothing new.
-fn next(log: &Log, topic: &str, after: u64) -> Next {
+/// The next part of a topic, if there is something new.
+fn next(log: &Log, topic: &str, after: u64) -> Option<Next> {
     match log.look(topic, after) {
-        Look::Found(found) => log.load_all(found).unwrap(),
-        Look::Removed(offset) => Next::Removed(offset),
-        Look::Closed | Look::Nothing(_) => Next::Closed,
+        Look::Found(found) => Some(log.load_all(found).unwrap()),
+        Look::Removed(offset) => Some(Next::Removed(offset)),
+        Look::Closed | Look::Nothing(_) => None,
     }
 }
 
@@ -85,9 +85,9 @@ fn read_all(log: &Log, topic: &str, mut after: u64) -> (Vec<u64>, usize) {
     let (mut numbers, mut notices) = (Vec::new(), 0);
     loop {
         match next(log, topic, after) {
-            Next::Closed => return (numbers, notices),
-            Next::Removed(offset) => (after, notices) = (offset, notices + 1),
-            Next::Messages(messages) => {
+            None => return (numbers, notices),
+            Some(Next::Removed(offset)) => (after, notices) = (offset, notices + 1),
+            Some(Next::Messages(messages)) => {
                 numbers.extend(messages.iter().map(|(_, stored)| number(&stored.record)));
                 after = messages.last().unwrap().0;
             }
@@ -251,7 +251,7 @@ fn lost_messages_can_come_back_and_subscribers_learn_of_them() {
     assert_eq!(writer.held()[0].beyond, [(lost + 1, 2000)], "peers must send the others");
     let missed = writer.log().end().1;
     assert!(missed > end, "no offset is used twice");
-    assert!(matches!(next(writer.log(), "t", end), Next::Removed(_)));
+    assert!(matches!(next(writer.log(), "t", end), Some(Next::Removed(_))));
     drop(writer);
     // The next start finds the same damage, but has lost nothing more.
     let (mut writer, _) = open(&disk);
@@ -390,7 +390,7 @@ fn the_total_limit_removes_the_oldest_messages_of_the_largest_topic() {
     add(&mut writer, 1, 1..=150);
     let gone = writer.tick(now());
     assert_eq!((gone.expired, gone.evicted), (vec![], Vec::from_iter(1..=51)));
-    assert!(matches!(next(writer.log(), "s", 0), Next::Messages(_)));
+    assert!(matches!(next(writer.log(), "s", 0), Some(Next::Messages(_))));
     assert_eq!(visible_after(writer, "t", 0), Vec::from_iter(52..=150));
 }
 
@@ -524,13 +524,13 @@ impl Client {
         assert!(self.after <= log.end().1, "the node doesn't know the position");
         loop {
             match next(log, "t", self.after) {
-                Next::Closed => return,
-                Next::Removed(offset) => {
+                None => return,
+                Some(Next::Removed(offset)) => {
                     assert!(offset > self.after);
                     self.after = offset;
                     self.last.iter_mut().for_each(|last| last.1 = removes);
                 }
-                Next::Messages(messages) => {
+                Some(Next::Messages(messages)) => {
                     for (position, Stored { id, .. }) in messages {
                         self.after = position;
                         let (last, may_lack) = &mut self.last[id.origin.0 as usize];

@@ -153,11 +153,7 @@ async fn start_node(folder: &Path, disk: mpsc::Receiver<()>) -> Inputs {
     let (admission, stats) = (Admission::secret(secret), Arc::default());
     let links = Links::start(endpoint, admission, me, vec![], log.clone(), events.clone(), stats);
     let node = Node::new(&past, log, queue, Limits::default(), Box::new(|| 0), now());
-    tokio::spawn(Task { node, links, committer, has_new_members: false }.run(
-        events_out,
-        commands_out,
-        reports_out,
-    ));
+    tokio::spawn(Task { node, links, committer }.run(events_out, commands_out, reports_out));
     Inputs { events, commands, reports }
 }
 
@@ -194,12 +190,14 @@ async fn a_node_takes_in_no_more_messages_until_a_slow_disk_has_caught_up() {
         let frame = Frame { rumors, ..Frame::default() };
         let packet = Packet::Frame { frame, records: vec![Some(record.clone())] };
         let room = room.clone().try_acquire_owned().unwrap();
-        events.try_send(LinkEvent::Received { from: NodeId(2), packet, room }).unwrap();
+        events.try_send((Input::Received { from: NodeId(2), packet }, Some(room))).unwrap();
         publish();
     }
     // Each report gives the node a chance to take in 4 MiB too many.
     for _ in 0..50 {
-        reports.send(Input::Holds { query: 1 }).unwrap();
+        reports
+            .send(Input::Received { from: NodeId(2), packet: Packet::Has { query: 1 } })
+            .unwrap();
         timeout(PATIENCE, handled.recv()).await.unwrap().unwrap();
     }
     let waiting = |capacity, left| capacity - left;

@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
-use gossiper_member::greeting::{GREETING_MAX, Greeting};
+use gossiper_member::greeting::Greeting;
 use gossiper_member::links::Reason;
 use iroh::EndpointId;
-use iroh::endpoint::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
-use tokio::io::AsyncRead;
+use iroh::endpoint::{Connection, ConnectionError, SendStream, VarInt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::peer::{Packets, Shared, Wire, invalid};
+use super::peer::{Packets, Shared, Wire, invalid, read_greeting};
 use super::{Links, close};
 use crate::admission::{Secret, to_key};
 use crate::endpoint::WINDOW;
@@ -40,7 +39,7 @@ impl<E: Into<io::Error>> From<E> for Error {
 struct Opened {
     peer: NodeId,
     connection: Connection,
-    reader: Packets<RecvStream>,
+    reader: Packets,
     queue: mpsc::Receiver<Packet>,
     shared: Arc<Shared>,
 }
@@ -89,9 +88,8 @@ impl Links {
     }
 
     /// Reads the peer's greeting, and checks that the peer is what it says.
-    async fn hear(&self, connection: &Connection) -> io::Result<(Greeting, Packets<RecvStream>)> {
-        let mut stream = Packets::new(connection.accept_uni().await?);
-        let greeting = read_greeting(&mut stream).await?;
+    async fn hear(&self, connection: &Connection) -> io::Result<(Greeting, Packets)> {
+        let (greeting, stream) = read_greeting(connection.accept_uni().await?).await?;
         let (member, key) = (&greeting.member, to_key(&connection.remote_id()));
         if member.key != key || !self.admits(connection, &member.name, &greeting.proofs) {
             return Err(invalid(format!("{:?} has another secret, or the wrong key", member.name)));
@@ -133,7 +131,7 @@ impl Links {
         &self,
         greeting: Greeting,
         connection: Connection,
-        reader: Packets<RecvStream>,
+        reader: Packets,
         is_dialer: bool,
     ) -> Result<Opened, Error> {
         let (number, format, proofs) =
@@ -217,11 +215,4 @@ fn statement(connection: &Connection, node: EndpointId) -> Option<[u8; 64]> {
         .export_keying_material(&mut statement, b"EXPORTER-gossiper", node.as_bytes())
         .ok()?;
     Some(statement)
-}
-
-pub(super) async fn read_greeting(
-    packets: &mut Packets<impl AsyncRead + Unpin>,
-) -> io::Result<Greeting> {
-    let bytes = packets.next(GREETING_MAX).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-    Greeting::from_packet(bytes).map_err(invalid)
 }

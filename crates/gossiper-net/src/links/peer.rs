@@ -6,16 +6,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use std::{io, mem};
 
-use bytes::{Bytes, BytesMut};
+use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
 use gossiper_member::codec::{Decoder, Encoder, PACKET_MAX};
-use gossiper_member::fields::Malformed;
+use gossiper_member::greeting::{GREETING_MAX, Greeting};
 use gossiper_member::members::Member;
+use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
-use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-use super::{LinkEvent, Links};
+use super::Links;
 use crate::reading;
 use crate::record::Packet;
 
@@ -37,48 +38,17 @@ pub(super) fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// Reads packets from a stream.
-#[derive(Debug)]
-pub(super) struct Packets<S> {
-    stream: S,
-    buffer: BytesMut,
-}
+/// Yields packets without their lengths. Those that arrive together share their memory.
+pub(super) type Packets = FramedRead<RecvStream, LengthDelimitedCodec>;
 
-impl<S: AsyncRead + Unpin> Packets<S> {
-    pub(super) fn new(stream: S) -> Self {
-        Self { stream, buffer: BytesMut::new() }
-    }
-
-    /// Returns the next packet, without its length, or `None` at the end of the stream. Packets that
-    /// arrive together share their memory.
-    pub(super) async fn next(&mut self, max: usize) -> io::Result<Option<Bytes>> {
-        if !self.fill(3).await? {
-            return Ok(None);
-        }
-        let len = self.buffer.split_to(3);
-        let len = u32::from_le_bytes([len[0], len[1], len[2], 0]) as usize;
-        if len > max {
-            return Err(invalid(Malformed));
-        }
-        if !self.fill(len).await? {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(Some(self.buffer.split_to(len).freeze()))
-    }
-
-    /// Waits for this many bytes. Returns `false` if the stream ends before.
-    async fn fill(&mut self, len: usize) -> io::Result<bool> {
-        while self.buffer.len() < len {
-            let lacking = len - self.buffer.len();
-            if self.buffer.capacity() < len {
-                self.buffer.reserve(lacking.max(READ_BYTES));
-            }
-            if self.stream.read_buf(&mut self.buffer).await? == 0 {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
+/// Reads the first packet of a stream, and returns the others.
+pub(super) async fn read_greeting(stream: RecvStream) -> io::Result<(Greeting, Packets)> {
+    let mut codec = LengthDelimitedCodec::builder();
+    codec.little_endian().length_field_length(3).max_frame_length(GREETING_MAX);
+    let mut packets = FramedRead::with_capacity(stream, codec.new_codec(), READ_BYTES);
+    let bytes = packets.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+    packets.decoder_mut().set_max_frame_length(PACKET_MAX);
+    Ok((Greeting::from_packet(bytes.freeze()).map_err(invalid)?, packets))
 }
 
 /// The connection to a peer, as the rest of the node sees it.
@@ -158,16 +128,12 @@ fn held_bytes(packet: &Packet) -> usize {
 
 impl Links {
     /// Passes on a peer's packets until it ends the stream.
-    pub(super) async fn read(
-        &self,
-        from: NodeId,
-        mut packets: Packets<RecvStream>,
-    ) -> io::Result<()> {
+    pub(super) async fn read(&self, from: NodeId, mut packets: Packets) -> io::Result<()> {
         let inbox = Arc::new(Semaphore::new(INBOX_BYTES));
         let mut decoder = Decoder::default();
-        while let Some(bytes) = packets.next(PACKET_MAX).await? {
+        while let Some(bytes) = packets.try_next().await? {
             let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
-            match decoder.decode(bytes).map_err(invalid)? {
+            match decoder.decode(bytes.freeze()).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),
                 Some(Packet::Need(is_needed)) => {
                     self.change(|links, now| links.on_need(from, is_needed, now))
@@ -178,8 +144,7 @@ impl Links {
                     }
                 }
                 Some(packet) => {
-                    let room = room.expect("the inbox is never closed");
-                    let event = LinkEvent::Received { from, packet, room };
+                    let event = (Input::Received { from, packet }, room.ok());
                     self.0.events.send(event).await.map_err(io::Error::other)?;
                 }
                 None => {}
@@ -206,7 +171,7 @@ impl Links {
                     tracing::error!("can't read a message that a member lacks: {error}");
                     self.0.stats.messages_unreadable.add(1);
                     // This only fails if the node has stopped.
-                    _ = self.0.events.send(LinkEvent::Unreadable(place)).await;
+                    _ = self.0.events.send((Input::Unreadable(place), None)).await;
                 }
             }
         }

@@ -4,8 +4,10 @@ use std::fmt::Debug;
 use std::io;
 use std::net::Ipv4Addr;
 
+use futures_util::TryStreamExt as _;
 use gossiper_core::{Frame, Payload, RumorId, StreamDigest};
 use gossiper_member::greeting::Greeting;
+use gossiper_member::links::Event;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{PortmapperConfig, SendStream, presets};
 use iroh::{EndpointAddr, NetReportConfig, RelayMode, SecretKey};
@@ -14,11 +16,10 @@ use tracing::field::Field;
 use tracing::span::{self, Attributes, Id};
 use tracing::{Level, Metadata};
 
-use super::connect::read_greeting;
-use super::peer::Packets;
+use super::peer::read_greeting;
 use super::*;
 use crate::admission::Secret;
-use crate::codec::{ALPN, Decoder, PACKET_MAX};
+use crate::codec::{ALPN, Decoder};
 use crate::record::Record;
 
 /// Far more than anything here takes, even on a busy machine.
@@ -94,16 +95,16 @@ impl Node {
 
     /// The next event, in a short form.
     async fn next(&mut self) -> String {
-        let event = timeout(PATIENCE, self.events.recv()).await.expect("an event").unwrap();
+        let (event, _) = timeout(PATIENCE, self.events.recv()).await.expect("an event").unwrap();
         match event {
-            LinkEvent::Member(Event::Known(NodeId(peer))) => format!("known {peer}"),
-            LinkEvent::Member(Event::Left(NodeId(peer))) => format!("left {peer}"),
-            LinkEvent::Member(Event::Up(NodeId(peer))) => format!("up {peer}"),
-            LinkEvent::Member(Event::Down(NodeId(peer))) => format!("down {peer}"),
-            LinkEvent::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
+            Input::Member(Event::Known(NodeId(peer))) => format!("known {peer}"),
+            Input::Member(Event::Left(NodeId(peer))) => format!("left {peer}"),
+            Input::Member(Event::Up(NodeId(peer))) => format!("up {peer}"),
+            Input::Member(Event::Down(NodeId(peer))) => format!("down {peer}"),
+            Input::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
                 format!("{query} from {peer}")
             }
-            LinkEvent::Member(Event::Outdated(_) | Event::Shape(_)) => Box::pin(self.next()).await,
+            Input::Member(Event::Outdated(_) | Event::Shape(_)) => Box::pin(self.next()).await,
             event => panic!("unexpected: {event:?}"),
         }
     }
@@ -187,7 +188,7 @@ async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection
 /// Greets a node, and returns its answer.
 async fn introduce(node: &Node, key: SecretKey, name: &str) -> (Endpoint, io::Result<Greeting>) {
     let (endpoint, connection, _stream) = greet(node, key, name).await;
-    let answer = async { read_greeting(&mut Packets::new(connection.accept_uni().await?)).await };
+    let answer = async { read_greeting(connection.accept_uni().await?).await.map(|it| it.0) };
     (endpoint, timeout(PATIENCE, answer).await.unwrap())
 }
 
@@ -377,10 +378,10 @@ async fn a_peer_that_does_not_read_loses_packets_but_not_the_member_list() {
 
     let (mut received, mut knows_c) = (0, false);
     while received < sent || !knows_c {
-        match timeout(PATIENCE, b.events.recv()).await.unwrap().unwrap() {
-            LinkEvent::Received { packet: Packet::Frame { .. }, .. } => received += 1,
-            LinkEvent::Member(Event::Known(NodeId(3))) => knows_c = true,
-            LinkEvent::Member(Event::Up(NodeId(3))) => {}
+        match timeout(PATIENCE, b.events.recv()).await.unwrap().unwrap().0 {
+            Input::Received { packet: Packet::Frame { .. }, .. } => received += 1,
+            Input::Member(Event::Known(NodeId(3))) => knows_c = true,
+            Input::Member(Event::Up(NodeId(3))) => {}
             event => panic!("{event:?}"),
         }
     }
@@ -403,7 +404,7 @@ async fn a_member_that_would_misread_messages_is_refused_and_learns_why() {
     a.expect(["known 9", "up 9"]).await;
     b.expect(["known 9"]).await;
     assert_eq!(a.links.outdated(1), ["old"]);
-    assert!(a.links.require(1));
+    assert!(a.links.change(|links, now| links.require(1, now)));
     a.expect(["down 9"]).await;
     let reason = "closed by peer: your version of gossiper can't read the messages of this cluster";
     assert!(connection.closed().await.to_string().starts_with(reason));
@@ -424,11 +425,10 @@ async fn a_member_of_the_first_release_gets_short_digests() {
     let frame = Frame { streams: Some(vec![digest]), ..Frame::default() };
     assert!(a.links.send(NodeId(9), Packet::Frame { frame, records: vec![] }));
     let received = async {
-        let mut packets = Packets::new(connection.accept_uni().await.unwrap());
-        read_greeting(&mut packets).await.unwrap();
+        let (_, mut packets) = read_greeting(connection.accept_uni().await.unwrap()).await.unwrap();
         let mut decoder = Decoder::default();
         loop {
-            let bytes = packets.next(PACKET_MAX).await.unwrap().unwrap();
+            let bytes = packets.try_next().await.unwrap().unwrap().freeze();
             if let Some(Packet::Frame { frame, .. }) = decoder.decode(bytes).unwrap() {
                 return frame.streams.unwrap().remove(0).beyond;
             }

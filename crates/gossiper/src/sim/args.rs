@@ -41,8 +41,9 @@ const SWARM: &str = "Swarm of random runs";
     after_help = TIMES,
     after_long_help = times_and_codes(),
     override_usage = "gossiper sim [OPTIONS]\n       gossiper sim PLAN.toml [--threads N] [--report FILE] \
-                      [--json]\n       gossiper sim --swarm [--seeds N] [--seed N] [--out FILE] \
-                      [--threads N] [--json]\n       gossiper sim --swarm --replay FILE [--trace | --json]"
+                      [--json]\n       gossiper sim --swarm [--network] [--seeds N] [--seed N] [--out FILE] \
+                      [--threads N] [--json]\n       gossiper sim --swarm [--network] --replay FILE \
+                      [--trace | --json]"
 )]
 pub(crate) struct SimArgs {
     /// A plan of many runs, instead of the options for one run; docs/simulation.md has the keys

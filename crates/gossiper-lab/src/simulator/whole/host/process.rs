@@ -23,9 +23,6 @@ use super::{Faulty, Input, Report, Setup, Traffic};
 use crate::seed::Stream;
 use crate::whole::guarantee::Guarantee;
 
-/// The disk needs work every second, and members can move without an event.
-const TICK: Duration = Duration::from_secs(1);
-
 /// A call of `publish` that hasn't returned.
 struct Publishing {
     number: usize,
@@ -57,7 +54,7 @@ pub(crate) struct Process {
     pub(super) now: Now,
     /// The clock of connections and the disk, which leaves out skipped hours.
     uptime: Instant,
-    ticked: Instant,
+
     /// Whether the node has had an input since its last batch.
     has_work: bool,
     /// Whether the links may have events.
@@ -110,7 +107,7 @@ impl Process {
             random,
             now,
             uptime: Instant::START,
-            ticked: Instant::START,
+
             has_work: true,
             has_changes: true,
             setup,
@@ -166,11 +163,10 @@ impl Process {
     }
 
     pub(super) fn next_wakeup(&self) -> Instant {
-        let links = self.links.next_wakeup();
-        let due = self.node.next_wakeup().map_or(links, |node| node.min(links));
+        let due = self.node.next_wakeup().min(self.links.next_wakeup());
         let due = self.uptime + due.saturating_duration_since(self.now.at);
         let others = [self.storage.next_wakeup(), self.sockets.next_wakeup()];
-        others.into_iter().flatten().fold(due.min(self.ticked + TICK), Instant::min)
+        others.into_iter().flatten().fold(due, Instant::min)
     }
 
     pub(super) fn name_of(&self, number: NodeId) -> Option<String> {
@@ -203,16 +199,14 @@ impl Process {
         while let Some(change) = self.sockets.poll(self.uptime) {
             self.on_change(change);
         }
-        if self.uptime - self.ticked >= TICK {
-            self.ticked = self.uptime;
-            self.pass(node::Input::Wakeup);
-            self.store_members();
-        }
         loop {
             self.tend_links();
             self.receive();
-            if self.node.next_wakeup().is_some_and(|due| due <= self.now.at) {
+            if self.node.next_wakeup() <= self.now.at {
                 self.pass(node::Input::Wakeup);
+            }
+            if self.node.needs_members() {
+                self.store_members();
             }
             if mem::take(&mut self.has_work) && self.node.has_work() {
                 self.submit();
@@ -285,12 +279,10 @@ impl Process {
         let mut evicted = None;
         while let Ok(done) = self.storage.done.try_recv() {
             match done {
-                Done::Send(to, packet) => match *packet {
-                    Packet::Has { query } if to == self.links.members().me().number => {
-                        self.pass(node::Input::Holds { query });
-                    }
-                    packet => self.send(to, packet),
-                },
+                Done::Send(to, packet) if to == self.links.members().me().number => {
+                    self.pass(node::Input::Received { from: to, packet: *packet });
+                }
+                Done::Send(to, packet) => self.send(to, *packet),
                 Done::Gone(gone) => {
                     *evicted.get_or_insert(0) += gone.evicted.len();
                     self.pass(node::Input::Gone(gone));
@@ -374,7 +366,6 @@ impl Process {
         }
         let events = self.links.events();
         if !events.is_empty() {
-            self.store_members();
             self.reports.push(Report::Members(self.peers()));
         }
         events.into_iter().for_each(|event| self.pass(node::Input::Member(event)));
@@ -386,8 +377,7 @@ impl Process {
     /// Takes in packets, unless the disk is behind.
     fn receive(&mut self) {
         let next = |wire: &mut Wire| Some((wire.peer, wire.next_packet()?));
-        while self.node.backlog().failure(self.now.at).is_none()
-            && !self.node.backlog().is_large()
+        while self.node.backlog().takes_packets(self.now.at)
             && let Some((from, packet)) = self.sockets.wires.values_mut().find_map(next)
         {
             match packet {

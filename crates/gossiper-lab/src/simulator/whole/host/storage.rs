@@ -180,7 +180,7 @@ impl Process {
                     after = upto;
                     items.push(Item::Truncated);
                 }
-                Ok(Next::Closed) | Err(_) => return items,
+                Err(_) => return items,
             }
             *position = Some((starts.number(after), after));
         }

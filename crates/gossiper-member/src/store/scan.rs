@@ -1,0 +1,120 @@
+//! Lists the entries of one file.
+
+use std::io;
+use std::ops::Range;
+
+use super::entry::{
+    ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, trailer,
+};
+use super::{Place, Read};
+
+/// Whether a file has entries. Others are spare.
+pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
+    let header = if len < FILE_HEADER { None } else { FileHeader::read(disk, file)? };
+    Ok(header.is_some_and(|header| header.number == file))
+}
+
+/// Where the entries of a file end that is in use.
+pub fn end_of(disk: &dyn Read, file: u32, len: u32) -> io::Result<u32> {
+    let header = FileHeader::read(disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
+    Ok(Scan { disk, header, len, promised: None, take: &mut |_, _, _| () }.run()?.end)
+}
+
+/// The entries of a file, as far as they are whole.
+pub(super) struct Extent {
+    /// Where they end.
+    pub(super) end: u32,
+    /// Whether they came from the file's index.
+    pub(super) is_complete: bool,
+    /// Where synced entries aren't whole any more.
+    pub(super) damage: Vec<Range<u32>>,
+}
+
+pub(super) struct Scan<'a> {
+    pub(super) disk: &'a dyn Read,
+    pub(super) header: FileHeader,
+    pub(super) len: u32,
+    /// Where the entries end according to the next file.
+    pub(super) promised: Option<u32>,
+    /// Gets the place, the shape, and the head of each entry.
+    pub(super) take: &'a mut dyn FnMut(Place, Shape, &[u8]),
+}
+
+impl Scan<'_> {
+    /// Hands over the entries, from the file's index if it has one.
+    pub(super) fn run(&mut self) -> io::Result<Extent> {
+        if let Some(end) = self.read_index()? {
+            return Ok(Extent { end, is_complete: true, damage: Vec::new() });
+        }
+        self.read_entries()
+    }
+
+    /// Returns where the entries end, or `None` if the file has no index.
+    fn read_index(&mut self) -> io::Result<Option<u32>> {
+        let Self { disk, header, len, promised, .. } = *self;
+        let mut bytes = [0; TRAILER as usize];
+        if len < FILE_HEADER + TRAILER {
+            return Ok(None);
+        }
+        disk.read(header.number, len - TRAILER, &mut bytes)?;
+        let Some((end, size, sum)) = trailer(&bytes) else { return Ok(None) };
+        if end.checked_add(size) != Some(len - TRAILER) || promised.is_some_and(|at| at != end) {
+            return Ok(None);
+        }
+        let mut index = vec![0; size as usize];
+        disk.read(header.number, end, &mut index)?;
+        if checksum(header.salt, end, [&index[..]]) != sum {
+            return Ok(None);
+        }
+        let (mut rest, mut start) = (&index[..], FILE_HEADER);
+        while let Some(shape) = Shape::decode(rest) {
+            let (entry, later) = rest.split_at(shape.index_size() as usize);
+            let place = Place { file: header.number, start, len: shape.size() };
+            (self.take)(place, shape, &entry[INDEX_HEADER as usize..]);
+            (rest, start) = (later, start + shape.size());
+        }
+        Ok(Some(end))
+    }
+
+    /// Reads the entries themselves. They end at the first one that isn't whole, unless a later one says
+    /// that it was synced.
+    fn read_entries(&mut self) -> io::Result<Extent> {
+        let Self { disk, header, len, promised, .. } = *self;
+        let mut bytes = vec![0; promised.unwrap_or(len).min(len) as usize];
+        disk.read(header.number, 0, &mut bytes)?;
+        let (mut end, mut damage) = (self.read_from(FILE_HEADER, &bytes), Vec::new());
+        while let Some(synced) = Self::find_synced(end, &bytes, header) {
+            damage.push(end..synced);
+            end = self.read_from(synced, &bytes);
+        }
+        damage.extend(promised.filter(|promised| end < *promised).map(|promised| end..promised));
+        Ok(Extent { end, is_complete: false, damage })
+    }
+
+    /// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.
+    fn find_synced(start: u32, bytes: &[u8], header: FileHeader) -> Option<u32> {
+        let content = Shape::SYNCED.encode();
+        let mut places = (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
+        let found = places.find(|(place, entry)| {
+            entry.ends_with(&content)
+                && entry.starts_with(&checksum(header.salt, *place, [&content[..]]).to_le_bytes())
+        });
+        found.map(|(place, _)| place)
+    }
+
+    /// Hands over the entries from a place up to the first one that isn't whole. Returns where they end.
+    fn read_from(&mut self, mut start: u32, bytes: &[u8]) -> u32 {
+        let header = self.header;
+        while let Some(rest) = bytes.get(start as usize..)
+            && let Some((sum, content)) = rest.split_first_chunk()
+            && let Some(shape) = Shape::decode(content)
+            && let Some(content) = content.get(..(INDEX_HEADER + shape.len) as usize)
+            && u32::from_le_bytes(*sum) == checksum(header.salt, start, [content])
+        {
+            let place = Place { file: header.number, start, len: shape.size() };
+            (self.take)(place, shape, &content[INDEX_HEADER as usize..shape.index_size() as usize]);
+            start += shape.size();
+        }
+        start
+    }
+}
