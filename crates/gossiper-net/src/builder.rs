@@ -151,7 +151,7 @@ impl Builder {
 
     /// How many bytes the messages of all topics may have together. If they have more, the oldest
     /// messages of the largest topics go first. Other nodes may still have these messages. On disk,
-    /// they can take half as much again, and 80 MB.
+    /// they can take half as much again, 80 MB more, and 230 bytes each.
     ///
     /// Without this, a node removes messages early only when its volume is nearly full.
     #[must_use]

@@ -15,6 +15,13 @@ use super::{FILES, Full, Place, Store, is_note, numbers};
 /// So many files are kept for new entries instead of removed.
 const SPARE_MAX: usize = 2;
 
+impl Full {
+    /// The room of the needed entries with their share of the index, which is nearly half for tiny ones.
+    fn needed(&self) -> u64 {
+        u64::from(self.live) * u64::from(self.len) / u64::from(self.end.max(1))
+    }
+}
+
 impl Store {
     /// Whether there is so much in complete files that giving back their room can help.
     pub fn can_shrink(&self) -> bool {
@@ -30,10 +37,13 @@ impl Store {
             .min_by_key(|(_, full)| (full.live, is_volume_full.then_some(Reverse(full.len))))?;
         // Most files soon expire as a whole, so some waste costs less than moving entries. A small
         // file counts for more than it has, so that many restarts don't leave many files.
-        let live: u64 = usable().map(|(_, full)| u64::from(full.live)).sum();
+        let live: u64 = usable().map(|(_, full)| full.needed()).sum();
         let room: u64 =
             usable().map(|(_, full)| u64::from(full.len.max(self.file_bytes / 4))).sum();
-        let is_wasteful = room > live + live / 2 + 2 * u64::from(self.file_bytes);
+        let waste = room.saturating_sub(live + live / 2 + 2 * u64::from(self.file_bytes));
+        // New files would begin with all notes, too. If those counted as waste, entries would move forever.
+        let new_files = 2 * live / u64::from(self.file_bytes) + 1;
+        let is_wasteful = waste > 0 && waste > new_files * u64::from(self.notes_len());
         let is_urgent = is_volume_full && full.live < full.len / 2;
         (full.live == 0 || is_wasteful || is_urgent).then_some(number)
     }

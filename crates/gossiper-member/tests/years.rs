@@ -1,0 +1,124 @@
+//! One whole node with its real limits, and a peer that restarts tens of thousands of times.
+
+use std::ops::Range;
+use std::sync::mpsc;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use allocation_counter::measure;
+use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
+use gossiper_member::commit::Worker;
+use gossiper_member::links::Event;
+use gossiper_member::log::{Log, Source};
+use gossiper_member::members::{Key, Member, Members};
+use gossiper_member::node::{Input, Limits, Node};
+use gossiper_member::past::Past;
+use gossiper_member::record::{Packet, Record};
+use gossiper_member::retention::{Retention, Retentions};
+use gossiper_member::store::faulty::Faulty;
+use gossiper_member::time::Now;
+use gossiper_member::writer::{Gone, Writer};
+
+const PEER: NodeId = NodeId(1);
+
+struct Host {
+    node: Node,
+    worker: Worker<Packet>,
+    members: Members,
+    gone: mpsc::Receiver<Gone>,
+    log: Log,
+    now: Now,
+}
+
+impl Host {
+    /// Starts a node that keeps `count` messages per topic.
+    fn start(disk: &Faulty, count: usize) -> Self {
+        let now = Now { at: Instant::now(), time: UNIX_EPOCH + Duration::from_secs(1_800_000_000) };
+        let retentions = Retentions {
+            default: Retention { count, ..Retention::FOREVER },
+            ..Retentions::default()
+        };
+        let mut writer = Writer::open(Box::new(disk.clone()), 4 << 20, retentions, 1, now).unwrap();
+        let past = Past::load(&mut writer, "a", 1, now.time).unwrap();
+        let (log, (removed, gone)) = (writer.log().clone(), mpsc::channel());
+        let (committer, worker) =
+            Worker::new(writer, |_, _| (), move |gone| _ = removed.send(gone), now.at);
+        let mut node =
+            Node::new(&past, log.clone(), committer, Limits::default(), Box::new(|| 1), now);
+        node.handle(Input::Member(Event::Known(PEER)), now);
+        let me = Member::new(past.name, past.number, Key([0; 32]), Vec::new());
+        Self { node, worker, members: Members::new(me, Vec::new(), now.at), gone, log, now }
+    }
+
+    /// The peer publishes `each` messages in each of these starts.
+    fn receive(&mut self, topic: &str, starts: Range<u64>, each: u64) {
+        for incarnation in starts {
+            let clock_ms = Some(self.now.time_ms());
+            let source =
+                Source { stream: (PEER, incarnation), name: "b".into(), clock_ms, previous: None };
+            let record = Record::new(topic, self.now.time_ms() as u64, b"value");
+            let rumor = |sequence| Rumor {
+                id: Some(RumorId { origin: PEER, incarnation, sequence }),
+                hops: 0,
+                payload: Payload::kept(record.as_bytes().len()),
+            };
+            let frame = Frame { rumors: (1..=each).map(rumor).collect(), ..Frame::default() };
+            let records = vec![Some(record); each as usize];
+            for packet in [Packet::Source(source), Packet::Frame { frame, records }] {
+                self.node.handle(Input::Received { from: PEER, packet }, self.now);
+            }
+        }
+        (0..4).for_each(|_| self.wait(Duration::from_secs(10)));
+    }
+
+    fn wait(&mut self, time: Duration) {
+        self.now = Now { at: self.now.at + time, time: self.now.time + time };
+        self.node.handle(Input::Wakeup, self.now);
+        self.node.store_members(&self.members);
+        assert!(
+            (0..20).any(|_| !self.worker.tidy(self.now.at)),
+            "the log is rewritten without end"
+        );
+        self.worker.carry_out(vec![self.node.submit(self.now.at)], self.now);
+        self.gone.try_iter().for_each(|gone| self.node.handle(Input::Gone(gone), self.now));
+        self.node.outputs().for_each(drop);
+    }
+}
+
+#[test]
+fn the_messages_of_70_000_starts_keep_their_publisher_across_a_restart() {
+    let disk = Faulty::new(1, usize::MAX);
+    Host::start(&disk, usize::MAX).receive("t", 1..70_001, 1);
+    let host = Host::start(&disk, usize::MAX);
+    assert_eq!((host.log.restored().count(), host.node.stats().names_refused), (70_000, 0));
+    assert!(
+        (1..70_001).all(|start| host.log.sources().name((PEER, start)).as_deref() == Some("b"))
+    );
+}
+
+#[test]
+fn memory_and_the_work_of_a_start_follow_what_is_kept() {
+    let costs = |thousands: u64| {
+        let disk = Faulty::new(1, usize::MAX);
+        let mut host = Host::start(&disk, 100);
+        // One message that stays must not keep the room of all later ones.
+        host.receive("rare", 1..2, 1);
+        (1..=thousands).for_each(|at| host.receive("t", at * 1_000..(at + 1) * 1_000, 10));
+        // The disk's own memory doesn't count, so it must not change any more.
+        disk.stop();
+        let memory = -measure(|| drop(host)).bytes_current as u64;
+        disk.go_on();
+        let start = measure(|| assert_eq!(Host::start(&disk, 100).log.restored().count(), 101));
+        [memory, start.count_total, disk.used() as u64]
+    };
+    let (young, old) = (costs(12), costs(72));
+    assert!(old[0] < young[0] + 100_000, "memory: {young:?}, then {old:?}");
+    // It varies with how full the newest file is.
+    assert!(old[1] < 2 * young[1] && old[2] < 2 * young[2], "start: {young:?}, then {old:?}");
+}
+
+#[test]
+fn a_log_of_tiny_messages_is_not_rewritten() {
+    let mut host = Host::start(&Faulty::new(1, usize::MAX), usize::MAX);
+    host.receive("t", 1..101, 5_000);
+    assert_eq!(host.log.restored().count(), 500_000);
+}
