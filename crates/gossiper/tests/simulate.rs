@@ -494,3 +494,18 @@ fn a_swarm_gives_the_same_results_on_any_number_of_threads_and_replays_files() {
     let said = text(&replay.stdout);
     assert!(said.starts_with("kept every promise") && said.contains(" 1 broadcast, "), "{said}");
 }
+
+#[test]
+fn the_swarm_of_whole_nodes_takes_the_same_flags() {
+    let swarm = |arguments: &[&str]| {
+        let output = sim(&[&["--swarm", "--network"], arguments].concat());
+        assert_eq!(output.status.code(), Some(0), "{}", text(&output.stderr));
+        text(&output.stdout).to_string()
+    };
+    let hunt = |threads| swarm(&["--seed", "7", "--seeds", "5", "--json", "--threads", threads]);
+    assert_eq!(hunt("1"), hunt("3"));
+    assert_eq!(serde_json::from_str::<Value>(&hunt("1")).unwrap()["tally"]["seeds"], 5);
+    let case =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../cases/network/old-name-stays-listed.json");
+    assert!(swarm(&["--replay", case, "--trace"]).contains("is now called"));
+}

@@ -150,6 +150,10 @@ fn a_backup_under_another_name_is_another_member() {
     }
     let first = &b.api.get("/v1/topics/t/messages")["messages"][0];
     assert_eq!([&first["id"], &first["publisher"]], [&id, "a"]);
+    wait_until("both logs say so", || {
+        a.logged().contains("b runs on a copy of this node's data")
+            && b.logged().contains("a still runs")
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Reduces a failing scenario to a small one that fails in the same way, as
 //! [`swarm::shrink`](crate::swarm::shrink) does.
 
-use super::guarantee::Breach;
+use super::guarantee::{Breach, Outcome};
 use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, What};
 
@@ -25,12 +25,22 @@ const SIMPLER: [fn(&mut Scenario) -> bool; 7] = [
 /// that still does, how, and the number of runs.
 #[must_use]
 pub fn shrink(scenario: Scenario, breach: Breach, plays_max: u64) -> (Scenario, Breach, u64) {
-    let mut smaller = Shrinking { best: scenario, breach, plays: 0, plays_max };
+    shrink_with(play, scenario, breach, plays_max)
+}
+
+pub(super) fn shrink_with(
+    play: fn(&Scenario) -> Outcome,
+    scenario: Scenario,
+    breach: Breach,
+    plays_max: u64,
+) -> (Scenario, Breach, u64) {
+    let mut smaller = Shrinking { play, best: scenario, breach, plays: 0, plays_max };
     while smaller.pass() && smaller.plays < plays_max {}
     (smaller.best, smaller.breach, smaller.plays)
 }
 
 struct Shrinking {
+    play: fn(&Scenario) -> Outcome,
     best: Scenario,
     breach: Breach,
     plays: u64,
@@ -111,7 +121,7 @@ impl Shrinking {
             return false;
         }
         self.plays += 1;
-        let breach = play(&smaller).breaches.into_iter().next();
+        let breach = (self.play)(&smaller).breaches.into_iter().next();
         let Some(breach) = breach.filter(|it| it.guarantee == self.breach.guarantee) else {
             return false;
         };

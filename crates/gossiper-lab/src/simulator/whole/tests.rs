@@ -42,8 +42,27 @@ fn with_acts() -> Scenario {
 }
 
 #[test]
-fn drawn_runs_keep_all_guarantees() {
-    assert_eq!(hunt(1, 200, 2, &|_, _| ()).failures, []);
+fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
+    let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
+    assert_eq!(failures, []);
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (25, 27), "{tally:?}");
+    for limit in
+        ["2^32 messages", "full stream", "old streams", "member expires", "full volume", "given up"]
+    {
+        assert!(tally.limits.0.get(limit) > Some(&0), "no run reaches the limit {limit:?}");
+    }
+}
+
+#[test]
+fn a_failing_scenario_shrinks_to_its_cause() {
+    let play = |scenario: &Scenario| play_sabotaged(scenario, Some(Guarantee::Starts));
+    let scenario =
+        small(&[(1_000, What::CutOff), (5_000, What::Kill), (9_000, What::Clock(5_000))]);
+    let breach = play(&scenario).breaches.remove(0);
+    let (small, breach, _) = shrink::shrink_with(play, scenario, breach, 200);
+    assert_eq!((small.machines.len(), small.publishes.len()), (1, 0));
+    assert!(matches!(small.incidents[..], [Incident { what: What::Kill, .. }]), "{small:?}");
+    assert_eq!(play(&Scenario::from_json(&small.to_json()).unwrap()).breaches[0], breach);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::{io, mem};
 use gossiper_core::RumorId;
 use gossiper_member::log::{Begin, Cursor, Step, Stored, Yield};
 use gossiper_member::meaning::Meaning;
-use gossiper_member::node::Input;
+use gossiper_member::node::{Conflict, Input};
 use gossiper_member::record::Record;
 use gossiper_member::selection::Selection;
 use tokio::sync::oneshot::{self, error::TryRecvError};
@@ -60,6 +60,16 @@ impl Process {
         self.acting.push(Acting { number, is_change: topic == KEY_TOPIC, answer, id: None });
         let record = Record::new(topic, self.now.time_ms() as u64, &payload.to_le_bytes());
         self.pass(Input::Change { record, meaning, publisher });
+    }
+
+    /// Publishes another payload under the name of a request. Returns whether the node refuses that.
+    pub(crate) fn refuses_other_payload(&mut self, request: usize) -> bool {
+        let payload = [(request as u32).to_le_bytes(), *b"more"].concat();
+        let record = Record::new(REQUEST_TOPIC, self.now.time_ms() as u64, &payload);
+        let meaning = Meaning::request(&request.to_string(), &payload);
+        let (publisher, mut answer) = oneshot::channel();
+        self.pass(Input::Change { record, meaning, publisher });
+        matches!(answer.try_recv(), Ok(Err(error)) if error.get_ref().is_some_and(|it| it.is::<Conflict>()))
     }
 
     /// A change returns when it shows here.

@@ -139,6 +139,8 @@ pub(crate) enum Report {
     GaveUp,
     /// It still asks for some messages, but later ones no longer wait for them.
     Skipped,
+    /// The node has reached this limit.
+    Limit(&'static str),
 }
 
 /// The traffic that all nodes have sent.

@@ -117,7 +117,7 @@ impl Process {
     pub(super) fn handle(&mut self, uptime: Instant, input: Input, traffic: &mut Traffic) {
         self.advance(uptime - self.uptime);
         self.uptime = uptime;
-        let newest = self.storage.log.end().1;
+        let (newest, arrived) = (self.storage.log.end().1, self.storage.log.arrived());
         match input {
             Input::Wakeup => self.run(traffic),
             Input::Received { .. } if self.setup.breaks(Guarantee::Reunited) => {}
@@ -159,6 +159,9 @@ impl Process {
         }
         if self.storage.log.end().1 != newest {
             self.reports.insert(0, Report::Stored);
+            if (arrived..self.storage.log.arrived()).contains(&(u32::MAX as usize)) {
+                self.reports.push(Report::Limit("2^32 messages"));
+            }
         }
     }
 
@@ -193,7 +196,11 @@ impl Process {
     /// Does everything that can be done now.
     fn run(&mut self, traffic: &mut Traffic) {
         if self.links.next_wakeup() <= self.now.at {
+            let members = self.links.members().count();
             self.links.wake_up(self.now.at);
+            if self.links.members().count() < members {
+                self.reports.push(Report::Limit("member expires"));
+            }
             self.has_changes = true;
         }
         while let Some(change) = self.sockets.poll(self.uptime) {

@@ -118,6 +118,13 @@ impl Storage {
             if until > uptime {
                 return;
             }
+            let end = self.log.end().1;
+            self.tidy(now);
+            if self.log.end().1 != end {
+                // The judge must see these messages before the next step can remove them.
+                self.writing = Some((count, uptime + Duration::from_millis(1)));
+                return;
+            }
             self.carry_out(count, now);
         }
     }
@@ -125,14 +132,18 @@ impl Storage {
     /// Writes everything at once.
     pub(super) fn finish(&mut self, now: Now) {
         if !self.hangs && !self.batches.is_empty() {
+            self.tidy(now);
             self.carry_out(self.batches.len(), now);
         }
     }
 
+    fn tidy(&mut self, now: Now) {
+        // The real host spreads this over time. No scenario fills so many files.
+        assert!((0..20_000).any(|_| !self.worker.tidy(now.at)), "the log is rewritten without end");
+    }
+
     fn carry_out(&mut self, count: usize, now: Now) {
         self.writing = None;
-        // The real host limits this by time.
-        (0..100).take_while(|_| self.worker.tidy(now.at)).for_each(drop);
         self.worker.carry_out(self.batches.drain(..count).collect(), now);
     }
 

@@ -45,13 +45,11 @@ impl Judge<'_> {
                     let was_restored = || {
                         self.published[..=number].iter().any(|it| it.by == by && it.is_forgotten)
                     };
-                    let publishers =
-                        || BTreeSet::from_iter(self.ids.keys().map(|id| id.origin)).len();
                     let may_repeat = !is_new
                         && (client.has_met_gap
                             || was_restored()
                             || self.published[number].is_outranked
-                            || publishers() > 34);
+                            || self.publishers() > 34);
                     self.outcome.limits.add("read again elsewhere", (!is_new).into());
                     self.check(Guarantee::Unrepeated, is_new || may_repeat, || {
                         format!(

@@ -78,8 +78,8 @@ impl Judge<'_> {
     pub(crate) fn check_notes(&mut self, machine: usize, bytes: u64) {
         let streams = self.stream_budget().min(self.streams(|_| true));
         let kept = self.nodes[machine].folder.kept.len() + self.acts.len();
-        let publishers = BTreeSet::from_iter(self.ids.keys().map(|id| id.origin)).len();
-        let rest = 300 * self.nodes.len() + (50 + 32 * publishers) * self.topics.len() + 16 * kept;
+        let rest =
+            300 * self.nodes.len() + (50 + 32 * self.publishers()) * self.topics.len() + 16 * kept;
         // A node remembers a fixed number of retired streams, and of the starts of its log.
         let retired = self.streams(|_| true).min(self.scenario.limits().retired_streams as u64);
         let starts = self.total("connections").min(1_024);

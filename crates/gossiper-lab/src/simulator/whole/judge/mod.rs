@@ -264,6 +264,9 @@ impl<'a> Judge<'a> {
                 self.published[number].twins.push(twin);
             }
             numbers.push(number);
+            self.outcome
+                .limits
+                .add("full stream", (id.sequence == self.scenario.limits().stream_messages).into());
             let first = numbers[0];
             let holds = numbers.iter().filter(|&&it| !self.published[it].may_repeat).count() <= 1;
             self.check(Guarantee::Unique, holds, || {
@@ -334,6 +337,11 @@ impl<'a> Judge<'a> {
         node.era += 1;
         node.seen.iter_mut().for_each(|seen| seen.may_restart = true);
         self.published.iter_mut().for_each(|message| message.is_orphan |= message.by == machine);
+    }
+
+    /// How many nodes have published, counting each number of a machine.
+    fn publishers(&self) -> usize {
+        BTreeSet::from_iter(self.ids.keys().map(|id| id.origin)).len()
     }
 
     fn running(&self) -> impl Iterator<Item = (usize, &Node)> {

@@ -2,6 +2,7 @@
 
 use super::Run;
 use crate::whole::acts::Does;
+use crate::whole::guarantee::Guarantee;
 use crate::whole::host::Input;
 use crate::whole::scenario::What;
 
@@ -30,6 +31,23 @@ impl Run<'_> {
             self.tell(place, format_args!("{shown:?}"));
         }
         self.judge.on_shown(place, shown);
+    }
+
+    /// A client uses the name of each machine's last request for another payload.
+    pub(super) fn contradict_requests(&mut self) {
+        for place in self.running() {
+            let Some(&(request, _)) = self.judge.nodes[place].shown.requests.last() else {
+                continue;
+            };
+            let mut is_refused = false;
+            self.world.act(place, |machine, _| {
+                is_refused = machine.process.refuses_other_payload(request)
+            });
+            self.judge.outcome.totals.add("requests contradicted", 1);
+            self.judge.check(Guarantee::Idempotent, is_refused, || {
+                format!("machine {place} accepts another payload for request {request}")
+            });
+        }
     }
 
     /// Each client with a bookmark reads the rest, on one machine after another.

@@ -41,6 +41,7 @@ impl Run<'_> {
                 self.audit_acts(place);
             }
             Report::Members(members) => self.judge.on_members(place, &members),
+            Report::Limit(name) => self.judge.outcome.limits.add(name, 1),
             Report::GaveUp => self.judge.on_gave_up(place),
             Report::Skipped => self.judge.on_skipped(place),
             Report::Reached { number, holder } => {

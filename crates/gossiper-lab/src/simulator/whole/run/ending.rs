@@ -30,6 +30,7 @@ impl Run<'_> {
         }
         self.settle()?;
         self.resume_everywhere();
+        self.contradict_requests();
         self.check_memory()
     }
 
