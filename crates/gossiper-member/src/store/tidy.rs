@@ -33,13 +33,15 @@ impl Store {
     /// volume, less is worth it.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
         let usable = || self.full.iter().filter(|(_, full)| !full.is_stuck || full.live == 0);
-        let (&number, full) = usable()
-            .min_by_key(|(_, full)| (full.live, is_volume_full.then_some(Reverse(full.len))))?;
-        // Most files soon expire as a whole, so some waste costs less than moving entries. A small
-        // file counts for more than it has, so that many restarts don't leave many files.
+        // A small file counts for more than it has, so that many restarts don't leave many files.
+        let cost = |full: &Full| u64::from(full.len.max(self.file_bytes / 4));
+        let (&number, full) = match is_volume_full {
+            true => usable().min_by_key(|(_, full)| (full.live, Reverse(full.len)))?,
+            false => usable().min_by_key(|(_, full)| (full.needed() << 32) / cost(full))?,
+        };
+        // Most files soon expire as a whole, so some waste costs less than moving entries.
         let live: u64 = usable().map(|(_, full)| full.needed()).sum();
-        let room: u64 =
-            usable().map(|(_, full)| u64::from(full.len.max(self.file_bytes / 4))).sum();
+        let room: u64 = usable().map(|(_, full)| cost(full)).sum();
         let waste = room.saturating_sub(live + live / 2 + 2 * u64::from(self.file_bytes));
         // New files would begin with all notes, too. If those counted as waste, entries would move forever.
         let new_files = 2 * live / u64::from(self.file_bytes) + 1;
@@ -79,6 +81,8 @@ impl Store {
     fn unlist(&mut self, file: u32, full: Full) -> io::Result<()> {
         // If a new file begins now, its list must be without this one, too.
         self.full.remove(&file);
+        // It may be the only one with the latest notes.
+        self.owes_notes |= self.newest.is_none();
         self.set_note(FILES, numbers(self.full.keys()));
         self.sync().inspect_err(|_| _ = self.full.insert(file, full))
     }

@@ -617,6 +617,7 @@ fn try_everything(seed: u64) {
                     disk.lose_power();
                 }
                 writer = open(&disk);
+                assert_eq!(writer.damage(), [""; 0]);
                 let held = writer.held();
                 let is_held = |&(origin, sequence): &(u64, u64)| {
                     held.iter().filter(|held| held.origin.0 == origin).any(|held| {
@@ -636,4 +637,13 @@ fn try_everything(seed: u64) {
             .any(|sequence| sequence % 3 > 0 && !expired.contains(&(origin, sequence)));
         assert!(may_lack || !lacks, "seed {seed}: nothing after {last} of {origin}");
     }
+}
+
+#[test]
+fn notes_outlast_the_only_file_that_has_them() {
+    let disk = disk();
+    open(&disk).0.set_number("answer", 42);
+    let mut store = Store::open(Box::new(disk.clone()), 1, FILE_BYTES, &mut |_, _, _| ()).unwrap();
+    store.tidy(store.surplus(false).unwrap(), &mut |_, _, _| true, &mut |_, _| ()).unwrap();
+    assert_eq!(open(&disk.copy()).0.number("answer").unwrap(), Some(42));
 }
