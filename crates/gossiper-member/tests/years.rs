@@ -122,3 +122,14 @@ fn a_log_of_tiny_messages_is_not_rewritten() {
     host.receive("t", 1..101, 5_000);
     assert_eq!(host.log.restored().count(), 500_000);
 }
+
+#[test]
+fn a_volume_that_is_full_of_tiny_messages_from_many_starts_takes_new_ones() {
+    let mut host = Host::start(&Faulty::new(1, 40 << 20), usize::MAX);
+    for at in 1..=40 {
+        host.receive("t", at * 200..(at + 1) * 200, 50);
+    }
+    assert!(host.node.backlog().failure(host.now.at).is_none());
+    let kept = host.log.next_topic(None, host.now.at).unwrap().messages;
+    assert!((100_000..400_000).contains(&kept), "{kept}");
+}

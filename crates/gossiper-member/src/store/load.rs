@@ -9,7 +9,7 @@ use bytes::Buf as _;
 
 use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
 use super::scan::{Extent, Scan};
-use super::{ALL_NOTES, FILES, Full, MUST_KNOW, NOTE, Place, Store};
+use super::{ALL_NOTES, Count, FILES, Full, MUST_KNOW, NOTE, Place, Store};
 
 /// Where a note is, and where its previous value is.
 type Notes = BTreeMap<Box<[u8]>, [Option<Place>; 2]>;
@@ -22,7 +22,7 @@ impl Store {
             let number = header.number;
             let next = files.get(at + 1).map(|next| next.0.previous);
             let promised = next.filter(|next| next.0 == number).map(|next| next.1);
-            let (mut live, mut is_known) = (0, true);
+            let (mut live, mut count, mut is_known) = (0, Count::default(), true);
             let mut take = |place: Place, shape: Shape, head: &[u8]| match shape.kind {
                 _ if shape == Shape::SYNCED => {}
                 NOTE => {
@@ -35,6 +35,7 @@ impl Store {
                 kind => {
                     is_known &= kind < MUST_KNOW;
                     live += place.len;
+                    count.all += 1;
                     entry(place, kind, head);
                 }
             };
@@ -64,7 +65,7 @@ impl Store {
                 // After `kill -9`, some of it may be in memory only.
                 self.disk.sync(number)?;
             }
-            self.full.insert(number, Full { end, len, live, is_stuck: false });
+            self.full.insert(number, Full { end, len, live, count, is_stuck: false });
             self.previous = (number, end);
         }
         self.load_notes(notes)?;
@@ -110,7 +111,7 @@ impl Store {
                 self.damage.push(format!("file {number} is missing"));
                 // It stays in the list until it is tidied up like a file without entries. By then, what
                 // this start has noted about the damage is on disk.
-                self.full.insert(number, Full { end: 0, len: 0, live: 0, is_stuck: false });
+                self.full.insert(number, Full::default());
             }
         }
         Ok(())

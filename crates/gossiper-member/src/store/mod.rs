@@ -62,8 +62,15 @@ impl Place {
     }
 }
 
+/// How many entries a file has, not counting notes, and how many of them are no longer needed.
+#[derive(Clone, Copy, Debug, Default)]
+struct Count {
+    all: u32,
+    forgotten: u32,
+}
+
 /// A file that is complete.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Full {
     /// Where its entries end.
     end: u32,
@@ -71,6 +78,7 @@ struct Full {
     len: u32,
     /// How many bytes of its entries are needed, not counting notes.
     live: u32,
+    count: Count,
     /// Whether moving its entries has failed. Then it stays until the next start, unless all expire.
     is_stuck: bool,
 }
@@ -87,6 +95,7 @@ struct Newest {
     end: u32,
     live: u32,
     live_synced: u32,
+    count: Count,
     index: Vec<u8>,
 }
 
@@ -189,6 +198,10 @@ impl Store {
             return;
         }
         self.notes.insert(name.into(), value.clone());
+        if self.owes_notes && self.newest.is_none() {
+            // The next sync tries to begin a file. Trying for each note would take quadratic time.
+            return;
+        }
         match self.make_room(NOTE, name.as_bytes(), &value) {
             Ok(shape) => _ = self.stage(shape, name.as_bytes(), &value),
             Err(_) => self.owes_notes = true,
@@ -226,6 +239,7 @@ impl Store {
     pub fn forget(&mut self, place: Place) {
         if let Some(newest) = self.newest.as_mut().filter(|newest| newest.number == place.file) {
             newest.live -= place.len;
+            newest.count.forgotten += 1;
             if place.start < newest.synced {
                 newest.live_synced -= place.len;
             }
@@ -234,6 +248,7 @@ impl Store {
             && place.start < full.end
         {
             full.live -= place.len;
+            full.count.forgotten += 1;
         }
     }
 
@@ -259,9 +274,11 @@ impl Store {
         too_short.into_iter().try_for_each(|(number, _)| self.disk.remove(number))
     }
 
-    /// The length of a new file. It begins with all notes.
+    /// The length of a new file. It begins with all notes, which take at most a fifth. Otherwise, it
+    /// would count as wasteful at once, and entries would move forever.
     fn new_len(&self) -> u32 {
-        self.file_bytes.saturating_add(self.notes_len())
+        let notes = self.notes_len();
+        self.file_bytes.saturating_add(notes).max(notes.saturating_mul(5))
     }
 
     fn notes_len(&self) -> u32 {
@@ -311,6 +328,7 @@ impl Store {
         newest.end += shape.size();
         if !is_note(shape.kind) {
             newest.live += shape.size();
+            newest.count.all += 1;
         }
         Place { file: newest.number, start, len: shape.size() }
     }
@@ -333,6 +351,7 @@ impl Store {
             end: FILE_HEADER,
             live: 0,
             live_synced: 0,
+            count: Count::default(),
             index: Vec::new(),
         });
         for (name, value) in self.notes.clone() {
@@ -352,12 +371,12 @@ impl Store {
         let newest = self.newest.as_mut().expect("there is a newest file");
         let mut index = mem::take(&mut newest.index);
         put_trailer(newest.salt, newest.end, &mut index);
-        let &mut Newest { number, end, live, .. } = newest;
+        let &mut Newest { number, end, live, count, .. } = newest;
         self.disk.write(number, end, &mut [IoSlice::new(&index)])?;
         let len = end + index.len() as u32;
         self.disk.cut(number, len)?;
         self.disk.sync(number)?;
-        self.complete(number, Full { end, len, live, is_stuck: false });
+        self.complete(number, Full { end, len, live, count, is_stuck: false });
         Ok(())
     }
 
@@ -411,7 +430,7 @@ impl Store {
             _ = self.disk.cut(number, synced);
             self.complete(
                 number,
-                Full { end: synced, len: synced, live: live_synced, is_stuck: false },
+                Full { end: synced, len: synced, live: live_synced, ..Full::default() },
             );
         }
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::entry::{FileHeader, Shape, read_exact};
 use super::scan::Scan;
-use super::{FILES, Full, Place, Store, is_note, numbers};
+use super::{Count, FILES, Full, Place, Store, is_note, numbers};
 
 /// So many files are kept for new entries instead of removed.
 const SPARE_MAX: usize = 2;
@@ -18,7 +18,10 @@ const SPARE_MAX: usize = 2;
 impl Full {
     /// The room of the needed entries with their share of the index, which is nearly half for tiny ones.
     fn needed(&self) -> u64 {
-        u64::from(self.live) * u64::from(self.len) / u64::from(self.end.max(1))
+        let index = u64::from(self.len.saturating_sub(self.end));
+        let Count { all, forgotten } = self.count;
+        u64::from(self.live)
+            + index * u64::from(all.saturating_sub(forgotten)) / u64::from(all.max(1))
     }
 }
 
@@ -42,11 +45,11 @@ impl Store {
         // Most files soon expire as a whole, so some waste costs less than moving entries.
         let live: u64 = usable().map(|(_, full)| full.needed()).sum();
         let room: u64 = usable().map(|(_, full)| cost(full)).sum();
-        let waste = room.saturating_sub(live + live / 2 + 2 * u64::from(self.file_bytes));
-        // New files would begin with all notes, too. If those counted as waste, entries would move forever.
-        let new_files = 2 * live / u64::from(self.file_bytes) + 1;
-        let is_wasteful = waste > 0 && waste > new_files * u64::from(self.notes_len());
-        let is_urgent = is_volume_full && full.live < full.len / 2;
+        let waste = room.saturating_sub(live + live / 2);
+        let is_wasteful = waste > 0 && waste > 2 * u64::from(self.new_len());
+        // Its entries must fit into the spare file.
+        let is_urgent =
+            is_volume_full && full.needed() < u64::from(full.len.min(self.file_bytes) / 2);
         (full.live == 0 || is_wasteful || is_urgent).then_some(number)
     }
 

@@ -647,3 +647,19 @@ fn notes_outlast_the_only_file_that_has_them() {
     store.tidy(store.surplus(false).unwrap(), &mut |_, _, _| true, &mut |_, _| ()).unwrap();
     assert_eq!(open(&disk.copy()).0.number("answer").unwrap(), Some(42));
 }
+
+#[test]
+fn the_index_of_expired_messages_counts_as_waste() {
+    let topics = [("x".to_owned(), Retention { count: 0, ..Retention::default() })].into();
+    let disk = disk();
+    let (mut writer, _) = open_with(&disk, Retentions { topics, ..Retentions::default() });
+    for sequence in 1..=40_000 {
+        let (topic, payload) =
+            if sequence % 80 == 0 { ("t", &[7; 10_000][..]) } else { ("x", &[][..]) };
+        writer.add(id(1, sequence), Record::new(topic, TIME_MS, payload), now().at);
+    }
+    writer.commit().unwrap();
+    writer.tick(now());
+    assert!((0..1_000).any(|_| !writer.tidy().unwrap()));
+    assert!(disk.used() < 500 * 15_230 + 5 * FILE_BYTES as usize, "{}", disk.used());
+}
