@@ -90,12 +90,16 @@ impl Judge<'_> {
     }
 
     /// Whether a machine can't get a message, because a restored snapshot has used its id twice. The
-    /// later one must be published again, unless one of them is no longer there to compare.
+    /// later one must be published again, unless one of them is no longer there to compare. The new
+    /// copy can also be lost with its disk.
     pub(super) fn is_shadowed(&self, machine: usize, number: usize) -> bool {
         let folder = &self.nodes[machine].folder;
         self.published[number].twins.iter().any(|&twin| match twin > number {
             true => folder.has_had(twin) || folder.given_up.contains(&twin),
-            false => self.published[twin].is_removed() || self.published[number].is_removed(),
+            false => {
+                let it = &self.published[number];
+                self.published[twin].is_removed() || it.is_removed() || it.is_orphan
+            }
         })
     }
 
