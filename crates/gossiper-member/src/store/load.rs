@@ -52,16 +52,19 @@ impl Store {
                 return Err(newer());
             }
             let Extent { end, is_complete, damage } = extent;
+            let is_newest = at + 1 == files.len();
+            // An older file has a tail if a power failure has undone its cut.
+            let has_tail = !is_complete && end < len && (is_newest || damage.is_empty());
             self.damage.extend(damage.into_iter().map(|Range { start, end }| {
                 format!("file {number} is damaged from byte {start} to {end}")
             }));
             let mut len = len;
-            if at + 1 == files.len() {
-                if !is_complete {
-                    // Nothing is appended to it again, so nothing half written can ever look whole.
-                    self.disk.cut(number, end)?;
-                    len = end;
-                }
+            if has_tail {
+                // Nothing is appended to it again, so nothing half written can ever look whole.
+                self.disk.cut(number, end)?;
+                len = end;
+            }
+            if is_newest {
                 // After `kill -9`, some of it may be in memory only.
                 self.disk.sync(number)?;
             }
