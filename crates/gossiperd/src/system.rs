@@ -1,11 +1,14 @@
 //! Logs, limits, and the service manager.
 
-use std::env;
 use std::ffi::OsStr;
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Mutex;
+use std::{env, mem};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::json;
 
 use crate::cli::LogFormat;
 
@@ -17,10 +20,38 @@ pub(crate) fn log_to_stderr(level: &str, format: LogFormat) {
     let is_colored = io::stderr().is_terminal() && env::var_os("NO_COLOR").is_none();
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(is_colored);
     // If nothing reads stderr anymore, the node goes on. Reporting that to stderr would be a panic.
-    let log = log.with_writer(io::stderr).log_internal_errors(false);
+    let log = log.with_writer(Mutex::new(Lossy { format, dropped: 0 })).log_internal_errors(false);
     match format {
         LogFormat::Text => log.init(),
         LogFormat::Json => log.json().flatten_event(true).init(),
+    }
+}
+
+/// Writes lines to stderr, and drops them while its reader is stuck. Waiting would stop the node.
+struct Lossy {
+    format: LogFormat,
+    dropped: u64,
+}
+
+impl Write for Lossy {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let (mut out, patience) =
+            (io::stderr(), Timespec { tv_sec: (self.dropped == 0).into(), tv_nsec: 0 });
+        if poll(&mut [PollFd::new(&out, PollFlags::OUT)], Some(&patience))? == 0 {
+            self.dropped += 1;
+            return Ok(line.len());
+        }
+        let message = format!("{} lines were dropped, because nothing read the log", self.dropped);
+        let notice = match (mem::take(&mut self.dropped), self.format) {
+            (0, _) => String::new(),
+            (_, LogFormat::Text) => format!("{message}\n"),
+            (_, LogFormat::Json) => format!("{}\n", json!({"level": "WARN", "message": message})),
+        };
+        out.write_all(&[notice.as_bytes(), line].concat()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

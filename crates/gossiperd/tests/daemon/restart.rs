@@ -1,7 +1,9 @@
 //! Nodes that stop, crash, or lose their data.
 
 use std::fs;
+use std::fs::File;
 use std::io::Write as _;
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;
 
 use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
@@ -130,4 +132,25 @@ fn a_node_goes_on_if_nothing_reads_its_log() {
     other.api.wait_for_members(2);
     node.api.publish("t", "1");
     wait_until("the other node has it", || other.api.payloads("t") == ["1"]);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs GNU dd")]
+fn a_node_goes_on_if_the_reader_of_its_log_is_stuck() {
+    let cluster = Cluster::new();
+    let pipe = cluster.path("pipe");
+    // `dd` fills the pipe, and then fails.
+    let script = r#"mkfifo "$0" && exec 2<>"$0"
+        dd if=/dev/zero of="$0" oflag=nonblock 2>/dev/null; exec "$@""#;
+    let free = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    let a = cluster.node_with(&["sh", "-c", script, &pipe, GOSSIPERD], "a", &free);
+    let mut b = cluster.node("b", &["--join", &a.address]);
+    a.api.publish("t", "1");
+    wait_until("b has the message", || b.api.payloads("t") == ["1"]);
+
+    let mut log = BufReader::new(File::open(pipe).unwrap());
+    log.fill_buf().unwrap();
+    b.stop();
+    b.start();
+    assert!(log.lines().next().unwrap().unwrap().contains("lines were dropped"));
 }
