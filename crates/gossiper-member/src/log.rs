@@ -3,7 +3,7 @@
 //! Every entry has an offset. Offsets increase and are never reused. The newest messages are also
 //! in memory, which serves nearly all reads. Without a folder, messages are only in memory.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io, mem};
 
@@ -96,6 +96,8 @@ struct Index {
     ended: VecDeque<(i64, Arc<str>, Arc<str>)>,
     ended_count: u64,
     gaps: Vec<Gap>,
+    /// The files in which readers have found damage.
+    damaged: BTreeSet<u32>,
     /// No message before this offset is hidden. `None` if none is.
     first_hidden: Option<u64>,
     /// See [`Log::add`]. No message has this offset.
@@ -181,14 +183,25 @@ impl Log {
                 Ok(Entry { id, record, .. }) => return Ok(Some(Stored { id, record })),
                 // It may have moved or expired in the meantime.
                 Err(error) => {
-                    match self.lock().messages.slot(offset).and_then(|slot| slot.on_disk()) {
-                        Some(now) if now == place => return Err(error),
+                    let mut index = self.lock();
+                    match index.messages.slot(offset).and_then(|slot| slot.on_disk()) {
+                        Some(now) if now == place => {
+                            index.damaged.extend(
+                                (error.kind() == io::ErrorKind::InvalidData).then_some(place.file),
+                            );
+                            return Err(error);
+                        }
                         Some(now) => place = now,
                         None => return Ok(None),
                     }
                 }
             }
         }
+    }
+
+    /// A file in which a reader has found damage.
+    pub fn take_damaged(&self) -> Option<u32> {
+        self.lock().damaged.pop_first()
     }
 
     /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in

@@ -317,7 +317,10 @@ impl Writer {
 
     /// The disk has lost messages. After the next start, peers send them again.
     fn lose(&mut self, lost: Vec<RumorId>) {
-        tracing::error!("{} messages are lost, because the disk returns other bytes", lost.len());
+        tracing::error!(
+            "the disk has damaged {} messages: restart the node to get them from its peers",
+            lost.len()
+        );
         lost.into_iter().for_each(|id| self.order.lose(id));
         self.miss();
     }
@@ -327,7 +330,10 @@ impl Writer {
     pub fn tidy(&mut self) -> io::Result<bool> {
         // Moving messages out of a file that stays would only take room.
         let is_full = self.is_volume_full && !self.has_backup();
-        let Some(file) = self.store.as_ref().and_then(|store| store.surplus(is_full)) else {
+        let surplus = self.store.as_ref().and_then(|store| store.surplus(is_full));
+        // A start reads only a file's index, so it would take damaged messages for whole ones.
+        let damaged = || if self.is_volume_full { None } else { self.log.take_damaged() };
+        let Some(file) = surplus.or_else(damaged) else {
             return Ok(false);
         };
         // The notes also count the hidden messages. If the volume is full, the file must go anyway.
@@ -357,6 +363,7 @@ impl Writer {
         let tidied = store.tidy(file, is_needed, moved);
         if !lost.is_empty() {
             self.lose(lost);
+            self.write_notes();
         }
         tidied.map(|()| true).map_err(|error| self.explain(error))
     }

@@ -53,6 +53,15 @@ impl Folder {
         Ok((files, end))
     }
 
+    /// Says what to do if the folder was moved or deleted.
+    fn explain(&self, error: io::Error) -> io::Error {
+        if error.kind() != io::ErrorKind::NotFound {
+            return error;
+        }
+        let reason = format!("{} is gone: put it back, or restart the node", self.path.display());
+        io::Error::new(error.kind(), reason)
+    }
+
     fn path(&self, file: u32) -> PathBuf {
         self.path.join(format!("{file:010}.log"))
     }
@@ -110,7 +119,7 @@ impl Read for Folder {
 impl Disk for Folder {
     fn list(&self) -> io::Result<Vec<(u32, u32)>> {
         let mut files = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
+        for entry in fs::read_dir(&self.path).map_err(|error| self.explain(error))? {
             let entry = entry?;
             let name = entry.file_name();
             let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
@@ -125,14 +134,7 @@ impl Disk for Folder {
 
     fn create(&mut self, file: u32, len: u32) -> io::Result<()> {
         let path = self.path(file);
-        let created = create_new(&path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                let folder = self.path.display();
-                let reason = format!("{folder} is gone: put it back, or restart the node");
-                io::Error::new(error.kind(), reason)
-            }
-            _ => error,
-        })?;
+        let created = create_new(&path).map_err(|error| self.explain(error))?;
         if let Err(error) = allocate(&created, len) {
             // The volume is full, so what the system has already reserved must go.
             _ = fs::remove_file(&path);

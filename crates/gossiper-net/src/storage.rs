@@ -35,7 +35,10 @@ pub(crate) fn open(path: &Path, retentions: Retentions) -> Result<Writer, StoreE
         let disk = Box::new(disk::Folder::of(folder)?);
         let opened = Writer::open(disk, FILE_BYTES, retentions, random(), now())?;
         for damage in opened.damage() {
-            tracing::error!("messages are lost, because in {}, {damage}", log.display());
+            tracing::error!(
+                "messages are lost, because in {}, {damage}; peers send those that they have",
+                log.display()
+            );
         }
         Ok(opened)
     };

@@ -663,3 +663,20 @@ fn the_index_of_expired_messages_counts_as_waste() {
     assert!((0..1_000).any(|_| !writer.tidy().unwrap()));
     assert!(disk.used() < 500 * 15_230 + 5 * FILE_BYTES as usize, "{}", disk.used());
 }
+
+#[test]
+fn a_message_that_a_reader_found_damaged_comes_back_after_a_crash() {
+    let disk = disk();
+    add_many(&mut open(&disk).0);
+    let (mut writer, _) = open(&disk);
+    let Some(Found::Disk { place, .. }) = writer.log().find(&[9]).remove(0) else { panic!() };
+    disk.damage(place.file, place.start + place.len - 1);
+    assert_eq!(read_all(writer.log(), "t", 0).0.len(), 1999);
+    assert!(writer.tidy().unwrap());
+    writer.commit().unwrap();
+
+    let (mut writer, _) = open(&disk.copy());
+    assert_eq!(writer.held()[0].beyond, [(11, 2000)], "peers must send it again");
+    add(&mut writer, 1, [10]);
+    assert_eq!(read_all(writer.log(), "t", 0).0.len(), 2000);
+}

@@ -56,7 +56,9 @@ impl Links {
                         true => format!(
                             "a node at {host} has another secret, or is too old to be joined without its name"
                         ),
-                        false => format!("no node answers at {host}, or it has this node's name"),
+                        false => {
+                            format!("no node answers at {host}, or a member has this node's name")
+                        }
                     },
                 ),
                 Err(error) => Some(error),

@@ -64,7 +64,7 @@ impl Judge<'_> {
         let may_give_up = |&number: &usize| {
             let message = &self.published[number];
             (message.has_expired || message.is_evicted && !node.misses_members)
-                && !node.folder.has_had(number)
+                && (!node.folder.has_had(number) || node.folder.unseen.contains(&number))
                 && self.sources(machine, number).all(|(_, _, kept)| self.is_news(number, kept))
         };
         let numbers: Vec<_> = (0..self.published.len()).filter(may_give_up).collect();
