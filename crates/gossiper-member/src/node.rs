@@ -6,15 +6,13 @@
 //! the answer waits for the disk.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::Drain;
-use std::{iter, mem};
 
 use bytes::Bytes;
-use gossiper_core::{
-    self as core, Config, DIALECT, Frame, Message, NodeId, Outbox, Payload, RumorId, Topology,
-};
+use gossiper_core::{self as core, Config, Message, NodeId, Outbox, RumorId, Summary, Topology};
 
 use crate::codec::DIGEST_MAX;
 use crate::commit::{Backlog, Batch, Committer, Task};
@@ -29,6 +27,7 @@ use crate::writer::Gone;
 
 mod catch_up;
 mod change;
+mod frames;
 mod interface;
 mod lag;
 mod publish;
@@ -60,6 +59,8 @@ struct Peer {
     since: Instant,
     /// See [`Event::Outdated`].
     is_outdated: bool,
+    /// When this node last asked it for history, and what it held then.
+    asked: Option<(Instant, Summary)>,
 }
 
 pub struct Node {
@@ -323,7 +324,7 @@ impl Node {
 
     fn on_member(&mut self, event: Event) {
         let since = self.now.at;
-        let peer = |is_up, is_outdated| Peer { is_up, since, is_outdated };
+        let peer = |is_up, is_outdated| Peer { is_up, since, is_outdated, asked: None };
         match event {
             Event::Shape(shape) => {
                 self.is_sparse = shape.is_sparse();
@@ -385,25 +386,6 @@ impl Node {
         }
     }
 
-    fn on_frame(&mut self, from: NodeId, mut frame: Frame, records: Vec<Option<Record>>) {
-        self.watch_names(from, &frame, &records);
-        self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_frame(from, &frame));
-        let forgotten = mem::take(&mut frame.forgotten);
-        let (is_history, before) = (frame.is_history(), self.core.payload_count());
-        let ids: Vec<_> = frame.rumors.iter().map(|rumor| rumor.id).collect();
-        let arrived = iter::zip(ids, records).filter_map(|(id, record)| Some((Some(id?), record?)));
-        self.ways.begin_frame(from, &frame);
-        let (id, dialect, message) = (None, Some(DIALECT), Message::Frame(Box::new(frame)));
-        self.pass(core::Input::Received { from, id, dialect, message }, arrived);
-        self.ways.end_frame();
-        if is_history && self.core.payload_count() > before {
-            self.batch.tasks.push(Task::Wait);
-        }
-        if !forgotten.is_empty() {
-            self.search(from, &forgotten);
-        }
-    }
-
     /// Passes an input to the core. `arrived` has the messages that come with it. Those of the
     /// application have no name yet.
     fn pass(&mut self, input: core::Input, arrived: impl IntoIterator<Item = Arrived>) {
@@ -447,28 +429,6 @@ impl Node {
             }
         }
         self.outbox = outbox;
-    }
-
-    fn send(&mut self, to: NodeId, mut frame: Frame) {
-        if self.has_evicted() && self.peers.get(&to).is_some_and(|peer| peer.is_outdated) {
-            // The peer would give up on these messages without asking others.
-            frame.forgotten.clear();
-        }
-        // The host takes the others from the log.
-        let fresh = |place: usize| self.fresh.get(place.checked_sub(self.first_fresh)?).cloned();
-        let records = frame.rumors.iter().map(|it| it.payload.place().and_then(fresh)).collect();
-        let own = frame.rumors.iter().filter(|it| it.id.is_some_and(|id| id.origin == self.me));
-        let last_own = own.map(|rumor| &rumor.payload).filter_map(Payload::place).max();
-        // The peer paces its history by these answers, so none of it piles up before the disk.
-        let asks_for_history = frame.number == 0 && frame.streams.is_some();
-        let waits = last_own.is_some_and(|place| !self.log.is_stored(place))
-            || asks_for_history && self.batch.bytes() > 0;
-        let packet = Packet::Frame { frame, records };
-        if waits {
-            self.batch.packets.push((to, packet));
-        } else {
-            self.outputs.push(Output::Send { to, packet });
-        }
     }
 
     /// A message has this format. The note is on disk before the message.
