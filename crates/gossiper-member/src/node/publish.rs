@@ -227,6 +227,8 @@ impl Node {
         let ids = BTreeSet::from_iter(mem::take(&mut self.own.doubts).into_iter().map(|it| it.0));
         if !ids.is_empty() {
             tracing::warn!("publishing {} messages again under new ids", ids.len());
+            // The machine may have been set back once more while it waited.
+            self.begin_stream();
             // The messages that had these names first never get here.
             self.batch.tasks.push(Task::Notice);
         }
