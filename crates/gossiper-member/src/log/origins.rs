@@ -10,6 +10,9 @@ pub(super) const NEAR: u64 = 1_024;
 /// How many publishers a topic remembers whose messages are all gone.
 const SPENT_MAX: usize = 16;
 
+/// How many of its [`ends`](Origin::ends) a publisher has at most.
+const ENDS_MAX: usize = 8;
+
 /// Sorted by publisher. Most topics have few.
 #[derive(Debug, Default)]
 pub(super) struct Origins(pub(super) Vec<Origin>);
@@ -19,6 +22,9 @@ pub(super) struct Origin {
     /// The last position and the highest id of all its messages, and of the removed ones.
     pub(super) last: (u64, RumorId),
     pub(super) removed: Option<(u64, RumorId)>,
+    /// The last removed messages of its earlier streams. If it was restored from a backup, a subscriber
+    /// can have read later ones without these.
+    pub(super) ends: Vec<RumorId>,
     pub(super) count: usize,
     /// The second of its last message, by the log's clock.
     pub(super) time: u32,
@@ -44,7 +50,10 @@ impl Origins {
         let at = self.find(id.origin).unwrap_or_else(|at| {
             let (last, marks) = ((position, id), VecDeque::new());
             self.0.reserve_exact(1);
-            self.0.insert(at, Origin { last, removed: None, count: 0, time: 0, marks });
+            self.0.insert(
+                at,
+                Origin { last, removed: None, ends: Vec::new(), count: 0, time: 0, marks },
+            );
             at
         });
         &mut self.0[at]
@@ -68,7 +77,11 @@ impl Origins {
 
     pub(super) fn remove(&mut self, position: u64, id: RumorId) {
         let Ok(at) = self.find(id.origin) else { return };
-        let Origin { removed, count, marks, .. } = &mut self.0[at];
+        let Origin { removed, ends, count, marks, .. } = &mut self.0[at];
+        if let Some((_, last)) = removed.filter(|it| it.1.incarnation != id.incarnation) {
+            ends.insert(0, last.min(id));
+            ends.truncate(ENDS_MAX);
+        }
         *removed = Some(removed.map_or((position, id), |it| (it.0.max(position), it.1.max(id))));
         marks.drain(..marks.partition_point(|&mark| mark <= position));
         *count -= 1;

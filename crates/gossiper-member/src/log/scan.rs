@@ -130,9 +130,11 @@ impl Filter<'_> {
     fn notice(&self, topics: &[(&Arc<str>, &Topic)], after: u64) -> Option<u64> {
         let removals = topics.iter().flat_map(|(_, topic)| {
             let removed = topic.origins.0.iter().filter_map(|origin| origin.removed);
+            let ends = topic.origins.0.iter().flat_map(|origin| &origin.ends);
             // After a restart, a topic may not know the ids of what it has removed before.
             let were_read = move |notice| {
                 removed.clone().all(|it| self.covers(it.1))
+                    && ends.clone().all(|&id| self.covers(id))
                     && removed.clone().any(|it| it.0 >= notice)
             };
             let notices = [topic.removed.all, topic.removed.last].into_iter();

@@ -139,13 +139,18 @@ impl Judge<'_> {
         }
     }
 
+    /// Whether a machine may have forgotten a request of this age.
+    pub(crate) fn may_forget(&self, machine: usize, age: u64) -> bool {
+        age > HOUR_MS as u64 || self.has_leapt() || self.may_evict(machine)
+    }
+
     fn check_request(&mut self, machine: usize, request: usize, id: RumorId) {
         let first = self.acts.iter().find(|it| it.does == Does::Request(request as u32));
         let age = self.now - first.expect("a client has sent it").at;
         let folder = &mut self.nodes[machine].folder;
         folder.has_gap |= age >= PATIENCE_MS && !folder.requests.contains_key(&request);
         let is_once = *folder.requests.entry(request).or_insert(id) == id;
-        let may_forget = age > HOUR_MS as u64 || self.has_leapt() || self.may_evict(machine);
+        let may_forget = self.may_forget(machine, age);
         self.outcome.limits.add("request forgotten", (!is_once).into());
         self.check(Guarantee::Idempotent, is_once || may_forget, || {
             format!("request {request} is two messages on machine {machine}")
@@ -174,10 +179,25 @@ impl Judge<'_> {
         })
     }
 
+    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago.
+    fn has_forgotten_rival(&self, number: usize) -> bool {
+        let value = &self.acts[number];
+        self.acts.iter().enumerate().any(|(rival, it)| {
+            matches!(it.does, Does::SetFor(key, _) if Some(key) == value.key())
+                && !it.seen.contains(&number)
+                && !value.seen.contains(&rival)
+                && it.ends_at().is_some_and(|end| end + (HOUR_MS as u64) < self.now)
+        })
+    }
+
     fn disputed(&self) -> Option<String> {
         let (first, Node { shown, .. }) = self.running().next()?;
         self.running().find_map(|(other, node)| {
-            let key = (0..KEYS).find(|&key| node.shown.values[key] != shown.values[key])?;
+            let key = (0..KEYS).find(|&key| {
+                let values = [node.shown.values[key], shown.values[key]];
+                values[0] != values[1]
+                    && !values.into_iter().flatten().any(|it| self.has_forgotten_rival(it))
+            })?;
             Some(format!("machines {first} and {other} disagree on key {key}"))
         })
     }

@@ -39,6 +39,9 @@ impl Run<'_> {
             let Some(&(request, _)) = self.judge.nodes[place].shown.requests.last() else {
                 continue;
             };
+            if self.judge.may_forget(place, self.judge.now) {
+                continue;
+            }
             let mut is_refused = false;
             self.world.act(place, |machine, _| {
                 is_refused = machine.process.refuses_other_payload(request)
