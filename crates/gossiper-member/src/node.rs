@@ -347,6 +347,7 @@ impl Node {
             Event::Up(number) => {
                 self.peers.insert(number, peer(true, false));
                 self.check_names(number);
+                self.search.on_connected(number);
                 self.pass(core::Input::PeerUp(number), []);
                 self.go_on_searching();
             }

@@ -134,8 +134,15 @@ impl Sources {
             let incarnation = self.previous(stream)?.incarnation;
             (1..stream.1).contains(&incarnation).then_some((stream.0, incarnation))
         };
+        // A later stream that is shown says nothing about one that its publisher had forgotten.
+        let is_forgotten = |stream: StreamId| {
+            let next = self.known.range(stream..=(stream.0, u64::MAX)).find(|it| *it.0 > stream);
+            next.and_then(|it| it.1.previous).is_some_and(|it| it.incarnation < stream.1)
+        };
         let streams = iter::successors(Some(stream_of(later)), before);
-        streams.take_while(|&it| Some(it) > shown.map(stream_of)).any(|stream| {
+        let mut streams =
+            streams.take_while(|&it| Some(it) > shown.map(stream_of) || is_forgotten(it));
+        streams.any(|stream| {
             let last = self.known.range((stream.0, 0)..=stream).next_back();
             // Publishers of earlier versions never say what a stream follows.
             last.is_some_and(|(&known, source)| known < stream && source.previous.is_some())

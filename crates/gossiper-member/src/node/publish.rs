@@ -128,6 +128,8 @@ impl Node {
         self.core.begin_incarnation(incarnation);
         (self.own.incarnation, self.own.sequence) = (incarnation, 0);
         self.own.ahead_ms = self.clock.ahead_ms(self.now);
+        // Peers may still answer questions that this node has forgotten.
+        self.last_query += incarnation % (1 << 20);
         self.batch.notes.push((INCARNATION, Bytes::copy_from_slice(&incarnation.to_le_bytes())));
         self.batch.tasks.push(Task::Start((self.random)() as u32));
     }

@@ -39,6 +39,16 @@ pub(super) struct Search {
     pub(super) evicted_ms: Option<i64>,
 }
 
+impl Search {
+    /// A peer has connected. If it was restored meanwhile, it no longer knows why it had removed
+    /// messages. So the search ends, and the next comparison begins another one.
+    pub(super) fn on_connected(&mut self, peer: NodeId) {
+        if self.tellers.contains(&peer) {
+            (self.wanted, self.tellers, self.round) = Default::default();
+        }
+    }
+}
+
 /// One question to all members.
 struct Round {
     query: u64,

@@ -1,6 +1,6 @@
 //! Which messages a node must get, and when it may stop waiting for them.
 
-use super::{Folder, Guarantee, Judge, Node};
+use super::{Folder, Guarantee, Judge, Node, OVERHEAD};
 
 /// How long a publisher's messages wait for a missing one.
 pub(super) const PATIENCE_MS: u64 = 60_000;
@@ -98,9 +98,20 @@ impl Judge<'_> {
             true => folder.has_had(twin) || folder.given_up.contains(&twin),
             false => {
                 let it = &self.published[number];
-                self.published[twin].is_removed() || it.is_removed() || it.is_orphan
+                self.published[twin].is_removed()
+                    || it.is_removed()
+                    || it.is_orphan
+                    || self.compares_a_sample(it.by)
             }
         })
+    }
+
+    /// Whether a machine has published too much to compare all of it with a new peer.
+    fn compares_a_sample(&self, machine: usize) -> bool {
+        let sizes =
+            self.published.iter().filter(|it| it.by == machine).map(|it| it.bytes + OVERHEAD);
+        let count = sizes.clone().count();
+        count > 128 || count > 16 && sizes.sum::<u64>() > 64 << 10
     }
 
     /// The messages that a machine lacks without an excuse.
