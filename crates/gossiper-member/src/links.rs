@@ -37,6 +37,10 @@ const FANOUT: usize = 4;
 /// something. Then the time doubles.
 const COMPARE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
 
+/// Up to this many members, each new connection carries the whole list. After a partition, a node then
+/// knows whom to ask before it gives up on a message. The cost grows with the cube of the size.
+const SHORT_LIST: usize = 10;
+
 /// The connection to a member.
 #[derive(Debug)]
 struct Link {
@@ -281,7 +285,8 @@ impl Links {
             sparse != Some(self.members.hash())
         } else {
             // A node that knows nearly as many learns the others on its way.
-            known.saturating_mul(10) < self.members.others().count() as u64 * 9
+            self.members.count() <= SHORT_LIST
+                || known.saturating_mul(10) < self.members.others().count() as u64 * 9
         };
         if lacks_records {
             self.tell_everything(number, now);

@@ -54,7 +54,9 @@ impl Past {
         let list = writer.note(MEMBERS).and_then(|list| members::decode(list.clone()).ok());
         let (mut members, absences) = list.unwrap_or_default();
         let number = identify(writer, &mut members, name, random, now)?;
-        let incarnation = next_incarnation(writer.number(INCARNATION)?.unwrap_or(0), now, random);
+        // A stream's source can get to the disk before the note.
+        let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
+        let incarnation = next_incarnation(last.unwrap_or(0), now, random);
         writer.set_number(INCARNATION, incarnation);
         let evicted_ms = writer.evicted_ms()?;
         // Both numbers are on disk before anyone else sees them.

@@ -109,6 +109,11 @@ impl Sources {
         self.known.get(&stream).map(|source| source.name.clone())
     }
 
+    /// The highest incarnation of a publisher.
+    pub fn last_of(&self, origin: NodeId) -> Option<u64> {
+        self.known.range((origin, 0)..=(origin, u64::MAX)).next_back().map(|it| it.0.1)
+    }
+
     pub fn previous(&self, stream: StreamId) -> Option<Previous> {
         self.known.get(&stream)?.previous
     }

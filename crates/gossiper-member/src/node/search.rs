@@ -82,6 +82,10 @@ impl Node {
         let Some(mut round) = self.search.round.take().or_else(|| self.begin_round()) else {
             return;
         };
+        if !self.backlog().takes_packets(self.now.at) {
+            // Answers may have arrived that the node can't read yet.
+            round.since = self.now.at;
+        }
         let (mut waits, mut is_complete) = (false, true);
         for (&to, peer) in &self.peers {
             if round.answered.contains(&to) || peer.is_outdated {
