@@ -5,7 +5,7 @@
 //! sets the window, as in FAST TCP (Jin et al., 2004): it fills the link, but not the buffers in
 //! which new values would have to wait.
 
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::iter::Peekable;
 use core::time::Duration;
@@ -190,9 +190,12 @@ impl Node {
         let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
         let (mut frame, mut bytes) = (Frame::default(), 0);
         let mut forgotten = BTreeMap::<_, Vec<_>>::new();
+        let mut postponed = BTreeSet::new();
         while let Some(&Lacking { id, last, value }) = lacking.peek() {
             let stream = (id.origin, id.incarnation);
             match value {
+                // Only the first rumor of a stream makes the receiver wait for the stream before it.
+                None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
                 Some(value) if self.is_due(value, &under_way) => {
                     bytes += self.store.size(value);
@@ -206,7 +209,8 @@ impl Node {
                     // Under the name that is missing, which may be one of several.
                     frame.rumors.push(Rumor { id: Some(id), hops, payload });
                 }
-                Some(_) => {}
+                Some(value) if self.unreadable.contains(&value) => {}
+                Some(_) => _ = postponed.insert(id.origin),
             }
             lacking.next();
         }

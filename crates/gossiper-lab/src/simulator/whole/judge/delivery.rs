@@ -63,14 +63,16 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let may_give_up = |&number: &usize| {
             let message = &self.published[number];
-            (message.has_expired || message.is_evicted && !node.misses_members)
+            let all_were_asked = node.absent.values().all(|&at| {
+                at.is_some_and(|at| Some(at) >= message.removed_at && self.now - at <= FETCH_MS)
+            });
+            (message.has_expired || message.is_evicted && all_were_asked)
                 && (!node.folder.has_had(number) || node.folder.unseen.contains(&number))
                 && self.sources(machine, number).all(|(_, _, kept)| self.is_news(number, kept))
         };
         let numbers: Vec<_> = (0..self.published.len()).filter(may_give_up).collect();
         self.nodes[machine].folder.given_up.extend(numbers);
-        self.nodes[machine].folder.has_gap = true;
-        self.outcome.limits.add("given up", 1);
+        self.on_gap(machine, "given up");
     }
 
     /// A node has stopped waiting for messages. That is allowed if a node has removed them, and no
@@ -85,8 +87,20 @@ impl Judge<'_> {
         };
         let numbers: Vec<_> = (0..self.published.len()).filter(may_skip).collect();
         self.nodes[machine].folder.overtaken.extend(numbers);
-        self.nodes[machine].folder.has_gap = true;
-        self.outcome.limits.add("skipped", 1);
+        self.on_gap(machine, "skipped");
+    }
+
+    fn on_gap(&mut self, machine: usize, limit: &'static str) {
+        let node = &mut self.nodes[machine];
+        node.folder.has_gap = true;
+        self.outcome.limits.add(limit, 1);
+        // After a snapshot, the notice can get a position that the subscriber has passed.
+        for seen in
+            node.seen.iter_mut().filter(|it| it.may_restart && self.now < node.unaware_until)
+        {
+            seen.on_reused_position();
+            seen.truncated_at = Some(self.now);
+        }
     }
 
     /// Whether a machine can't get a message, because a restored snapshot has used its id twice. The

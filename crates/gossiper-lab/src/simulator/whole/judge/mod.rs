@@ -116,7 +116,8 @@ pub(super) struct Node {
     pub(super) replaced_at: Option<u64>,
     /// The connected machines, and since when.
     peers: BTreeMap<usize, u64>,
-    misses_members: bool,
+    /// The members that are down, and when their connections ended, if they had any.
+    absent: BTreeMap<String, Option<u64>>,
     /// Calls of `publish` that haven't returned, and whether `reach` follows.
     waiting: BTreeMap<usize, bool>,
     /// Changes and requests that haven't returned.
@@ -282,7 +283,11 @@ impl<'a> Judge<'a> {
         let peers: BTreeMap<_, _> = connected.map(since).collect();
         let new = peers.keys().filter(|peer| !node.peers.contains_key(peer)).count();
         self.outcome.totals.add("connections", new as u64);
-        node.misses_members = peers.len() < members.len();
+        let lost_at = |name: &String| {
+            let now = node.peers.contains_key(&place_of(name)).then_some(self.now);
+            (name.clone(), node.absent.get(name).copied().unwrap_or(now))
+        };
+        node.absent = members.iter().filter(|it| !it.1).map(|it| lost_at(&it.0)).collect();
         if !peers.is_empty() {
             node.unaware_until = node.unaware_until.min(self.now + UNAWARE_MS);
         }

@@ -17,7 +17,7 @@ pub(super) struct Seen {
     /// The newest of these for each publisher and era.
     newest: BTreeMap<(usize, u32), usize>,
     /// When it last learned that messages are missing.
-    truncated_at: Option<u64>,
+    pub(super) truncated_at: Option<u64>,
     /// Whether its node has lost data since it last began at the start.
     pub(super) may_restart: bool,
 }
