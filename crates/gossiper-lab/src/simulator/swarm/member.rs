@@ -7,10 +7,12 @@ use gossiper_core::{Config, Input, Instant, Output};
 
 use super::ledger::{Breach, Check, Found, Ledger};
 use super::machine::Machine;
-use super::play::Trace;
 use super::trace::Spelled;
 use crate::simulator::packet::{Packet, input};
 use crate::world::{Event, Player, Turn};
+
+/// Gets a line for each message and each fault.
+pub type Trace<'a> = dyn FnMut(&str) + 'a;
 
 /// A machine with its clock.
 pub(super) struct Member<'a> {

@@ -8,7 +8,7 @@ use gossiper_core::{Input, Instant, NodeId, Payload};
 use super::hostile::Hostile;
 use super::ledger::{Breach, Check, Ledger};
 use super::machine::{Birth, Maker};
-use super::member::{Member, Watch};
+use super::member::{Member, Trace, Watch};
 use super::outcome::{Outcome, Seen};
 use super::scenario::{Jolted, Scenario, ScenarioError};
 use crate::fault::Change;
@@ -34,9 +34,6 @@ const IN_A_RUN_MAX: u64 = 2_000_000;
 pub fn play(scenario: &Scenario, maker: &Maker) -> Result<Outcome, ScenarioError> {
     play_traced(scenario, maker, None)
 }
-
-/// Gets a line for each message and each fault.
-pub type Trace<'a> = dyn FnMut(&str) + 'a;
 
 /// [Plays](play) a scenario, and reports each event to `trace`.
 ///

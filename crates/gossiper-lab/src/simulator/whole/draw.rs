@@ -1,6 +1,7 @@
 //! Draws scenarios. Most are a random mix of faults. The others have a plot that chance would
 //! hardly ever produce, such as a long history and then a new member.
 
+use super::acts::{Act, Does, KEYS};
 use super::scenario::{DAY_MS, Incident, Keep, Kind, Publish, Scenario, What};
 use crate::seed::Stream;
 
@@ -30,6 +31,38 @@ impl Scenario {
         draw.scenario.incidents.sort_by_key(|incident| incident.at_ms);
         draw.scenario.draw_acts();
         draw.scenario
+    }
+
+    /// Adds acts to some scenarios. They have their own random numbers, so the rest stays the same.
+    fn draw_acts(&mut self) {
+        let mut random = Stream::new(self.seed, "acts");
+        if random.chance(0.4) || self.has_incident(|what| what == What::Rollback) {
+            return;
+        }
+        let skips = self.has_incident(|what| matches!(what, What::Skip(_)));
+        let mut below = |end: usize| random.below(end as u64) as usize;
+        let (kinds, keys) = (1 + below(7), 1 + below(KEYS));
+        for kind in (0..3).filter(|kind| kinds & (1 << kind) != 0) {
+            let mut at_ms = 0;
+            for _ in 0..4 + below(24) {
+                at_ms = match below(3) {
+                    // The cluster must be quiet when hours are skipped.
+                    _ if skips => self.publishes[below(self.publishes.len())].at_ms,
+                    0 => (at_ms + below(100) as u64).min(self.calm_at_ms),
+                    _ => below(self.calm_at_ms as usize) as u64,
+                };
+                let does = match (kind, below(5)) {
+                    (0, 0) => Does::Remove(below(keys)),
+                    (0, 1) => Does::SetFor(below(keys), 1 + below(12_000) as u64),
+                    (0, _) => Does::Set(below(keys)),
+                    (1, _) => Does::Request(below(6) as u32),
+                    (_, 0 | 1) => Does::Resume(below(self.topics.len()), 1 + below(4)),
+                    _ => Does::Resume(below(self.topics.len()), 1_000),
+                };
+                self.acts.push(Act { at_ms, machine: below(self.machines.len()), does });
+            }
+        }
+        self.acts.sort_by_key(|act| act.at_ms);
     }
 }
 

@@ -209,6 +209,10 @@ impl Scenario {
         if self.near_limits { near } else { Limits::default() }
     }
 
+    pub(super) fn has_incident(&self, is_it: fn(What) -> bool) -> bool {
+        self.incidents.iter().any(|incident| is_it(incident.what))
+    }
+
     /// The size of the largest payload.
     pub(super) fn largest(&self) -> usize {
         self.publishes.iter().map(|publish| publish.bytes).max().unwrap_or(0)

@@ -23,7 +23,6 @@
 //!
 //! This module isn't part of the released interface, and may change at any time.
 
-mod player;
 mod queue;
 #[cfg(test)]
 mod tests;
@@ -39,10 +38,9 @@ use std::time::Duration;
 use gossiper_core::Instant;
 use slab::Slab;
 
-pub use self::player::{Event, Player};
 use self::queue::Queue;
 use self::turn::{Arrival, Due, Effect, Hand, Moment, Place, Sending, Surroundings};
-pub use self::turn::{Drops, Turn};
+pub use self::turn::{Drops, Event, Player, Turn};
 use self::window::Places;
 use crate::fault::{Change, FaultPlan, FaultState};
 use crate::network::Latency;

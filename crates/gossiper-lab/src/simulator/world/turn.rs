@@ -1,6 +1,6 @@
-//! Lets a player handle an event.
+//! Players, and how they handle events.
 //!
-//! This only changes the player's own state. Effects on others are returned, so that players can run
+//! A turn only changes the player's own state. Effects on others are returned, so that players can run
 //! on several threads.
 
 use std::time::Duration;
@@ -9,10 +9,42 @@ use gossiper_core::Instant;
 use serde::Serialize;
 
 use super::Course;
-use super::player::{Event, Player};
 use crate::fault::FaultState;
 use crate::network::{Chance, Conditions as _};
 use crate::seed::Stream;
+
+/// A machine that a [`World`](super::World) plays. It has no clock, and affects others only through
+/// its [`Turn`]s.
+pub trait Player: Sized {
+    /// The messages between players.
+    type Message: Clone;
+
+    /// News for the world's owner, which gets them in the order of time. Other players don't.
+    type Report;
+
+    /// Things that all players on a thread share, such as counts, or buffers to reuse.
+    type Shared;
+
+    /// Handles an event.
+    fn handle(&mut self, event: Event<Self::Message>, turn: &mut Turn<'_, Self>);
+
+    /// When it must get a [wake-up](Event::Wakeup), unless something else happens before.
+    fn next_wakeup(&self) -> Option<Instant>;
+}
+
+/// An event at a player.
+#[derive(Clone, Debug)]
+pub enum Event<M> {
+    /// The time that it has asked for has come.
+    Wakeup,
+    /// A message arrives.
+    Received {
+        /// The sender.
+        from: usize,
+        /// The message.
+        message: M,
+    },
+}
 
 /// Data that doesn't change while players handle events.
 #[derive(Clone, Copy)]

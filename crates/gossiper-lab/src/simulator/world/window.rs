@@ -17,8 +17,7 @@ use std::time::Duration;
 use gossiper_core::Instant;
 use slab::Slab;
 
-use super::player::Player;
-use super::turn::{Arrival, Due, Effect, Hand, Moment, Place, Surroundings};
+use super::turn::{Arrival, Due, Effect, Hand, Moment, Place, Player, Surroundings};
 use crate::fault::FaultState;
 use crate::network::{Conditions as _, Latency};
 

@@ -1,7 +1,6 @@
 //! Keys, requests, and bookmarks: mirrors what a topic of `gossiper-net` does for them.
 
-use std::sync::Arc;
-use std::{io, mem};
+use std::mem;
 
 use gossiper_core::RumorId;
 use gossiper_member::log::{Begin, Cursor, Step, Stored, Yield};
@@ -11,22 +10,11 @@ use gossiper_member::record::Record;
 use gossiper_member::selection::Selection;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::process::Process;
-use super::storage::topic_name;
+use super::process::{Acting, Process};
+use super::storage::{KEY_TOPIC, REQUEST_TOPIC, topic_name};
 use super::{Item, Report};
 use crate::whole::acts::{Does, KEYS};
 use crate::whole::guarantee::Guarantee;
-
-pub(super) const KEY_TOPIC: &str = "keys";
-pub(super) const REQUEST_TOPIC: &str = "requests";
-
-/// A change or a request that hasn't returned.
-pub(super) struct Acting {
-    number: usize,
-    is_change: bool,
-    answer: oneshot::Receiver<Result<RumorId, Arc<io::Error>>>,
-    id: Option<RumorId>,
-}
 
 /// A node's view of keys and requests.
 #[derive(Clone, PartialEq, Debug, Default)]

@@ -1,11 +1,12 @@
 //! The work that `gossiper-net` and the operating system do for a node, in virtual time.
 //!
-//! Only `process.rs`, `storage.rs`, and `acts.rs` drive [`gossiper_member`]. The other files just
-//! carry its packets.
+//! `process.rs`, `storage.rs`, `reads.rs`, and `acts.rs` drive [`gossiper_member`]. The other files
+//! just carry its packets.
 
 mod acts;
 mod machine;
 mod process;
+mod reads;
 mod sockets;
 mod storage;
 mod wire;

@@ -15,7 +15,6 @@ use gossiper_member::record::Packet;
 use gossiper_member::time::Now;
 use tokio::sync::{mpsc, oneshot};
 
-use super::acts::Acting;
 use super::sockets::{Change, Datagram, Sockets};
 use super::storage::{Done, Storage, record};
 use super::wire::{Wire, window};
@@ -28,6 +27,14 @@ struct Publishing {
     number: usize,
     asks: bool,
     answer: oneshot::Receiver<Result<RumorId, Arc<io::Error>>>,
+}
+
+/// A change or a request that hasn't returned.
+pub(super) struct Acting {
+    pub(super) number: usize,
+    pub(super) is_change: bool,
+    pub(super) answer: oneshot::Receiver<Result<RumorId, Arc<io::Error>>>,
+    pub(super) id: Option<RumorId>,
 }
 
 /// A call of `reach`.
