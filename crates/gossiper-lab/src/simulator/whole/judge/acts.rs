@@ -179,14 +179,16 @@ impl Judge<'_> {
         })
     }
 
-    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago.
+    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago, by
+    /// any node's clock.
     fn has_forgotten_rival(&self, number: usize) -> bool {
         let value = &self.acts[number];
+        let now = self.now + self.leaps.iter().map(|leap| leap.1).sum::<u64>();
         self.acts.iter().enumerate().any(|(rival, it)| {
             matches!(it.does, Does::SetFor(key, _) if Some(key) == value.key())
                 && !it.seen.contains(&number)
                 && !value.seen.contains(&rival)
-                && it.ends_at().is_some_and(|end| end + (HOUR_MS as u64) < self.now)
+                && it.ends_at().is_some_and(|end| end + (HOUR_MS as u64) < now)
         })
     }
 

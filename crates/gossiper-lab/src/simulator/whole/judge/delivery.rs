@@ -48,7 +48,13 @@ impl Judge<'_> {
             self.nodes[machine].folder.has_gap = true;
             self.nodes[machine].folder.overtaken.extend(overtaken);
         }
-        self.nodes[machine].folder.kept.insert(number, self.now);
+        let node = &mut self.nodes[machine];
+        node.folder.kept.insert(number, self.now);
+        if self.now < node.unaware_until && self.published[number].at <= node.snapshot_at {
+            // The snapshot may have had it in memory, without a position.
+            node.reuse_position();
+            node.passed.insert(number);
+        }
     }
 
     /// Whether a peer that has had a message since this time may have told a search that it hasn't.

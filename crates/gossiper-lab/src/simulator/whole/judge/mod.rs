@@ -101,6 +101,12 @@ pub(super) struct Node {
     pub(super) era: u32,
     /// Until when it can't know that it was restored from a snapshot.
     pub(super) unaware_until: u64,
+    /// When that snapshot was taken.
+    pub(super) snapshot_at: u64,
+    /// Whether it has used positions twice. Another snapshot or a backup can bring back their first use.
+    reuses_positions: bool,
+    /// The messages of peers that may have such a position.
+    passed: BTreeSet<usize>,
     /// Until when its disk counts as faulty, and as full.
     pub(super) faulty_until: u64,
     pub(super) full_until: u64,
@@ -130,6 +136,12 @@ pub(super) struct Node {
 }
 
 impl Node {
+    /// It doesn't know of its snapshot yet, and gives out a position that may be taken.
+    fn reuse_position(&mut self) {
+        self.reuses_positions = true;
+        self.seen.iter_mut().for_each(Seen::on_reused_position);
+    }
+
     /// Until when it may not have read its peers' packets.
     fn stalled_until(&self) -> u64 {
         self.faulty_until.max(self.paused_until)
@@ -223,7 +235,7 @@ impl<'a> Judge<'a> {
             ..Published::default()
         });
         if may_repeat {
-            node.seen.iter_mut().for_each(Seen::on_reused_position);
+            node.reuse_position();
         }
         node.publishes_since.get_or_insert(self.now);
         node.waiting.insert(number, asks);
@@ -341,6 +353,10 @@ impl<'a> Judge<'a> {
         (node.folder, node.replaced_at) = (folder, Some(self.now));
         node.era += 1;
         node.seen.iter_mut().for_each(|seen| seen.may_restart = true);
+        if node.reuses_positions {
+            node.reuse_position();
+            node.passed.extend(node.folder.kept.keys());
+        }
         self.published.iter_mut().for_each(|message| message.is_orphan |= message.by == machine);
     }
 

@@ -132,7 +132,8 @@ impl Judge<'_> {
             for (number, message) in self.published.iter().enumerate() {
                 let seen = &node.seen[message.topic];
                 // A restored machine may have given it a position that the subscriber had passed.
-                let is_passed = message.may_repeat && message.by == machine && seen.may_restart;
+                let is_own = message.may_repeat && message.by == machine;
+                let is_passed = seen.may_restart && (is_own || node.passed.contains(&number));
                 let is_excused = message.is_void || is_passed || self.is_shadowed(machine, number);
                 if seen.numbers.contains(&number) || is_excused {
                     continue;

@@ -42,7 +42,8 @@ impl Run<'_> {
                     self.world.player(place).and_then(|it| it.snapshot(self.world.now()));
                 let (folder, wall_ms) =
                     (self.judge.nodes[place].folder.clone(), self.wall_ms(place));
-                self.sites[place].snapshot = snapshot.map(|snapshot| (snapshot, folder, wall_ms));
+                self.sites[place].snapshot =
+                    snapshot.map(|snapshot| (snapshot, folder, self.judge.now, wall_ms));
             }
             What::Rollback => self.roll_back(place),
             What::Rename => self.rename(place),
@@ -147,7 +148,7 @@ impl Run<'_> {
     }
 
     fn roll_back(&mut self, place: usize) {
-        let (snapshot, folder, wall_ms) =
+        let (snapshot, folder, taken_at, wall_ms) =
             self.sites[place].snapshot.clone().expect("it is possible");
         let (machine, disk) = Machine::restore(snapshot, self.world.now());
         self.replace(place, disk, folder);
@@ -156,7 +157,7 @@ impl Run<'_> {
         self.judge.ageless_until = self.judge.now;
         let node = &mut self.judge.nodes[place];
         node.is_up = true;
-        node.unaware_until = u64::MAX;
+        (node.unaware_until, node.snapshot_at) = (u64::MAX, taken_at);
         if node.faulty_until > 0 {
             // The restored node may remember a fault of its disk, and needs time to recover.
             node.faulty_until = u64::MAX;

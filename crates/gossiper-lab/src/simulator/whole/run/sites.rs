@@ -23,8 +23,8 @@ pub(super) struct Site {
     /// How far its clock is ahead, in ms.
     pub(super) ahead: i64,
     pub(super) backup: Option<(Faulty, Folder)>,
-    /// With the time of day that the machine had.
-    pub(super) snapshot: Option<(Snapshot, Folder, u64)>,
+    /// With the time at which it was taken, and the time of day that the machine had.
+    pub(super) snapshot: Option<(Snapshot, Folder, u64, u64)>,
     /// By topic.
     pub(super) readers: Vec<Reader>,
     /// Its names that must vanish from all member lists.
