@@ -131,8 +131,9 @@ impl Order {
         self.waited_since = Some(now);
     }
 
-    /// Stops waiting where it takes too long or too many messages.
-    pub fn give_up(&mut self, now: Instant) {
+    /// Stops waiting where it takes too long or too many messages. Returns whether it did.
+    pub fn give_up(&mut self, now: Instant) -> bool {
+        let hidden = self.hidden.len();
         let mut from = RumorId { origin: NodeId(0), incarnation: 0, sequence: 0 };
         while let count = self.hidden.len()
             && let Some((&id, first)) = self.hidden.range_mut(from..).next()
@@ -147,6 +148,7 @@ impl Order {
                 from = RumorId { incarnation: u64::MAX, sequence: u64::MAX, ..id };
             }
         }
+        self.hidden.len() < hidden
     }
 
     /// Returns the hidden messages that aren't stored yet. From now on, they count as stored.

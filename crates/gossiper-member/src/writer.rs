@@ -204,15 +204,21 @@ impl Writer {
     pub fn tick(&mut self, now: Now) -> Gone {
         self.log.sources().now = now;
         self.first_hidden = None;
-        let newest = self.newest;
-        self.order.give_up(now.at);
-        self.show_ready();
-        self.has_new_gaps |= self.newest > newest || self.gaps.iter().any(|gap| gap.1 == u64::MAX);
+        self.give_up(now.at);
+        self.has_new_gaps |= self.gaps.iter().any(|gap| gap.1 == u64::MAX);
         self.store_hidden();
         let expired = self.expire();
         let room = self.retentions.total.map(|total| total.saturating_sub(self.log.pinned_bytes()));
         let evicted = room.map_or(Vec::new(), |room| self.shrink(room));
         Gone { expired, evicted }
+    }
+
+    /// Shows the messages that have waited too long for earlier ones, after a notice.
+    fn give_up(&mut self, now: Instant) {
+        if self.order.give_up(now) {
+            self.miss();
+        }
+        self.show_ready();
     }
 
     fn expire(&mut self) -> Vec<usize> {
@@ -263,8 +269,8 @@ impl Writer {
     /// Hidden messages fill the volume. Only visible ones can be removed, and there is no room to
     /// write that they are. So this shows the next ones without writing, if there are any.
     fn show_unwritten(&mut self) -> Option<()> {
-        self.order.give_up(self.log.sources().now.at + PATIENCE);
-        self.show_ready();
+        let now = self.log.sources().now.at;
+        self.give_up(now + PATIENCE);
         let mut entries = self.next_entries().ok()?;
         entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
         self.staged.drain(..entries.len());
@@ -281,18 +287,14 @@ impl Writer {
 
     /// Says what to do about a full volume.
     fn explain(&self, error: io::Error) -> io::Error {
-        let reason = match error.kind() {
-            io::ErrorKind::StorageFull
-            | io::ErrorKind::QuotaExceeded
-            | io::ErrorKind::FileTooLarge => {
-                if self.has_backup() {
-                    "the volume is full, and removing messages would free nothing, because a backup \
-                     on it shares the log's files: move the backup to another volume"
-                } else {
-                    "the volume is full: free some space on it, or keep fewer messages"
-                }
-            }
-            _ => return error,
+        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+            return error;
+        }
+        let reason = if self.has_backup() {
+            "the volume is full, and removing messages would free nothing, because a backup on it \
+             shares the log's files: move the backup to another volume"
+        } else {
+            "the volume is full: free some space or inodes on it, or keep fewer messages"
         };
         io::Error::new(io::ErrorKind::StorageFull, reason)
     }

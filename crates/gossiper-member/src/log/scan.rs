@@ -128,18 +128,18 @@ impl Filter<'_> {
 
     /// The next position up to which the subscriber has missed messages.
     fn notice(&self, topics: &[(&Arc<str>, &Topic)], after: u64) -> Option<u64> {
-        let removals = topics.iter().flat_map(|(_, topic)| {
-            let removed = topic.origins.0.iter().filter_map(|origin| origin.removed);
-            let ends = topic.origins.0.iter().flat_map(|origin| &origin.ends);
-            // After a restart, a topic may not know the ids of what it has removed before.
-            let were_read = move |notice| {
-                removed.clone().all(|it| self.covers(it.1))
-                    && ends.clone().all(|&id| self.covers(id))
-                    && removed.clone().any(|it| it.0 >= notice)
-            };
-            let notices = [topic.removed.all, topic.removed.last].into_iter();
-            notices.filter(move |&notice| notice > after && !were_read(notice))
-        });
+        let removals =
+            topics.iter().filter(|it| it.1.removed.last > after).flat_map(|(_, topic)| {
+                let removed = topic.origins.0.iter().filter_map(|origin| origin.removed);
+                let mut ends = topic.origins.0.iter().flat_map(|origin| &origin.ends);
+                // Each publisher's notice comes before its next message.
+                let mut unread = removed.clone().filter(|it| !self.covers(it.1)).peekable();
+                let were_read = unread.peek().is_none() && ends.all(|&id| self.covers(id));
+                // After a restart, a topic may not know the ids of what it has removed before.
+                let read = removed.map(|it| it.0).filter(|_| were_read).fold(after, u64::max);
+                let notices = unread.map(|it| it.0).chain([topic.removed.all, topic.removed.last]);
+                notices.filter(move |&notice| notice > read)
+            });
         let expired = topics.iter().map(|(_, topic)| topic.removed.all).min().unwrap_or(0);
         let earlier = self.index.misses.iter().copied().filter(|&it| it < self.index.missed);
         let missed =

@@ -199,6 +199,16 @@ fn hidden_messages_become_visible_in_order_after_a_crash() {
 }
 
 #[test]
+fn subscribers_get_a_notice_when_messages_stop_waiting_for_a_missing_one() {
+    let (mut writer, _) = open(&disk());
+    add(&mut writer, 1, [1, 3, 4]);
+    assert_eq!(read_all(writer.log(), "t", 0), (vec![1], 0));
+    writer.tick(Now { at: now().at + PATIENCE, time: now().time + PATIENCE });
+    writer.commit().unwrap();
+    assert_eq!(read_all(writer.log(), "t", 0), (vec![1, 3, 4], 1));
+}
+
+#[test]
 fn a_message_that_has_not_arrived_is_not_stored() {
     let mut writer = Writer::in_memory(Retentions::default(), 1, now());
     // 3 becomes visible at an offset of its own, which belongs to no place.

@@ -100,6 +100,7 @@ impl Judge<'_> {
         if !self.inspect(machine, topic, message) {
             return;
         }
+        self.check_gap(machine, topic, message.number);
         let may_repeat = self.may_double(message.number);
         let (number, node) = (message.number, &mut self.nodes[machine]);
         let (published, seen) = (&self.published[number], &mut node.seen[topic]);
@@ -123,6 +124,28 @@ impl Judge<'_> {
         });
         self.check(Guarantee::InOrder, !is_late || may_be_late, || {
             format!("machine {machine} read message {number} after {newest}")
+        });
+    }
+
+    /// A subscriber gets a message. If it lacks an earlier one of the same publisher, it must have had a
+    /// notice, whether or not any node still knows of that one.
+    fn check_gap(&mut self, machine: usize, topic: usize, number: usize) {
+        let (message, seen) = (&self.published[number], &self.nodes[machine].seen[topic]);
+        let last = seen.newest.get(&(message.by, message.era)).copied().unwrap_or(0);
+        let (all, is_unsure) = (&self.topics[topic], self.may_double(number));
+        let earlier = all[all.partition_point(|&it| it < last)..].iter().copied();
+        let skipped = earlier.take_while(|&it| it < number && !is_unsure).find(|&earlier| {
+            let it = &self.published[earlier];
+            (it.by, it.era) == (message.by, message.era)
+                && it.is_acknowledged
+                && !(it.may_repeat || it.is_outranked || !it.twins.is_empty())
+                && !seen.numbers.contains(&earlier)
+                && !self.nodes[machine].passed.contains(&earlier)
+                && seen.truncated_at.is_none_or(|at| at < it.at)
+        });
+        self.check(Guarantee::Noticed, skipped.is_none(), || {
+            let skipped = skipped.unwrap_or_default();
+            format!("machine {machine} read message {number} without {skipped}, and had no notice")
         });
     }
 

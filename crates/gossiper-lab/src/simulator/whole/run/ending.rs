@@ -12,6 +12,8 @@ use crate::whole::scenario::{Incident, Kind, Publish, What};
 const REUNION_MS: u64 = 240_000;
 /// How long a connected cluster may take to forget an old name or an old stream.
 const FORGET_MS: u64 = 60_000;
+/// How long a stream stays in digests after a peer has offered its expired messages again.
+const RECALLED_MS: u64 = 3_600_000;
 /// With this many other members, a node may keep only this many connections.
 const CROWD: (usize, usize) = (80, 50);
 /// How often the judge looks.
@@ -159,6 +161,8 @@ impl Run<'_> {
         {
             // The probe can begin a stream.
             let budget = self.judge.stream_budget() + 2;
+            self.wait(FORGET_MS)?;
+            self.skip(RECALLED_MS);
             self.wait(FORGET_MS)?;
             // A node that has missed a message sends a digest.
             self.world.shared_mut().traffic.digest_streams = 0;

@@ -79,11 +79,7 @@ impl Run<'_> {
                 self.set_clock(place, boot_ms);
                 self.start(place);
             }
-            What::Skip(ms) => {
-                self.running().into_iter().for_each(|place| self.pass(place, Input::Skip(ms)));
-                self.skipped_ms += ms;
-                self.judge.outcome.totals.add("skipped days", ms / DAY_MS);
-            }
+            What::Skip(ms) => self.skip(ms),
             // The network and the subscribers look these up.
             What::CutOff | What::Split | What::Loss(_) => {
                 self.judge.delayed_until = self.judge.delayed_until.max(real_until);
@@ -111,6 +107,12 @@ impl Run<'_> {
         }
         self.hear();
         self.read(place);
+    }
+
+    pub(super) fn skip(&mut self, ms: u64) {
+        self.running().into_iter().for_each(|place| self.pass(place, Input::Skip(ms)));
+        self.skipped_ms += ms;
+        self.judge.outcome.totals.add("skipped days", ms / DAY_MS);
     }
 
     fn is_possible(&self, place: usize, what: What) -> bool {
