@@ -30,6 +30,8 @@ const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A connection that ends sooner than this was probably replaced or refused. Its peer may be up.
 const SETTLED: Duration = Duration::from_secs(3);
+/// Two dials can overlap for this long. A host gives up on one after ten seconds.
+const AT_ONCE: Duration = Duration::from_secs(15);
 /// To how many peers a node passes on what it has heard of another member. That member also tells
 /// everyone itself when it connects to them, so nearly all have heard of it by then.
 const FANOUT: usize = 4;
@@ -66,9 +68,9 @@ impl Link {
         if self.incarnation != old.incarnation {
             return self.incarnation > old.incarnation;
         }
-        // If both dial at once, the lower one's connection stays. If one dials again, it has lost
-        // the old connection.
-        self.is_dialed_by_lower || !old.is_dialed_by_lower
+        // If both dial at once, the lower one's connection stays. If one dials again or much later, it
+        // has lost the old connection, which can still work in the other direction.
+        self.is_dialed_by_lower || !old.is_dialed_by_lower || self.since - old.since > AT_ONCE
     }
 }
 

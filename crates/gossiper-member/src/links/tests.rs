@@ -177,6 +177,16 @@ fn a_lost_connection_comes_back() {
 }
 
 #[test]
+fn a_peer_that_has_lost_a_connection_need_not_wait_until_the_other_end_notices() {
+    let mut cluster = Cluster::new();
+    let (a, b) = (cluster.start("a", 1, 1, &["b"]), cluster.start("b", 2, 1, &[]));
+    cluster.run(SOON);
+    assert_eq!(cluster.connect(b, a), Err(Reason::Replaced), "both may have dialed at once");
+    cluster.run(AT_ONCE);
+    assert_eq!(cluster.connect(b, a), Ok(()));
+}
+
+#[test]
 fn a_restarted_node_replaces_its_old_connection() {
     let mut cluster = Cluster::new();
     let (a, old) = (cluster.start("a", 1, 1, &[]), cluster.start("b", 2, 1, &["a"]));
