@@ -263,7 +263,9 @@ impl Log {
                 _ if !messages.is_empty() => break,
                 Ok(None) => return Ok(Next::Removed(position)),
                 Err(error) if store::is_damage(&error) => {
-                    tracing::error!("a message is lost: {error}");
+                    tracing::error!(
+                        "a message is lost, because its file is damaged or gone: {error}"
+                    );
                     return Ok(Next::Removed(position));
                 }
                 Err(error) => return Err(error),

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossiper_member::store::{Disk, Read, end_of, is_in_use};
-use rustix::fs::{Access, FallocateFlags, access, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::retry_on_intr;
 
 use crate::backup;
@@ -22,6 +22,8 @@ const OPEN_MAX: usize = 64;
 pub(crate) struct Folder {
     path: PathBuf,
     open: Arc<Mutex<BTreeMap<u32, Arc<File>>>>,
+    /// The files that this process writes or will write, as it has allocated them.
+    allocated: BTreeMap<u32, Identity>,
     /// Keeps other processes out.
     _lock: Option<Arc<folder::Folder>>,
 }
@@ -30,7 +32,12 @@ impl Folder {
     /// Creates the folder if necessary. Only this user may look inside.
     pub(crate) fn new(path: &Path) -> io::Result<Self> {
         create_part(path)?;
-        Ok(Self { path: path.into(), open: Arc::default(), _lock: None })
+        Ok(Self {
+            path: path.into(),
+            open: Arc::default(),
+            allocated: BTreeMap::new(),
+            _lock: None,
+        })
     }
 
     /// Opens the log in a data folder, which stays locked as long as something is written.
@@ -53,13 +60,30 @@ impl Folder {
         Ok((files, end))
     }
 
-    /// Says what to do if the folder was moved or deleted.
+    /// Says where the node can't write, and what to do.
     fn explain(&self, error: io::Error) -> io::Error {
-        if error.kind() != io::ErrorKind::NotFound {
-            return error;
-        }
-        let reason = format!("{} is gone: put it back, or restart the node", self.path.display());
-        io::Error::new(error.kind(), reason)
+        let advice = match error.kind() {
+            io::ErrorKind::NotFound => "is gone: put it back, or restart the node",
+            io::ErrorKind::PermissionDenied => "can't be written: give it to the node's user",
+            io::ErrorKind::ReadOnlyFilesystem => {
+                "is on a read-only volume: check the disk, and mount it for writing"
+            }
+            io::ErrorKind::FileTooLarge => {
+                "needs larger files than this process may write: raise `ulimit -f` or LimitFSIZE"
+            }
+            _ => return error,
+        };
+        io::Error::new(error.kind(), format!("{} {advice}", self.path.display()))
+    }
+
+    /// Whether the next start would find a file as this process has written it. A file that was
+    /// deleted, replaced, or cut short still takes writes.
+    fn is_in_place(&self, file: u32, opened: &File) -> io::Result<bool> {
+        Ok(match identity(&self.path(file)) {
+            Ok(found) => self.allocated.get(&file).is_none_or(|own| *own == found),
+            // The folder may only have moved. Some file systems don't count links.
+            Err(_) => opened.metadata()?.nlink() > 0 || self.list()?.iter().any(|it| it.0 == file),
+        })
     }
 
     fn path(&self, file: u32) -> PathBuf {
@@ -95,6 +119,22 @@ fn remember(files: &mut BTreeMap<u32, Arc<File>>, file: u32, opened: &Arc<File>)
     files.insert(file, opened.clone());
 }
 
+/// The device, the inode, and the length of a file.
+type Identity = (u64, u64, u64);
+
+fn identity(path: &Path) -> io::Result<Identity> {
+    // If a call asks for a file's times, recent Linux stores the exact time of the next write, which
+    // slows its sync.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+        if let Ok(it) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::SIZE) {
+            return Ok((makedev(it.stx_dev_major, it.stx_dev_minor), it.stx_ino, it.stx_size));
+        }
+    }
+    fs::metadata(path).map(|it| (it.dev(), it.ino(), it.len()))
+}
+
 /// Makes sure that a file has all the room that it needs.
 fn allocate(mut file: &File, len: u32) -> io::Result<()> {
     let len = u64::from(len);
@@ -123,7 +163,9 @@ impl Disk for Folder {
             let entry = entry?;
             let name = entry.file_name();
             let number = name.to_str().and_then(|name| name.strip_suffix(".log"));
-            if let Some(number) = number.and_then(|number| number.parse().ok()) {
+            // Other programs may have left files such as `17.log`.
+            let number = number.and_then(|number| number.parse().ok());
+            if let Some(number) = number.filter(|&number| self.path(number) == entry.path()) {
                 let len = u32::try_from(entry.metadata()?.len()).map_err(io::Error::other)?;
                 files.push((number, len));
             }
@@ -135,11 +177,13 @@ impl Disk for Folder {
     fn create(&mut self, file: u32, len: u32) -> io::Result<()> {
         let path = self.path(file);
         let created = create_new(&path).map_err(|error| self.explain(error))?;
-        if let Err(error) = allocate(&created, len) {
-            // The volume is full, so what the system has already reserved must go.
-            _ = fs::remove_file(&path);
-            return Err(error);
-        }
+        let allocated =
+            allocate(&created, len).and_then(|()| identity(&path)).map_err(|error| {
+                // The volume is full, so what the system has already reserved must go.
+                _ = fs::remove_file(&path);
+                self.explain(error)
+            })?;
+        self.allocated.insert(file, allocated);
         remember(&mut self.open(), file, &Arc::new(created));
         Ok(())
     }
@@ -155,7 +199,7 @@ impl Disk for Folder {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => IoSlice::advance_slices(&mut parts, written),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.explain(error)),
             }
         }
         Ok(())
@@ -174,26 +218,28 @@ impl Disk for Folder {
 
     fn sync(&mut self, file: u32) -> io::Result<()> {
         let opened = self.file(file)?;
-        sync_file(&opened)?;
-        // A deleted file still takes writes. Some file systems don't count links.
-        // After a call of `metadata`, recent Linux stores the exact time of the next write, which slows its sync.
-        if access(self.path(file), Access::EXISTS).is_err()
-            && opened.metadata()?.nlink() == 0
-            && self.list()?.iter().all(|it| it.0 != file)
-        {
-            return Err(io::Error::other(
-                "files of the log were deleted, and their messages are lost: restart the node to get \
-                 them from its peers",
-            ));
+        sync_file(&opened).map_err(|error| self.explain(error))?;
+        if self.is_in_place(file, &opened)? {
+            return Ok(());
         }
-        Ok(())
+        Err(io::Error::other(format!(
+            "another program has deleted or replaced {}, so messages may be lost: restart the node \
+             to get them from its peers",
+            self.path(file).display()
+        )))
     }
 
     fn cut(&mut self, file: u32, len: u32) -> io::Result<()> {
-        self.file(file)?.set_len(len.into())
+        let opened = self.file(file)?;
+        // If this folder is a copy with hard links, its original may still write to the file.
+        if self.allocated.remove(&file).is_none() && opened.metadata()?.nlink() > 1 {
+            return Ok(());
+        }
+        opened.set_len(len.into()).map_err(|error| self.explain(error))
     }
 
     fn remove(&mut self, file: u32) -> io::Result<()> {
+        self.allocated.remove(&file);
         fs::remove_file(self.path(file))?;
         // A reader could have opened it until now.
         self.open().remove(&file);
@@ -211,6 +257,7 @@ impl Disk for Folder {
         self.open().remove(&file);
         let is_ours = opened.metadata()?.nlink() == 1;
         if is_ours && allocate(&opened, len).is_ok() {
+            self.allocated.insert(number, identity(&self.path(number))?);
             return Ok(true);
         }
         fs::remove_file(self.path(number))?;
@@ -218,7 +265,7 @@ impl Disk for Folder {
     }
 
     fn sync_folder(&mut self) -> io::Result<()> {
-        sync(&self.path)
+        sync(&self.path).map_err(|error| self.explain(error))
     }
 
     fn close(&mut self) {

@@ -64,13 +64,13 @@ fn advice(error: &io::Error) -> &'static str {
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
-    lock: File,
+    locks: Vec<File>,
 }
 
 impl Drop for Folder {
     fn drop(&mut self) {
         // Closing the file isn't enough: a child process that has just started can still have it.
-        _ = self.lock.unlock();
+        self.locks.iter().for_each(|lock| _ = lock.unlock());
     }
 }
 
@@ -87,12 +87,24 @@ impl Folder {
                 failed(io::Error::new(io::ErrorKind::Unsupported, reason))
             }
         })?;
-        let folder = Self { path: path.into(), lock };
+        let folder = Self { path: path.into(), locks: vec![lock] };
         if let Err(error) = folder.restrict() {
             let path = path.display();
             tracing::warn!("other users may be able to read the messages in {path}: {error}");
         }
         Ok(folder)
+    }
+
+    /// Also locks the folder of the log, because people and programs delete files that are called
+    /// `lock`. Network volumes can't lock folders.
+    pub(crate) fn lock_log(&mut self) -> Result<(), StoreError> {
+        let log = create_part(&self.log()).and_then(|()| File::open(self.log()));
+        let log = log.map_err(|error| StoreError::Io { folder: self.path.clone(), error })?;
+        if let Err(TryLockError::WouldBlock) = log.try_lock() {
+            return Err(StoreError::InUse(self.path.clone()));
+        }
+        self.locks.push(log);
+        Ok(())
     }
 
     /// Takes the rights of other users away if the folder is from an earlier release, or if someone

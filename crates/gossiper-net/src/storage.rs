@@ -1,6 +1,5 @@
 //! Opens the log of a node.
 
-use std::io;
 use std::path::Path;
 use std::time::{Instant, SystemTime};
 
@@ -28,21 +27,20 @@ pub(crate) fn random() -> u64 {
 
 /// Opens the log in a folder, or creates it.
 pub(crate) fn open(path: &Path, retentions: Retentions) -> Result<Writer, StoreError> {
-    let folder = Folder::open(path)?;
-    let open = || -> io::Result<_> {
-        upgrade_opened(&folder, &mut |_| Ok(()))?;
-        let log = folder.log();
-        let disk = Box::new(disk::Folder::of(folder)?);
-        let opened = Writer::open(disk, FILE_BYTES, retentions, random(), now())?;
-        for damage in opened.damage() {
-            tracing::error!(
-                "messages are lost, because in {}, {damage}; peers send those that they have",
-                log.display()
-            );
-        }
-        Ok(opened)
-    };
-    open().map_err(|error| StoreError::Io { folder: path.into(), error })
+    let failed = |error| StoreError::Io { folder: path.into(), error };
+    let mut folder = Folder::open(path)?;
+    upgrade_opened(&folder, &mut |_| Ok(())).map_err(failed)?;
+    folder.lock_log()?;
+    let log = folder.log();
+    let disk = Box::new(disk::Folder::of(folder).map_err(failed)?);
+    let opened = Writer::open(disk, FILE_BYTES, retentions, random(), now()).map_err(failed)?;
+    for damage in opened.damage() {
+        tracing::error!(
+            "messages are lost, because in {}, {damage}; peers send those that they have",
+            log.display()
+        );
+    }
+    Ok(opened)
 }
 
 #[cfg(test)]

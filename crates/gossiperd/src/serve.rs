@@ -25,7 +25,7 @@ const UDP_BUFFER: u64 = 7 << 20;
 /// `gossiperd serve`.
 pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
     system::log_to_stderr("info", args.log_format);
-    system::raise_files_max();
+    system::prepare_for_limits()?;
     let (stop, hangups) = (Stop::listen()?, signal(SignalKind::hangup())?);
     let guard = Guard::new(args.http, args.token_file.as_deref())?;
     let secrets = secret::read(&args.secret_file)?;
@@ -133,7 +133,7 @@ fn note_small_buffers() {
 /// `gossiperd dev`.
 pub(crate) async fn dev(args: DevArgs) -> Result<(), Failure> {
     system::log_to_stderr("warn", LogFormat::Text);
-    system::raise_files_max();
+    system::prepare_for_limits()?;
     let secret = match &args.data {
         Some(folder) => {
             // A cluster that keeps its messages must also keep its secret.

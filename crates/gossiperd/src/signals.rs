@@ -37,6 +37,12 @@ pub(crate) fn exit_as_usual() -> io::Result<()> {
     on_signal(|signal| process::exit(128 + signal.as_raw_value()))
 }
 
+/// Everything that a node has acknowledged is on its disk already.
+fn exit_soon() {
+    thread::sleep(STOP_TIME_MAX);
+    process::exit(0);
+}
+
 /// Whether the user or the system wants the process to stop.
 pub(crate) struct Stop(watch::Receiver<()>);
 
@@ -45,14 +51,12 @@ impl Stop {
     pub(crate) fn listen() -> io::Result<Self> {
         let (running, stopped) = watch::channel(());
         on_signal(move |_| {
-            thread::spawn(|| {
-                thread::sleep(STOP_TIME_MAX);
-                // Everything that a node has acknowledged is on its disk already.
-                process::exit(0);
-            });
+            // The log may hang. If the system refuses another thread, this one keeps the time.
+            _ = thread::Builder::new().spawn(exit_soon);
             crate::system::notify("STOPPING=1");
             tracing::info!("stopping");
             drop(running);
+            exit_soon();
         })?;
         Ok(Self(stopped))
     }

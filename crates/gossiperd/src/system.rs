@@ -4,11 +4,15 @@ use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Mutex;
+use std::time::Duration;
 use std::{env, mem};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::json;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task;
+use tokio::time::sleep;
 
 use crate::cli::LogFormat;
 
@@ -63,8 +67,23 @@ pub(crate) fn files_max() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
+/// Prepares for the limits that the system sets on a process.
+pub(crate) fn prepare_for_limits() -> io::Result<()> {
+    raise_files_max();
+    // Without a handler, the system ends a process that exceeds `ulimit -f`. With one, the write fails.
+    _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?;
+    // Tokio ends threads after ten idle seconds, and panics if it then can't start one. If one is left,
+    // work waits for that.
+    tokio::spawn(async {
+        while task::spawn_blocking(|| ()).await.is_ok() {
+            sleep(Duration::from_secs(4)).await;
+        }
+    });
+    Ok(())
+}
+
 /// Each client takes a file descriptor, and the usual soft limit is only 1,024.
-pub(crate) fn raise_files_max() {
+fn raise_files_max() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let current = Some(maximum.unwrap_or(OPEN_MAX).max(files_max()));
     _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });

@@ -277,8 +277,8 @@ fn a_token_guards_messages_but_not_the_health() {
 #[test]
 fn a_node_that_cannot_store_messages_says_why() {
     let cluster = Cluster::new();
-    // Like a full volume, this leaves room for small files only.
-    let limited = ["sh", "-c", "trap '' XFSZ; ulimit -f 1000; exec \"$0\" \"$@\"", GOSSIPERD];
+    // This leaves room for small files only.
+    let limited = ["sh", "-c", "ulimit -f 1000; exec \"$0\" \"$@\"", GOSSIPERD];
     let free = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     let node = cluster.node_with(&limited, "a", &free);
     node.api.wait_until_ready();
@@ -286,7 +286,7 @@ fn a_node_that_cannot_store_messages_says_why() {
     for request in ["POST /v1/topics/t/messages", "GET /readyz"] {
         let (status, body) = node.api.call(request, &large).unwrap();
         assert_eq!(status, 503, "{request}: {body}");
-        assert!(body.contains("the volume is full: free some space"), "{request}: {body}");
+        assert!(body.contains("raise `ulimit -f`"), "{request}: {body}");
     }
 }
 

@@ -9,6 +9,7 @@ mod browser;
 mod commands;
 mod http;
 mod keys;
+mod machines;
 mod migrate;
 mod network;
 mod once;
