@@ -17,7 +17,7 @@ use gossiper_core::{NodeId, Shape};
 use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
-pub use self::output::{Output, Reason};
+pub use self::output::{DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_MAX, Reason};
 use self::sparse::{MESH_MAX, OLD_MESH_MAX, Sparse};
 use crate::greeting::Greeting;
 use crate::members::{Key, Learned, Member, Members};
@@ -30,8 +30,8 @@ const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A connection that ends sooner than this was probably replaced or refused. Its peer may be up.
 const SETTLED: Duration = Duration::from_secs(3);
-/// Two dials can overlap for this long. A host gives up on one after ten seconds.
-const AT_ONCE: Duration = Duration::from_secs(15);
+/// Connections that begin within this time can come from dials that overlap.
+const AT_ONCE: Duration = DIAL_TIMEOUT.saturating_add(IDLE_TIMEOUT);
 /// To how many peers a node passes on what it has heard of another member. That member also tells
 /// everyone itself when it connects to them, so nearly all have heard of it by then.
 const FANOUT: usize = 4;
@@ -114,7 +114,6 @@ impl Links {
             dials: BTreeMap::new(),
             sparse: None,
             was_sparse: false,
-
             dial_time: Duration::ZERO,
             required: 0,
             refused: BTreeSet::new(),

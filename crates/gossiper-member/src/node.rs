@@ -146,7 +146,6 @@ impl Node {
             log,
             required: past.required,
             batch: Batch::default(),
-
             fresh: VecDeque::new(),
             peers: BTreeMap::new(),
             is_sparse: false,

@@ -277,6 +277,14 @@ pub enum Packet {
     Report(Report),
 }
 
+impl Packet {
+    /// How many bytes of messages it keeps in memory.
+    pub fn held_bytes(&self) -> usize {
+        let Self::Frame { records, .. } = self else { return 0 };
+        records.iter().flatten().map(|record| record.as_bytes().len()).sum()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

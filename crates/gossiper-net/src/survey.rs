@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossiper_core::NodeId;
+use gossiper_member::links::IDLE_TIMEOUT;
 use gossiper_member::node::{Answer, Input};
 use gossiper_member::survey::{Question, SURVEYS};
 use tokio::sync::{mpsc, oneshot};
@@ -25,9 +26,6 @@ pub struct MemberReport {
     /// How many it has published since its start.
     pub published: u64,
 }
-
-/// A member can be dead for this long before it counts as down.
-const NOTICED_IN: Duration = Duration::from_secs(5);
 
 /// Why a member hasn't answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,8 +83,11 @@ impl Gossiper {
         let mut awaited: BTreeSet<NodeId> = able.map(|member| member.number).collect();
         let ((answers, mut arriving), (counts, missed)) =
             (mpsc::unbounded_channel(), oneshot::channel());
-        let since =
-            members.iter().map(|it| it.since.checked_sub(NOTICED_IN).unwrap_or(it.since)).collect();
+        // A member can be dead for a while before it counts as down.
+        let since = members
+            .iter()
+            .map(|it| it.since.checked_sub(IDLE_TIMEOUT).unwrap_or(it.since))
+            .collect();
         self.command(Command::Input(Input::Arrivals { since, counts }, None))?;
         self.command(Command::Input(Input::Survey { question, answers }, None))?;
         let (mut answers, mut counts) = (BTreeMap::new(), Vec::new());

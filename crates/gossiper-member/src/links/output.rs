@@ -1,10 +1,22 @@
-//! The work that the links leave to their host.
+//! The work that the links leave to their host, and the limits that it keeps.
+
+use std::time::Duration;
 
 use gossiper_core::NodeId;
 
 #[cfg(doc)]
 use super::Links;
 use crate::members::{Key, Member};
+
+/// The host ends a connection whose peer is silent for this long. Several packets must be lost for a
+/// mistake.
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+pub const KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// How long a handshake and the greetings may take.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many packets and [bytes](crate::record::Packet::held_bytes) may wait for a peer. The host drops
+/// others, except member records. With 100 Mbit/s, that many bytes take a second.
+pub const QUEUE_MAX: (usize, usize) = (1_024, 16 << 20);
 
 /// An action that the host must take.
 #[derive(Clone, PartialEq, Eq, Debug)]

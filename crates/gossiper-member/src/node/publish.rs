@@ -16,6 +16,7 @@ use gossiper_core::{self as core, Frame, NodeId, Payload, RumorId, StreamDigest}
 
 use super::{Node, Output};
 use crate::commit::{Publisher, Task};
+use crate::links::IDLE_TIMEOUT;
 use crate::log::Source;
 use crate::past::{INCARNATION, next_incarnation};
 use crate::record::{Packet, Previous, Record};
@@ -29,8 +30,8 @@ const COMPARED: (usize, usize) = (16, 512);
 
 /// On a new connection, it compares more of them if they have about this many bytes together.
 const COMPARED_BYTES: usize = 64 << 10;
-/// A machine that was set back loses its connections within five seconds.
-const LOST_WITHIN: Duration = Duration::from_secs(6);
+/// A machine that was set back loses its connections within this time.
+const LOST_WITHIN: Duration = IDLE_TIMEOUT.saturating_add(super::TICK);
 /// How long a new peer may take to show that a name is taken, and how long all peers may.
 const PEER_CHECKS_IN: Duration = Duration::from_secs(2);
 const PEERS_CHECK_IN: Duration = Duration::from_secs(60);

@@ -5,9 +5,9 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use gossiper_member::links::Failure;
+use gossiper_member::links::{DIAL_TIMEOUT, Failure, IDLE_TIMEOUT, KEEP_ALIVE};
 use gossiper_member::members::{ADDRESSES_MAX, Key};
-use iroh::endpoint::{ConnectOptions, VarInt};
+use iroh::endpoint::ConnectOptions;
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
@@ -18,16 +18,9 @@ use super::connect::Error;
 use crate::codec::ALPN;
 use crate::endpoint::{addressee, transport};
 
-/// A silent peer is unreachable after this time. Several of its packets must be lost for a mistake.
-const IDLE_TIMEOUT_MS: u32 = 5_000;
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
-
 /// With more members, keep-alives come half as often, because they are most of an idle node's work.
 /// QUIC still retransmits lost ones in time.
 const MEMBERS_MANY: usize = 32;
-
-/// How long a handshake and the greetings may take.
-const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a node may take to connect with another key before the log calls it a stranger.
 const OTHER_KEY_TIME: Duration = Duration::from_millis(500);
@@ -108,7 +101,7 @@ impl Links {
         let are_many = self.state().links.members().others().count() > MEMBERS_MANY;
         let transport = transport()
             .keep_alive_interval(if are_many { 2 * KEEP_ALIVE } else { KEEP_ALIVE })
-            .max_idle_timeout(Some(VarInt::from_u32(IDLE_TIMEOUT_MS).into()));
+            .max_idle_timeout(IDLE_TIMEOUT.try_into().ok());
         let options = options.with_transport_config(transport.build());
         let connecting = self.0.endpoint.connect_with_opts(to, ALPN, options).await;
         self.open(connecting.map_err(io::Error::other)?.await.map_err(io::Error::other)?).await

@@ -10,6 +10,7 @@ use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
 use gossiper_member::codec::{Decoder, Encoder, PACKET_MAX};
 use gossiper_member::greeting::{GREETING_MAX, Greeting};
+use gossiper_member::links::QUEUE_MAX;
 use gossiper_member::members::Member;
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
@@ -19,10 +20,6 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 use super::Links;
 use crate::reading;
 use crate::record::Packet;
-
-/// How many packets and bytes may wait for a peer. With 100 Mbit/s, that many bytes take a second.
-pub(super) const QUEUE_PACKETS: usize = 1_024;
-const QUEUE_BYTES: usize = 16 << 20;
 
 /// How many bytes from one peer may wait for this node. It must be at least [`PACKET_MAX`].
 const INBOX_BYTES: usize = 16 << 20;
@@ -92,15 +89,15 @@ impl Wire {
         format: u64,
         proofs: Vec<[u8; 32]>,
     ) -> (Self, mpsc::Receiver<Packet>) {
-        let (queue, waiting) = mpsc::channel(QUEUE_PACKETS);
+        let (queue, waiting) = mpsc::channel(QUEUE_MAX.0);
         (Self { connection, peer, format, proofs, queue, shared: Arc::default() }, waiting)
     }
 
     /// Queues a packet, unless the peer reads too slowly.
     pub(super) fn send(&self, packet: Packet) -> bool {
-        let size = held_bytes(&packet);
+        let size = packet.held_bytes();
         let waiting = self.shared.waiting.fetch_add(size, Ordering::Relaxed);
-        let is_sent = waiting + size <= QUEUE_BYTES && self.queue.try_send(packet).is_ok();
+        let is_sent = waiting + size <= QUEUE_MAX.1 && self.queue.try_send(packet).is_ok();
         if !is_sent {
             self.shared.waiting.fetch_sub(size, Ordering::Relaxed);
         }
@@ -113,16 +110,6 @@ impl Wire {
         members.extend(records.into_iter().map(|member| (member.name.clone(), member)));
         // Wakes the writer. If the queue is full, it is awake.
         _ = self.queue.try_send(Packet::Members(Vec::new()));
-    }
-}
-
-/// How much memory a packet keeps.
-fn held_bytes(packet: &Packet) -> usize {
-    match packet {
-        Packet::Frame { records, .. } => {
-            records.iter().flatten().map(|record| record.as_bytes().len()).sum()
-        }
-        _ => 0,
     }
 }
 
@@ -195,7 +182,7 @@ impl Links {
             match &mut next {
                 Some(Packet::Members(_)) => {}
                 Some(packet) => {
-                    shared.waiting.fetch_sub(held_bytes(packet), Ordering::Relaxed);
+                    shared.waiting.fetch_sub(packet.held_bytes(), Ordering::Relaxed);
                     self.add_records(packet).await;
                     encoder.introduce(packet, &self.0.log, Instant::now(), &mut out);
                     count(encoder.encode(packet, &mut out));

@@ -5,14 +5,12 @@ use std::time::Duration;
 
 use gossiper_core::{Instant, NodeId};
 use gossiper_member::greeting::Greeting;
-use gossiper_member::links::{Failure, Reason};
+use gossiper_member::links::{DIAL_TIMEOUT, Failure, Reason};
 use gossiper_member::members::Key;
 
 use super::wire::{Segment, Wire};
 
-/// How long a node tries to connect.
-const DIAL: Duration = Duration::from_secs(10);
-/// How often it repeats its greeting meanwhile.
+/// How often a node repeats its greeting while it dials.
 const GREET_AGAIN: Duration = Duration::from_secs(1);
 
 /// The datagrams that machines send each other. `id` identifies the connection. A machine that restarts
@@ -85,7 +83,7 @@ impl Sockets {
         now: Instant,
     ) {
         let greeting = Box::new(greeting);
-        self.dials.insert(id, Dial { key, hosts, greeting, until: now + DIAL, again: now });
+        self.dials.insert(id, Dial { key, hosts, greeting, until: now + DIAL_TIMEOUT, again: now });
     }
 
     pub(super) fn welcome(&mut self, id: usize, to: usize, greeting: Greeting) {

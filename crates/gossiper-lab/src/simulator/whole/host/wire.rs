@@ -7,18 +7,14 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use gossiper_core::{Instant, NodeId};
 use gossiper_member::codec::{Decoder, Encoder};
+use gossiper_member::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_MAX};
 use gossiper_member::record::Packet;
 
 use super::Traffic;
 use crate::whole::scenario::Scenario;
 
-/// A machine that says nothing for this long is unreachable.
-const IDLE: Duration = Duration::from_secs(5);
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// The shortest and the longest time until something is sent again.
 const RESEND: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
-/// How many packets and bytes may wait for a peer.
-const QUEUE: (usize, usize) = (1_024, 16 << 20);
 /// How many bytes may be under way: at the start, at least, and at most.
 const WINDOW: (usize, usize, usize) = (64 << 10, 16 << 10, 2 << 20);
 
@@ -111,8 +107,8 @@ impl Wire {
 
     /// Queues a packet, unless the peer reads too slowly.
     pub(super) fn send(&mut self, packet: Packet) -> bool {
-        let bytes = size(&packet);
-        let fits = self.queue.len() < QUEUE.0 && self.queue_bytes + bytes <= QUEUE.1;
+        let bytes = packet.held_bytes();
+        let fits = self.queue.len() < QUEUE_MAX.0 && self.queue_bytes + bytes <= QUEUE_MAX.1;
         // The host has a place of its own for member records.
         if fits || matches!(packet, Packet::Members(_)) {
             self.queue_bytes += bytes;
@@ -124,11 +120,11 @@ impl Wire {
 
     /// Whether the other end has been silent for too long.
     pub(super) fn is_dead(&self, now: Instant) -> bool {
-        now - self.heard_at >= IDLE
+        now - self.heard_at >= IDLE_TIMEOUT
     }
 
     pub(super) fn next_wakeup(&self) -> Instant {
-        let own = (self.heard_at + IDLE).min(self.said_at + KEEP_ALIVE);
+        let own = (self.heard_at + IDLE_TIMEOUT).min(self.said_at + KEEP_ALIVE);
         self.resend_at.map_or(own, |at| own.min(at))
     }
 
@@ -230,12 +226,13 @@ impl Wire {
         while self.encoder.len(&out) < WINDOW.1
             && let Some(mut packet) = self.queue.pop_front()
         {
-            self.queue_bytes -= size(&packet);
+            self.queue_bytes -= packet.held_bytes();
             complete(&mut packet, &mut self.encoder, &mut out);
             let start = self.encoder.len(&out);
             if self.encoder.encode(&packet, &mut out) {
                 // The encoder leaves out huge messages that the stream has carried before.
-                traffic.message_bytes += size(&packet).min(self.encoder.len(&out) - start) as u64;
+                traffic.message_bytes +=
+                    packet.held_bytes().min(self.encoder.len(&out) - start) as u64;
                 count(&packet, traffic);
             }
             ends.extend([start, self.encoder.len(&out)]);
@@ -264,14 +261,5 @@ fn count(packet: &Packet, traffic: &mut Traffic) {
             traffic.digest_streams = traffic.digest_streams.max(streams as u64);
         }
         _ => {}
-    }
-}
-
-fn size(packet: &Packet) -> usize {
-    match packet {
-        Packet::Frame { records, .. } => {
-            records.iter().flatten().map(|record| record.as_bytes().len()).sum()
-        }
-        _ => 0,
     }
 }
