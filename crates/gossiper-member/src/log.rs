@@ -100,9 +100,9 @@ struct Index {
     damaged: BTreeSet<u32>,
     /// No message before this offset is hidden. `None` if none is.
     first_hidden: Option<u64>,
-    /// See [`Log::add`]. No message has this offset.
+    /// The last of the misses that readers know of.
     missed: u64,
-    /// The same for the last few times, in rising order.
+    /// The last few [misses](Log::add_miss), in rising order. No message has these offsets.
     misses: Vec<u64>,
     /// The highest offset in use.
     newest: u64,
@@ -291,12 +291,12 @@ impl Log {
 
     /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
-    /// `missed` is where the node last learned that it has missed messages. Readers get to know it
-    /// together with the entries, because they never go back.
-    pub fn add(&self, entries: &[Entry], missed: u64) {
+    /// Readers never go back, so they learn of the [misses](Self::add_miss) before `end` at the same time.
+    pub fn add(&self, entries: &[Entry], end: u64) {
         let mut news: Vec<Arc<Notify>> = Vec::new();
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
+        let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or(0);
         let is_news = missed > index.missed;
         index.missed = index.missed.max(missed);
         let Index { messages, topics, active, newest, .. } = &mut *index;

@@ -42,8 +42,6 @@ pub struct Writer {
     unsynced: write::Unsynced,
     /// The highest offset in use.
     newest: u64,
-    /// See [`Log::add`].
-    missed: u64,
     gaps: Vec<Gap>,
     /// Whether they may have changed.
     has_new_gaps: bool,
@@ -85,7 +83,6 @@ impl Writer {
             evicted_bytes: 0,
             unsynced: write::Unsynced::default(),
             newest: 0,
-            missed: 0,
             gaps: Vec::new(),
             has_new_gaps: false,
             first_hidden: None,
@@ -195,8 +192,9 @@ impl Writer {
 
     /// Subscribers learn that messages may be missing.
     fn miss(&mut self) {
-        (self.missed, self.has_new_gaps) = (self.offset(), true);
-        let misses = self.log.add_miss(self.missed).into_iter().rev();
+        self.has_new_gaps = true;
+        let offset = self.offset();
+        let misses = self.log.add_miss(offset).into_iter().rev();
         self.set_note(MISSED, misses.flat_map(u64::to_le_bytes).collect());
     }
 
@@ -274,7 +272,7 @@ impl Writer {
         let mut entries = self.next_entries().ok()?;
         entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
         self.staged.drain(..entries.len());
-        self.log.add(&entries, 0);
+        self.log.add(&entries, entries.iter().map(|entry| entry.position).max()?);
         // Values of keys stay, and are written when there is room.
         self.unsynced.dropped.extend(entries);
         Some(())

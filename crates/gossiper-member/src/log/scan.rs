@@ -126,26 +126,34 @@ impl Filter<'_> {
         }
     }
 
+    /// The positions up to which a topic has removed messages that the subscriber hasn't read.
+    fn removals(&self, topic: &Topic, after: u64) -> impl Iterator<Item = u64> {
+        let (origins, all) = (&topic.origins.0, topic.removed.all);
+        let removed = origins.iter().filter_map(|origin| origin.removed);
+        let ends = origins.iter().flat_map(|origin| origin.ends.iter().copied());
+        let were_read = removed.clone().map(|it| it.1).chain(ends).all(|id| self.covers(id));
+        // After a restart, a topic may not know the ids of what it has removed before.
+        let read = if were_read { removed.map(|it| it.0).fold(after, u64::max) } else { after };
+        // A publisher's notice comes before its next message.
+        let going_on = origins.iter().filter(|origin| origin.count > 0);
+        let unread = going_on.filter_map(|origin| origin.removed);
+        let unread = unread.filter(move |it| it.0 > all && !self.covers(it.1)).map(|it| it.0);
+        unread.chain([all, topic.removed.last]).filter(move |&notice| notice > read)
+    }
+
     /// The next position up to which the subscriber has missed messages.
     fn notice(&self, topics: &[(&Arc<str>, &Topic)], after: u64) -> Option<u64> {
-        let removals =
-            topics.iter().filter(|it| it.1.removed.last > after).flat_map(|(_, topic)| {
-                let removed = topic.origins.0.iter().filter_map(|origin| origin.removed);
-                let mut ends = topic.origins.0.iter().flat_map(|origin| &origin.ends);
-                // Each publisher's notice comes before its next message.
-                let mut unread = removed.clone().filter(|it| !self.covers(it.1)).peekable();
-                let were_read = unread.peek().is_none() && ends.all(|&id| self.covers(id));
-                // After a restart, a topic may not know the ids of what it has removed before.
-                let read = removed.map(|it| it.0).filter(|_| were_read).fold(after, u64::max);
-                let notices = unread.map(|it| it.0).chain([topic.removed.all, topic.removed.last]);
-                notices.filter(move |&notice| notice > read)
-            });
+        if self.view.wants != Wants::All {
+            return None;
+        }
+        let topics_with_removals = topics.iter().filter(|it| it.1.removed.last > after);
+        let removals = topics_with_removals.flat_map(|(_, topic)| self.removals(topic, after));
         let expired = topics.iter().map(|(_, topic)| topic.removed.all).min().unwrap_or(0);
         let earlier = self.index.misses.iter().copied().filter(|&it| it < self.index.missed);
         let missed =
             earlier.chain([self.index.missed]).filter(|&missed| missed > after.max(expired));
         let notices = Vec::from_iter(removals.chain(missed));
-        let first = *notices.iter().min().filter(|_| self.view.wants == Wants::All)?;
+        let first = *notices.iter().min()?;
         // Notices without a message between them become one.
         let next = merged(topics, first).next().map_or(u64::MAX, |(_, item)| item.position);
         notices.into_iter().filter(|&notice| notice < next).max()

@@ -122,11 +122,10 @@ impl Writer {
             self.order.restore_held(held)?;
         }
         self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).collect());
-        self.missed = self.number(MISSED)?.unwrap_or(0);
         for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
             self.log.add_miss(miss.get_u64_le());
         }
-        self.newest = self.newest.max(self.missed).max(self.number(NEWEST)?.unwrap_or(0));
+        self.newest = self.newest.max(self.number(MISSED)?.max(self.number(NEWEST)?).unwrap_or(0));
         if is_new {
             self.newest += OFFSETS_LOST;
         }
@@ -144,7 +143,7 @@ impl Writer {
         }
         self.set_note(DAMAGE, damage.into());
         self.log.set_newest(self.newest);
-        self.log.add(&[], self.missed);
+        self.log.add(&[], u64::MAX);
         Ok(())
     }
 

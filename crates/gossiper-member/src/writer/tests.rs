@@ -8,7 +8,7 @@ use bytes::Bytes;
 use gossiper_core::NodeId;
 
 use super::*;
-use crate::log::{Found, Look, Next};
+use crate::log::{Found, Look, Next, Source};
 use crate::retention::Retention;
 use crate::store::faulty::Faulty;
 
@@ -305,6 +305,29 @@ fn each_limit_of_the_retention_removes_the_oldest_messages() {
         let expected = [ahead, &all[all.len() - kept..]].concat();
         assert_eq!(visible_after(writer, "t", 0), expected, "{name}");
     }
+}
+
+#[test]
+fn a_notice_comes_before_the_next_message_of_its_publisher() {
+    let (disk, default) =
+        (disk(), Retention { age: Duration::from_hours(1), ..Retention::default() });
+    let retentions = Retentions { default, ..Retentions::default() };
+    let (mut writer, _) = open_with(&disk, retentions.clone());
+    // Old messages arrive behind new ones, as after a partition.
+    for (origin, sequence, hours) in [(1, 1, 0), (2, 1, 2), (2, 2, 0), (3, 1, 2)] {
+        let clock_ms = Some(TIME_MS as i64);
+        let source =
+            Source { stream: (NodeId(origin), 7), name: "a".into(), clock_ms, previous: None };
+        writer.log().sources().learn(source, now().at);
+        let record = Record::new("t", TIME_MS - hours * 3_600_000, b"1");
+        writer.add(id(origin, sequence), record, now().at);
+    }
+    writer.commit().unwrap();
+    writer.tick(now());
+    writer.commit().unwrap();
+    assert_eq!(read_all(writer.log(), "t", 0), (vec![1, 1], 2));
+    drop(writer);
+    assert_eq!(read_all(open_with(&disk, retentions).0.log(), "t", 0), (vec![1, 1], 2));
 }
 
 #[test]

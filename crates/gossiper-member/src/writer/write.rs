@@ -146,8 +146,7 @@ impl Writer {
         self.staged.drain(..entries.len());
         // Subscribers who get the notice never look at what comes before it.
         let next = self.staged.iter().find(|entry| entry.position > 0);
-        let missed = if next.is_some_and(|it| it.position < self.missed) { 0 } else { self.missed };
-        self.log.add(&entries, missed);
+        self.log.add(&entries, next.map_or(u64::MAX, |entry| entry.position));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {
             self.unsynced.bytes = 0;
