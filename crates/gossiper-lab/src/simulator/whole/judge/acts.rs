@@ -183,12 +183,14 @@ impl Judge<'_> {
     /// any node's clock.
     fn has_forgotten_rival(&self, number: usize) -> bool {
         let value = &self.acts[number];
-        let now = self.now + self.leaps.iter().map(|leap| leap.1).sum::<u64>();
+        let leaps = |since| self.leaps.iter().filter(move |it| it.0 >= since).map(|it| it.1);
         self.acts.iter().enumerate().any(|(rival, it)| {
             matches!(it.does, Does::SetFor(key, _) if Some(key) == value.key())
                 && !it.seen.contains(&number)
                 && !value.seen.contains(&rival)
-                && it.ends_at().is_some_and(|end| end + (HOUR_MS as u64) < now)
+                && it.ends_at().is_some_and(|end| {
+                    end + (HOUR_MS as u64) < self.now + leaps(it.at).sum::<u64>()
+                })
         })
     }
 

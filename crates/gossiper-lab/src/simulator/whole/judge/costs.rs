@@ -70,6 +70,11 @@ impl Judge<'_> {
         self.streams(|_| true) > self.stream_budget()
     }
 
+    /// Whether a message was held up until a node had removed later ones.
+    pub(crate) fn has_overtaken(&self) -> bool {
+        self.running().any(|(_, node)| !node.folder.overtaken.is_empty())
+    }
+
     pub(crate) fn check_digests(&mut self, streams: u64, budget: u64) {
         self.outcome.limits.add("old streams", 1);
         self.spend(Guarantee::Small, "streams in a digest", streams, budget);

@@ -52,8 +52,7 @@ impl Judge<'_> {
         node.folder.kept.insert(number, self.now);
         if self.now < node.unaware_until && self.published[number].at <= node.snapshot_at {
             // The snapshot may have had it in memory, without a position.
-            node.reuse_position();
-            node.passed.insert(number);
+            node.reuse_position(number);
         }
     }
 
@@ -104,7 +103,7 @@ impl Judge<'_> {
         for seen in
             node.seen.iter_mut().filter(|it| it.may_restart && self.now < node.unaware_until)
         {
-            seen.on_reused_position();
+            seen.on_reused_position([]);
             seen.truncated_at = Some(self.now);
         }
     }

@@ -103,10 +103,8 @@ pub(super) struct Node {
     pub(super) unaware_until: u64,
     /// When that snapshot was taken.
     pub(super) snapshot_at: u64,
-    /// Whether it has used positions twice. Another snapshot or a backup can bring back their first use.
-    reuses_positions: bool,
-    /// The messages of peers that may have such a position.
-    passed: BTreeSet<usize>,
+    /// Since when it has used positions twice. Another snapshot or a backup can bring back their first use.
+    reuses_since: Option<u64>,
     /// Until when its disk counts as faulty, and as full.
     pub(super) faulty_until: u64,
     pub(super) full_until: u64,
@@ -137,9 +135,9 @@ pub(super) struct Node {
 
 impl Node {
     /// It doesn't know of its snapshot yet, and gives out a position that may be taken.
-    fn reuse_position(&mut self) {
-        self.reuses_positions = true;
-        self.seen.iter_mut().for_each(Seen::on_reused_position);
+    fn reuse_position(&mut self, number: usize) {
+        self.reuses_since = Some(self.reuses_since.unwrap_or(u64::MAX).min(self.snapshot_at));
+        self.seen.iter_mut().for_each(|seen| seen.on_reused_position([number]));
     }
 
     /// Until when it may not have read its peers' packets.
@@ -235,7 +233,7 @@ impl<'a> Judge<'a> {
             ..Published::default()
         });
         if may_repeat {
-            node.reuse_position();
+            node.reuse_position(number);
         }
         node.publishes_since.get_or_insert(self.now);
         node.waiting.insert(number, asks);
@@ -353,9 +351,9 @@ impl<'a> Judge<'a> {
         (node.folder, node.replaced_at) = (folder, Some(self.now));
         node.era += 1;
         node.seen.iter_mut().for_each(|seen| seen.may_restart = true);
-        if node.reuses_positions {
-            node.reuse_position();
-            node.passed.extend(node.folder.kept.keys());
+        if let Some(since) = node.reuses_since {
+            let numbers = node.folder.kept.iter().filter(|it| *it.1 >= since).map(|it| *it.0);
+            node.seen.iter_mut().for_each(|seen| seen.on_reused_position(numbers.clone()));
         }
         self.published.iter_mut().for_each(|message| message.is_orphan |= message.by == machine);
     }

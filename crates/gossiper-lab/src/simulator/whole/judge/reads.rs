@@ -20,13 +20,16 @@ pub(super) struct Seen {
     pub(super) truncated_at: Option<u64>,
     /// Whether its node has lost data since it last began at the start.
     pub(super) may_restart: bool,
+    /// The messages that may have a position that it has passed.
+    passed: BTreeSet<usize>,
 }
 
 impl Seen {
     /// A restored machine uses a position again. A subscriber that hasn't learned of the snapshot by
     /// now may resume there, and read again what the machine has lost.
-    pub(super) fn on_reused_position(&mut self) {
+    pub(super) fn on_reused_position(&mut self, numbers: impl IntoIterator<Item = usize>) {
         if self.may_restart {
+            self.passed.extend(numbers);
             (self.pass, self.newest) = Default::default();
         }
     }
@@ -69,7 +72,7 @@ impl Judge<'_> {
             }
             Item::UnknownPosition => {
                 let may_restart = seen.may_restart;
-                (seen.pass, seen.newest, seen.may_restart) = Default::default();
+                (seen.pass, seen.newest, seen.may_restart, seen.passed) = Default::default();
                 self.outcome.limits.add("unknown position", 1);
                 self.check(Guarantee::Resumes, may_restart, || {
                     format!("machine {machine} has its data, but doesn't know a position")
@@ -140,7 +143,7 @@ impl Judge<'_> {
                 && it.is_acknowledged
                 && !(it.may_repeat || it.is_outranked || !it.twins.is_empty())
                 && !seen.numbers.contains(&earlier)
-                && !self.nodes[machine].passed.contains(&earlier)
+                && !seen.passed.contains(&earlier)
                 && seen.truncated_at.is_none_or(|at| at < it.at)
         });
         self.check(Guarantee::Noticed, skipped.is_none(), || {
@@ -156,7 +159,7 @@ impl Judge<'_> {
                 let seen = &node.seen[message.topic];
                 // A restored machine may have given it a position that the subscriber had passed.
                 let is_own = message.may_repeat && message.by == machine;
-                let is_passed = seen.may_restart && (is_own || node.passed.contains(&number));
+                let is_passed = (seen.may_restart && is_own) || seen.passed.contains(&number);
                 let is_excused = message.is_void || is_passed || self.is_shadowed(machine, number);
                 if seen.numbers.contains(&number) || is_excused {
                     continue;

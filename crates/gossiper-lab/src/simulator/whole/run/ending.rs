@@ -159,10 +159,12 @@ impl Run<'_> {
         if let [first, .., last] = running[..]
             && self.judge.has_old_streams()
         {
+            if self.judge.has_overtaken() {
+                self.wait(FORGET_MS)?;
+                self.skip(RECALLED_MS);
+            }
             // The probe can begin a stream.
             let budget = self.judge.stream_budget() + 2;
-            self.wait(FORGET_MS)?;
-            self.skip(RECALLED_MS);
             self.wait(FORGET_MS)?;
             // A node that has missed a message sends a digest.
             self.world.shared_mut().traffic.digest_streams = 0;
