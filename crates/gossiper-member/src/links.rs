@@ -68,8 +68,8 @@ impl Link {
         if self.incarnation != old.incarnation {
             return self.incarnation > old.incarnation;
         }
-        // If both dial at once, the lower one's connection stays. If one dials again or much later, it
-        // has lost the old connection, which can still work in the other direction.
+        // If two dials overlap, both ends must decide alike, so the lower one's connection stays. A node
+        // that dials again or much later has lost the old one, which can still work in the other direction.
         self.is_dialed_by_lower || !old.is_dialed_by_lower || self.since - old.since > AT_ONCE
     }
 }

@@ -186,6 +186,12 @@ impl Links {
         self.dials.get(&key)?.name.clone()
     }
 
+    /// Whether a dial has become needless. If it went on, it would replace a good connection.
+    #[must_use]
+    pub fn is_connected(&self, key: Key) -> bool {
+        self.links.values().any(|link| link.key == key)
+    }
+
     /// There is a connection to this node now.
     pub(super) fn end_dial(&mut self, name: &str, key: Key, is_dialer: bool, now: Instant) {
         let mut joined = BTreeSet::new();

@@ -80,6 +80,9 @@ impl Links {
                 errors.extend((errors.is_empty() || !to.is_empty()).then_some(error));
                 return Err(Failure::Other(errors.join("; ")));
             }
+            if self.state().links.is_connected(key) {
+                return Ok(());
+            }
         }
     }
 
