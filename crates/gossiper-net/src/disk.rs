@@ -64,7 +64,7 @@ impl Folder {
     fn explain(&self, error: io::Error) -> io::Error {
         let advice = match error.kind() {
             io::ErrorKind::NotFound => "is gone: put it back, or restart the node",
-            io::ErrorKind::PermissionDenied => "can't be written: give it to the node's user",
+            io::ErrorKind::PermissionDenied => "can't be used: give it to the node's user",
             io::ErrorKind::ReadOnlyFilesystem => {
                 "is on a read-only volume: check the disk, and mount it for writing"
             }
@@ -79,11 +79,15 @@ impl Folder {
     /// Whether the next start would find a file as this process has written it. A file that was
     /// deleted, replaced, or cut short still takes writes.
     fn is_in_place(&self, file: u32, opened: &File) -> io::Result<bool> {
-        Ok(match identity(&self.path(file)) {
-            Ok(found) => self.allocated.get(&file).is_none_or(|own| *own == found),
+        let Ok((id, len)) = identity(&self.path(file)) else {
             // The folder may only have moved. Some file systems don't count links.
-            Err(_) => opened.metadata()?.nlink() > 0 || self.list()?.iter().any(|it| it.0 == file),
-        })
+            return match self.list() {
+                Ok(files) => Ok(files.iter().any(|it| it.0 == file)),
+                Err(_) => Ok(opened.metadata()?.nlink() > 0),
+            };
+        };
+        // Some file systems report the allocated length only as it is written.
+        Ok(self.allocated.get(&file).is_none_or(|own| id == own.0 && len >= own.1))
     }
 
     fn path(&self, file: u32) -> PathBuf {
@@ -119,8 +123,8 @@ fn remember(files: &mut BTreeMap<u32, Arc<File>>, file: u32, opened: &Arc<File>)
     files.insert(file, opened.clone());
 }
 
-/// The device, the inode, and the length of a file.
-type Identity = (u64, u64, u64);
+/// The device and the inode of a file, and its length.
+type Identity = ((u64, u64), u64);
 
 fn identity(path: &Path) -> io::Result<Identity> {
     // If a call asks for a file's times, recent Linux stores the exact time of the next write, which
@@ -129,10 +133,10 @@ fn identity(path: &Path) -> io::Result<Identity> {
     {
         use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
         if let Ok(it) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::SIZE) {
-            return Ok((makedev(it.stx_dev_major, it.stx_dev_minor), it.stx_ino, it.stx_size));
+            return Ok(((makedev(it.stx_dev_major, it.stx_dev_minor), it.stx_ino), it.stx_size));
         }
     }
-    fs::metadata(path).map(|it| (it.dev(), it.ino(), it.len()))
+    fs::metadata(path).map(|it| ((it.dev(), it.ino()), it.len()))
 }
 
 /// Makes sure that a file has all the room that it needs.
@@ -258,6 +262,7 @@ impl Disk for Folder {
         let is_ours = opened.metadata()?.nlink() == 1;
         if is_ours && allocate(&opened, len).is_ok() {
             self.allocated.insert(number, identity(&self.path(number))?);
+            remember(&mut self.open(), number, &opened);
             return Ok(true);
         }
         fs::remove_file(self.path(number))?;

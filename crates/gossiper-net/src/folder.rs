@@ -96,7 +96,7 @@ impl Folder {
     }
 
     /// Also locks the folder of the log, because people and programs delete files that are called
-    /// `lock`. Network volumes can't lock folders.
+    /// `lock`. On network volumes, this only keeps out processes of the same machine.
     pub(crate) fn lock_log(&mut self) -> Result<(), StoreError> {
         let log = create_part(&self.log()).and_then(|()| File::open(self.log()));
         let log = log.map_err(|error| StoreError::Io { folder: self.path.clone(), error })?;

@@ -143,7 +143,8 @@ pub enum Event {
     /// The next message.
     Message(Message),
     /// The next messages expired before the subscriber got them, or this node's disk has lost them.
-    /// The subscription continues with the oldest one that is left.
+    /// Or the node has stopped waiting for a message, which may still come. The subscription continues
+    /// with the oldest one that is left.
     Truncated {
         /// The position of the last of these messages.
         upto: Position,

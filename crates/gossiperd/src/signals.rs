@@ -52,11 +52,13 @@ impl Stop {
         let (running, stopped) = watch::channel(());
         on_signal(move |_| {
             // The log may hang. If the system refuses another thread, this one keeps the time.
-            _ = thread::Builder::new().spawn(exit_soon);
+            let timer = thread::Builder::new().spawn(exit_soon);
             crate::system::notify("STOPPING=1");
             tracing::info!("stopping");
             drop(running);
-            exit_soon();
+            if timer.is_err() {
+                exit_soon();
+            }
         })?;
         Ok(Self(stopped))
     }

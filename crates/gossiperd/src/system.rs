@@ -75,7 +75,9 @@ pub(crate) fn prepare_for_limits() -> io::Result<()> {
     // Tokio ends threads after ten idle seconds, and panics if it then can't start one. If one is left,
     // work waits for that.
     tokio::spawn(async {
-        while task::spawn_blocking(|| ()).await.is_ok() {
+        loop {
+            // Such a panic ends only the inner task.
+            _ = tokio::spawn(async { task::spawn_blocking(|| ()).await }).await;
             sleep(Duration::from_secs(4)).await;
         }
     });
