@@ -86,6 +86,10 @@ impl Node {
             // Answers may have arrived that the node can't read yet.
             round.since = self.now.at;
         }
+        // A peer can leave before it has said why it has removed them. Earlier versions never say.
+        let mut unanswered = self.search.tellers.difference(&round.answered);
+        let have_expired = !round.has_evicted
+            && unanswered.all(|teller| self.peers.get(teller).is_some_and(|it| it.is_outdated));
         let (mut waits, mut is_complete) = (false, true);
         for (&to, peer) in &self.peers {
             if round.answered.contains(&to) || peer.is_outdated {
@@ -97,7 +101,7 @@ impl Node {
                 self.outputs.push(Output::Send { to, packet });
             }
             waits |= peer.is_up || self.now.at - peer.since < CONNECTS_IN;
-            is_complete &= !round.has_evicted && !self.search.tellers.contains(&to);
+            is_complete &= have_expired;
         }
         if self.is_sparse && !waits {
             (waits, is_complete) = self.search_beyond_peers(&mut round);

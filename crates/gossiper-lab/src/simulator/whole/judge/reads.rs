@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
 
-use super::{Guarantee, Judge, UNAWARE_MS};
+use super::{Folder, Guarantee, Judge, UNAWARE_MS};
 use crate::whole::host::{Item, Message};
 use crate::whole::scenario::{Incident, What};
 
@@ -135,7 +135,10 @@ impl Judge<'_> {
     fn check_gap(&mut self, machine: usize, topic: usize, number: usize) {
         let (message, seen) = (&self.published[number], &self.nodes[machine].seen[topic]);
         let last = seen.newest.get(&(message.by, message.era)).copied().unwrap_or(0);
-        let (all, is_unsure) = (&self.topics[topic], self.may_double(number));
+        // If a start has brought a removed message back, the notice comes behind it.
+        let Folder { removed, unseen, .. } = &self.nodes[machine].folder;
+        let is_back = removed.contains(&number) || unseen.contains(&number);
+        let (all, is_unsure) = (&self.topics[topic], is_back || self.may_double(number));
         let earlier = all[all.partition_point(|&it| it < last)..].iter().copied();
         let skipped = earlier.take_while(|&it| it < number && !is_unsure).find(|&earlier| {
             let it = &self.published[earlier];
