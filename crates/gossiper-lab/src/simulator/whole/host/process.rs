@@ -165,7 +165,10 @@ impl Process {
             Input::Stop { leaves } => self.stop(leaves, traffic),
         }
         if self.storage.log.end().1 != newest {
-            self.reports.insert(0, Report::Stored);
+            // Subscribers read now, so the judge must know already that the node has stopped waiting.
+            let has_skipped = self.reports.iter().any(|it| matches!(it, Report::Skipped));
+            let first = has_skipped.then_some(Report::Skipped).into_iter();
+            self.reports.splice(..0, first.chain([Report::Stored]));
             if (arrived..self.storage.log.arrived()).contains(&(u32::MAX as usize)) {
                 self.reports.push(Report::Limit("2^32 messages"));
             }
