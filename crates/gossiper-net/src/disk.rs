@@ -21,6 +21,8 @@ const OPEN_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
+    /// The folder that had this path at the start.
+    original: Arc<File>,
     open: Arc<Mutex<BTreeMap<u32, Arc<File>>>>,
     /// The files that this process writes or will write, as it has allocated them.
     allocated: BTreeMap<u32, Identity>,
@@ -34,6 +36,7 @@ impl Folder {
         create_part(path)?;
         Ok(Self {
             path: path.into(),
+            original: Arc::new(File::open(path)?),
             open: Arc::default(),
             allocated: BTreeMap::new(),
             _lock: None,
@@ -94,6 +97,17 @@ impl Folder {
         self.path.join(format!("{file:010}.log"))
     }
 
+    /// The path of a file, unless another folder has taken this one's place. That isn't locked, so
+    /// another process may use it.
+    fn own_path(&self, file: u32) -> io::Result<PathBuf> {
+        if let (Ok(found), Ok(own)) = (fs::metadata(&self.path), self.original.metadata())
+            && (found.dev(), found.ino()) != (own.dev(), own.ino())
+        {
+            return Err(replaced(&self.path));
+        }
+        Ok(self.path(file))
+    }
+
     fn open(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<File>>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -105,7 +119,8 @@ impl Folder {
         if let Some(file) = files.get(&file) {
             return Ok(file.clone());
         }
-        let open = |writes| OpenOptions::new().read(true).write(writes).open(self.path(file));
+        let path = self.own_path(file)?;
+        let open = |writes| OpenOptions::new().read(true).write(writes).open(&path);
         let opened = Arc::new(open(true).or_else(|error| match error.kind() {
             // After an error of the device, Linux may let a volume only be read.
             io::ErrorKind::ReadOnlyFilesystem => open(false),
@@ -121,6 +136,14 @@ fn remember(files: &mut BTreeMap<u32, Arc<File>>, file: u32, opened: &Arc<File>)
         files.pop_first();
     }
     files.insert(file, opened.clone());
+}
+
+fn replaced(path: &Path) -> io::Error {
+    io::Error::other(format!(
+        "another program has deleted or replaced {}, so messages may be lost: restart the node to \
+         get them from its peers",
+        path.display()
+    ))
 }
 
 /// The device and the inode of a file, and its length.
@@ -179,7 +202,7 @@ impl Disk for Folder {
     }
 
     fn create(&mut self, file: u32, len: u32) -> io::Result<()> {
-        let path = self.path(file);
+        let path = self.own_path(file)?;
         let created = create_new(&path).map_err(|error| self.explain(error))?;
         let allocated =
             allocate(&created, len).and_then(|()| identity(&path)).map_err(|error| {
@@ -223,14 +246,7 @@ impl Disk for Folder {
     fn sync(&mut self, file: u32) -> io::Result<()> {
         let opened = self.file(file)?;
         sync_file(&opened).map_err(|error| self.explain(error))?;
-        if self.is_in_place(file, &opened)? {
-            return Ok(());
-        }
-        Err(io::Error::other(format!(
-            "another program has deleted or replaced {}, so messages may be lost: restart the node \
-             to get them from its peers",
-            self.path(file).display()
-        )))
+        if self.is_in_place(file, &opened)? { Ok(()) } else { Err(replaced(&self.path(file))) }
     }
 
     fn cut(&mut self, file: u32, len: u32) -> io::Result<()> {
@@ -244,7 +260,7 @@ impl Disk for Folder {
 
     fn remove(&mut self, file: u32) -> io::Result<()> {
         self.allocated.remove(&file);
-        fs::remove_file(self.path(file))?;
+        fs::remove_file(self.own_path(file)?)?;
         // A reader could have opened it until now.
         self.open().remove(&file);
         Ok(())
@@ -253,7 +269,7 @@ impl Disk for Folder {
     fn reuse(&mut self, file: u32, number: u32, len: u32) -> io::Result<bool> {
         let opened = self.file(file)?;
         // From now on, no backup can link to it, and no reader can open it any more.
-        if fs::rename(self.path(file), self.path(number)).is_err() {
+        if fs::rename(self.own_path(file)?, self.path(number)).is_err() {
             // Some network volumes can't rename a file that is open.
             self.remove(file)?;
             return Ok(false);

@@ -31,15 +31,8 @@ fn after_crash(node: &mut Node) -> Vec<String> {
 
 #[test]
 fn a_node_never_acknowledges_what_it_writes_to_files_that_were_replaced() {
-    for script in [
-        // The folder goes to another volume, and comes back.
-        "cp -a a copy; rm -r a; mv copy a",
-        // It is still there, but another one has its place.
-        "mv a old; cp -a old a",
-        // A backup is restored as rsync does it, and as cp does.
-        "mv backup/log/*.log a/log",
-        "cp backup/log/*.log a/log",
-    ] {
+    // A backup is restored as rsync does it, and as cp does.
+    for script in ["mv backup/log/*.log a/log", "cp backup/log/*.log a/log"] {
         let cluster = Cluster::new();
         let mut node = cluster.node("a", &[]);
         node.api.wait_until_ready();
@@ -48,6 +41,31 @@ fn a_node_never_acknowledges_what_it_writes_to_files_that_were_replaced() {
         insist(&node, "after");
         assert!(node.logged().contains("restart the node"), "{script}");
         assert_eq!(after_crash(&mut node), ["before", "after"], "{script}");
+    }
+}
+
+#[test]
+fn a_node_leaves_a_folder_alone_that_has_taken_the_place_of_its_own() {
+    for script in [
+        // The folder goes to another volume, and comes back.
+        "cp -a a copy; rm -r a; mv copy a",
+        // A backup is restored, but the node wasn't stopped.
+        "mv a old; cp -a backup a",
+    ] {
+        let cluster = Cluster::new();
+        let mut node = cluster.node("a", &[]);
+        node.api.wait_until_ready();
+        node.api.publish("t", "before");
+        shell(&cluster, &format!("'{GOSSIPERD}' backup --data a backup; {script}"));
+        shell(&cluster, "cksum a/log/*.log > sums");
+        // The node tries again each second.
+        for _ in 0..8 {
+            let (status, body) = node.api.call("POST /v1/topics/t/messages", "after").unwrap();
+            assert!(status == 503 && body.contains("restart the node"), "{script}: {body}");
+            thread::sleep(Duration::from_millis(500));
+        }
+        shell(&cluster, "cksum a/log/*.log | cmp - sums");
+        assert_eq!(after_crash(&mut node), ["before"], "{script}");
     }
 }
 
