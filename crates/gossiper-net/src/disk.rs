@@ -237,8 +237,10 @@ impl Disk for Folder {
     }
 
     fn has_backup(&self) -> bool {
-        // If one is still running, it stays.
-        _ = backup::remove_unfinished(&self.path);
+        if self.own_path(0).is_ok() {
+            // If one is still running, it stays.
+            _ = backup::remove_unfinished(&self.path);
+        }
         let files = fs::read_dir(&self.path).into_iter().flatten().flatten();
         files.filter_map(|file| file.metadata().ok()).any(|file| file.is_file() && file.nlink() > 1)
     }

@@ -70,7 +70,7 @@ impl Judge<'_> {
         self.streams(|_| true) > self.stream_budget()
     }
 
-    /// Whether a message was held up until a node had removed later ones.
+    /// Whether a node has stopped waiting for a message. A peer may offer that one much later.
     pub(crate) fn has_overtaken(&self) -> bool {
         self.running().any(|(_, node)| !node.folder.overtaken.is_empty())
     }
