@@ -90,6 +90,8 @@ pub(super) struct Folder {
     leaps: Vec<(u64, u64)>,
     /// The least and the most that the clock was ahead since the node could last store its time.
     clock: Option<(i64, i64)>,
+    /// How far the log's clock is ahead. It doesn't follow the jumps that the node sees.
+    log_clock: Option<i64>,
 }
 
 /// The judge's record of the node on a machine.

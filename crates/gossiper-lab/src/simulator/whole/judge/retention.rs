@@ -40,7 +40,11 @@ impl Judge<'_> {
         // A clock outside of the plausible years says nothing about that time.
         let now_ms = (EPOCH_MS + self.now) as i64;
         let was_unset = now_ms + least < PLAUSIBLE_MS.0 || now_ms + ahead - least >= PLAUSIBLE_MS.1;
-        if ahead < most || ahead > least && was_unset {
+        // A clock that is a little behind may just have been corrected. Then less time has passed.
+        let log_clock = node.folder.log_clock.map_or(ahead, |it| it + (ahead - least).max(0));
+        node.folder.log_clock = Some(log_clock);
+        let may_be_corrected = (1..=self.now as i64).contains(&(log_clock - ahead));
+        if ahead < most || may_be_corrected || ahead > least && was_unset {
             self.ageless_until = self.now;
         }
         self.on_clock(machine, ahead, true);
