@@ -97,15 +97,17 @@ impl Folder {
         self.path.join(format!("{file:010}.log"))
     }
 
-    /// The path of a file, unless another folder has taken this one's place. That isn't locked, so
-    /// another process may use it.
+    /// Whether another folder has taken this one's place. This process has no lock on that one.
+    fn is_replaced(&self) -> bool {
+        let (Ok(found), Ok(own)) = (fs::metadata(&self.path), self.original.metadata()) else {
+            return false;
+        };
+        (found.dev(), found.ino()) != (own.dev(), own.ino())
+    }
+
+    /// The path of a file, or an error if the folder was replaced.
     fn own_path(&self, file: u32) -> io::Result<PathBuf> {
-        if let (Ok(found), Ok(own)) = (fs::metadata(&self.path), self.original.metadata())
-            && (found.dev(), found.ino()) != (own.dev(), own.ino())
-        {
-            return Err(replaced(&self.path));
-        }
-        Ok(self.path(file))
+        if self.is_replaced() { Err(replaced(&self.path)) } else { Ok(self.path(file)) }
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<File>>> {
@@ -150,8 +152,8 @@ fn replaced(path: &Path) -> io::Error {
 type Identity = ((u64, u64), u64);
 
 fn identity(path: &Path) -> io::Result<Identity> {
-    // If a call asks for a file's times, recent Linux stores the exact time of the next write, which
-    // slows its sync.
+    // `metadata` also asks for the file's times. Recent Linux then stores the exact time of the next
+    // write, which slows its sync.
     #[cfg(target_os = "linux")]
     {
         use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
@@ -237,7 +239,7 @@ impl Disk for Folder {
     }
 
     fn has_backup(&self) -> bool {
-        if self.own_path(0).is_ok() {
+        if !self.is_replaced() {
             // If one is still running, it stays.
             _ = backup::remove_unfinished(&self.path);
         }

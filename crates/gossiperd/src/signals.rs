@@ -37,7 +37,7 @@ pub(crate) fn exit_as_usual() -> io::Result<()> {
     on_signal(|signal| process::exit(128 + signal.as_raw_value()))
 }
 
-/// Everything that a node has acknowledged is on its disk already.
+/// Ends the process if stopping takes too long. Everything that it has acknowledged is already on disk.
 fn exit_soon() {
     thread::sleep(STOP_TIME_MAX);
     process::exit(0);
@@ -51,7 +51,7 @@ impl Stop {
     pub(crate) fn listen() -> io::Result<Self> {
         let (running, stopped) = watch::channel(());
         on_signal(move |_| {
-            // The log may hang. If the system refuses another thread, this one keeps the time.
+            // Logging may block, so the timer gets its own thread if the system allows one.
             let timer = thread::Builder::new().spawn(exit_soon);
             crate::system::notify("STOPPING=1");
             tracing::info!("stopping");

@@ -72,8 +72,8 @@ pub(crate) fn prepare_for_limits() -> io::Result<()> {
     raise_files_max();
     // Without a handler, the system ends a process that exceeds `ulimit -f`. With one, the write fails.
     _ = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?;
-    // Tokio ends threads after ten idle seconds, and panics if it then can't start one. If one is left,
-    // work waits for that.
+    // Tokio ends threads after ten idle seconds, and panics if it has none and can't start one. So this
+    // keeps one alive.
     tokio::spawn(async {
         loop {
             // Such a panic ends only the inner task.

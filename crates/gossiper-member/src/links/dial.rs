@@ -186,7 +186,7 @@ impl Links {
         self.dials.get(&key)?.name.clone()
     }
 
-    /// Whether a dial has become needless. If it went on, it would replace a good connection.
+    /// Whether there is a connection to this key. If so, a dial must stop, or it would replace that one.
     #[must_use]
     pub fn is_connected(&self, key: Key) -> bool {
         self.links.values().any(|link| link.key == key)

@@ -1,4 +1,4 @@
-//! The work that the links leave to their host, and the limits that it keeps.
+//! The work that the links leave to their host, and the limits that the host enforces.
 
 use std::time::Duration;
 
@@ -8,9 +8,10 @@ use gossiper_core::NodeId;
 use super::Links;
 use crate::members::{Key, Member};
 
-/// The host ends a connection whose peer is silent for this long. Several packets must be lost for a
-/// mistake.
+/// The host ends a connection whose peer is silent for this long. That only happens to a healthy
+/// peer if several packets in a row are lost.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often an idle connection sends a packet.
 pub const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// How long a handshake and the greetings may take.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);

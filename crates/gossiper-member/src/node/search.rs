@@ -86,7 +86,7 @@ impl Node {
             // Answers may have arrived that the node can't read yet.
             round.since = self.now.at;
         }
-        // A peer can leave before it has said why it has removed them. Earlier versions never say.
+        // A peer can leave before it says why it removed the messages. Earlier versions never say why.
         let mut unanswered = self.search.tellers.difference(&round.answered);
         let have_expired = !round.has_evicted
             && unanswered.all(|teller| self.peers.get(teller).is_some_and(|it| it.is_outdated));

@@ -13,6 +13,14 @@ fn shell(cluster: &Cluster, script: &str) {
     assert!(status.unwrap().success(), "{script}");
 }
 
+/// Starts the node `a`, which has the message `before`.
+fn node_with_a_message(cluster: &Cluster) -> Node {
+    let node = cluster.node("a", &[]);
+    node.api.wait_until_ready();
+    node.api.publish("t", "before");
+    node
+}
+
 /// Publishes a message until the node acknowledges it. Earlier attempts may be stored, too.
 fn insist(node: &Node, payload: &str) {
     let publish = || node.api.call("POST /v1/topics/t/messages", payload).unwrap().0;
@@ -34,9 +42,7 @@ fn a_node_never_acknowledges_what_it_writes_to_files_that_were_replaced() {
     // A backup is restored as rsync does it, and as cp does.
     for script in ["mv backup/log/*.log a/log", "cp backup/log/*.log a/log"] {
         let cluster = Cluster::new();
-        let mut node = cluster.node("a", &[]);
-        node.api.wait_until_ready();
-        node.api.publish("t", "before");
+        let mut node = node_with_a_message(&cluster);
         shell(&cluster, &format!("'{GOSSIPERD}' backup --data a backup; {script}"));
         insist(&node, "after");
         assert!(node.logged().contains("restart the node"), "{script}");
@@ -53,9 +59,7 @@ fn a_node_leaves_a_folder_alone_that_has_taken_the_place_of_its_own() {
         "mv a old; cp -a backup a",
     ] {
         let cluster = Cluster::new();
-        let mut node = cluster.node("a", &[]);
-        node.api.wait_until_ready();
-        node.api.publish("t", "before");
+        let mut node = node_with_a_message(&cluster);
         shell(&cluster, &format!("'{GOSSIPERD}' backup --data a backup; {script}"));
         shell(&cluster, "cksum a/log/*.log > sums");
         // The node tries again each second.
@@ -84,9 +88,7 @@ fn a_folder_stays_locked_without_its_lock_file() {
 #[test]
 fn a_copy_with_hard_links_does_not_damage_its_original() {
     let cluster = Cluster::new();
-    let mut original = cluster.node("a", &[]);
-    original.api.wait_until_ready();
-    original.api.publish("t", "before");
+    let mut original = node_with_a_message(&cluster);
     shell(&cluster, "mkdir -p b/log; ln a/log/*.log b/log");
     let mut copy = cluster.node("b", &[]);
     copy.api.wait_until_ready();
@@ -102,12 +104,10 @@ fn a_copy_with_hard_links_does_not_damage_its_original() {
 #[test]
 fn files_of_other_programs_are_left_alone() {
     let cluster = Cluster::new();
-    let mut node = cluster.node("a", &[]);
-    node.api.wait_until_ready();
-    node.api.publish("t", "1");
+    let mut node = node_with_a_message(&cluster);
     let names = "1.log 17.log +1.log 20261225.log error.log ._0000000001.log 0000000001.log.gz";
     shell(&cluster, &format!("cd a/log; mkdir lost+found; for it in {names}; do date > $it; done"));
-    assert_eq!(after_crash(&mut node), ["1"]);
+    assert_eq!(after_crash(&mut node), ["before"]);
     assert!(!node.logged().contains("ERROR"));
     shell(
         &cluster,
