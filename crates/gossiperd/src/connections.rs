@@ -15,6 +15,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -27,6 +28,10 @@ use crate::{origins, system};
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// When the server stops, a new connection has this long to send its request. It is a guess.
 const LAST_CALL: Duration = Duration::from_millis(200);
+/// After its last answer, a client may go on sending for this long, with pauses of up to
+/// `LINGER_SILENCE_MAX`. These are nginx's defaults.
+const LINGER_MAX: Duration = Duration::from_secs(30);
+const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Clients leave this many file descriptors to the store and to probes, or a quarter of a low limit.
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
@@ -108,9 +113,24 @@ async fn only_probes(request: Request, next: Next) -> Response {
     ([(header::CONNECTION, "close")], response).into_response()
 }
 
-async fn serve(stream: TcpStream, router: Router, mut stopping: watch::Receiver<()>) {
+async fn serve(mut stream: TcpStream, router: Router, stopping: watch::Receiver<()>) {
     // An event must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
+    answer(&mut stream, router, stopping).await;
+    _ = timeout(LINGER_MAX, linger(stream)).await;
+}
+
+/// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,
+/// and a client that is still sending would get that error instead of its refusal (RFC 9112,
+/// section 9.6).
+async fn linger(mut stream: TcpStream) -> io::Result<()> {
+    stream.shutdown().await?;
+    let mut unread = vec![0; 16 << 10];
+    while timeout(LINGER_SILENCE_MAX, stream.read(&mut unread)).await?? > 0 {}
+    Ok(())
+}
+
+async fn answer(stream: &mut TcpStream, router: Router, mut stopping: watch::Receiver<()>) {
     let (router, is_used) = (TowerToHyperService::new(router), AtomicBool::new(false));
     let service = service_fn(|request| {
         is_used.store(true, Ordering::Relaxed);

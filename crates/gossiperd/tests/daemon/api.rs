@@ -283,8 +283,8 @@ fn a_node_that_cannot_store_messages_says_why() {
     let node = cluster.node_with(&limited, "a", &free);
     node.api.wait_until_ready();
     let large = vec![b'x'; 1 << 20];
-    for request in ["POST /v1/topics/t/messages", "GET /readyz"] {
-        let (status, body) = node.api.call(request, &large).unwrap();
+    for (request, body) in [("POST /v1/topics/t/messages", &*large), ("GET /readyz", &[])] {
+        let (status, body) = node.api.call(request, body).unwrap();
         assert_eq!(status, 503, "{request}: {body}");
         assert!(body.contains("raise `ulimit -f`"), "{request}: {body}");
     }

@@ -41,6 +41,23 @@ fn a_request_that_never_ends_loses_its_connection() {
 }
 
 #[test]
+fn a_client_that_is_still_sending_gets_its_refusal() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    // This is more than the sockets' buffers hold.
+    let body = "x".repeat(40 << 20);
+    for (status, request, headers) in [
+        (403, "POST /v1/topics/t/batch", "Host: other.example\r\n"),
+        (404, "POST /v1/topics/sensors/kitchen/messages", ""),
+        (405, "PUT /v1/members", ""),
+        (413, "POST /v1/topics/t/batch", ""),
+    ] {
+        let answer = node.api.expect_with(status, request, headers, &body);
+        assert!(answer["error"].is_string(), "{request}: {answer}");
+    }
+}
+
+#[test]
 fn a_mistake_gets_a_reason() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
