@@ -302,7 +302,8 @@ async fn a_damaged_message_holds_up_no_other() {
             Event::Truncated { .. } => losses += 1,
         }
     }
-    assert_eq!((messages, losses), (79, 1));
+    // When the node repairs the file, it adds a notice at the end. A slow reader gets that one, too.
+    assert!(messages == 79 && (1..=2).contains(&losses), "{messages} messages, {losses} notices");
 
     let b = Node::start("b", builder("b", None), Some(&a)).await;
     b.wait("all others", async |b| b.gossiper.stats().await.unwrap().delivered == 79).await;

@@ -90,6 +90,8 @@ fn a_copy_with_hard_links_does_not_damage_its_original() {
     let cluster = Cluster::new();
     let mut original = node_with_a_message(&cluster);
     shell(&cluster, "mkdir -p b/log; ln a/log/*.log b/log");
+    // With the same secret, the copy would join its original.
+    shell(&cluster, &format!("rm cluster.key; '{GOSSIPERD}' secret cluster.key"));
     let mut copy = cluster.node("b", &[]);
     copy.api.wait_until_ready();
     original.api.publish("t", "original");

@@ -1,6 +1,7 @@
 //! The daemon under a service manager.
 
 use std::fs::{self, File};
+use std::net::UdpSocket;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
@@ -112,8 +113,9 @@ fn a_node_with_too_many_clients_stays_healthy() {
 
 #[test]
 fn mistakes_in_joining_get_an_answer() {
-    let (cluster, own) = (Cluster::new(), free_address());
+    let cluster = Cluster::new();
     let other = cluster.node("b", &[]);
+    let own = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let (itself, twin) = (format!("c@{own}"), other.address.replace("b@", "a@"));
     let arguments = ["--listen", &own, "--http", "127.0.0.1:0", "--join", &itself, "--join", &twin];
     let log = cluster.node_with(&[GOSSIPERD], "a", &arguments).logged();

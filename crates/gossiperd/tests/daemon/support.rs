@@ -141,10 +141,14 @@ impl Node {
         let log = File::options().append(true).create(true).open(&self.log).unwrap();
         let mut command = Command::new(&self.command[0]);
         let command = command.args(&self.command[1..]).stdout(Stdio::piped()).stderr(log);
-        let mut process = command.spawn().unwrap();
         let mut line = String::new();
-        BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        self.process = Some(process);
+        // While the node was down, another test may have got one of its ports.
+        wait_until("the node's ports are free", || {
+            self.kill();
+            let stdout = self.process.insert(command.spawn().unwrap()).stdout.take().unwrap();
+            BufReader::new(stdout).read_line(&mut line).unwrap() > 0
+                || !self.logged().lines().last().is_some_and(|it| it.contains("choose another --"))
+        });
         let after = |words: &str| {
             let (_, rest) = line.split_once(words).unwrap_or_else(|| panic!("{}", self.logged()));
             rest.split_whitespace().next().unwrap().to_owned()
