@@ -384,7 +384,9 @@ impl Node {
         // counted as a message or dropped by a partition. The number 0 is for frames without a
         // link.
         let last = self.messages_numbered() + self.stats.partition_drops + 1;
-        self.links.entry(peer).or_insert_with(|| Box::new(Link::new(last)))
+        self.links
+            .entry(peer)
+            .or_insert_with(|| Box::new(Link::new(last, &Rates::of(&self.config))))
     }
 
     /// Returns a value for a frame. If it has no name yet, this node names it.

@@ -20,7 +20,8 @@ use crate::{Frame, Instant, NodeId, Rumor, RumorId, StreamDigest};
 /// Bounds for the bytes in flight. A frame has a quarter of them, or half of the least.
 const WINDOW_MIN: usize = 16 << 10;
 const WINDOW_MAX: usize = 8 << 20;
-const WINDOW_START: usize = 128 << 10;
+/// A transfer starts with this again after a time-out, so a narrow link must carry it in less than that.
+const WINDOW_START: usize = 32 << 10;
 /// The window settles where round trips take this much longer than the fastest one. A new value
 /// travels half of a round trip, so it is delayed by less than its usual time.
 const DELAY: f64 = 1.4;
@@ -155,7 +156,8 @@ impl Node {
             frames.push(frame);
         }
         drop(lacking);
-        if self.send_parts(to, frames) && !transfer.in_flight.is_empty() {
+        self.send_parts(to, frames);
+        if !transfer.in_flight.is_empty() {
             self.transfers.insert(to, transfer);
         }
     }
@@ -174,7 +176,9 @@ impl Node {
         let lacks_any = lacking.peek().is_some();
         let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX);
         drop(lacking);
-        self.send_parts(own.0, Vec::from_iter(frame));
+        // No window limits these frames, so they wait while new values fill the link.
+        let has_room = self.links.get(&own.0).is_none_or(|link| !link.is_busy());
+        self.send_parts(own.0, Vec::from_iter(frame.filter(|_| has_room)));
         lacks_any
     }
 
@@ -187,7 +191,10 @@ impl Node {
         bytes_max: usize,
     ) -> Option<Frame> {
         lacking.peek()?;
-        let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
+        let link = self.links.get(&to);
+        let under_way = link.map_or(Vec::new(), |link| link.under_way());
+        // While new values fill the link, only older ones go. The peer can't show any before it has those.
+        let end = under_way.first().filter(|_| link.is_some_and(|link| link.is_busy()));
         let (mut frame, mut bytes) = (Frame::default(), 0);
         let mut forgotten = BTreeMap::<_, Vec<_>>::new();
         let mut postponed = BTreeSet::new();
@@ -197,7 +204,9 @@ impl Node {
                 // Only the first rumor of a stream makes the receiver wait for the stream before it.
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
-                Some(value) if self.is_due(value, &under_way) => {
+                Some(value)
+                    if end.is_none_or(|&end| value < end) && self.is_due(value, &under_way) =>
+                {
                     bytes += self.store.size(value);
                     frame.asks = frame.rumors.len() == FRAME_RUMORS_MAX
                         || bytes > bytes_max && !frame.rumors.is_empty();
@@ -220,16 +229,11 @@ impl Node {
         (!frame.rumors.is_empty() || !frame.forgotten.is_empty()).then_some(frame)
     }
 
-    /// Sends frames, unless new values already fill the link. Returns whether it did.
-    fn send_parts(&mut self, to: NodeId, frames: Vec<Frame>) -> bool {
+    fn send_parts(&mut self, to: NodeId, frames: Vec<Frame>) {
         if frames.iter().any(|frame| !frame.rumors.is_empty()) && self.is_quiet() {
             self.trouble_at = Some(self.now);
         }
-        let has_room = self.links.get(&to).is_none_or(|link| !link.is_busy());
-        if has_room {
-            frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
-        }
-        has_room
+        frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
     }
 
     /// Whether a peer that lacks a value should get it in answer to its digest. `under_way` lists

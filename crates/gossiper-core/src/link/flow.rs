@@ -7,6 +7,7 @@
 
 use core::time::Duration;
 
+use super::FRAME_BYTES_MAX;
 use crate::Instant;
 
 /// Bounds for the limit on bytes in flight. Below the minimum, frames would carry too few values to
@@ -14,8 +15,9 @@ use crate::Instant;
 const MIN: usize = 32 << 10;
 const MAX: usize = 64 << 20;
 
-/// The limit at the start. With less, links that are only a little busy would hold values back.
-const START: usize = 512 << 10;
+/// The limit at the start, in full frames. With less, links that are only a little busy would hold
+/// values back. With more, a first burst would keep a narrow link busy for many time-outs.
+const START_FRAMES: usize = 2;
 
 #[derive(Debug)]
 pub(crate) struct Flow {
@@ -32,17 +34,21 @@ pub(crate) struct Flow {
 
 impl Default for Flow {
     fn default() -> Self {
+        Self::new(FRAME_BYTES_MAX)
+    }
+}
+
+impl Flow {
+    pub(super) fn new(frame_bytes: usize) -> Self {
         Self {
             bytes: 0,
-            limit: START,
+            limit: START_FRAMES * frame_bytes,
             changed: Instant::START,
             fastest: Duration::MAX,
             has_delayed: false,
         }
     }
-}
 
-impl Flow {
     /// Removes the limit.
     pub(super) fn lift(&mut self) {
         self.limit = usize::MAX;

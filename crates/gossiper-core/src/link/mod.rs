@@ -144,8 +144,9 @@ pub(crate) struct Heard {
 impl Link {
     /// Creates a link whose first frame has the number `last` + 1. That must be higher than any
     /// number on an earlier link to the same neighbor, or this neighbor would ignore the frames.
-    pub(crate) fn new(last: u64) -> Self {
-        Self { out: Outbound { last_number: last, ..Outbound::default() }, ..Self::default() }
+    pub(crate) fn new(last: u64, rates: &Rates) -> Self {
+        let flow = Flow::new(rates.frame_bytes);
+        Self { out: Outbound { last_number: last, flow, ..Outbound::default() }, ..Self::default() }
     }
 
     pub(crate) fn is_suspect(&self) -> bool {

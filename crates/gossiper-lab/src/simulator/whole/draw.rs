@@ -25,6 +25,7 @@ impl Scenario {
             5..=7 => draw.days(6, 20 * DAY_MS),
             8..=9 => draw.new_addresses(),
             10..=11 => draw.long_gap(),
+            12 => draw.burst(),
             _ => draw.mix(),
         }
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
@@ -317,6 +318,17 @@ impl Draw {
         }
         self.scenario.calm_at_ms = 25_000;
         self.newcomer(25_000, What::Join);
+    }
+
+    /// One or two nodes suddenly publish as much as their narrow links carry in up to 100 seconds.
+    fn burst(&mut self) {
+        let (kbit, bytes) = (self.pick(&[250, 250, 1_000]), self.pick(&[2_000, 20_000, 50_000]));
+        (self.scenario.bandwidth_kbit, self.scenario.calm_at_ms) = (Some(kbit), 30_000);
+        for _ in 0..=self.below(2) {
+            let (at_ms, machine, seconds) = (self.time(), self.machine(), 10 + self.below(90));
+            let count = seconds * kbit as usize * 125 / bytes;
+            self.publish(at_ms, machine, bytes).count = count.min(600);
+        }
     }
 
     /// A node publishes in each of many starts.
