@@ -20,8 +20,7 @@ use crate::{Frame, Instant, NodeId, Rumor, RumorId, StreamDigest};
 /// Bounds for the bytes in flight. A frame has a quarter of them, or half of the least.
 const WINDOW_MIN: usize = 16 << 10;
 const WINDOW_MAX: usize = 8 << 20;
-/// A transfer starts with this again after a time-out, so a narrow link must carry it in less than that.
-const WINDOW_START: usize = 32 << 10;
+const WINDOW_START: usize = 128 << 10;
 /// The window settles where round trips take this much longer than the fastest one. A new value
 /// travels half of a round trip, so it is delayed by less than its usual time.
 const DELAY: f64 = 1.4;
@@ -106,7 +105,8 @@ impl Transfer {
         } else if let Some(&(sent, ..)) = self.in_flight.front()
             && now - sent > self.trip.map_or(FIRST_ANSWER, |it| it.max(timeout).saturating_mul(4))
         {
-            *self = Self::new();
+            // The frames may only be waiting on a narrow link, and their copies would add to that.
+            *self = Self { window: WINDOW_MIN, ..Self::new() };
         }
         if self.in_flight.is_empty() {
             self.sent.clear();

@@ -45,9 +45,9 @@ pub const DIGEST_MAX: (usize, usize) = (1 << 18, 1 << 20);
 /// From this size on, messages aren't copied into packets.
 const LARGE: usize = 1024;
 
-/// A stream doesn't repeat messages of at least this size, and remembers this many. On a narrow link, such
+/// A stream doesn't repeat messages of at least this size, and remembers this many. At 250 kbit/s, such
 /// a message takes longer than the core's time-out, and its copies would block the link.
-const HUGE: (usize, usize) = (64 << 10, 64);
+const HUGE: (usize, usize) = (16 << 10, 64);
 /// The most bytes that a rumor takes next to its record.
 const RUMOR_HEAD_MAX: usize = 64;
 

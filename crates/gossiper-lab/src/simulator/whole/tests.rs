@@ -173,3 +173,19 @@ fn a_hundred_nodes_keep_few_connections_and_heal_in_seconds() {
         "{figures:?}"
     );
 }
+
+#[test]
+fn only_a_restored_machine_reports_that_it_has_used_an_id_twice() {
+    let mut scenario = small(&[(2_500, What::Snapshot), (5_000, What::Rollback)]);
+    let once =
+        |at_ms| Publish { at_ms, machine: 1, topics: vec![0], count: 1, bytes: 8, asks: false };
+    (scenario.publishes, scenario.topics) = (vec![once(4_000), once(5_001)], vec![Keep::Forever]);
+    // The clock stays behind, so nothing tells the machine at first.
+    scenario.incidents[1].for_ms = 8_000;
+    let mut notices = Vec::new();
+    let outcome = play_traced(&scenario, &mut |_, line| {
+        notices.extend(line.ends_with("Truncated").then_some(line));
+    });
+    assert_eq!(outcome.breaches, []);
+    assert_eq!(notices, ["machine 1: topic 0 yields Truncated"]);
+}
