@@ -144,9 +144,12 @@ impl Node {
         let size = (transfer.window / 4).clamp(WINDOW_MIN / 2, FRAME_BYTES_MAX);
         let size = size.max(theirs.len() * BYTES_PER_STREAM).min(WINDOW_MAX / 2);
         let mut lacking = self.streams.lacking_in_order(&theirs, &transfer.sent).peekable();
+        // While new values fill the link, only older ones go, because later ones may wait for them.
+        let busy = self.links.get(&to).filter(|link| link.is_busy());
+        let end = busy.and_then(|link| link.under_way().first().copied());
         let mut frames = Vec::new();
         while transfer.has_room()
-            && let Some(mut frame) = self.next_part(to, &mut lacking, size)
+            && let Some(mut frame) = self.next_part(to, &mut lacking, size, end)
         {
             // The answer to the last one of several frames shows whether anything was left out.
             frame.asks |= !transfer.in_flight.is_empty() && !frame.rumors.is_empty();
@@ -156,7 +159,8 @@ impl Node {
             frames.push(frame);
         }
         drop(lacking);
-        self.send_parts(to, frames);
+        frames.iter().for_each(|frame| self.note_trouble(frame));
+        frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
         if !transfer.in_flight.is_empty() {
             self.transfers.insert(to, transfer);
         }
@@ -174,27 +178,29 @@ impl Node {
         let counts = |it: &Lacking| theirs.is_empty() || (it.id.origin, it.id.incarnation) != own;
         let mut lacking = lacking.filter(counts).peekable();
         let lacks_any = lacking.peek().is_some();
-        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX);
+        let frame = self.next_part(own.0, &mut lacking, FRAME_BYTES_MAX, None);
         drop(lacking);
-        // No window limits these frames, so they wait while new values fill the link.
-        let has_room = self.links.get(&own.0).is_none_or(|link| !link.is_busy());
-        self.send_parts(own.0, Vec::from_iter(frame.filter(|_| has_room)));
+        if let Some(frame) = frame {
+            self.note_trouble(&frame);
+            // No window limits these frames, so they wait while new values fill the link.
+            if self.links.get(&own.0).is_none_or(|link| !link.is_busy()) {
+                self.send_unnumbered(own.0, frame);
+            }
+        }
         lacks_any
     }
 
     /// Fills a frame with rumors, and says which ones between them this node has forgotten. So the
-    /// receiver has no gaps there, and its next digest is short.
+    /// receiver has no gaps there, and its next digest is short. Values from `end` on must wait.
     fn next_part(
         &self,
         to: NodeId,
         lacking: &mut Peekable<impl Iterator<Item = Lacking>>,
         bytes_max: usize,
+        end: Option<ValueIx>,
     ) -> Option<Frame> {
         lacking.peek()?;
-        let link = self.links.get(&to);
-        let under_way = link.map_or(Vec::new(), |link| link.under_way());
-        // While new values fill the link, only older ones go. The peer can't show any before it has those.
-        let end = under_way.first().filter(|_| link.is_some_and(|link| link.is_busy()));
+        let under_way = self.links.get(&to).map_or(Vec::new(), |link| link.under_way());
         let (mut frame, mut bytes) = (Frame::default(), 0);
         let mut forgotten = BTreeMap::<_, Vec<_>>::new();
         let mut postponed = BTreeSet::new();
@@ -205,7 +211,7 @@ impl Node {
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
                 Some(value)
-                    if end.is_none_or(|&end| value < end) && self.is_due(value, &under_way) =>
+                    if end.is_none_or(|end| value < end) && self.is_due(value, &under_way) =>
                 {
                     bytes += self.store.size(value);
                     frame.asks = frame.rumors.len() == FRAME_RUMORS_MAX
@@ -229,11 +235,11 @@ impl Node {
         (!frame.rumors.is_empty() || !frame.forgotten.is_empty()).then_some(frame)
     }
 
-    fn send_parts(&mut self, to: NodeId, frames: Vec<Frame>) {
-        if frames.iter().any(|frame| !frame.rumors.is_empty()) && self.is_quiet() {
+    /// If a peer lacks rumors in a quiet moment, the tree has failed.
+    fn note_trouble(&mut self, answer: &Frame) {
+        if !answer.rumors.is_empty() && self.is_quiet() {
             self.trouble_at = Some(self.now);
         }
-        frames.into_iter().for_each(|frame| self.send_unnumbered(to, frame));
     }
 
     /// Whether a peer that lacks a value should get it in answer to its digest. `under_way` lists

@@ -48,6 +48,8 @@ const LARGE: usize = 1024;
 /// A stream doesn't repeat messages of at least this size, and remembers this many. At 250 kbit/s, such
 /// a message takes longer than the core's time-out, and its copies would block the link.
 const HUGE: (usize, usize) = (16 << 10, 64);
+/// This often, it forgets them. A peer that has retired their stream needs them again.
+const HUGE_KEPT_FOR: Duration = Duration::from_secs(300);
 /// The most bytes that a rumor takes next to its record.
 const RUMOR_HEAD_MAX: usize = 64;
 
@@ -96,8 +98,9 @@ pub struct Encoder {
     said: Said,
     /// Messages that aren't copied, and their places in the output.
     large: Vec<(usize, Bytes)>,
-    /// The last [`HUGE`] messages.
+    /// The last [`HUGE`] messages, and when they are forgotten.
     huge: VecDeque<RumorId>,
+    huge_until: Option<Instant>,
     /// The receiver. It may ask for its own messages again, to compare them.
     to: Option<NodeId>,
 }
@@ -151,6 +154,10 @@ impl Encoder {
     /// Appends the sources of a packet's messages that the peer may not know. The packet follows.
     pub fn introduce(&mut self, packet: &Packet, log: &Log, now: Instant, out: &mut Vec<u8>) {
         let Packet::Frame { frame, .. } = packet else { return };
+        if self.huge_until.is_none_or(|until| until <= now) {
+            self.huge.clear();
+            self.huge_until = Some(now + HUGE_KEPT_FOR);
+        }
         let streams = frame.rumors.iter().filter_map(|rumor| rumor.id.map(stream_of));
         let is_new = |stream: &_| !self.said.streams.iter().any(|it| stream_of(it.id) == *stream);
         for stream in streams.filter(is_new).collect::<BTreeSet<_>>() {

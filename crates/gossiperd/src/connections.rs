@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use axum::Router;
+use axum::body::HttpBody as _;
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use hyper::server::conn::http1;
@@ -36,6 +37,8 @@ const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
 const RESERVE_TIME: Duration = Duration::from_secs(3);
+/// Probes wait while the reserve is full, so a silent client lingers only this long there.
+const RESERVE_SILENCE_MAX: Duration = Duration::from_millis(200);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const CROWDED: &str =
@@ -54,7 +57,7 @@ pub(crate) fn duplicate(listener: &Listener) -> io::Result<Listener> {
     Ok(Listener { socket, origins: listener.origins.clone() })
 }
 
-/// Accepts connections until `stop`. The returned channel closes when the last of them has ended.
+/// Accepts connections until `stop`. The returned channel closes when all of them have their answers.
 pub(crate) async fn accept(
     listener: Listener,
     router: Router,
@@ -71,7 +74,9 @@ pub(crate) async fn accept(
 
 async fn accept_forever(listener: Listener, router: Router, stopping: &watch::Sender<()>) {
     let probes = router.clone().layer(middleware::from_fn(only_probes));
-    let [router, probes] = [router, probes].map(|it| origins::allow(it, &listener.origins));
+    let [router, probes] = [router, probes].map(|it| {
+        origins::allow(it, &listener.origins).layer(middleware::from_fn(close_after_refusal))
+    });
     let (mut in_reserve, mut quiet_until) = (JoinSet::new(), Instant::now());
     let mut warn = |text: &str| {
         if Instant::now() >= quiet_until {
@@ -86,14 +91,20 @@ async fn accept_forever(listener: Listener, router: Router, stopping: &watch::Se
             // A new descriptor has the lowest free number, so all below it are in use.
             Ok((stream, _)) if stream.as_raw_fd() as u64 >= limit - reserve => {
                 warn(CROWDED);
-                let served = serve(stream, probes.clone(), stopping.subscribe());
+                let served =
+                    serve(stream, probes.clone(), stopping.subscribe(), RESERVE_SILENCE_MAX);
                 in_reserve.spawn(timeout(RESERVE_TIME, served));
                 if in_reserve.len() as u64 >= reserve / 2 {
                     in_reserve.join_next().await;
                 }
             }
             Ok((stream, _)) => {
-                tokio::spawn(serve(stream, router.clone(), stopping.subscribe()));
+                tokio::spawn(serve(
+                    stream,
+                    router.clone(),
+                    stopping.subscribe(),
+                    LINGER_SILENCE_MAX,
+                ));
             }
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
             Err(error) => {
@@ -113,20 +124,35 @@ async fn only_probes(request: Request, next: Next) -> Response {
     ([(header::CONNECTION, "close")], response).into_response()
 }
 
-async fn serve(mut stream: TcpStream, router: Router, stopping: watch::Receiver<()>) {
+/// hyper ends a connection if a body remains unread, but doesn't say so in the answer.
+async fn close_after_refusal(request: Request, next: Next) -> Response {
+    let has_body = !request.body().is_end_stream();
+    let mut response = next.run(request).await;
+    if has_body && !response.status().is_success() {
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
+}
+
+async fn serve(
+    mut stream: TcpStream,
+    router: Router,
+    stopping: watch::Receiver<()>,
+    silence_max: Duration,
+) {
     // An event must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
     answer(&mut stream, router, stopping).await;
-    _ = timeout(LINGER_MAX, linger(stream)).await;
+    _ = timeout(LINGER_MAX, linger(stream, silence_max)).await;
 }
 
 /// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,
 /// and a client that is still sending would get that error instead of its refusal (RFC 9112,
 /// section 9.6).
-async fn linger(mut stream: TcpStream) -> io::Result<()> {
+async fn linger(mut stream: TcpStream, silence_max: Duration) -> io::Result<()> {
     stream.shutdown().await?;
     let mut unread = vec![0; 16 << 10];
-    while timeout(LINGER_SILENCE_MAX, stream.read(&mut unread)).await?? > 0 {}
+    while timeout(silence_max, stream.read(&mut unread)).await?? > 0 {}
     Ok(())
 }
 

@@ -326,7 +326,7 @@ fn a_batch_of_large_payloads_leaves_in_short_frames() {
     let config = Config { only_frames: true, strategy: Strategy::Tree, ..Config::default() };
     let mut node = Node::new(NodeId(0), &[NodeId(1)], config, 1, 1, Instant::START);
     let mut outbox = Outbox::default();
-    for _ in 0..7 {
+    for _ in 0..10 {
         node.gather(Instant::START, Input::Broadcast(Payload::kept(10_000)), &mut outbox);
     }
     node.handle(Instant::START, Input::Wakeup, &mut outbox);
@@ -334,5 +334,6 @@ fn a_batch_of_large_payloads_leaves_in_short_frames() {
         Output::Send { message: Message::Frame(frame), .. } => Some(frame.rumors.len()),
         _ => None,
     });
+    // The others wait, because a new link has room for 64 KiB.
     assert_eq!(Vec::from_iter(lengths), [3, 3, 1]);
 }

@@ -292,3 +292,21 @@ fn a_small_packet_cannot_take_much_memory() {
         assert!(used.bytes_max < 64 << 20, "{used:?}");
     }
 }
+
+#[test]
+fn a_huge_message_is_repeated_only_after_a_while() {
+    let now = crate::writer::tests::now();
+    let (log, mut encoder) = (Log::in_memory(now), Encoder::new(NodeId(2)));
+    let id = Some(RumorId { origin: NodeId(1), incarnation: 1, sequence: 1 });
+    let record = record(HUGE.0);
+    let rumors = vec![Rumor { id, hops: 0, payload: Payload::kept(record.as_bytes().len()) }];
+    let frame = Frame { rumors, ..Frame::default() };
+    let packet = Packet::Frame { frame, records: vec![Some(record)] };
+    let is_sent = [0, 1, 2, 3].map(|halves| {
+        let mut out = Vec::new();
+        encoder.introduce(&packet, &log, now.at + HUGE_KEPT_FOR / 2 * halves, &mut out);
+        encoder.encode(&packet, &mut out);
+        encoder.take(&mut out).concat().len() > HUGE.0
+    });
+    assert_eq!(is_sent, [true, false, true, false]);
+}

@@ -55,6 +55,8 @@ fn a_client_that_is_still_sending_gets_its_refusal() {
         let answer = node.api.expect_with(status, request, headers, &body);
         assert!(answer["error"].is_string(), "{request}: {answer}");
     }
+    let answer = node.api.raw("PUT /v1/members HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf");
+    assert!(Vec::from_iter(answer).contains(&"connection: close".into()));
 }
 
 #[test]
