@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::Bytes;
+use axum::body::{Bytes, HttpBody as _};
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -153,6 +153,12 @@ impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, _: &Gossiper) -> Result<Self, Refusal> {
+        let too_large = || {
+            too_large(format!("the payload has more than {BODY_MAX} bytes, and {MAX} is the most"))
+        };
+        if request.body().size_hint().lower() > BODY_MAX as u64 {
+            return Err(too_large());
+        }
         let mut chunks = request.into_body().into_data_stream();
         let end = Instant::now() + BODY_TIME_MAX;
         let late =
@@ -163,9 +169,7 @@ impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {
         {
             let chunk = chunk.map_err(|error| bad(format!("can't read the body: {error}")))?;
             if body.len() + chunk.len() > BODY_MAX {
-                return Err(too_large(format!(
-                    "the payload has more than {BODY_MAX} bytes, and {MAX} is the most"
-                )));
+                return Err(too_large());
             }
             body.extend_from_slice(&chunk);
         }

@@ -55,8 +55,10 @@ fn a_client_that_is_still_sending_gets_its_refusal() {
         let answer = node.api.expect_with(status, request, headers, &body);
         assert!(answer["error"].is_string(), "{request}: {answer}");
     }
-    let answer = node.api.raw("PUT /v1/members HTTP/1.1\r\nContent-Length: 9\r\n\r\nhalf");
-    assert!(Vec::from_iter(answer).contains(&"connection: close".into()));
+    // The head is enough for a refusal, which says that the connection ends.
+    let head = "POST /v1/topics/t/batch HTTP/1.1\r\nContent-Length: 1000000000\r\n\r\n";
+    let answer = String::from_iter(node.api.raw(head));
+    assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("connection: close"), "{answer}");
 }
 
 #[test]
