@@ -105,7 +105,7 @@ impl Transfer {
         } else if let Some(&(sent, ..)) = self.in_flight.front()
             && now - sent > self.trip.map_or(FIRST_ANSWER, |it| it.max(timeout).saturating_mul(4))
         {
-            // The frames may only be waiting on a narrow link, and their copies would add to that.
+            // The frames may still be queued on a narrow link, so few of them are sent again.
             *self = Self { window: WINDOW_MIN, ..Self::new() };
         }
         if self.in_flight.is_empty() {
@@ -144,7 +144,7 @@ impl Node {
         let size = (transfer.window / 4).clamp(WINDOW_MIN / 2, FRAME_BYTES_MAX);
         let size = size.max(theirs.len() * BYTES_PER_STREAM).min(WINDOW_MAX / 2);
         let mut lacking = self.streams.lacking_in_order(&theirs, &transfer.sent).peekable();
-        // While new values fill the link, only older ones go, because later ones may wait for them.
+        // A busy link still carries older values, because the peer holds newer ones back for them.
         let busy = self.links.get(&to).filter(|link| link.is_busy());
         let end = busy.and_then(|link| link.under_way().first().copied());
         let mut frames = Vec::new();

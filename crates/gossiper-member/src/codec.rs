@@ -48,7 +48,7 @@ const LARGE: usize = 1024;
 /// A stream doesn't repeat messages of at least this size, and remembers this many. At 250 kbit/s, such
 /// a message takes longer than the core's time-out, and its copies would block the link.
 const HUGE: (usize, usize) = (16 << 10, 64);
-/// This often, it forgets them. A peer that has retired their stream needs them again.
+/// How often it forgets them, because a peer that has retired their stream needs them again.
 const HUGE_KEPT_FOR: Duration = Duration::from_secs(300);
 /// The most bytes that a rumor takes next to its record.
 const RUMOR_HEAD_MAX: usize = 64;

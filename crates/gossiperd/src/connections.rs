@@ -37,7 +37,7 @@ const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
 const RESERVE_TIME: Duration = Duration::from_secs(3);
-/// Probes wait while the reserve is full, so a silent client lingers only this long there.
+/// Probes wait while the reserve is full, so connections in it allow only this short pause.
 const RESERVE_SILENCE_MAX: Duration = Duration::from_millis(200);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -57,7 +57,7 @@ pub(crate) fn duplicate(listener: &Listener) -> io::Result<Listener> {
     Ok(Listener { socket, origins: listener.origins.clone() })
 }
 
-/// Accepts connections until `stop`. The returned channel closes when all of them have their answers.
+/// Accepts connections until `stop`. The returned channel closes when all are answered.
 pub(crate) async fn accept(
     listener: Listener,
     router: Router,

@@ -7,7 +7,6 @@
 
 use core::time::Duration;
 
-use super::FRAME_BYTES_MAX;
 use crate::Instant;
 
 /// Bounds for the limit on bytes in flight. Below the minimum, frames would carry too few values to
@@ -19,7 +18,7 @@ const MAX: usize = 64 << 20;
 /// values back. With more, a first burst would keep a narrow link busy for many time-outs.
 const START_FRAMES: usize = 2;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Flow {
     /// How many bytes of payload are in flight.
     pub(super) bytes: usize,
@@ -32,21 +31,9 @@ pub(crate) struct Flow {
     pub(super) has_delayed: bool,
 }
 
-impl Default for Flow {
-    fn default() -> Self {
-        Self::new(FRAME_BYTES_MAX)
-    }
-}
-
 impl Flow {
     pub(super) fn new(frame_bytes: usize) -> Self {
-        Self {
-            bytes: 0,
-            limit: START_FRAMES * frame_bytes,
-            changed: Instant::START,
-            fastest: Duration::MAX,
-            has_delayed: false,
-        }
+        Self { limit: START_FRAMES * frame_bytes, fastest: Duration::MAX, ..Self::default() }
     }
 
     /// Removes the limit.

@@ -295,15 +295,16 @@ async fn a_damaged_message_holds_up_no_other() {
     let file = File::options().write(true).open(folder.path().join("log/0000000001.log")).unwrap();
     file.write_all_at(b"damage in the third message", 2_500_000).unwrap();
     let mut history = a.gossiper.topic("t").history(Since::Start).unwrap();
-    let (mut messages, mut losses) = (0, 0);
+    let (mut messages, mut notices) = (0, Vec::new());
     while let Some(event) = history.next().await {
         match event.unwrap() {
             Event::Message(_) => messages += 1,
-            Event::Truncated { .. } => losses += 1,
+            Event::Truncated { .. } => notices.push(messages),
         }
     }
+    assert_eq!(messages, 79);
     // When the node repairs the file, it adds a notice at the end. A slow reader gets that one, too.
-    assert!(messages == 79 && (1..=2).contains(&losses), "{messages} messages, {losses} notices");
+    assert!(matches!(notices[..], [2] | [2, 79]), "notices after {notices:?} messages");
 
     let b = Node::start("b", builder("b", None), Some(&a)).await;
     b.wait("all others", async |b| b.gossiper.stats().await.unwrap().delivered == 79).await;

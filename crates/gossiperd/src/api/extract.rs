@@ -145,8 +145,8 @@ impl FromRequestParts<Gossiper> for IdempotencyKey {
 
 /// A body that has arrived in time. `MAX` is the limit that an error names.
 ///
-/// A client that goes on sending for long may never see an early answer. So handlers take their
-/// other parts as `Result`s, and refuse a request only after its body.
+/// A slow client may never see an early answer. So handlers take their other parts as `Result`s,
+/// and refuse a request only after its body.
 pub(super) struct Payload<const MAX: usize = PAYLOAD_MAX>(pub(super) Bytes);
 
 impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {

@@ -59,6 +59,14 @@ fn a_client_that_is_still_sending_gets_its_refusal() {
     let head = "POST /v1/topics/t/batch HTTP/1.1\r\nContent-Length: 1000000000\r\n\r\n";
     let answer = String::from_iter(node.api.raw(head));
     assert!(answer.starts_with("HTTP/1.1 413") && answer.contains("connection: close"), "{answer}");
+    // Without a length, the node counts the bytes.
+    let head = "POST /v1/topics/t/batch HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
+    let request = format!("{head}{:x}\r\n{body}\r\n0\r\n\r\n", body.len());
+    let answer = String::from_iter(node.api.raw(&request));
+    assert!(
+        answer.starts_with("HTTP/1.1 413") && answer.contains("more than 16777216"),
+        "{answer}"
+    );
 }
 
 #[test]
