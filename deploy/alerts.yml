@@ -1,4 +1,4 @@
-# docs/operations.md says what to do about each alert. Use one job per cluster.
+# docs/daemon/operations.md says what to do about each alert. Use one job per cluster.
 groups:
   - name: gossiperd
     rules:

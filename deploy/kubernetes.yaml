@@ -1,4 +1,4 @@
-# Create the three files as in docs/operations.md, name your image below, and then:
+# Create the three files as in docs/daemon/operations.md, name your image below, and then:
 #   kubectl create secret generic gossiperd --from-file=cluster.key --from-file=tokens --from-file=admin.token
 #   kubectl apply -f deploy/kubernetes.yaml
 # After a change of the secret has reached the pods' files, reload each:

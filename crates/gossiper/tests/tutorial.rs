@@ -1,4 +1,4 @@
-//! Plays docs/tutorial.md: writes the program as a reader would, runs the page's commands, and compares
+//! Plays docs/learn/tutorial.md: writes the program as a reader would, runs the page's commands, and compares
 //! what they print with the page.
 //!
 //! The runs are shorter than the page's, and only what any machine prints is compared: the verdict,
@@ -124,7 +124,7 @@ fn the_tutorials_commands_print_its_output() {
         return;
     };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let runs = runs(&fs::read_to_string(root.join("docs/tutorial.md")).unwrap());
+    let runs = runs(&fs::read_to_string(root.join("docs/learn/tutorial.md")).unwrap());
     assert_eq!(runs.len(), 9);
     // The page says so after challenge 3b.
     assert_eq!(runs[4].program, fs::read_to_string(root.join("examples/node.py")).unwrap());

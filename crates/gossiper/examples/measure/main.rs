@@ -1,5 +1,5 @@
 //! Plays the standard test in virtual time over many seeds, one line of figures a run and one of
-//! all runs; or, with `--table`, prints the tables of docs/mechanisms.md.
+//! all runs; or, with `--table`, prints the tables of docs/learn/mechanisms.md.
 //!
 //! `cargo run --release --example measure -- --seeds 1..20 --hub kill`: the words without dashes
 //! are kinds of faults; `--pace MS`, `--nodes N`, `--rate HZ`, `--dist NAME`, `--topology NAME`

@@ -1,4 +1,4 @@
-//! The tables of docs/mechanisms.md: every strategy with the same loads and faults.
+//! The tables of docs/learn/mechanisms.md: every strategy with the same loads and faults.
 
 use std::ops::RangeInclusive;
 use std::sync::Mutex;

@@ -33,7 +33,7 @@ const SWARM: &str = "Swarm of random runs";
 ///   gossiper sim --network --nodes 1000 --latency 50
 ///   gossiper sim --swarm --seeds 10000
 ///
-/// Times count from the first broadcast. docs/simulation.md explains the figures.
+/// Times count from the first broadcast. docs/learn/simulation.md explains the figures.
 #[derive(Args, Debug)]
 #[command(
     verbatim_doc_comment,
@@ -46,7 +46,7 @@ const SWARM: &str = "Swarm of random runs";
                       [--trace | --json]"
 )]
 pub(crate) struct SimArgs {
-    /// A plan of many runs, instead of the options for one run; docs/simulation.md has the keys
+    /// A plan of many runs, instead of the options for one run; docs/learn/simulation.md has the keys
     #[arg(
         value_name = "PLAN.toml",
         conflicts_with_all = [

@@ -27,7 +27,7 @@ const RESULTS: &str = "Results";
 ///
 /// Runs any node program as real processes over a simulated network, under load
 /// and faults, and judges it. Flags, defaults, and verdict are Maelstrom's;
-/// docs/workbench.md lists the exceptions.
+/// docs/learn/workbench.md lists the exceptions.
 ///
 ///   gossiper test                             tests gossiper's own node
 ///   gossiper test ./node.py --challenge 3d    tests yours

@@ -121,7 +121,7 @@ mod tests {
         (all[250], all[495])
     }
 
-    /// `docs/simulation.md` has these figures: the limit for any protocol, and for any tree around
+    /// `docs/learn/simulation.md` has these figures: the limit for any protocol, and for any tree around
     /// one node.
     #[test]
     fn no_value_is_everywhere_before_it_can_be() {

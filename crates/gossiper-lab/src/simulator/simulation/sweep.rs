@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn every_plan_of_the_repository_is_one_and_has_its_place_in_the_documentation() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let docs = std::fs::read_to_string(root.join("docs/simulation.md")).unwrap();
+        let docs = std::fs::read_to_string(root.join("docs/learn/simulation.md")).unwrap();
         for file in std::fs::read_dir(root.join("plans")).unwrap() {
             let path = file.unwrap().path();
             let sweep = Sweep::from_toml(&std::fs::read_to_string(&path).unwrap());

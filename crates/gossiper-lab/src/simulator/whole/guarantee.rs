@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// A promise. Most are sentences of `docs/guarantees.md`.
+/// A promise. Most are sentences of `docs/daemon/guarantees.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub enum Guarantee {
     /// A stored message survives kills and power failures.

@@ -1,4 +1,4 @@
-//! Follows `docs/operations.md` on machines that have their own files, host names, and networks. One
+//! Follows `docs/daemon/operations.md` on machines that have their own files, host names, and networks. One
 //! DNS name stands for all of them.
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use crate::support::{Api, Cluster, GOSSIPERD, TOKEN, wait_until};
 const ALL: &[usize] = &[1, 2, 3];
 
 fn blocks() -> impl Iterator<Item = &'static str> {
-    let page = include_str!("../../../../../docs/operations.md");
+    let page = include_str!("../../../../../docs/daemon/operations.md");
     page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0)
 }
 

@@ -1,4 +1,4 @@
-//! Checks what nodes do against the sentences of `docs/guarantees.md`.
+//! Checks what nodes do against the sentences of `docs/daemon/guarantees.md`.
 //!
 //! All times here are real times in ms, including skipped hours. Messages are numbered in the order
 //! in which they are published.
