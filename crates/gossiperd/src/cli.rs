@@ -1,12 +1,12 @@
 //! The command line. The comments are the help texts.
 
-use std::net::SocketAddr;
+mod serve;
+
 use std::path::PathBuf;
 
-use clap::{ArgGroup, Args, Parser, Subcommand, ValueEnum};
-use gossiper_net::{Address, InvalidAddress};
+use clap::{Args, Parser, Subcommand};
 
-use crate::retention::RetentionArgs;
+pub(crate) use self::serve::{DevArgs, LogFormat, PageArgs, ServeArgs};
 
 /// Broadcast messages between machines, without a broker
 ///
@@ -66,91 +66,6 @@ pub(crate) enum Command {
 }
 
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("store").required(true))]
-#[command(after_help = "\
-Example, for two machines:
-  gossiperd secret cluster.key          # copy this file to both
-  gossiperd serve --name a --secret-file cluster.key --data /var/lib/gossiper
-  gossiperd serve --name b --secret-file cluster.key --data /var/lib/gossiper --join 10.0.0.1:7000
-
-SIGHUP reads the secrets and the tokens again. Flags override variables. In a variable, put a space
-between several values.
-
-The log goes to stderr. RUST_LOG=gossiper_net=debug shows more of it.")]
-pub(crate) struct ServeArgs {
-    /// This node's name, unique in the cluster; the default is the host's name
-    #[arg(long, default_value_t = crate::system::host_name())]
-    pub(crate) name: String,
-
-    /// A file with the cluster's secret; see `gossiperd secret`
-    ///
-    /// Anyone with the secret can join. While you change it, the file has several secrets, one per
-    /// line.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) secret_file: PathBuf,
-
-    /// The folder for messages
-    #[arg(long, value_name = "DIR", group = "store")]
-    pub(crate) data: Option<PathBuf>,
-
-    /// Keep messages in memory only
-    #[arg(long, group = "store")]
-    pub(crate) in_memory: bool,
-
-    /// Other members, as host:port or name@host:port; one is enough, several are safer
-    ///
-    /// Without a member's name, the host may be a DNS name for several nodes, including this one.
-    /// Members of version 0.2 can only be joined with their names.
-    #[arg(long, value_name = "ADDRESS", value_parser = address)]
-    pub(crate) join: Vec<Address>,
-
-    /// Where other nodes connect (UDP); the default covers both IPv4 and IPv6
-    #[arg(long, value_name = "ADDR", default_value = "[::]:7000")]
-    pub(crate) listen: SocketAddr,
-
-    /// Tell others to connect here, as host:port, instead of the machine's own addresses
-    ///
-    /// Only the first 16 are used. 0.0.0.0:PORT stands for the machine's addresses with that port.
-    #[arg(long, value_name = "ADDR")]
-    pub(crate) advertise: Vec<String>,
-
-    /// Where the HTTP API listens
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
-    pub(crate) http: SocketAddr,
-
-    /// A file with a token that API clients must send; needed unless the API listens on loopback
-    ///
-    /// It may also list several tokens: a line `token SECRET` for each, followed by lines such as
-    /// `read orders.>` or `admin >`. The rights are read, write, admin, and monitor.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
-
-    #[command(flatten)]
-    pub(crate) pages: PageArgs,
-
-    /// The format of the log
-    #[arg(long, value_name = "FORMAT", default_value = "text")]
-    pub(crate) log_format: LogFormat,
-
-    #[command(flatten)]
-    pub(crate) retention: RetentionArgs,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub(crate) enum LogFormat {
-    Text,
-    Json,
-}
-
-fn address(text: &str) -> Result<Address, String> {
-    let address = if text.contains('@') { text.trim().parse() } else { Address::any(text.trim()) };
-    address.map_err(|error: InvalidAddress| match text.contains(',') {
-        true => "give one address, and repeat --join for the others".into(),
-        false => error.to_string(),
-    })
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct LeaveArgs {
     /// Leave even if no other member has all of this node's messages
     #[arg(long)]
@@ -168,33 +83,6 @@ pub(crate) struct ForgetArgs {
 
     #[command(flatten)]
     pub(crate) client: Client,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct DevArgs {
-    /// How many nodes to run
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
-    pub(crate) nodes: u16,
-
-    /// Where the first node's HTTP API listens; the others take the next ports
-    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]
-    pub(crate) http: SocketAddr,
-
-    /// Keep messages in this folder, instead of in memory
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data: Option<PathBuf>,
-
-    #[command(flatten)]
-    pub(crate) pages: PageArgs,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct PageArgs {
-    /// Let web pages from this origin use the API, such as `http://localhost:5173`; can be repeated
-    ///
-    /// If the API has tokens, the pages need one, too. Otherwise, they get all rights.
-    #[arg(long, value_name = "ORIGIN", value_parser = crate::origins::parse)]
-    pub(crate) allow_origin: Vec<String>,
 }
 
 #[derive(Args, Debug)]
