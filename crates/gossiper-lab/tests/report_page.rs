@@ -1,7 +1,6 @@
 //! Tests reports in a browser: a copy of the page uses itself, and reports what it found.
 //!
-//! `CHROMIUM` can name the browser; otherwise, one in `PATH` is used. Without a browser the tests
-//! pass with a note, unless `GOSSIPER_PAGE_TESTS` is `required`.
+//! `CHROMIUM` can name the browser; otherwise, one in `PATH` is used.
 
 mod support;
 

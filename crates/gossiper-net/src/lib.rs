@@ -67,6 +67,8 @@ mod migrate;
 mod reader;
 mod reading;
 mod run;
+#[cfg(test)]
+mod skip;
 mod stats;
 mod storage;
 mod subscription;

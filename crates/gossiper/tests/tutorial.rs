@@ -3,8 +3,8 @@
 //!
 //! The runs are shorter than the page's, and only what any machine prints is compared: the verdict,
 //! its reasons, and the names of the figures.
-//!
-//! Without Python the test says so and passes, unless `GOSSIPER_PAGE_TESTS` is `required`.
+
+mod skip;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -60,7 +60,8 @@ fn runs(page: &str) -> Vec<Run> {
 /// The folder of the real interpreter. Some systems have a slow script in front of it.
 fn python_folder() -> Option<String> {
     let print = "import os, sys; print(os.path.dirname(sys.executable))";
-    let output = Command::new("python3").args(["-c", print]).output().ok()?;
+    let output =
+        Command::new(skip::find_program(&["python3"])?).args(["-c", print]).output().unwrap();
     Some(String::from_utf8(output.stdout).unwrap().trim_end().to_owned())
 }
 
@@ -117,12 +118,7 @@ fn play(run: &Run, folder: &Path, path: &str) {
 
 #[test]
 fn the_tutorials_commands_print_its_output() {
-    let Some(python) = python_folder() else {
-        let is_required = std::env::var("GOSSIPER_PAGE_TESTS").is_ok_and(|how| how == "required");
-        assert!(!is_required, "no python3 in PATH");
-        eprintln!("no python3 in PATH: the tutorial is not tested");
-        return;
-    };
+    let Some(python) = python_folder() else { return };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let runs = runs(&fs::read_to_string(root.join("docs/learn/tutorial.md")).unwrap());
     assert_eq!(runs.len(), 9);

@@ -1,8 +1,6 @@
 //! A headless browser that ends with the test.
 
-use std::env;
 use std::fs::{self, File};
-use std::io::Write as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -32,27 +30,9 @@ impl Drop for Running {
 }
 
 impl Browser {
-    /// Finds a browser, or prints a note to stderr.
-    ///
-    /// # Panics
-    ///
-    /// If there is none and `GOSSIPER_PAGE_TESTS` is `required`.
+    /// Finds a browser, or skips the test.
     pub(crate) fn find() -> Option<Self> {
-        let named = env::var_os("CHROMIUM").map(PathBuf::from);
-        let in_path = || {
-            let path = env::var_os("PATH")?;
-            let names = ["chromium", "chromium-browser", "google-chrome"];
-            let places = names.map(|name| env::split_paths(&path).map(move |dir| dir.join(name)));
-            places.into_iter().flatten().find(|program| program.is_file())
-        };
-        let found = named.or_else(in_path).map(Self);
-        if found.is_none() {
-            let is_required = env::var("GOSSIPER_PAGE_TESTS").is_ok_and(|how| how == "required");
-            assert!(!is_required, "no chromium in PATH, and CHROMIUM names none");
-            let told = "no chromium in PATH, and CHROMIUM names none: the page is not tested";
-            let _ = writeln!(std::io::stderr(), "{told}");
-        }
-        found
+        super::skip::find_chromium().map(Self)
     }
 
     /// Opens a page, runs its scripts, and returns its elements as text.

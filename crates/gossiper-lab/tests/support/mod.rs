@@ -3,6 +3,7 @@
 mod browser;
 mod cluster;
 mod folder;
+mod skip;
 
 pub(crate) use self::browser::Browser;
 pub(crate) use self::cluster::Cluster;

@@ -12,15 +12,19 @@ use std::time::Duration;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, Process, wait_until};
 
 /// Moves this thread to a new namespace. Returns `None` if the system doesn't allow that.
 fn isolated() -> Option<Cluster> {
+    if !skip::has_programs(&["unshare", "ip"]) {
+        return None;
+    }
     let script = "exec unshare --net sh -ec 'ip link set lo up; echo; exec sleep 600'";
     let mut holder =
         Process(Command::new("sh").args(["-c", script]).stdout(Stdio::piped()).spawn().unwrap());
     if holder.0.stdout.take().unwrap().read_exact(&mut [0]).is_err() {
-        eprintln!("skipped: this test takes root, network namespaces, and the program ip");
+        skip::for_lack_of("root and network namespaces");
         return None;
     }
     let namespace = File::open(format!("/proc/{}/ns/net", holder.0.id())).unwrap();
@@ -143,7 +147,9 @@ fn the_log_says_once_why_no_address_works() {
 #[test]
 fn the_log_says_if_udp_buffers_are_small() {
     let Some(cluster) = isolated() else { return };
-    let Ok(limit) = fs::read_to_string("/proc/sys/net/core/rmem_max") else { return };
+    let Ok(limit) = fs::read_to_string("/proc/sys/net/core/rmem_max") else {
+        return skip::for_lack_of("a kernel that shows rmem_max in a network namespace");
+    };
     let _a = node(&cluster, "a", "--listen 127.0.0.1:7001");
     let is_small = limit.trim().parse::<u64>().unwrap() < 7 << 20;
     assert_eq!(log(&cluster, "a").contains("net.core.rmem_max"), is_small);

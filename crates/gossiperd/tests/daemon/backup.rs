@@ -9,6 +9,7 @@ use std::thread;
 
 use serde_json::Value;
 
+use crate::skip;
 use crate::support::{Api, Cluster, Node, error_of, run, short, wait_until};
 
 /// Large messages and a small retention, so that the node removes and reuses files all the time.
@@ -199,7 +200,7 @@ fn what_root_creates_belongs_to_the_owner_of_the_data_folder() {
     let data = cluster.path("a");
     fs::create_dir(&data).unwrap();
     if chown(&data, Some(OWNER), Some(OWNER)).is_err() {
-        eprintln!("skipped: only root can give a folder away");
+        skip::for_lack_of("root, to give a folder away");
         return;
     }
     let node = cluster.node("a", &[]);

@@ -1,6 +1,5 @@
 //! Drives a headless Chromium through the DevTools protocol.
 
-use std::env;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::fd::OwnedFd;
@@ -12,7 +11,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, PATIENCE, find_program, wait_until};
+use crate::skip;
+use crate::support::{Cluster, PATIENCE, wait_until};
 
 /// A browser with one page. It ends with the test.
 pub(crate) struct Browser {
@@ -25,8 +25,7 @@ pub(crate) struct Browser {
 impl Browser {
     /// Returns `None` if the machine has no browser.
     pub(crate) fn open(cluster: &Cluster, url: &str) -> Option<Self> {
-        let named = env::var("CHROMIUM").unwrap_or_default();
-        let program = find_program(&[&named, "chromium", "chromium-browser", "google-chrome"])?;
+        let program = skip::find_chromium()?;
         let log = PathBuf::from(cluster.path("browser.log"));
         let mut browser = Command::new("sh");
         let (pipe, theirs) = UnixStream::pair().unwrap();

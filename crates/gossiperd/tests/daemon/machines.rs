@@ -5,6 +5,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, error_of, wait_until};
 
 /// Runs a script in the folder that has the nodes' data folders.
@@ -124,7 +125,10 @@ fn a_node_that_may_start_no_more_threads_goes_on() {
     let cluster = Cluster::new();
     let as_user = format!("setpriv --reuid {USER} --regid {USER} --clear-groups");
     if !cfg!(target_os = "linux") || chown(cluster.path(""), Some(USER), Some(USER)).is_err() {
-        eprintln!("skipped: this test takes Linux and root");
+        skip::for_lack_of("Linux and root");
+        return;
+    }
+    if !skip::has_programs(&["setpriv", "prlimit"]) {
         return;
     }
     // That user may not be able to reach the build folder.

@@ -1,6 +1,6 @@
 //! `gossiperd` as users run it: processes, their HTTP API, and the commands.
 
-#![expect(clippy::print_stderr, reason = "tests say why they fail or are skipped")]
+#![expect(clippy::print_stderr, reason = "tests say why they fail")]
 
 mod addresses;
 mod api;
@@ -21,6 +21,7 @@ mod proxy;
 mod restart;
 mod search;
 mod service;
+mod skip;
 mod support;
 mod tokens;
 mod upgrade;

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::json;
 
+use crate::skip;
 use crate::support::{Api, Cluster, Event, GOSSIPERD, Node, wait_until};
 
 /// All nodes are connected to a bridge, which has a namespace for itself and for the clients. The
@@ -45,14 +46,18 @@ pub(crate) struct Network {
 
 impl Network {
     /// Returns `None` if the system doesn't allow namespaces.
+    #[track_caller]
     pub(crate) fn start(count: usize) -> Option<Self> {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
+        if !skip::has_programs(&["ip", "tc", "nft"]) {
+            return None;
+        }
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let network = Self { name: format!("gsp-{}-{number}", process::id()), count };
         let hub = format!("{}-0", network.name);
         let probe = format!("ip netns add {hub} && ip netns exec {hub} nft list ruleset");
         if !Command::new("sh").args(["-c", &probe]).status().unwrap().success() {
-            eprintln!("skipped: this test takes root, network namespaces, and the program nft");
+            skip::for_lack_of("root and network namespaces");
             return None;
         }
         let mut setup = Command::new("sh");

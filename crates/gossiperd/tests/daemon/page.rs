@@ -1,6 +1,4 @@
 //! The page in a browser, against real nodes.
-//!
-//! Without Chromium, these tests pass with a note, unless `GOSSIPER_PAGE_TESTS` is `required`.
 
 use crate::browser::Browser;
 use crate::support::{Cluster, Node, TOKEN, wait_until};

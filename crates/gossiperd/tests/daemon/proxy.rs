@@ -1,7 +1,4 @@
 //! Nodes behind nginx, with its defaults, and a web page that follows a topic.
-//!
-//! Without nginx or Chromium, these tests pass with a note, unless `GOSSIPER_PAGE_TESTS` is
-//! `required`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,9 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use crate::browser::Browser;
+use crate::skip::find_program;
 use crate::support::{
-    Api, Cluster, GOSSIPERD, Node, Process, TOKEN, error_of, find_program, free_address, start,
-    stdout, wait_until,
+    Api, Cluster, GOSSIPERD, Node, Process, TOKEN, error_of, free_address, start, stdout,
+    wait_until,
 };
 
 /// A proxy that adds the token, and serves the files in `www`.

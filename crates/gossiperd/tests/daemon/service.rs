@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
+use crate::skip;
 use crate::support::{Api, Cluster, GOSSIPERD, Process, free_address, start, stdout, wait_until};
 
 fn terminate(process: &mut Process, pid: Pid) -> Option<i32> {
@@ -77,8 +78,11 @@ fn sigterm_ends_a_command_that_is_process_1() {
         command.args(["--pid", "--kill-child"]).stdout(Stdio::null());
         command
     };
+    if !skip::has_programs(&["unshare", "pgrep"]) {
+        return;
+    }
     if !unshare().arg("true").status().is_ok_and(|status| status.success()) {
-        return eprintln!("skipped: this test takes root and namespaces");
+        return skip::for_lack_of("root and PID namespaces");
     }
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);

@@ -1,6 +1,5 @@
 //! Nodes as processes, and a client for their HTTP API.
 
-use std::env;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -34,21 +33,6 @@ pub(crate) fn wait_until(what: &str, mut is_true: impl FnMut() -> bool) {
 /// A port of this machine that nothing uses.
 pub(crate) fn free_address() -> String {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
-
-/// Finds a program that not every machine has, or says that the test is skipped.
-pub(crate) fn find_program(names: &[&str]) -> Option<PathBuf> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    // Debian installs servers where only root looks for programs.
-    let folders: Vec<_> = env::split_paths(&path).chain(["/usr/sbin".into()]).collect();
-    let places = names.iter().flat_map(|name| folders.iter().map(move |folder| folder.join(name)));
-    let found = places.into_iter().find(|program| program.is_file());
-    if found.is_none() {
-        let is_required = env::var("GOSSIPER_PAGE_TESTS").is_ok_and(|how| how == "required");
-        assert!(!is_required, "none of these programs is in PATH: {names:?}");
-        eprintln!("skipped: none of these programs is in PATH: {names:?}");
-    }
-    found
 }
 
 /// The files that the nodes of a test share. They are removed at the end.

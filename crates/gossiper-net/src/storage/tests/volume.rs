@@ -10,13 +10,16 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::{Admission, Event, Gossiper, PublishError, Retention, Secret, Since};
+use crate::{Admission, Event, Gossiper, PublishError, Retention, Secret, Since, skip};
 
 /// Tells such a process where its volume is.
 pub(crate) const VOLUME: &str = "GOSSIPER_TEST_VOLUME";
 
 /// Runs an ignored test with a volume of this size.
 pub(crate) fn with_volume(size: &str, test: &str) {
+    if !skip::has_programs(&["unshare", "mount"]) {
+        return;
+    }
     let folder = tempfile::tempdir().unwrap();
     let mount = r#"mount -t tmpfs -o "size=$0" tmpfs "$GOSSIPER_TEST_VOLUME" && exec "$@""#;
     let run = |program: &[&str]| {
@@ -25,7 +28,7 @@ pub(crate) fn with_volume(size: &str, test: &str) {
         command.env(VOLUME, folder.path()).output()
     };
     if !run(&["true"]).is_ok_and(|output| output.status.success()) {
-        eprintln!("skipped: this system doesn't let a test mount a volume");
+        skip::for_lack_of("user namespaces, to mount a volume");
         return;
     }
     let program = env::current_exe().unwrap();

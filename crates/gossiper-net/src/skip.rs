@@ -1,0 +1,1 @@
+../../gossiperd/tests/daemon/skip.rs
