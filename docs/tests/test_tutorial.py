@@ -1,0 +1,80 @@
+"""Types the tutorial's commands into a shell, and compares what they print."""
+
+import os
+import re
+import signal
+import subprocess
+import time
+from contextlib import suppress
+from functools import cache
+
+import pytest
+from cluster import GOSSIPERD, free_address
+from pages import blocks
+
+# This only ends the wait for output that never comes.
+PATIENCE_S = 60
+
+
+class Shell:
+    def __init__(self, process):
+        self.process = process
+
+    def run(self, command):
+        """Returns the exit status and the output."""
+        print(f"{command}\nprintf '\\nstatus %d\\n' $?", file=self.process.stdin, flush=True)
+        output = ""
+        for line in self.process.stdout:
+            if line.startswith("status "):
+                return int(line.split()[1]), output.strip()
+            output += line
+        raise AssertionError(f"the shell has ended at: {command}")
+
+    def interrupt_after(self, count, command):
+        """Returns the first lines of a command that doesn't end by itself."""
+        read = f"timeout {PATIENCE_S} head -n {count} <&3"
+        return self.run(f"(exec 3< <(exec {command}); {read}; kill $! 2>/dev/null; true)")
+
+
+@pytest.fixture
+def address():
+    """Gives each of the page's addresses a free one."""
+    return cache(lambda _: free_address())
+
+
+@pytest.fixture
+def shell(tmp_path, address):
+    (tmp_path / "gossiperd").symlink_to(GOSSIPERD)
+    variables = {
+        "PATH": f"{tmp_path}:{os.environ['PATH']}",
+        "TMPDIR": str(tmp_path),
+        "GOSSIPERD_URL": f"http://{address('127.0.0.1:8080')}",
+    }
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen("bash", env=variables, cwd=tmp_path, process_group=0, **pipes) as process:
+        yield Shell(process)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+
+
+def test_the_commands_print_what_the_page_shows(shell, address):
+    session = "".join(blocks("tutorial.md", "console"))
+    session = re.sub(r"127\.0\.0\.1:\d+", lambda it: address(it[0]), session)
+    for step in re.split(r"^\$ ", session, flags=re.MULTILINE)[1:]:
+        command, *lines = step.splitlines()
+        is_endless = lines[-1:] == ["^C"]
+        if is_endless:
+            lines.pop()
+        pattern = re.escape("\n".join(lines)).replace("…", ".+")
+        deadline = time.monotonic() + PATIENCE_S
+        while True:
+            if is_endless:
+                status, output = shell.interrupt_after(len(lines), command)
+            else:
+                status, output = shell.run(command)
+            if status == 0 and re.fullmatch(pattern, output):
+                break
+            # A reader types more slowly than nodes start and catch up, so try again.
+            assert lines and time.monotonic() < deadline, f"$ {step}status {status}:\n{output}"
+            time.sleep(0.1)
+    assert shell.run("wait") == (0, ""), "the last step stops all nodes"
