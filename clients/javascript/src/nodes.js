@@ -191,7 +191,7 @@ function baseOf(url) {
 function describe(error) {
   const reason = (error.cause?.message || error.cause?.code || error.message).trim();
   if (!(error instanceof TypeError) || !globalThis.location) return reason;
-  return `${reason} (the node is unreachable, or lacks --allow-origin ${location.origin})`;
+  return `${reason} (the node is unreachable, or lacks --allow-origin ${globalThis.location.origin})`;
 }
 
 /** @param {string} url @param {Response} response @param {unknown} [error] The body's `error`. */
