@@ -5,6 +5,8 @@
 #[macro_use]
 mod types;
 
+mod v0_4;
+
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
 use std::hash::Hash;

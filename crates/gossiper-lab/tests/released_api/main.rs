@@ -12,6 +12,7 @@ mod types;
 mod cluster;
 mod judgement;
 mod simulation;
+mod v0_4;
 
 use std::error::Error;
 use std::fmt::{Debug, Display};
