@@ -3,17 +3,25 @@
 mod serve;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Parser, Subcommand};
 
 pub(crate) use self::serve::{DevArgs, LogFormat, PageArgs, ServeArgs};
 
-/// Broadcast messages between machines, without a broker
+/// Durable pub/sub and key-value replication, without a broker or a leader
 ///
 /// Every node has an HTTP API. A message that is published at one node reaches all of them, also
-/// those that are down at the moment.
+/// those that are offline at the moment.
 #[derive(Parser, Debug)]
 #[command(version)]
+#[command(after_help = "\
+Exit codes:
+  0  success
+  1  failure; for `get`, the key has no value
+  2  invalid arguments
+  3  `get` has failed, so the key may have a value")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -25,22 +33,24 @@ pub(crate) enum Command {
     Serve(ServeArgs),
     /// Run a cluster of several nodes in this process, to try things out
     Dev(DevArgs),
-    /// Copy the data folder of a node, which can go on running
+    /// Copy the data folder of a node, which can keep running
     Backup(BackupArgs),
     /// Create a cluster secret, which all nodes need
     Secret {
         /// A new file, which only you can read; without it, the secret is printed
         file: Option<PathBuf>,
     },
-    /// Publish a message
+    /// Publish a message, or each line of stdin, and print the ids
     Publish(PublishArgs),
     /// Print the messages of a topic, one per line
     ///
-    /// After a lost connection, it goes on where it was.
+    /// After a lost connection, it resumes after the last message.
     Subscribe(SubscribeArgs),
     /// Set the value of a key at every node
     Set(SetArgs),
     /// Print the value of a key
+    ///
+    /// The exit code is 1 if the key has no value, and 3 after any failure.
     Get(KeyArgs),
     /// Print the keys of a topic with their values
     Keys(KeysArgs),
@@ -55,7 +65,7 @@ pub(crate) enum Command {
     /// With --from start or --from now, it also prints messages without a key.
     Watch(WatchArgs),
     /// Print the members of the cluster
-    Members(Client),
+    Members(MembersArgs),
     /// Take a running node out of its cluster for good
     ///
     /// The process then idles until you stop it, so a service manager doesn't bring it back. To join
@@ -78,7 +88,7 @@ pub(crate) struct LeaveArgs {
 #[derive(Args, Debug)]
 pub(crate) struct ForgetArgs {
     /// The member's name
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) member: String,
 
     #[command(flatten)]
@@ -91,7 +101,7 @@ Example:
   gossiperd backup --data /var/lib/gossiper /var/lib/gossiper-backup
 
 Run it as root or as the user that runs the node. Then move the backup to another volume: here, it
-keeps the room of messages that the node removes later. To restore it, give its path to
+keeps the disk space of messages that the node removes later. To restore it, give its path to
 `gossiperd serve --data`.")]
 pub(crate) struct BackupArgs {
     /// The node's folder for messages
@@ -112,6 +122,33 @@ pub(crate) struct Client {
     /// A file with the token that the API asks for
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+
+    /// For an https URL, trust the certificate authorities in this file instead of the system's
+    #[arg(long, value_name = "FILE")]
+    pub(crate) ca_file: Option<PathBuf>,
+
+    /// How late the node's answer or heartbeat may be
+    #[arg(long, value_name = "TIME", default_value = "20s", value_parser = timeout)]
+    pub(crate) timeout: Duration,
+}
+
+fn timeout(text: &str) -> Result<Duration, String> {
+    const YEAR: Duration = Duration::from_secs(366 * 24 * 60 * 60);
+    let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    if time.is_zero() || time > YEAR {
+        return Err("give a time above 0 and up to a year, such as 5s or 2m".into());
+    }
+    Ok(time)
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct MembersArgs {
+    /// Print one JSON object per line
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
 }
 
 #[derive(Args, Debug)]
@@ -120,9 +157,14 @@ pub(crate) struct PublishArgs {
     pub(crate) topic: String,
 
     /// The message; without it, every line of stdin is one
+    #[arg(allow_negative_numbers = true)]
     pub(crate) message: Option<String>,
 
-    /// A name for the message, so that repeating the command publishes it only once
+    /// Don't take stdin for text: keep a byte order mark, and don't convert UTF-16
+    #[arg(long)]
+    pub(crate) raw: bool,
+
+    /// Deduplicate: repeating the command with this key publishes the message only once
     ///
     /// With stdin, it names the whole input, and the command retries for 30 seconds if it loses its
     /// node. After the first such key, the cluster can't go back to version 0.2.
@@ -139,12 +181,31 @@ pub(crate) struct PublishArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct SubscribeArgs {
-    /// The topic
+    /// The topic; only `watch` takes patterns
     pub(crate) topic: String,
 
-    /// Begin with the messages that the node has already
+    /// Begin with the history: the messages that the node has already
     #[arg(long)]
     pub(crate) from_start: bool,
+
+    /// Print the history, and end; with --reader, only its unacknowledged messages
+    #[arg(long)]
+    pub(crate) history: bool,
+
+    /// End after this many messages
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) count: Option<u64>,
+
+    /// Be this durable consumer, which resumes after its last acknowledged message
+    ///
+    /// A message is acknowledged after it is printed, and has been read if stdout is a pipe. A new
+    /// reader begins with the history.
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) reader: Option<String>,
+
+    /// If the reader is new, skip the history
+    #[arg(long, requires = "reader", conflicts_with = "from_start")]
+    pub(crate) from_now: bool,
 
     /// Print JSON objects with ids, publishers, and times
     #[arg(long)]
@@ -184,8 +245,8 @@ pub(crate) struct SetArgs {
     #[arg(allow_negative_numbers = true)]
     pub(crate) value: Option<String>,
 
-    /// Remove the key after this time, such as 30s, unless it is set again
-    #[arg(long, value_name = "TIME")]
+    /// The TTL: remove the key after this time, such as 30s, unless it is set again
+    #[arg(long, visible_alias = "ttl", value_name = "TIME")]
     pub(crate) lifetime: Option<humantime::Duration>,
 
     /// Wait until this many nodes have the change
@@ -228,7 +289,7 @@ pub(crate) struct WatchArgs {
     #[arg(required = true)]
     pub(crate) patterns: Vec<String>,
 
-    /// Where to begin
+    /// Begin with the newest values, with the history, or with new messages
     #[arg(long, default_value = "latest", value_parser = ["latest", "start", "now"])]
     pub(crate) from: String,
 

@@ -1,40 +1,37 @@
 //! The commands that use a node's HTTP API.
 
+mod events;
 mod follow;
+mod format;
+mod lines;
+mod members;
 mod publish;
+mod reader;
 mod state;
+mod subscribe;
 
+use std::io;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{Method, StatusCode};
+use reqwest::StatusCode;
 use serde_json::Value;
 
-pub(crate) use self::follow::{subscribe, watch};
+pub(crate) use self::members::{forget, leave, members};
 pub(crate) use self::publish::publish;
-pub(crate) use self::state::{get, keys, remove, remove_topic, set, topics};
-use crate::cli::{Client, ForgetArgs, LeaveArgs};
-use crate::remote::{Remote, json};
-use crate::{Failure, print};
+pub(crate) use self::state::{get, is_no_value, keys, remove, remove_topic, set, topics};
+pub(crate) use self::subscribe::{subscribe, watch};
+use crate::cli::Client;
+use crate::remote::{Remote, refusal};
+use crate::{Failure, note, print};
 
 /// How long a command waits before it connects again.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// How long a node waits for others to store a message.
+const REACH_TIME: Duration = Duration::from_secs(5);
 
-/// A node for commands that change something.
-fn writer(args: &Client) -> Result<Remote, Failure> {
-    Remote::new(args, || Policy::custom(follow_as_post))
-}
-
-/// After any other redirect, the POST would become a GET, which publishes nothing.
-fn follow_as_post(attempt: Attempt<'_>) -> Action {
-    match attempt.status() {
-        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {
-            Policy::default().redirect(attempt)
-        }
-        _ => attempt.stop(),
-    }
+/// A node for commands that take `--reach`.
+fn writer(args: &Client, reach: Option<usize>) -> Result<Remote, Failure> {
+    Ok(Remote::for_writes(args)?.allow(reach.map_or(Duration::ZERO, |_| REACH_TIME)))
 }
 
 /// Prints the ids of messages that were stored. It is an error if too few nodes have them.
@@ -53,73 +50,21 @@ fn confirm(reach: Option<usize>, answer: &Value) -> Result<(), Failure> {
     }
 }
 
-fn payload(message: &Value) -> Result<Vec<u8>, Failure> {
-    match message["payload"].as_str() {
-        Some(payload) => Ok(payload.into()),
-        None => Ok(BASE64_STANDARD.decode(text(&message["payload_base64"]))?),
-    }
+/// Whether a subscriber has to end, because trying again won't help: the token lacks a permission,
+/// the reader has other topics, or stdout fails.
+fn is_final(error: &Failure) -> bool {
+    use StatusCode as Status;
+    let refusals = [Status::UNAUTHORIZED, Status::FORBIDDEN, Status::UNPROCESSABLE_ENTITY];
+    refusal(error).is_some_and(|status| refusals.contains(&status)) || error.is::<io::Error>()
 }
 
-/// Shows a message in one line: `key=value`, or only its payload if it has no key.
-fn summary(message: &Value) -> Result<String, Failure> {
-    let value = match message["payload"].as_str() {
-        Some(value) => value.into(),
-        None => payload(message)?.escape_ascii().to_string(),
-    };
-    Ok(printable(&match message["key"].as_str() {
-        Some(key) if message["removed"] == true => format!("{key} removed"),
-        Some(key) => format!("{key}={value}"),
-        None => value,
-    }))
-}
-
-/// Escapes line breaks and other characters that a terminal would act on.
-fn printable(text: &str) -> String {
-    let mut line = String::new();
-    for char in text.chars() {
-        if char.is_control() {
-            line.extend(char.escape_default());
-        } else {
-            line.push(char);
-        }
+/// `orders.*` is a valid name, so the command goes on. But it is rarely what was meant.
+fn warn_if_pattern(topic: &str) {
+    if topic.split('.').any(|part| matches!(part, "*" | ">")) {
+        note(&format!("{topic:?} is taken as the name of one topic: only `watch` takes patterns"));
     }
-    line
 }
 
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
-}
-
-/// `gossiperd leave`.
-pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
-    let node = writer(&args.client)?;
-    let request = node.request(Method::POST, &["v1", "leave"])?.query(&[("force", args.force)]);
-    let answer = json(node.send(request).await?, "name").await?;
-    print(format!("{} has left the cluster; you can stop it now", text(&answer["name"])))
-}
-
-/// `gossiperd forget`.
-pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
-    let node = writer(&args.client)?;
-    let request = node.request(Method::POST, &["v1", "members", &args.member, "forget"])?;
-    json(node.send(request).await?, "name").await?;
-    print(format!("{} is no longer a member", args.member))
-}
-
-/// `gossiperd members`.
-pub(crate) async fn members(args: Client) -> Result<(), Failure> {
-    let node = Remote::new(&args, Policy::default)?;
-    let response = node.send(node.request(Method::GET, &["v1", "members"])?).await?;
-    let answer = json(response, "members").await?;
-    for member in answer["members"].as_array().into_iter().flatten() {
-        let state = match member["connected"].as_bool() {
-            _ if member["name"] == answer["me"] => "this node",
-            Some(true) => "connected",
-            _ => "unreachable",
-        };
-        let since = Duration::from_secs(member["since_s"].as_u64().unwrap_or_default());
-        let name = text(&member["name"]);
-        print(format!("{name:<20} {state:<12} {}", humantime::format_duration(since)))?;
-    }
-    Ok(())
 }

@@ -10,10 +10,12 @@ mod cli;
 mod client;
 mod connections;
 mod environment;
+mod escape;
 mod guard;
 mod lifecycle;
 mod metrics;
 mod origins;
+mod output;
 mod page;
 mod remote;
 mod retention;
@@ -24,10 +26,10 @@ mod starting;
 mod system;
 mod tokens;
 
-use std::io::{self, Write as _};
 use std::process;
 
-use crate::cli::{Command, LogFormat};
+use crate::cli::{Command, LogFormat, SubscribeArgs};
+use crate::output::{note, print};
 
 /// Much memory is freed by another thread than the one that allocated it, which is slow with glibc.
 #[global_allocator]
@@ -36,8 +38,20 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// An error, in words for the user.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
+/// The command has failed. For `get`, the key has no value. clap exits with 2 for invalid arguments.
+const EXIT_FAILED: i32 = 1;
+/// `get` can't tell whether the key has a value. Scripts take 1 for "no value", so that has kept its
+/// code, and the failures have this one.
+const EXIT_UNKNOWN: i32 = 3;
+
 async fn run(command: Command) -> Result<(), Failure> {
-    if !matches!(command, Command::Serve(_) | Command::Dev(_)) {
+    let handles_signals = matches!(
+        command,
+        Command::Serve(_)
+            | Command::Dev(_)
+            | Command::Subscribe(SubscribeArgs { reader: Some(_), .. })
+    );
+    if !handles_signals {
         signals::exit_as_usual()?;
     }
     match command {
@@ -64,29 +78,19 @@ async fn run(command: Command) -> Result<(), Failure> {
 async fn main() {
     let command = environment::parse().command;
     let logs_json = matches!(&command, Command::Serve(args) if args.log_format == LogFormat::Json);
-    let result = run(command).await;
-    if let Err(error) = &result {
-        // A reader that closes stdout, as `head` does, has seen enough.
-        let cause = error.downcast_ref().map(io::Error::kind);
-        if logs_json && tracing::enabled!(tracing::Level::ERROR) {
-            tracing::error!("{error}");
-        } else if cause != Some(io::ErrorKind::BrokenPipe) {
-            note(&format!("error: {error}"));
+    let is_get = matches!(command, Command::Get(_));
+    let code = match run(command).await {
+        Ok(()) => 0,
+        Err(error) => {
+            if logs_json && tracing::enabled!(tracing::Level::ERROR) {
+                tracing::error!("{error}");
+            } else if !output::is_closed(&error) {
+                // A consumer that closes stdout, as `head` does, has seen enough.
+                note(&format!("error: {error}"));
+            }
+            if is_get && !client::is_no_value(&error) { EXIT_UNKNOWN } else { EXIT_FAILED }
         }
-    }
+    };
     // Returning would wait for threads, such as one that asks a name server that doesn't answer.
-    process::exit(i32::from(result.is_err()));
-}
-
-/// Prints a line. A closed stdout is an error, so that a subscriber ends when its reader does.
-fn print(line: impl AsRef<[u8]>) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
-    out.write_all(line.as_ref())?;
-    out.write_all(b"\n")?;
-    Ok(out.flush()?)
-}
-
-/// Prints a line to stderr. If that is closed, there is nothing left to do.
-fn note(line: &str) {
-    _ = writeln!(io::stderr(), "{line}");
+    process::exit(code);
 }

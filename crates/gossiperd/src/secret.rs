@@ -21,7 +21,7 @@ pub(crate) fn create(file: Option<&Path>) -> Result<(), Failure> {
         }
         _ => format!("can't create {}: {error}", path.display()),
     })?;
-    writeln!(file, "{text}").map_err(|error| {
+    writeln!(file, "{text}").and_then(|()| file.sync_all()).map_err(|error| {
         // Without a secret, the file would only be in the way.
         _ = fs::remove_file(path);
         format!("can't write to {}: {error}", path.display()).into()

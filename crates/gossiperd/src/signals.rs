@@ -6,7 +6,7 @@ use std::{io, process, thread};
 
 use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 /// How long a node may take to stop. This leaves the system a second of the five that we promise.
 const STOP_TIME_MAX: Duration = Duration::from_secs(4);
@@ -34,7 +34,24 @@ pub(crate) fn exit_as_usual() -> io::Result<()> {
     if process::id() != 1 {
         return Ok(());
     }
-    on_signal(|signal| process::exit(128 + signal.as_raw_value()))
+    on_signal(|signal| process::exit(exit_code(signal)))
+}
+
+/// What a shell reports for a process that this signal has ended.
+fn exit_code(signal: SignalKind) -> i32 {
+    128 + signal.as_raw_value()
+}
+
+/// Gives a command a moment to finish after a signal. The future yields the code to exit with. If the
+/// command hangs, as in a write to a full pipe, the process exits without it.
+pub(crate) fn delay_exit() -> io::Result<impl Future<Output = i32>> {
+    let (sender, receiver) = oneshot::channel();
+    on_signal(move |signal| {
+        _ = sender.send(exit_code(signal));
+        thread::sleep(STOP_TIME_MAX);
+        process::exit(exit_code(signal));
+    })?;
+    Ok(async { receiver.await.expect("the thread only ends with the process") })
 }
 
 /// Ends the process if stopping takes too long. Everything that it has acknowledged is already on disk.

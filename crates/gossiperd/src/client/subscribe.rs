@@ -1,70 +1,114 @@
-//! The commands that read an event stream, and go on after a lost connection.
+//! `gossiperd subscribe` and `gossiperd watch`.
 
-use reqwest::header::CONTENT_TYPE;
-use reqwest::redirect::Policy;
-use reqwest::{Method, RequestBuilder, Response, StatusCode};
+use std::ops::ControlFlow;
+
+use gossiper_net::literal;
+use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
-use tokio::time::sleep;
 
-use super::{RETRY_PAUSE, payload, printable, summary, text};
+use super::follow::Follower;
+use super::format::Format;
+use super::reader::Reader;
+use super::{text, warn_if_pattern};
 use crate::cli::{SubscribeArgs, WatchArgs};
-use crate::remote::{Remote, not_a_node};
+use crate::remote::Remote;
 use crate::{Failure, note, print};
-
-/// After these answers, trying again doesn't help.
-const REFUSALS: [StatusCode; 3] =
-    [StatusCode::BAD_REQUEST, StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
 
 /// `gossiperd subscribe`.
 pub(crate) async fn subscribe(args: SubscribeArgs) -> Result<(), Failure> {
-    let node = Remote::new(&args.client, Policy::default)?;
-    let first = if args.from_start { "start" } else { "now" };
-    let request = |last: Option<&str>| {
-        let request = node.request(Method::GET, &["v1", "topics", &args.topic, "events"])?;
-        Ok(request.query(&[("from", last.unwrap_or(first))]))
+    warn_if_pattern(&args.topic);
+    let node = match args.reader {
+        Some(_) => Remote::for_writes(&args.client)?,
+        None => Remote::for_reads(&args.client)?,
     };
-    let show = |kind: &str, data: &str| {
+    let open = |last: Option<&str>| subscription(&node, &args, last);
+    let (format, mut count) = (Format::of_stdout(), 0);
+    let mut show = |kind: &str, data: &str| {
         match kind {
-            "message" if args.json => print(data)?,
-            "message" => print(payload(&serde_json::from_str(data)?)?)?,
+            "message" if args.json => print(format.json(data))?,
+            "message" => print(format.payload(&serde_json::from_str(data)?)?)?,
+            "live" if args.history => return Ok(ControlFlow::Break(())),
             _ => explain(kind),
         }
-        Ok(())
+        count += u64::from(kind == "message");
+        Ok(if args.count == Some(count) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
     };
-    follow(&node, request, show).await
+    let mut follower = Follower::new(&node, &open, &mut show);
+    follower.reader = args.reader.as_deref().map(|name| Reader::new(&node, name)).transpose()?;
+    follower.gives_up = args.history;
+    let waits_for = match (args.history, args.from_start || args.reader.is_some()) {
+        (true, _) => None,
+        (false, true) => Some("messages"),
+        (false, false) => Some("new messages; --from-start shows earlier ones, too"),
+    };
+    follower.run(waits_for).await
+}
+
+fn subscription(
+    node: &Remote,
+    args: &SubscribeArgs,
+    last: Option<&str>,
+) -> Result<RequestBuilder, Failure> {
+    let of_topic = || node.request(Method::GET, &["v1", "topics", &args.topic, "events"]);
+    Ok(if let Some(reader) = &args.reader {
+        // This only matters if the reader is new.
+        let from = if args.from_now { "now" } else { "start" };
+        of_topic()?.query(&[("reader", reader.as_str()), ("from", from)])
+    } else if args.history {
+        // Without a reader, only this route says where the history ends.
+        let query = [("topic", &*literal(&args.topic)), ("from", last.unwrap_or("start"))];
+        node.request(Method::GET, &["v1", "events"])?.query(&query)
+    } else {
+        let first = if args.from_start { "start" } else { "now" };
+        of_topic()?.query(&[("from", last.unwrap_or(first))])
+    })
 }
 
 /// `gossiperd watch`.
 pub(crate) async fn watch(args: WatchArgs) -> Result<(), Failure> {
-    let node = Remote::new(&args.client, Policy::default)?;
+    let node = Remote::for_reads(&args.client)?;
     let mut query = Vec::from_iter(args.patterns.iter().map(|pattern| ("topic", pattern)));
     query.push(("from", &args.from));
-    let request = |last: Option<&str>| {
+    let open = |last: Option<&str>| {
         let request = node.request(Method::GET, &["v1", "events"])?.query(&query);
         Ok(match last {
             Some(last) => request.header("last-event-id", last),
             None => request,
         })
     };
-    let show = |kind: &str, data: &str| {
+    let format = Format::of_stdout();
+    let mut show = |kind: &str, data: &str| {
         let mut data = Value::Object(serde_json::from_str(data)?);
-        let topic = printable(text(&data["topic"]));
+        let topic = format.name(text(&data["topic"]));
+        let is_damaged = kind == "truncated" && data["key"].is_string();
+        if is_damaged {
+            let (topic, key) = (&data["topic"], &data["key"]);
+            note(&format!(
+                "the key {key} of {topic} is damaged; waiting for a copy or a new value"
+            ));
+        }
         match kind {
             _ if args.json => {
                 data["event"] = kind.into();
-                print(data.to_string())?;
+                print(format.json(&data.to_string()))?;
             }
-            "message" => print(format!("{topic} {}", summary(&data)?))?,
-            "removed" => print(format!("{topic} {} removed", printable(text(&data["key"]))))?,
+            "message" => print(format!("{topic} {}", format.summary(&data)?))?,
+            "removed" => print(format!("{topic} {} removed", format.name(text(&data["key"]))))?,
+            "truncated" if is_damaged => {}
             "restarted" if args.from == "latest" => note("all current values follow again"),
             "live" if args.from == "latest" => {
                 note("waiting for changes of keys; --from now shows other messages, too")
             }
             _ => explain(kind),
         }
-        Ok(())
+        Ok(ControlFlow::Continue(()))
     };
-    follow(&node, request, show).await
+    let waits_for = (args.from != "latest").then_some("messages");
+    Follower::new(&node, &open, &mut show).run(waits_for).await
 }
 
 fn explain(kind: &str) {
@@ -73,47 +117,4 @@ fn explain(kind: &str) {
         "restarted" => note("the node doesn't know the last position, so it begins at the start"),
         _ => {}
     }
-}
-
-/// `request` gets the id of the last event, and `show` the kind and the data of each.
-async fn follow(
-    node: &Remote,
-    request: impl Fn(Option<&str>) -> Result<RequestBuilder, Failure>,
-    show: impl Fn(&str, &str) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let mut last: Option<String> = None;
-    let mut response = node.send(request(last.as_deref())?).await?;
-    if !has_events(&response) {
-        return Err(not_a_node(response.url()));
-    }
-    loop {
-        let mut waiting = Vec::new();
-        while let Ok(Some(bytes)) = response.chunk().await {
-            waiting.extend_from_slice(&bytes);
-            while let Some(end) = waiting.windows(2).position(|pair| pair == b"\n\n") {
-                let event: Vec<u8> = waiting.drain(..end + 2).collect();
-                let event = str::from_utf8(&event)?;
-                let field = |name| event.lines().find_map(|line| line.strip_prefix(name));
-                if let Some(data) = field("data: ") {
-                    show(field("event: ").unwrap_or("message"), data)?;
-                }
-                last = field("id: ").map(Into::into).or(last);
-            }
-        }
-        note("the connection is lost; trying again");
-        response = loop {
-            sleep(RETRY_PAUSE).await;
-            // While the node restarts, a proxy in front of it answers with an error or another page.
-            if let Ok(response) = request(last.as_deref())?.send().await
-                && (has_events(&response) || REFUSALS.contains(&response.status()))
-            {
-                break node.checked(response).await?;
-            }
-        };
-    }
-}
-
-fn has_events(response: &Response) -> bool {
-    let kind = response.headers().get(CONTENT_TYPE);
-    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
 }

@@ -1,5 +1,10 @@
 //! The commands, as they are typed in a terminal.
 
+pub(crate) mod manual;
+mod readers;
+mod scripts;
+mod terminal;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};

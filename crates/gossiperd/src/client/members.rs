@@ -1,0 +1,54 @@
+//! The commands for the member list.
+
+use std::time::Duration;
+
+use reqwest::Method;
+
+use super::format::Format;
+use super::text;
+use crate::cli::{ForgetArgs, LeaveArgs, MembersArgs};
+use crate::remote::Remote;
+use crate::{Failure, print};
+
+/// How long a node may take to hand over its messages, and to tell the members.
+const LEAVE_TIME: Duration = Duration::from_secs(30);
+
+/// `gossiperd leave`.
+pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
+    let node = Remote::for_writes(&args.client)?.allow(LEAVE_TIME);
+    let request = node.request(Method::POST, &["v1", "leave"])?.query(&[("force", args.force)]);
+    let answer = node.call(request, "name").await?;
+    print(format!("{} has left the cluster; you can stop it now", text(&answer["name"])))
+}
+
+/// `gossiperd forget`.
+pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
+    let node = Remote::for_writes(&args.client)?;
+    let request = node.request(Method::POST, &["v1", "members", &args.member, "forget"])?;
+    node.call(request, "name").await?;
+    print(format!("{} is no longer a member", args.member))
+}
+
+/// `gossiperd members`.
+pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
+    let (node, format) = (Remote::for_reads(&args.client)?, Format::of_stdout());
+    let answer = node.call(node.request(Method::GET, &["v1", "members"])?, "members").await?;
+    for member in answer["members"].as_array().into_iter().flatten() {
+        let is_me = member["name"] == answer["me"];
+        if args.json {
+            let mut member = member.as_object().cloned().unwrap_or_default();
+            member.insert("me".into(), is_me.into());
+            print(format.json(&serde_json::to_string(&member)?))?;
+            continue;
+        }
+        let state = match member["connected"].as_bool() {
+            _ if is_me => "this node",
+            Some(true) => "connected",
+            _ => "unreachable",
+        };
+        let since = Duration::from_secs(member["since_s"].as_u64().unwrap_or_default());
+        let name = format.name(text(&member["name"]));
+        print(format!("{name:<20} {state:<12} {}", humantime::format_duration(since)))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! The files of `--token-file` and `--ca-file`.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use reqwest::Certificate;
+use reqwest::header::HeaderValue;
+
+use crate::Failure;
+use crate::tokens::read_token;
+
+/// Several times the bundle of all public authorities.
+const CA_FILE_MAX: u64 = 4 << 20;
+
+pub(super) enum Token {
+    /// It is read for each request, so a command that runs for long follows a rotation.
+    File(PathBuf),
+    /// It came from a pipe, as with `<(…)`, which can be read only once.
+    Fixed(HeaderValue),
+}
+
+impl Token {
+    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+        let header = authorization(path)?;
+        Ok(if path.is_file() { Self::File(path.into()) } else { Self::Fixed(header) })
+    }
+
+    pub(super) fn header(&self) -> Result<HeaderValue, Failure> {
+        match self {
+            Self::File(path) => authorization(path),
+            Self::Fixed(header) => Ok(header.clone()),
+        }
+    }
+}
+
+fn authorization(path: &Path) -> Result<HeaderValue, Failure> {
+    let header = HeaderValue::try_from(format!("Bearer {}", read_token(path)?)).ok();
+    let mut header = header.filter(|header| header.to_str().is_ok()).ok_or_else(|| {
+        let rule = "a token has only printable ASCII characters";
+        format!("{}: {rule}. If it looks right, save the file as UTF-8", path.display())
+    })?;
+    header.set_sensitive(true);
+    Ok(header)
+}
+
+/// Reads certificates as PEM, or one as DER, which is how Windows exports them.
+pub(super) fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
+    /// The tag of a sequence, and the mark of a length of two bytes.
+    const DER: &[u8] = b"\x30\x82";
+    let invalid = |why: &dyn std::fmt::Display| format!("--ca-file {}: {why}", path.display());
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(CA_FILE_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| invalid(&error))? as u64 > CA_FILE_MAX {
+        return Err(invalid(&format!("it has more than {CA_FILE_MAX} bytes")).into());
+    }
+    let certificates = if bytes.starts_with(DER) {
+        Certificate::from_der(&bytes).map(|certificate| vec![certificate])
+    } else if bytes.contains(&0) {
+        return Err(invalid(&"save it as PEM in UTF-8, not as UTF-16").into());
+    } else {
+        // Each of the files that were joined can have a byte order mark.
+        Certificate::from_pem_bundle(
+            String::from_utf8_lossy(&bytes).replace('\u{feff}', "").as_ref(),
+        )
+    };
+    let certificates = certificates.ok().filter(|certificates| !certificates.is_empty());
+    Ok(certificates.ok_or_else(|| invalid(&"expected -----BEGIN CERTIFICATE----- and base64"))?)
+}

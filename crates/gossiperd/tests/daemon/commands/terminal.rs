@@ -1,0 +1,40 @@
+//! What a terminal gets. `script` of util-linux provides one.
+
+use std::process::{Command, Stdio};
+
+use crate::skip;
+use crate::support::{Cluster, GOSSIPERD};
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
+fn a_terminal_gets_no_escape_sequences_and_no_ambiguous_lines() {
+    let Some(script) = skip::find_program(&["script"]) else { return };
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    node.api.expect(200, "PUT /v1/topics/t/keys/a=b", "c");
+    node.api.expect(200, "PUT /v1/topics/t/keys/k", "\x1b]0;title\x07\n\u{9b}2J\n");
+    node.api.expect(200, "PUT /v1/topics/%1Bc/keys/k", "");
+    node.api.get("/v1/topics/%1Bc/messages?reader=r");
+    let screen = |arguments: &str| {
+        let mut command = Command::new(&script);
+        let command = command.args(["-qc", &format!("'{GOSSIPERD}' {arguments}"), "/dev/null"]);
+        let output = command.env("GOSSIPERD_URL", node.api.url()).stdin(Stdio::null()).output();
+        let screen = String::from_utf8(output.unwrap().stdout).unwrap().replace("\r\n", "\n");
+        assert!(!screen.contains(|char: char| char.is_control() && char != '\n'), "{screen:?}");
+        screen
+    };
+    let value = r#""\u{1b}]0;title\u{7}\n\u{9b}2J\n""#;
+    for (arguments, shown) in [
+        ("subscribe t --history", &*format!("c\n{value}\n")),
+        ("keys t", &format!("\"a=b\"=c\nk={value}\n")),
+        ("get t k", "\\u{1b}]0;title\\u{7}\n\\u{9b}2J\nsome bytes are shown as escapes"),
+        ("keys t --json", r"\u009b2J"),
+        ("subscribe t --history --json", r"\u009b2J"),
+        ("topics", r#""\u{1b}c" "#),
+        ("subscribe t --reader r", r"error: the reader follows \u{1b}c"),
+        ("subscribe t --from-start --count 1", "waiting for messages\nc\n"),
+    ] {
+        let screen = screen(arguments);
+        assert!(screen.contains(shown), "{arguments}: {screen}");
+    }
+}
