@@ -206,7 +206,12 @@ pub(crate) struct Api(pub(crate) String);
 
 impl Api {
     /// Sends a request such as `GET /healthz`. The answer's body ends with its connection.
-    fn send(&self, request: &str, headers: &str, body: &[u8]) -> io::Result<(u16, Reader)> {
+    pub(crate) fn send(
+        &self,
+        request: &str,
+        headers: &str,
+        body: &[u8],
+    ) -> io::Result<(u16, Reader)> {
         let mut stream = TcpStream::connect(&self.0)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         let head = format!(

@@ -1,20 +1,27 @@
-//! A cluster of the released version becomes one of this version, node by node.
+//! A cluster of a released version becomes one of this version, node by node. The tests in this file
+//! begin with version 0.1.
+
+mod interface;
+mod load;
+mod round_trip;
 
 use std::collections::BTreeSet;
-use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::support::{Api, Cluster, GOSSIPERD, Node, payloads, stdout, wait_until};
+use self::load::Retries;
+use crate::support::{Cluster, GOSSIPERD, Node, payloads, stdout, wait_until};
 
 const NODES: usize = 3;
-/// The payload of each publisher's last message ends with this.
-const END: &str = "end";
 
 /// The daemon of commit a87fcab.
 fn released() -> String {
     std::env::var("GOSSIPERD_RELEASED").expect("GOSSIPERD_RELEASED names the released daemon")
+}
+
+/// The daemon of commit 5a90ed3.
+fn version_0_4() -> String {
+    std::env::var("GOSSIPERD_5A90ED3").expect("GOSSIPERD_5A90ED3 names the daemon of version 0.4")
 }
 
 /// A position that a client has kept, and the messages that come after it.
@@ -53,50 +60,6 @@ impl Kept {
     }
 }
 
-/// Publishes until the upgrade is over, and returns what the node has acknowledged. While the node
-/// restarts, attempts fail.
-fn publish(api: &Api, publisher: usize, is_over: &AtomicBool) -> Vec<String> {
-    let mut acknowledged = Vec::new();
-    let mut attempt = |payload: String| {
-        let answer = api.call("POST /v1/topics/load/messages", &payload);
-        let is_stored = answer.is_ok_and(|(status, _)| status == 201);
-        if is_stored {
-            acknowledged.push(payload);
-        }
-        is_stored
-    };
-    for number in 0.. {
-        if is_over.load(Ordering::Relaxed) {
-            break;
-        }
-        attempt(format!("{publisher} {number:06}"));
-        thread::sleep(Duration::from_millis(2));
-    }
-    wait_until("the last message is stored", || attempt(format!("{publisher} {END}")));
-    acknowledged
-}
-
-/// Follows the load until its end, and connects again whenever the stream breaks off.
-fn follow(api: &Api) -> Vec<String> {
-    let (mut seen, mut last, mut ended) = (Vec::new(), None::<String>, 0);
-    while ended < NODES {
-        let Ok(events) = api.events("load", last.as_deref()) else {
-            thread::sleep(Duration::from_millis(20));
-            continue;
-        };
-        for event in events {
-            assert_eq!(event.kind, "", "nothing has expired, and the position is known");
-            seen.push(event.payload().to_owned());
-            ended += usize::from(event.payload().ends_with(END));
-            last = Some(event.id);
-            if ended == NODES {
-                break;
-            }
-        }
-    }
-    seen
-}
-
 #[test]
 #[ignore = "needs GOSSIPERD_RELEASED, the daemon of commit a87fcab; .ci/run builds it"]
 fn a_released_cluster_is_upgraded_node_by_node_and_loses_nothing() {
@@ -110,72 +73,22 @@ fn a_released_cluster_is_upgraded_node_by_node_and_loses_nothing() {
     });
     let mut kept = Kept::read(&nodes);
 
-    let apis: Vec<Api> = nodes.iter().map(|node| node.api.clone()).collect();
-    let is_over = AtomicBool::new(false);
-    let (published, followed) = thread::scope(|scope| {
-        let publish = |(publisher, api)| {
-            let is_over = &is_over;
-            scope.spawn(move || publish(api, publisher, is_over))
-        };
-        let publishers: Vec<_> = apis.iter().enumerate().map(publish).collect();
-        let followers: Vec<_> = apis.iter().map(|api| scope.spawn(|| follow(api))).collect();
+    load::during(&mut nodes, Retries::None, |nodes| {
         for node in 0..NODES {
             thread::sleep(Duration::from_millis(300));
             nodes[node].stop();
             nodes[node].run(GOSSIPERD);
             nodes[node].api.wait_for_members(NODES);
             // Positions that the mixed cluster gives out are kept as well.
-            kept.extend(Kept::read(&nodes));
+            kept.extend(Kept::read(nodes));
         }
-        is_over.store(true, Ordering::Relaxed);
-        let join = |threads: Vec<thread::ScopedJoinHandle<'_, Vec<String>>>| {
-            threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Vec<_>>()
-        };
-        (join(publishers), join(followers))
     });
 
-    for seen in &followed {
-        let distinct: BTreeSet<&String> = seen.iter().collect();
-        assert_eq!(distinct.len(), seen.len(), "each message comes once");
-        for (publisher, published) in published.iter().enumerate() {
-            assert!(published.len() > 10, "{published:?}");
-            let lost: Vec<_> = published.iter().filter(|it| !distinct.contains(it)).collect();
-            assert!(lost.is_empty(), "{lost:?}");
-            let prefix = format!("{publisher} ");
-            assert!(seen.iter().filter(|payload| payload.starts_with(&prefix)).is_sorted());
-        }
-    }
     kept.iter().for_each(|kept| kept.check(&nodes));
     for id in &ids {
         let answer = nodes[0].api.get(&format!("/v1/messages/{id}"));
         assert_eq!(answer["lacking"].as_array().unwrap().len(), 0, "{answer}");
     }
-}
-
-#[test]
-#[ignore = "needs GOSSIPERD_RELEASED, the daemon of commit a87fcab; .ci/run builds it"]
-fn flags_and_metrics_of_the_released_version_are_still_there() {
-    let words = |program: &str, arguments: &[&str], starts_with: &str| -> BTreeSet<String> {
-        let output = Command::new(program).args(arguments).output().unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c));
-        words.filter(|word| word.starts_with(starts_with)).map(str::to_owned).collect()
-    };
-    let released = released();
-    for command in ["serve", "dev", "secret", "publish", "subscribe", "members"] {
-        let old = words(&released, &[command, "--help"], "--");
-        let new = words(GOSSIPERD, &[command, "--help"], "--");
-        assert!(old.contains("--help") && old.is_subset(&new), "{command}: {old:?}, {new:?}");
-    }
-    let cluster = Cluster::new();
-    let metrics = |program| -> BTreeSet<String> {
-        let nodes = cluster.nodes_of(program, 1, &[]);
-        let (_, text) = nodes[0].api.call("GET /metrics", "").unwrap();
-        let types = text.lines().filter(|line| line.starts_with("# TYPE"));
-        types.map(str::to_owned).collect()
-    };
-    let (old, new) = (metrics(&released), metrics(GOSSIPERD));
-    assert!(old.len() > 10 && old.is_subset(&new), "{old:?}, {new:?}");
 }
 
 #[test]
