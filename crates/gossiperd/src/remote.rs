@@ -221,7 +221,7 @@ fn cause(mut error: &dyn Error) -> String {
     error.to_string()
 }
 
-/// What to do about a connection that has failed. The errors of TLS only get here as text.
+/// Advice for a connection that has failed. The errors of TLS only get here as text.
 fn advice(cause: &str) -> &'static str {
     if cause.contains("CaUsedAsEndEntity") {
         "The node's certificate is that of an authority: give it one with CA:FALSE"

@@ -37,7 +37,7 @@ pub(crate) fn exit_as_usual() -> io::Result<()> {
     on_signal(|signal| process::exit(exit_code(signal)))
 }
 
-/// What a shell reports for a process that this signal has ended.
+/// The code that a shell reports for a process that this signal has ended.
 fn exit_code(signal: SignalKind) -> i32 {
     128 + signal.as_raw_value()
 }
