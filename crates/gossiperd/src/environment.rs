@@ -15,7 +15,11 @@ pub(crate) fn parse() -> Cli {
     let command = Cli::command().mut_subcommands(|command| {
         // An experiment must not end up in the folder of the machine's real node.
         let prefix = if command.get_name() == "dev" { "GOSSIPERD_DEV" } else { "GOSSIPERD" };
-        command.mut_args(|arg| with_variable(prefix, arg))
+        // Scripts that set `GOSSIPERD_JSON` for other commands expect text from this one.
+        let is_members = command.get_name() == "members";
+        command.mut_args(|arg| {
+            if is_members && arg.get_id() == "json" { arg } else { with_variable(prefix, arg) }
+        })
     });
     Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
 }
