@@ -4,6 +4,7 @@ mod batch;
 mod cluster;
 mod events;
 mod extract;
+mod headers;
 mod history;
 mod json;
 mod keys;
@@ -15,19 +16,25 @@ mod refusal;
 mod search;
 mod sse;
 mod topics;
+mod upload;
+mod wakeup;
 mod way;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::{Context, Poll};
 
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router, middleware};
 use gossiper_net::Gossiper;
 use tokio::task;
-use tokio::time::timeout;
 
+pub(crate) use self::headers::check as check_headers;
+pub(crate) use self::node::READY_TIMEOUT;
 pub(crate) use self::refusal::Refusal;
-use crate::connections::{self, Listener};
+pub(crate) use self::sse::HEADERS as STREAM_HEADERS;
+pub(crate) use self::upload::Upload;
+use self::wakeup::Wakeup;
+use crate::connections::{Exchange, Server};
 use crate::guard::{self, Guard};
 use crate::lifecycle::Lifecycle;
 use crate::page;
@@ -35,28 +42,21 @@ use crate::page;
 /// The largest message.
 pub(crate) const PAYLOAD_MAX: usize = 1 << 20;
 
-/// How long open requests may take after the node has stopped. The process ends a second later.
-const GRACE: Duration = Duration::from_secs(3);
-
 /// Serves the API until `stop` or until the node has left, and then stops the node.
 pub(crate) async fn serve(
-    listener: Listener,
+    server: &Server,
     gossiper: Gossiper,
     guard: Guard,
     lifecycle: Arc<Lifecycle>,
     stop: impl Future<Output = ()>,
 ) {
-    let router = router(gossiper.clone(), guard, lifecycle.clone());
-    let stop = async {
-        tokio::select! {
-            () = stop => {}
-            _ = lifecycle.left.wait() => {}
-        }
-        // This also ends the subscriptions, and with them the streams.
-        gossiper.shutdown().await;
-    };
-    let open = connections::accept(listener, router, stop).await;
-    _ = timeout(GRACE, open.closed()).await;
+    server.route(router(gossiper.clone(), guard, lifecycle.clone()));
+    tokio::select! {
+        () = stop => {}
+        _ = lifecycle.left.wait() => {}
+    }
+    // This also ends the subscriptions, and with them the streams.
+    gossiper.shutdown().await;
 }
 
 fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router {
@@ -101,4 +101,60 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Refusal> {
     task::spawn_blocking(work).await.map_err(refusal::unavailable)
+}
+
+/// The same for work that builds a response, and takes up to `bytes` for that.
+async fn building<T: Send + 'static>(
+    exchange: Arc<Exchange>,
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Refusal> {
+    exchange.reserve_response(bytes).await?;
+    blocking(move || {
+        // The thread goes on if the client leaves.
+        let _reserved = exchange;
+        work()
+    })
+    .await
+}
+
+/// Runs a future that reads the disk between its waits. It has a thread only while it is polled, and
+/// ends with its request.
+async fn blocking_steps<T: Send + 'static>(
+    work: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Refusal> {
+    let (mut work, wakeup) = (Box::pin(work), Arc::<Wakeup>::default());
+    loop {
+        let waker = wakeup.clone().into();
+        let step = move || (work.as_mut().poll(&mut Context::from_waker(&waker)), work);
+        match blocking(step).await? {
+            (Poll::Ready(result), _) => return Ok(result),
+            (Poll::Pending, rest) => work = rest,
+        }
+        wakeup.wait().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn work_that_waits_holds_no_thread_and_ends_with_its_request() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+        runtime.unwrap().block_on(async {
+            let ((begun_in, begun), (mut never, waits)) =
+                (oneshot::channel(), oneshot::channel::<()>());
+            let request = tokio::spawn(blocking_steps(async {
+                _ = begun_in.send(());
+                waits.await
+            }));
+            begun.await.unwrap();
+            assert!(matches!(blocking_steps(async { 7 }).await, Ok(7)));
+            request.abort();
+            never.closed().await;
+        });
+    }
 }

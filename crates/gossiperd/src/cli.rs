@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Parser, Subcommand};
 
-pub(crate) use self::serve::{DevArgs, LogFormat, PageArgs, ServeArgs};
+pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
 
 /// Durable pub/sub and key-value replication, without a broker or a leader
 ///

@@ -1,181 +1,181 @@
-//! Accepts HTTP connections. Unlike `axum::serve`, it limits how long a client may stay silent.
+//! The HTTP server. It owns the API's port from the start of the process to its end.
+//!
+//! A request passes `transport.rs` (TCP, TLS, and the HTTP version), `socket.rs` (what hyper reads and
+//! writes), and `dispatch.rs`, which hands it to the current routes. `exchange.rs` accounts for what
+//! it holds meanwhile.
 
+mod dispatch;
+mod exchange;
+mod socket;
+mod transport;
+
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
-use std::os::fd::{AsFd as _, AsRawFd as _};
-use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd as _;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::body::HttpBody as _;
-use axum::extract::Request;
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::{self, Next};
-use axum::response::{IntoResponse as _, Response};
-use hyper::server::conn::http1;
-use hyper::service::{Service as _, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::api::Refusal;
-use crate::{origins, system};
+use self::exchange::Connection;
+pub(crate) use self::exchange::{Exchange, Leased, SMALL};
+use crate::memory::{self, Memory, lock};
+use crate::starting::Starting;
+use crate::system;
+use crate::tls::Tls;
 
 /// How long the node waits for a request's headers, or for more of its body. This is hyper's default.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// When the server stops, a new connection has this long to send its request. It is a guess.
-const LAST_CALL: Duration = Duration::from_millis(200);
-/// After its last answer, a client may go on sending for this long, with pauses of up to
-/// `LINGER_SILENCE_MAX`. These are nginx's defaults.
-const LINGER_MAX: Duration = Duration::from_secs(30);
-const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// How many new connections may wait. It is the most that Linux allows by default.
+const BACKLOG: u32 = 4_096;
+/// How long open requests may take after the node has stopped. The process ends a second later.
+const GRACE: Duration = Duration::from_secs(3);
 /// Clients leave this many file descriptors to the store and to probes, or a quarter of a low limit.
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
 const RESERVE_TIME: Duration = Duration::from_secs(3);
-/// Probes wait while the reserve is full, so connections in it allow only this short pause.
-const RESERVE_SILENCE_MAX: Duration = Duration::from_millis(200);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const CROWDED: &str =
     "the node has no file descriptors left for more clients: raise `ulimit -n` or LimitNOFILE";
 
-/// The API's port.
-pub(crate) struct Listener {
-    pub(crate) socket: TcpListener,
-    /// The web pages that may read its answers.
+pub(crate) struct Settings {
+    /// The web pages that may read responses.
     pub(crate) origins: Vec<String>,
+    pub(crate) tls: Option<Arc<Tls>>,
+    pub(crate) memory: u64,
+    pub(crate) idle_timeout: Duration,
 }
 
-/// Another handle for the same port.
-pub(crate) fn duplicate(listener: &Listener) -> io::Result<Listener> {
-    let socket = TcpListener::from_std(listener.socket.as_fd().try_clone_to_owned()?.into())?;
-    Ok(Listener { socket, origins: listener.origins.clone() })
-}
-
-/// Accepts connections until `stop`. The returned channel closes when all are answered.
-pub(crate) async fn accept(
-    listener: Listener,
-    router: Router,
-    stop: impl Future<Output = ()>,
-) -> watch::Sender<()> {
-    let stopping = watch::Sender::new(());
-    tokio::select! {
-        () = accept_forever(listener, router, &stopping) => {}
-        () = stop => {}
+impl Settings {
+    pub(crate) fn plain(origins: Vec<String>) -> Self {
+        Self { origins, tls: None, memory: memory::DEFAULT, idle_timeout: SILENCE_MAX }
     }
-    stopping.send_replace(());
-    stopping
 }
 
-async fn accept_forever(listener: Listener, router: Router, stopping: &watch::Sender<()>) {
-    let probes = router.clone().layer(middleware::from_fn(only_probes));
-    let [router, probes] = [router, probes].map(|it| {
-        origins::allow(it, &listener.origins).layer(middleware::from_fn(close_after_refusal))
-    });
-    let (mut in_reserve, mut quiet_until) = (JoinSet::new(), Instant::now());
-    let mut warn = |text: &str| {
-        if Instant::now() >= quiet_until {
-            quiet_until = Instant::now() + WARNING_INTERVAL;
-            tracing::warn!("{text}");
+/// What all connections of a server share.
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) memory: Memory,
+    pub(crate) counters: Counters,
+    /// Answers until there are `routes`.
+    starting: Starting,
+    routes: watch::Sender<Option<Router>>,
+    memory_warning: Warning,
+}
+
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub(crate) connections: AtomicU64,
+    /// Responses with a status of 400 or more, by status.
+    pub(crate) errors: Mutex<BTreeMap<u16, u64>>,
+    /// Requests and connections that were refused for lack of memory.
+    pub(crate) memory_refusals: AtomicU64,
+    pub(crate) evictions: AtomicU64,
+}
+
+/// A warning that clients can cause, and that they must not flood the log with.
+#[derive(Default, Debug)]
+pub(crate) struct Warning(Mutex<Option<Instant>>);
+
+impl Warning {
+    pub(crate) fn is_due(&self) -> bool {
+        let mut last = lock(&self.0);
+        let is_due = last.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL);
+        if is_due {
+            *last = Some(Instant::now());
         }
-    };
+        is_due
+    }
+}
+
+pub(crate) struct Server {
+    pub(crate) address: SocketAddr,
+    shared: Arc<Shared>,
+    accepting: JoinHandle<()>,
+    /// Each connection has a receiver until it has sent its last response.
+    stopping: watch::Sender<()>,
+}
+
+impl Server {
+    /// Listens. Until it gets its [routes](Self::route), it answers for a node that is starting.
+    pub(crate) fn start(address: SocketAddr, settings: Settings) -> io::Result<Self> {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        let listener = socket.listen(BACKLOG)?;
+        let shared = Arc::new(Shared {
+            memory: Memory::new(settings.memory),
+            settings,
+            counters: Counters::default(),
+            starting: Starting::default(),
+            routes: watch::Sender::new(None),
+            memory_warning: Warning::default(),
+        });
+        let (address, stopping) = (listener.local_addr()?, watch::Sender::new(()));
+        let accepting = tokio::spawn(accept(listener, shared.clone(), stopping.clone()));
+        Ok(Self { address, shared, accepting, stopping })
+    }
+
+    pub(crate) fn url(&self) -> String {
+        let scheme = if self.shared.settings.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
+    }
+
+    pub(crate) fn starting(&self) -> &Starting {
+        &self.shared.starting
+    }
+
+    /// From now on, these routes answer, also on the connections that are open.
+    pub(crate) fn route(&self, routes: Router) {
+        self.shared.routes.send_replace(Some(routes));
+    }
+
+    /// Closes the port, and gives open requests a moment to finish.
+    pub(crate) async fn stop(self) {
+        self.accepting.abort();
+        _ = self.accepting.await;
+        self.stopping.send_replace(());
+        _ = timeout(GRACE, self.stopping.closed()).await;
+    }
+}
+
+async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
+    let (mut in_reserve, warning) = (JoinSet::new(), Warning::default());
     loop {
-        let (accepted, limit) = (listener.socket.accept().await, system::files_max());
-        let reserve = RESERVE.min(limit / 4);
-        match accepted {
-            // A new descriptor has the lowest free number, so all below it are in use.
-            Ok((stream, _)) if stream.as_raw_fd() as u64 >= limit - reserve => {
-                warn(CROWDED);
-                let served =
-                    serve(stream, probes.clone(), stopping.subscribe(), RESERVE_SILENCE_MAX);
-                in_reserve.spawn(timeout(RESERVE_TIME, served));
-                if in_reserve.len() as u64 >= reserve / 2 {
-                    in_reserve.join_next().await;
-                }
-            }
-            Ok((stream, _)) => {
-                tokio::spawn(serve(
-                    stream,
-                    router.clone(),
-                    stopping.subscribe(),
-                    LINGER_SILENCE_MAX,
-                ));
-            }
-            Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
+        let (stream, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
             Err(error) => {
-                warn(&format!("can't accept a client: {error}"));
+                if warning.is_due() {
+                    tracing::warn!("can't accept a client: {error}");
+                }
                 sleep(ERROR_PAUSE).await;
+                continue;
             }
+        };
+        let limit = system::files_max();
+        let reserve = RESERVE.min(limit / 4);
+        // A new descriptor has the lowest free number, so all below it are in use.
+        let is_in_reserve = stream.as_raw_fd() as u64 >= limit - reserve;
+        let connection = Connection::open(shared.clone(), peer, is_in_reserve).await;
+        let served = transport::serve(stream, connection, stopping.subscribe());
+        if !is_in_reserve {
+            tokio::spawn(served);
+            continue;
         }
-    }
-}
-
-/// A node with too many clients must not look dead.
-async fn only_probes(request: Request, next: Next) -> Response {
-    let response = match request.uri().path() {
-        "/healthz" | "/readyz" | "/metrics" => next.run(request).await,
-        _ => Refusal(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()).into_response(),
-    };
-    ([(header::CONNECTION, "close")], response).into_response()
-}
-
-/// hyper ends a connection if a body remains unread, but doesn't say so in the answer.
-async fn close_after_refusal(request: Request, next: Next) -> Response {
-    let has_body = !request.body().is_end_stream();
-    let mut response = next.run(request).await;
-    if has_body && !response.status().is_success() {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-    }
-    response
-}
-
-async fn serve(
-    mut stream: TcpStream,
-    router: Router,
-    stopping: watch::Receiver<()>,
-    silence_max: Duration,
-) {
-    // An event must not wait until the previous one is acknowledged.
-    _ = stream.set_nodelay(true);
-    answer(&mut stream, router, stopping).await;
-    _ = timeout(LINGER_MAX, linger(stream, silence_max)).await;
-}
-
-/// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,
-/// and a client that is still sending would get that error instead of its refusal (RFC 9112,
-/// section 9.6).
-async fn linger(mut stream: TcpStream, silence_max: Duration) -> io::Result<()> {
-    stream.shutdown().await?;
-    let mut unread = vec![0; 16 << 10];
-    while timeout(silence_max, stream.read(&mut unread)).await?? > 0 {}
-    Ok(())
-}
-
-async fn answer(stream: &mut TcpStream, router: Router, mut stopping: watch::Receiver<()>) {
-    let (router, is_used) = (TowerToHyperService::new(router), AtomicBool::new(false));
-    let service = service_fn(|request| {
-        is_used.store(true, Ordering::Relaxed);
-        router.call(request)
-    });
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(SILENCE_MAX);
-    let mut connection = pin!(http.serve_connection(TokioIo::new(stream), service));
-    tokio::select! {
-        biased;
-        _ = stopping.changed() => {}
-        _ = &mut connection => return,
-    }
-    // hyper would close it at once.
-    if !is_used.load(Ordering::Relaxed) && timeout(LAST_CALL, &mut connection).await.is_ok() {
-        return;
-    }
-    connection.as_mut().graceful_shutdown();
-    if is_used.load(Ordering::Relaxed) {
-        _ = connection.await;
+        if warning.is_due() {
+            tracing::warn!("{CROWDED}");
+        }
+        in_reserve.spawn(timeout(RESERVE_TIME, served));
+        if in_reserve.len() as u64 >= reserve / 2 {
+            in_reserve.join_next().await;
+        }
     }
 }

@@ -1,12 +1,13 @@
 //! Keeps strangers out of the HTTP API.
 
+use std::future::pending;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, ORIGIN, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -14,13 +15,18 @@ use futures_util::StreamExt as _;
 use tokio::sync::watch;
 
 use crate::Failure;
-use crate::api::Refusal;
+use crate::api::{Refusal, Upload, check_headers};
+use crate::connections::{Exchange, Warning};
+use crate::memory::Account;
 use crate::secret::warn_if_public;
 use crate::tokens::{Rights, Tokens};
 
 /// Browsers send this also where they send no `Origin`, such as for an image.
 pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
-const FRAGMENT: &str = "has only one line, which makes all of that line a token with all rights";
+const FRAGMENT: &str =
+    "has only one line, which makes all of that line a token with all permissions";
+
+static WRONG_TOKEN: LazyLock<Warning> = LazyLock::new(Warning::default);
 
 /// With a token, every request must have it. Without one, only programs on this machine and the
 /// node's own page get in: a browser would let any page send requests to loopback.
@@ -45,6 +51,7 @@ impl Guard {
         if tokens.is_fragment {
             tracing::warn!("{} {FRAGMENT}", path.display());
         }
+        tokens.warn(path);
         Ok(Self(Some(watch::Sender::new(tokens))))
     }
 
@@ -56,38 +63,101 @@ impl Guard {
             return Err(format!("{} {FRAGMENT}", path.display()).into());
         }
         warn_if_public(path);
+        new.warn(path);
         tokens.send_replace(new);
         Ok(())
     }
 
-    fn rights(&self, headers: &HeaderMap) -> Option<Arc<Rights>> {
+    fn caller(&self, headers: &HeaderMap) -> Option<Caller> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        match &self.0 {
-            Some(tokens) => tokens.borrow().rights(text(AUTHORIZATION).and_then(bearer)?),
-            None => (!is_foreign_page(headers) && text(HOST).is_none_or(is_local))
-                .then(|| Rights::all().into()),
-        }
+        let Some(tokens) = &self.0 else {
+            let is_admitted = !is_foreign_page(headers) && text(HOST).is_none_or(is_local);
+            return is_admitted.then(|| Caller { rights: Rights::all().into(), token: None });
+        };
+        let (hash, tokens) =
+            (Tokens::hash(text(AUTHORIZATION).and_then(bearer)?), tokens.subscribe());
+        let rights = tokens.borrow().rights(&hash)?.clone();
+        Some(Caller { rights, token: Some((hash, tokens)) })
+    }
+}
+
+/// A client that the guard admits.
+struct Caller {
+    rights: Arc<Rights>,
+    token: Option<(blake3::Hash, watch::Receiver<Tokens>)>,
+}
+
+impl Caller {
+    fn account(&self) -> Account {
+        let beginning = self.token.as_ref().and_then(|(hash, _)| hash.as_bytes().first_chunk());
+        beginning.map_or(Account::Local, |&beginning| Account::Token(beginning))
     }
 
-    /// Answers a request. A stream ends when the rights of its token change.
-    async fn admit(self, rights: Arc<Rights>, mut request: Request, next: Next) -> Response {
-        request.extensions_mut().insert(rights.clone());
-        let credentials = request.headers().get(AUTHORIZATION).cloned();
-        let response = next.run(request).await;
-        let is_stream =
-            response.headers().get(CONTENT_TYPE).is_some_and(|it| it == "text/event-stream");
-        let (Some(tokens), Some(credentials), true) = (self.0, credentials, is_stream) else {
+    /// Ends when a reload changes the token's permissions, and says whether it has removed the token.
+    async fn changed(self) -> bool {
+        let Some((hash, mut tokens)) = self.token else { return pending().await };
+        if tokens.wait_for(|now| now.rights(&hash) != Some(&self.rights)).await.is_err() {
+            // Without the guard, nothing changes anymore.
+            return pending().await;
+        }
+        tokens.borrow().rights(&hash).is_none()
+    }
+
+    /// Answers a request. It ends when the permissions of its token change.
+    async fn admit(self, mut request: Request, next: Next) -> Response {
+        // Monitoring must go on while the token's clients have used up their memory.
+        let assigned = match request.uri().path() {
+            "/metrics" => Ok(()),
+            _ => Exchange::of(&request).assign(self.account()),
+        };
+        if let Err(refusal) = assigned {
+            return refusal.into_response();
+        }
+        request.extensions_mut().insert(self.rights.clone());
+        let (is_read, upload) = (request.method().is_safe(), Upload::detach(&mut request));
+        let checked = check_headers(&request);
+        let responded = async {
+            let response = match checked {
+                Ok(()) => next.run(request).await,
+                Err(refusal) => refusal.into_response(),
+            };
+            if let Some(upload) = &upload {
+                upload.drain_before(response.status()).await;
+            }
+            response
+        };
+        let mut changed = Box::pin(self.changed());
+        let response = tokio::select! {
+            biased;
+            is_removed = &mut changed => {
+                let is_undone = is_read || upload.as_ref().is_some_and(Upload::is_awaited);
+                return interrupted(is_removed, is_undone);
+            }
+            response = responded => response,
+        };
+        if response.body().size_hint().exact().is_some() {
             return response;
-        };
-        let changed = async move {
-            let token = credentials.to_str().ok().and_then(bearer).unwrap_or_default();
-            _ = tokens
-                .subscribe()
-                .wait_for(|now| now.rights(token).as_ref() != Some(&rights))
-                .await;
-        };
+        }
         response.map(|body| Body::from_stream(body.into_data_stream().take_until(changed)))
     }
+}
+
+/// A status below 500 promises that the request has changed nothing.
+fn interrupted(is_removed: bool, is_undone: bool) -> Response {
+    let reason = match (is_removed, is_undone) {
+        (true, true) => return unauthorized("the token was revoked during this request"),
+        (true, false) => "the token was revoked during this request, which may have taken effect",
+        (false, true) => "the token's permissions changed during this request: try again",
+        (false, false) => {
+            "the token's permissions changed during this request, which may have taken effect"
+        }
+    };
+    Refusal(StatusCode::SERVICE_UNAVAILABLE, reason.into()).into_response()
+}
+
+fn unauthorized(reason: &str) -> Response {
+    let challenge = [(WWW_AUTHENTICATE, r#"Bearer realm="gossiperd""#)];
+    (challenge, Refusal(StatusCode::UNAUTHORIZED, reason.into())).into_response()
 }
 
 /// The scheme is case-insensitive, and one or more spaces follow it (RFC 9110, section 11).
@@ -103,7 +173,8 @@ fn is_foreign_page(headers: &HeaderMap) -> bool {
         return site != "same-origin" && site != "none";
     }
     let Some(origin) = headers.get(ORIGIN) else { return false };
-    let origin = origin.as_bytes().strip_prefix(b"http://");
+    let origin = origin.as_bytes();
+    let origin = origin.strip_prefix(b"http://").or_else(|| origin.strip_prefix(b"https://"));
     headers.get(HOST).is_none_or(|host| origin != Some(host.as_bytes()))
 }
 
@@ -129,29 +200,29 @@ pub(crate) async fn check(
         return Refusal(StatusCode::BAD_REQUEST, "send only one Host header".into())
             .into_response();
     }
-    if let Some(rights) = guard.rights(request.headers()) {
-        return guard.admit(rights, request, next).await;
+    if let Some(caller) = guard.caller(request.headers()) {
+        return caller.admit(request, next).await;
     }
     if guard.0.is_some() && request.uri().path() == "/" {
         // The page has no data, and asks for the token.
         return next.run(request).await;
     }
-    let reason = match guard.0 {
-        Some(_) if request.headers().contains_key(AUTHORIZATION) => "this isn't the API's token",
-        Some(_) => {
-            "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`"
-        }
-        None => {
-            "without a token, only programs on this machine may use the API, and no web pages \
-                 except its own and those that --allow-origin names"
-        }
-    };
     if guard.0.is_none() {
+        let reason = "without a token, only programs on this machine may use the API, and no web pages \
+                      except its own and those that --allow-origin names";
         // No credentials would help.
         return Refusal(StatusCode::FORBIDDEN, reason.into()).into_response();
     }
-    let challenge = [(WWW_AUTHENTICATE, r#"Bearer realm="gossiperd""#)];
-    (challenge, Refusal(StatusCode::UNAUTHORIZED, reason.into())).into_response()
+    if !request.headers().contains_key(AUTHORIZATION) {
+        return unauthorized(
+            "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`",
+        );
+    }
+    if WRONG_TOKEN.is_due() {
+        let peer = Exchange::of(&request).peer();
+        tracing::warn!("{peer} has sent a wrong token; this is logged at most once a minute");
+    }
+    unauthorized("this isn't the API's token")
 }
 
 #[cfg(test)]
@@ -163,7 +234,7 @@ mod tests {
 
     impl Guard {
         fn admits(&self, headers: &HeaderMap) -> bool {
-            self.rights(headers).is_some()
+            self.caller(headers).is_some()
         }
     }
 

@@ -1,9 +1,10 @@
 //! When a node is ready, and whether it has left its cluster.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
@@ -14,7 +15,6 @@ use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Refusal;
-use crate::connections::{self, Listener};
 use crate::system;
 
 /// After this time, a node is ready even if it is still behind.
@@ -30,11 +30,14 @@ pub(crate) struct Lifecycle {
     /// The node has tried to catch up. It only tries once, so a partition never makes it unready.
     pub(crate) tried: SetOnce<()>,
     pub(crate) left: SetOnce<()>,
+    /// For each kind of file that SIGHUP reloads, whether the node could load it the last time.
+    pub(crate) reloads: Mutex<BTreeMap<&'static str, bool>>,
 }
 
 impl Lifecycle {
     pub(crate) fn start(gossiper: Gossiper, data: Option<PathBuf>, joins: bool) -> Arc<Self> {
-        let lifecycle = Arc::new(Self { data, tried: SetOnce::new(), left: SetOnce::new() });
+        let (tried, left) = (SetOnce::new(), SetOnce::new());
+        let lifecycle = Arc::new(Self { data, tried, left, reloads: Mutex::default() });
         tokio::spawn(lifecycle.clone().become_ready(gossiper, joins));
         lifecycle
     }
@@ -79,14 +82,13 @@ pub(crate) fn has_left(data: &Path) -> bool {
 }
 
 /// Answers for a node that has left. If the process ended, its service manager would restart it.
-pub(crate) async fn idle(http: Listener, data: Option<&Path>, stop: impl Future<Output = ()>) {
+pub(crate) fn idle(data: Option<&Path>) -> Router {
     const REASON: &str = "this node has left its cluster";
     let remove = data.map(|data| format!("remove {} and ", data.join(LEFT).display()));
     let remove = remove.unwrap_or_default();
     tracing::info!("{REASON}, and can be stopped; to join again, {remove}restart it");
     system::notify(&format!("READY=1\nSTATUS={REASON}"));
-    let router = Router::new()
+    Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
-        .fallback(|| async { Refusal(StatusCode::SERVICE_UNAVAILABLE, REASON.into()) });
-    connections::accept(http, router, stop).await;
+        .fallback(|| async { Refusal(StatusCode::SERVICE_UNAVAILABLE, REASON.into()) })
 }

@@ -1,5 +1,7 @@
 //! Figures for Prometheus.
 
+mod server;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -57,7 +59,7 @@ impl Metrics {
         let mut readers = gossiper.readers().unwrap_or_default();
         readers.retain(|reader| rights.allow_all(Right::Monitor, &reader.patterns));
         let behind = readers.into_iter().map(|reader| (reader.name, reader.behind as u64));
-        let help = "Messages that a reader hasn't confirmed.";
+        let help = "Messages that a reader hasn't acknowledged.";
         self.gauges("gossiper_reader_behind", help, "reader", behind);
     }
 
@@ -100,7 +102,18 @@ impl Metrics {
         label: &str,
         values: impl IntoIterator<Item = (String, u64)>,
     ) {
-        _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} gauge");
+        self.series("gauge", name, help, label, values);
+    }
+
+    fn series(
+        &mut self,
+        kind: &str,
+        name: &str,
+        help: &str,
+        label: &str,
+        values: impl IntoIterator<Item = (String, u64)>,
+    ) {
+        _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
         for (text, value) in values {
             let text = text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
             _ = writeln!(self.0, "{name}{{{label}=\"{text}\"}} {value}");

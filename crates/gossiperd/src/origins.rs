@@ -1,18 +1,15 @@
 //! Lets the web pages that `--allow-origin` names use the API (CORS).
 
-use std::sync::Arc;
-
-use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
-use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use reqwest::Url;
 
 const METHODS: &str = "GET, POST, PUT, DELETE";
-const HEADERS: &str = "Authorization, Cache-Control, Content-Type, Idempotency-Key, \
-                       Idempotency-Offset, Last-Event-ID";
-const EXPOSED: HeaderValue = HeaderValue::from_static("Gossiper-Id, WWW-Authenticate");
+/// With the conditional headers, a page gets the node's refusal instead of the browser's.
+const HEADERS: &str = "Authorization, Cache-Control, Content-Encoding, Content-Type, \
+                       Idempotency-Key, Idempotency-Offset, If-Match, If-None-Match, Last-Event-ID";
+const EXPOSED: HeaderValue = HeaderValue::from_static("Gossiper-Id, Retry-After, WWW-Authenticate");
 /// For how many seconds a browser may reuse a preflight.
 const MAX_AGE: &str = "600";
 
@@ -31,43 +28,49 @@ pub(crate) fn parse(text: &str) -> Result<String, &'static str> {
     Ok(origin)
 }
 
-/// Without origins, this adds nothing to the router.
-pub(crate) fn allow(router: Router, origins: &[String]) -> Router {
-    if origins.is_empty() {
-        return router;
-    }
-    router.layer(middleware::from_fn_with_state(Arc::<[String]>::from(origins), answer))
+/// Where a request comes from, as far as CORS cares.
+pub(crate) enum Origin {
+    /// No origins are allowed, so responses don't depend on it.
+    Irrelevant,
+    Allowed(HeaderValue),
+    Other,
 }
 
-async fn answer(
-    State(origins): State<Arc<[String]>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let origin = request.headers().get(header::ORIGIN);
-    let is_allowed = origin.is_some_and(|origin| origins.iter().any(|allowed| origin == allowed));
-    // From here on, the request is like one from a program: its `Host` or its token decides.
-    let origin = if is_allowed {
-        request.headers_mut().remove(crate::guard::FETCH_SITE);
-        request.headers_mut().remove(header::ORIGIN)
-    } else {
-        None
-    };
-    let mut response = if is_allowed && request.method() == Method::OPTIONS {
+impl Origin {
+    /// An allowed request loses its origin. It is then like one from a program: its `Host` or its token
+    /// decides.
+    pub(crate) fn check(origins: &[String], request: &mut Request) -> Self {
+        if origins.is_empty() {
+            return Self::Irrelevant;
+        }
+        let headers = request.headers_mut();
+        let origin = headers.get(header::ORIGIN).cloned();
+        let Some(origin) = origin.filter(|origin| origins.iter().any(|it| origin == it)) else {
+            return Self::Other;
+        };
+        headers.remove(crate::guard::FETCH_SITE);
+        headers.remove(header::ORIGIN);
+        Self::Allowed(origin)
+    }
+
+    pub(crate) fn preflight(&self, request: &Request) -> Option<Response> {
         let allowed = [
             (header::ACCESS_CONTROL_ALLOW_METHODS, METHODS),
             (header::ACCESS_CONTROL_ALLOW_HEADERS, HEADERS),
             (header::ACCESS_CONTROL_MAX_AGE, MAX_AGE),
         ];
-        (StatusCode::NO_CONTENT, allowed).into_response()
-    } else {
-        next.run(request).await
-    };
-    let headers = response.headers_mut();
-    headers.append(header::VARY, HeaderValue::from_static("Origin"));
-    if let Some(origin) = origin {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+        let is_preflight = matches!(self, Self::Allowed(_)) && request.method() == Method::OPTIONS;
+        is_preflight.then(|| (StatusCode::NO_CONTENT, allowed).into_response())
     }
-    response
+
+    pub(crate) fn allow(self, response: &mut Response) {
+        let headers = response.headers_mut();
+        if !matches!(self, Self::Irrelevant) {
+            headers.append(header::VARY, HeaderValue::from_static("Origin"));
+        }
+        if let Self::Allowed(origin) = self {
+            headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, EXPOSED);
+        }
+    }
 }

@@ -30,12 +30,7 @@ pub(crate) async fn page() -> Result<Response, Refusal> {
          connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; \
          frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
     );
-    let headers = [
-        ("content-security-policy", policy.as_str()),
-        ("x-frame-options", "DENY"),
-        ("x-content-type-options", "nosniff"),
-        ("cache-control", "no-store"),
-    ];
+    let headers = [("content-security-policy", policy.as_str()), ("x-frame-options", "DENY")];
     let html = HTML.replace("{{nonce}}", &nonce).replace("{{style}}", STYLE);
     Ok((headers, Html(html.replace("{{script}}", SCRIPT))).into_response())
 }

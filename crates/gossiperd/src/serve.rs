@@ -3,21 +3,22 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use gossiper_net::{Address, Admission, Builder, Gossiper, Secret};
 use iroh::Endpoint;
 use iroh::protocol::Router;
-use tokio::net::TcpListener;
-use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::task::{JoinHandle, block_in_place};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::JoinHandle;
 
-use crate::cli::{DevArgs, LogFormat, PageArgs, ServeArgs};
-use crate::connections::Listener;
+use crate::cli::{DevArgs, LogFormat, ServeArgs};
+use crate::connections::{Server, Settings};
 use crate::guard::Guard;
 use crate::lifecycle::{self, Lifecycle};
+use crate::reload::Reloader;
 use crate::signals::Stop;
-use crate::starting::Starting;
-use crate::{Failure, api, connections, note, print, secret, system};
+use crate::tls::Tls;
+use crate::{Failure, api, note, print, secret, system};
 
 /// The size that iroh requests for the buffers of its sockets.
 const UDP_BUFFER: u64 = 7 << 20;
@@ -29,26 +30,38 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
     let (stop, hangups) = (Stop::listen()?, signal(SignalKind::hangup())?);
     let guard = Guard::new(args.http, args.token_file.as_deref())?;
     let secrets = secret::read(&args.secret_file)?;
-    let http = listen(args.http, &args.pages).await?;
+    let tls = Option::zip(args.tls_cert.as_deref(), args.tls_key.as_deref());
+    let tls = tls.map(|(chain, key)| Tls::new(chain, key)).transpose()?.map(Arc::new);
+    let settings = Settings {
+        origins: args.pages.allow_origin.clone(),
+        tls: tls.clone(),
+        memory: args.http_memory,
+        idle_timeout: args.http_idle_timeout,
+    };
+    let http = listen(args.http, settings)?;
     if !args.data.as_deref().is_some_and(lifecycle::has_left) {
         let (gossiper, router) = stop.or_exit(join(&args, secrets, &http)).await?;
         let lifecycle =
             Lifecycle::start(gossiper.clone(), args.data.clone(), !args.join.is_empty());
-        tokio::spawn(reload(
-            hangups,
-            gossiper.clone(),
-            args.secret_file,
-            guard.clone(),
-            args.token_file,
-        ));
-        let http = connections::duplicate(&http)?;
-        api::serve(http, gossiper, guard, lifecycle.clone(), stop.signal()).await;
-        router.shutdown().await?;
+        let reloader = Reloader {
+            gossiper: gossiper.clone(),
+            secret_file: args.secret_file,
+            tls,
+            guard: guard.clone(),
+            token_file: args.token_file,
+            lifecycle: lifecycle.clone(),
+        };
+        reloader.spawn(hangups);
+        api::serve(&http, gossiper, guard, lifecycle.clone(), stop.signal()).await;
         if !lifecycle.left.initialized() {
-            return Ok(());
+            http.stop().await;
+            return Ok(router.shutdown().await?);
         }
+        router.shutdown().await?;
     }
-    lifecycle::idle(http, args.data.as_deref(), stop.signal()).await;
+    http.route(lifecycle::idle(args.data.as_deref()));
+    stop.signal().await;
+    http.stop().await;
     Ok(())
 }
 
@@ -56,7 +69,7 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
 async fn join(
     args: &ServeArgs,
     secrets: Vec<Secret>,
-    http: &Listener,
+    http: &Server,
 ) -> Result<(Gossiper, Router), Failure> {
     let endpoint = gossiper_net::endpoint(secrets[0].key_for(&args.name), args.listen).await;
     let endpoint = endpoint.map_err(|error| format!("{error}; choose another --listen"))?;
@@ -70,8 +83,8 @@ async fn join(
     args.join.iter().for_each(|address| note_mix_up(args, &address.to_string()));
     gossiper.join(args.join.clone())?;
     note_small_buffers();
-    let (name, bound, http) = (&args.name, bound.join(" and "), http.socket.local_addr()?);
-    let line = format!("{name} listens for nodes on {bound} and serves http://{http}");
+    let (name, bound, http) = (&args.name, bound.join(" and "), http.url());
+    let line = format!("{name} listens for nodes on {bound} and serves {http}");
     match args.log_format {
         LogFormat::Text => print(line)?,
         // Container runtimes merge stdout into the log.
@@ -94,31 +107,6 @@ fn note_mix_up(args: &ServeArgs, address: &str) {
         tracing::warn!("--join {address} is this node itself: give the address of {name}");
     } else if !is_own && name == args.name && args.advertise.is_empty() {
         tracing::warn!("--join {address} has this node's name: each node needs its own --name");
-    }
-}
-
-/// Reads the secrets and the tokens again at each SIGHUP.
-async fn reload(
-    mut hangups: Signal,
-    gossiper: Gossiper,
-    secret_file: PathBuf,
-    guard: Guard,
-    token_file: Option<PathBuf>,
-) {
-    while hangups.recv().await.is_some() {
-        match block_in_place(|| secret::read(&secret_file)) {
-            Ok(secrets) => {
-                let count = secrets.len();
-                gossiper.set_secrets(secrets);
-                tracing::info!("reloaded the secrets: {count} in use");
-            }
-            Err(error) => tracing::error!("keeping the old secrets: {error}"),
-        }
-        let Some(path) = &token_file else { continue };
-        match block_in_place(|| guard.reload(path)) {
-            Ok(()) => tracing::info!("reloaded the tokens"),
-            Err(error) => tracing::error!("keeping the old tokens: {error}"),
-        }
     }
 }
 
@@ -177,8 +165,8 @@ async fn start_all(
         let port = args.http.port().checked_add(number).ok_or("the ports go beyond 65535")?;
         let address = SocketAddr::new(args.http.ip(), port);
         let guard = Guard::new(address, None)?;
-        let http = listen(address, &args.pages).await?;
-        urls.push(format!("http://{}", http.socket.local_addr()?));
+        let http = listen(address, Settings::plain(args.pages.allow_origin.clone()))?;
+        urls.push(http.url());
         let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
         let endpoint = gossiper_net::endpoint(secret.key_for(&name), local).await?;
         let bound = endpoint.bound_sockets().first().copied().ok_or("no port for the node")?;
@@ -191,9 +179,10 @@ async fn start_all(
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);
         started.push(gossiper.clone());
         first = first.or(format!("{name}@{bound}").parse().ok());
-        let api = api::serve(http, gossiper, guard, lifecycle, stop.signal());
+        let stop = stop.signal();
         nodes.push(tokio::spawn(async move {
-            api.await;
+            api::serve(&http, gossiper, guard, lifecycle, stop).await;
+            http.stop().await;
             Ok(router.shutdown().await?)
         }));
     }
@@ -209,19 +198,17 @@ async fn start(
     builder: Builder,
     data: Option<PathBuf>,
     endpoint: Endpoint,
-    http: &Listener,
+    http: &Server,
 ) -> Result<(Gossiper, Router), Failure> {
     let spawn = async {
-        let starting = Starting::serve(http)?;
         let builder = match data {
             Some(folder) => {
-                starting.upgrade(folder.clone()).await?;
+                http.starting().upgrade(folder.clone()).await?;
                 builder.store(folder)
             }
             None => builder.in_memory(),
         };
         let gossiper = builder.payload_max(api::PAYLOAD_MAX).spawn(endpoint.clone()).await?;
-        starting.end().await;
         Ok::<_, Failure>(gossiper)
     };
     let gossiper = match spawn.await {
@@ -235,9 +222,8 @@ async fn start(
     Ok((gossiper, router))
 }
 
-async fn listen(address: SocketAddr, pages: &PageArgs) -> Result<Listener, Failure> {
-    let listener = TcpListener::bind(address).await;
-    listener.map(|socket| Listener { socket, origins: pages.allow_origin.clone() }).map_err(
-        |error| format!("can't listen on {address}: {error}; choose another --http").into(),
-    )
+fn listen(address: SocketAddr, settings: Settings) -> Result<Server, Failure> {
+    Server::start(address, settings).map_err(|error| {
+        format!("can't listen on {address}: {error}; choose another --http").into()
+    })
 }

@@ -7,30 +7,35 @@ use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use tokio::sync::oneshot;
 use tokio::task;
 
 use crate::Failure;
-use crate::api::Refusal;
-use crate::connections::{self, Listener};
+use crate::api::{READY_TIMEOUT, Refusal, STREAM_HEADERS};
 
-/// Serves the API's address until the node is ready.
+/// Most starts take far less, and clients wait at least twice as long for a response.
+const HOLD: Duration = Duration::from_secs(5);
+
+/// How long a request waits for the node. Scripts use the API as soon as `/healthz` succeeds.
+pub(crate) fn hold(path: &str) -> Duration {
+    match path {
+        "/healthz" => Duration::ZERO,
+        "/readyz" => READY_TIMEOUT,
+        _ => HOLD,
+    }
+}
+
+#[derive(Default)]
 pub(crate) struct Starting {
     status: Status,
-    end: oneshot::Sender<()>,
-    /// Ends when no more connections are accepted.
-    accepting: task::JoinHandle<()>,
 }
 
 impl Starting {
     /// Says that the process runs, but that the node isn't ready.
-    pub(crate) fn serve(listener: &Listener) -> Result<Self, Failure> {
-        let listener = connections::duplicate(listener)?;
-        let status = Status::default();
-        let router = Router::new()
+    pub(crate) fn routes(&self) -> Router {
+        Router::new()
             .route("/healthz", get(|| async { "ok\n" }))
             .route("/v1/topics/{topic}/events", get(events))
             .route("/v1/events", get(events))
@@ -38,22 +43,7 @@ impl Starting {
             .fallback(|State(status): State<Status>| async move {
                 Refusal(StatusCode::SERVICE_UNAVAILABLE, status.text())
             })
-            // The next request may already be one for the node.
-            .layer(axum::middleware::map_response(async |response: axum::response::Response| {
-                ([(header::CONNECTION, "close")], response)
-            }))
-            .with_state(status.clone());
-        let (end, ended) = oneshot::channel::<()>();
-        let accepting = tokio::spawn(async {
-            connections::accept(listener, router, async { _ = ended.await }).await;
-        });
-        Ok(Self { status, end, accepting })
-    }
-
-    /// From now on, new connections wait for the node.
-    pub(crate) async fn end(self) {
-        drop(self.end);
-        _ = self.accepting.await;
+            .with_state(self.status.clone())
     }
 
     /// Upgrades a data folder if an earlier release has written it.
@@ -66,7 +56,7 @@ impl Starting {
 
 /// A stream that ends at once. Clients connect again after that, but many give up after an error.
 async fn events() -> impl IntoResponse {
-    ([(header::CONTENT_TYPE, "text/event-stream")], ": the node is starting\n\n")
+    (STREAM_HEADERS, ": the node is starting\n\n")
 }
 
 /// How far the start is.
@@ -109,9 +99,10 @@ fn progress(done: f64, time: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpStream;
 
     use super::*;
+    use crate::connections::{Server, Settings};
 
     #[test]
     fn the_status_says_how_long_an_upgrade_takes() {
@@ -125,33 +116,43 @@ mod tests {
         assert_eq!(status.text(), "the node is starting");
     }
 
+    fn start() -> Server {
+        let settings = Settings::plain(vec!["http://app".into()]);
+        Server::start("127.0.0.1:0".parse().unwrap(), settings).unwrap()
+    }
+
+    async fn ask(server: &Server, path: &str) -> String {
+        let mut stream = TcpStream::connect(server.address).await.unwrap();
+        let request = format!("GET {path} HTTP/1.0\r\nOrigin: http://app\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).await.unwrap();
+        answer
+    }
+
     #[tokio::test]
-    async fn requests_get_an_answer_while_the_node_starts() {
-        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let listener = Listener { socket, origins: vec!["http://app".into()] };
-        let starting = Starting::serve(&listener).unwrap();
-        starting.status.set(0.5);
-        let address = listener.socket.local_addr().unwrap();
-        let get = |path: &'static str| async move {
-            let mut stream = TcpStream::connect(address).await.unwrap();
-            let request = format!("GET {path} HTTP/1.0\r\nOrigin: http://app\r\n\r\n");
-            stream.write_all(request.as_bytes()).await.unwrap();
-            let mut answer = String::new();
-            stream.read_to_string(&mut answer).await.unwrap();
-            answer
-        };
-        assert!(get("/healthz").await.starts_with("HTTP/1.0 200"));
-        assert!(get("/v1/topics/t/events").await.starts_with("HTTP/1.0 200"));
-        for path in ["/readyz", "/v1/members"] {
-            let answer = get(path).await;
+    async fn a_long_upgrade_answers_with_its_progress() {
+        let server = start();
+        server.starting().status.set(0.5);
+        let paths = ["/healthz", "/v1/topics/t/events", "/readyz", "/v1/members"];
+        let answers = futures_util::future::join_all(paths.map(|path| ask(&server, path))).await;
+        assert!(answers[..2].iter().all(|it| it.starts_with("HTTP/1.0 200")), "{answers:?}");
+        for answer in &answers[2..] {
             assert!(answer.starts_with("HTTP/1.0 503"), "{answer}");
             assert!(answer.contains("access-control-allow-origin: http://app"), "{answer}");
             assert!(answer.contains("upgrading the data folder: 50 %"), "{answer}");
         }
-        starting.end().await;
-        tokio::select! {
-            accepted = listener.socket.accept() => drop(accepted.unwrap()),
-            answer = get("/healthz") => panic!("the node itself has to answer: {answer}"),
-        }
+    }
+
+    #[tokio::test]
+    async fn a_request_waits_for_the_node() {
+        let server = start();
+        let started = async {
+            // Both ends run in this thread, so the first request is being held by then.
+            assert!(ask(&server, "/healthz").await.starts_with("HTTP/1.0 200"));
+            server.route(Router::new().fallback(|| async { "the node itself" }));
+        };
+        let (answer, ()) = tokio::join!(biased; ask(&server, "/v1/members"), started);
+        assert!(answer.ends_with("the node itself"), "{answer}");
     }
 }

@@ -1,7 +1,7 @@
 //! The token file, and what each token may do.
 //!
-//! A file with one line is a token that may do everything. An entry of a list takes at least two
-//! lines, so a list is never mistaken for that.
+//! A file with one line is a token that may do everything, unless that line is a comment. An entry of
+//! a list takes at least two lines, so a list is never mistaken for that.
 
 use std::collections::HashMap;
 use std::fs;
@@ -17,6 +17,8 @@ use crate::api::Refusal;
 
 /// The pattern for all topics.
 pub(crate) const ALL: &str = ">";
+/// Word processors and chats put these in place of quotes.
+const CURLY_QUOTES: [char; 6] = ['‘', '’', '‚', '“', '”', '„'];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Right {
@@ -31,7 +33,7 @@ pub(crate) enum Right {
 impl Right {
     fn parse(word: &str) -> Option<Self> {
         let all = [Self::Monitor, Self::Read, Self::Write, Self::Admin];
-        all.into_iter().find(|right| right.word() == word)
+        all.into_iter().find(|right| right.word().eq_ignore_ascii_case(word))
     }
 
     fn word(self) -> &'static str {
@@ -101,6 +103,8 @@ pub(crate) struct Tokens {
     rights: HashMap<blake3::Hash, Arc<Rights>>,
     /// The file has one line, which looks as if it was left over from a list.
     pub(crate) is_fragment: bool,
+    /// What is valid, but hardly what its author meant.
+    warnings: Vec<String>,
 }
 
 impl Tokens {
@@ -111,41 +115,110 @@ impl Tokens {
     /// Errors end up in logs, so they never quote a line that could be a token.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = Self::default();
-        let entries = if text.trim().contains('\n') {
-            entries(text)?
+        // Joined files can have a byte order mark in the middle.
+        let text = text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+        let line = text.trim();
+        let entries = if line.contains('\n') || line.starts_with('#') {
+            entries(&text, &mut tokens.warnings)?
         } else {
-            let first = text.split_whitespace().next().unwrap_or_default();
-            tokens.is_fragment =
-                first == "token" || first.starts_with('#') || Right::parse(first).is_some();
-            vec![(1, text.trim(), Rights::all())]
+            tokens.is_fragment = is_fragment(line).map_err(|why| format!("line 1: {why}"))?;
+            vec![(1, line, Rights::all())]
         };
+        if entries.is_empty() {
+            let warning = "line 1: the file has only comments, so every token is refused";
+            tokens.warnings.push(warning.into());
+        }
         for (at, token, rights) in entries {
             if rights.0.is_empty() {
-                return Err(format!("line {at}: add a right below the token, such as `read >`"));
+                return Err(format!(
+                    "line {at}: add a permission below the token, such as `read >`"
+                ));
             }
-            if tokens.rights.insert(blake3::hash(token.as_bytes()), rights.into()).is_some() {
+            if tokens.rights.insert(Self::hash(token), rights.into()).is_some() {
                 return Err(format!("line {at}: this token is already in the list"));
             }
         }
         Ok(tokens)
     }
 
-    pub(crate) fn rights(&self, token: &str) -> Option<Arc<Rights>> {
-        self.rights.get(&blake3::hash(token.as_bytes())).cloned()
+    pub(crate) fn warn(&self, path: &Path) {
+        self.warnings.iter().for_each(|warning| tracing::warn!("{}, {warning}", path.display()));
+    }
+
+    pub(crate) fn hash(token: &str) -> blake3::Hash {
+        blake3::hash(token.as_bytes())
+    }
+
+    pub(crate) fn rights(&self, hash: &blake3::Hash) -> Option<&Arc<Rights>> {
+        self.rights.get(hash)
+    }
+}
+
+/// Checks the only line of a file, and says whether it begins like a line of a list.
+fn is_fragment(line: &str) -> Result<bool, &'static str> {
+    check_sendable(line)?;
+    let (first, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
+    let is_fragment = first.eq_ignore_ascii_case("token") || Right::parse(first).is_some();
+    // Anyone could guess these, and would get all permissions.
+    if matches!(first, "//" | ";" | "--") && !rest.is_empty() {
+        return Err("begin a comment with #");
+    }
+    if is_fragment && rest.split_whitespace().any(|word| word == ALL || word.ends_with(".>")) {
+        return Err("write `token SECRET` on one line, and each permission on a line below it");
+    }
+    Ok(is_fragment)
+}
+
+fn check_sendable(token: &str) -> Result<(), &'static str> {
+    match token.bytes().all(|byte| byte.is_ascii_graphic() || matches!(byte, b' ' | b'\t')) {
+        true => Ok(()),
+        false => {
+            Err("use only printable ASCII characters in a token, because HTTP can't carry others")
+        }
+    }
+}
+
+fn token(text: &str) -> Result<&str, &'static str> {
+    let (token, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
+    let is_alone = rest.is_empty() || rest.trim_start().starts_with('#');
+    // In `token # later`, the token is missing.
+    let is_comment = token.starts_with('#') && !rest.is_empty();
+    if token.is_empty() || !is_alone || is_comment || check_sendable(token).is_err() {
+        return Err("write one word of ASCII characters after `token`");
+    }
+    Ok(token)
+}
+
+/// Topics may have any characters, so these can't be errors.
+fn doubt(pattern: &str, line: &str) -> Option<&'static str> {
+    let is_quoted = line.contains(['\'', '"']);
+    let is_invisible = |it: char| it.is_whitespace() && it != ' ' || it == '\u{200b}';
+    if pattern.contains(CURLY_QUOTES) && !is_quoted {
+        Some("curly quotes count as part of a topic's name: use straight ones")
+    } else if pattern.contains([',', ';']) && !is_quoted {
+        Some("a comma or semicolon counts as part of a topic's name: put spaces between topics")
+    } else if pattern.contains(is_invisible) && !is_quoted {
+        Some("an unusual space counts as part of a topic's name: type it again")
+    } else {
+        None
     }
 }
 
 /// The tokens of a list, with their line numbers.
-fn entries(text: &str) -> Result<Vec<(u32, &str, Rights)>, String> {
+fn entries<'a>(
+    text: &'a str,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<(u32, &'a str, Rights)>, String> {
     let mut entries: Vec<(u32, &str, Rights)> = Vec::new();
     let lines = (1..).zip(text.lines().map(str::trim));
     for (at, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
         let invalid = |why: &str| format!("line {at}: {why}");
         let (word, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-        if word == "token" {
-            let token = rest.trim();
-            if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-                return Err(invalid("write one word of ASCII characters after `token`"));
+        let rest = rest.trim_start();
+        if word.eq_ignore_ascii_case("token") {
+            let token = token(rest).map_err(invalid)?;
+            if token.starts_with(['"', '\'']) && token.ends_with(['"', '\'']) {
+                warnings.push(invalid("the quotes count as part of the token"));
             }
             entries.push((at, token, Rights::default()));
             continue;
@@ -162,11 +235,12 @@ fn entries(text: &str) -> Result<Vec<(u32, &str, Rights)>, String> {
         if patterns.is_empty() || rest.contains(", ") && !rest.contains(['\'', '"', '#']) {
             return Err(invalid("name topics with spaces between them, or > for all"));
         }
+        warnings.extend(patterns.iter().find_map(|pattern| doubt(pattern, rest)).map(invalid));
         for pattern in patterns {
             rights.0.push((right, parts(&pattern).map_err(|why| invalid(&why))?));
         }
     }
-    if entries.is_empty() { Err("line 1: the list has no token".into()) } else { Ok(entries) }
+    Ok(entries)
 }
 
 /// Reads a client's token, which may have spaces around it.
@@ -175,6 +249,7 @@ pub(crate) fn read_token(path: &Path) -> Result<String, Failure> {
     if token.contains('\n') {
         return Err(format!("{}: the token must be a single line", path.display()).into());
     }
+    check_sendable(&token).map_err(|why| format!("{}: {why}", path.display()))?;
     Ok(token)
 }
 
@@ -188,4 +263,52 @@ fn read_text(path: &Path) -> Result<String, Failure> {
         return Err(format!("{}: the token is empty", path.display()).into());
     }
     Ok(text.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_are_never_tokens() {
+        for text in ["# all tokens revoked\n", "#revoked", "# token a\r\n# admin >\r\n"] {
+            let tokens = Tokens::parse(text).unwrap();
+            assert!(tokens.rights.is_empty() && tokens.warnings.len() == 1, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_list_means_the_same_however_it_is_typed() {
+        let plain = Tokens::parse("token a\nread x y\ntoken b\nadmin >").unwrap();
+        for text in [
+            "token a\rread x y\rtoken b\radmin >\r",
+            "\u{feff}token a\r\nread x y\r\n\u{feff}token b\r\nadmin >",
+            "Token  a  # the shop\n\tREAD\tx y # its topics\n\nTOKEN b\nAdmin '>'",
+        ] {
+            assert_eq!(Tokens::parse(text).unwrap(), plain, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_likely_mistake_gets_an_error_or_a_warning() {
+        for (text, error) in [
+            ("grüne-wiese", "ASCII"),
+            ("a\0b\0", "ASCII"),
+            ("admin >", "each permission on a line"),
+            ("token a read orders.>", "each permission on a line"),
+            ("// revoked", "with #"),
+            ("token # later\nadmin >", "one word"),
+        ] {
+            assert!(Tokens::parse(text).unwrap_err().contains(error), "{text:?}");
+        }
+        for (text, warning) in [
+            ("token a\nread x,y", "line 2: a comma"),
+            ("token a\nread ‘x y’", "line 2: curly quotes"),
+            ("token a\nread x\u{a0}y", "line 2: an unusual space"),
+            ("token \"a\"\nread x", "line 1: the quotes"),
+        ] {
+            assert!(Tokens::parse(text).unwrap().warnings[0].starts_with(warning), "{text:?}");
+        }
+        assert!(Tokens::parse("token a\nread 'x,y'").unwrap().warnings.is_empty());
+    }
 }

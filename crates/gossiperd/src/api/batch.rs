@@ -12,12 +12,16 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::PAYLOAD_MAX;
-use super::extract::{BODY_MAX, IdempotencyKey, One, Params, Payload, Topics};
+use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
+use super::headers::check_lines;
 use super::publish::{Publishing, Wait};
 use super::refusal::{Refusal, bad, too_large, unavailable};
+use super::upload::{BODY_MAX, Payload};
 
 /// This keeps the answer below 500 kB.
 const LINES_MAX: usize = 10_000;
+/// What a line takes besides its payload: a receipt, and its id in the response.
+const LINE_BYTES: usize = 400;
 /// The internal topic with the hash of each batch that has an idempotency key.
 const BATCHES: &str = "\0batches";
 /// How many messages the node asks other members about at a time. It is a guess.
@@ -27,21 +31,28 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 pub(super) async fn publish(
     State(gossiper): State<Gossiper>,
-    topics: Result<Topics<One>, Refusal>,
-    params: Result<Params<Publishing>, Refusal>,
-    key: Result<IdempotencyKey, Refusal>,
+    Topics(One { name, topic }): Topics<One>,
+    Params(params): Params<Publishing>,
+    IdempotencyKey(key): IdempotencyKey,
+    exchange: Metered,
     headers: HeaderMap,
     Payload(body): Payload<BODY_MAX>,
 ) -> Result<(StatusCode, Json<Value>), Refusal> {
-    let (One { name, topic }, wait, key) = (topics?.0, params?.0.wait()?, key?.0);
+    check_lines(&headers)?;
+    let (wait, offset) = (params.wait()?, offset(&headers)?);
+    let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
+    // With `reach`, the response also names the members.
+    let members = wait.map_or(0, |_| gossiper.members().len());
+    exchange.reserve_response((count + members) * LINE_BYTES).await?;
     let lines = lines(&body)?;
-    let offset = offset(&headers)?;
     if let (Some(key), None) = (&key, offset) {
         // Another batch under the same key fails here, before any of its lines is published.
         let request = blake3::hash(format!("{key}\n{name}").as_bytes()).to_hex();
         let hash = blake3::hash(&body).as_bytes().to_vec();
         gossiper.topic(BATCHES).publish_once(&request, hash).await?;
     }
+    // Waiting for other nodes must not keep the body in memory.
+    drop(body);
     let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
     let mut answer = json!({ "ids": Vec::from_iter(ids.iter().map(ToString::to_string)) });
     let mut status = StatusCode::CREATED;

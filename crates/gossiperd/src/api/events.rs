@@ -1,24 +1,35 @@
 //! Streams messages. The id of an event is its position, which clients send back as `Last-Event-ID`
 //! when they connect again.
 
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Method};
 use axum::response::Response;
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Begin, Follower, Gossiper, Since, Update, literal};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::extract::{Caller, One, Params, Patterns, Topics, position};
+use super::extract::{Caller, Metered, One, Params, Patterns, Topics, position};
 use super::json::message_json;
 use super::refusal::{Refusal, bad};
+use super::sse::Audience;
+use super::wakeup::Wakeup;
 use super::{blocking, readers, sse};
+use crate::connections::Exchange;
 
 /// A bookmark of up to this length, which names about four publishers, comes with every message.
 const ID_MAX: usize = 120;
 /// A burst ends after this many events or bytes. Both are guesses.
 const BURST_EVENTS: usize = 256;
 const BURST_BYTES: usize = 64 << 10;
+/// A chunk ends after this many bytes.
+const CHUNK_BYTES: usize = 64 << 10;
+/// The most that building a chunk takes. Its last message can be six times as long in JSON.
+const CHUNK_MEMORY: usize = 10 << 20;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,8 +44,8 @@ impl Beginning {
     }
 
     fn begin(&self, headers: &HeaderMap) -> Result<Begin, Refusal> {
-        let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
-        Ok(match (last.filter(|last| !last.is_empty()), self.from.as_deref()) {
+        let last = headers.get("last-event-id").map(|it| String::from_utf8_lossy(it.as_bytes()));
+        Ok(match (last.as_deref().filter(|last| !last.is_empty()), self.from.as_deref()) {
             (Some(_), Some("latest")) => Begin::LATEST_AGAIN,
             (Some(last), _) => position("Last-Event-ID", last)?.into(),
             (None, Some("latest")) => Begin::LATEST,
@@ -48,6 +59,7 @@ impl Beginning {
         &self,
         gossiper: Gossiper,
         patterns: Patterns,
+        method: &Method,
         headers: &HeaderMap,
         rights: Caller,
     ) -> Result<Follower, Refusal> {
@@ -55,13 +67,13 @@ impl Beginning {
             let begin = self.begin(headers)?;
             return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
         };
-        // Receiving a message doesn't confirm it, so a reader ignores `Last-Event-ID`.
+        // Receiving a message doesn't acknowledge it, so a reader ignores `Last-Event-ID`.
         let first = match self.from.as_deref() {
             Some("start") | None => Since::Start,
             Some("now") => Since::Now,
             Some(_) => return Err(bad("from: a new reader begins at `start` or `now`")),
         };
-        readers::follow(gossiper.reader(name), patterns, first, &rights).await
+        readers::follow(gossiper, name, patterns, first, method, &rights).await
     }
 }
 
@@ -69,20 +81,24 @@ pub(super) async fn of_topic(
     State(gossiper): State<Gossiper>,
     Topics(One { name, .. }): Topics<One>,
     Params(params): Params<Beginning>,
+    method: Method,
     headers: HeaderMap,
     rights: Caller,
+    exchange: Metered,
 ) -> Result<Response, Refusal> {
-    let follower = params.follow(gossiper, vec![literal(&name)], &headers, rights).await?;
+    let follower = params.follow(gossiper, vec![literal(&name)], &method, &headers, rights).await?;
     let is_plain = params.reader.is_none() && !params.is_latest();
-    Ok(Events { follower, is_plain, has_ended: false }.response())
+    Ok(Events::response(follower, is_plain, Audience::of(&headers), exchange.0))
 }
 
 pub(super) async fn of_patterns(
     State(gossiper): State<Gossiper>,
     Topics(patterns): Topics<Patterns>,
     Params(pairs): Params<Vec<(String, String)>>,
+    method: Method,
     headers: HeaderMap,
     rights: Caller,
+    exchange: Metered,
 ) -> Result<Response, Refusal> {
     // serde's structs refuse a parameter that is repeated, as `topic` is.
     let mut params = Beginning::default();
@@ -94,74 +110,121 @@ pub(super) async fn of_patterns(
             _ => return Err(bad(format!("{name}: expected `topic`, one `from`, or one `reader`"))),
         }
     }
-    let follower = params.follow(gossiper, patterns, &headers, rights).await?;
-    Ok(Events { follower, is_plain: false, has_ended: false }.response())
+    let follower = params.follow(gossiper, patterns, &method, &headers, rights).await?;
+    Ok(Events::response(follower, false, Audience::of(&headers), exchange.0))
 }
 
+/// Turns a follower's updates into chunks of events.
+///
+/// The follower is only polled while memory is reserved.
 struct Events {
     follower: Follower,
     /// The client may be written for version 0.2, and take a new kind of event for a message.
     is_plain: bool,
+    audience: Audience,
+    exchange: Arc<Exchange>,
+    wakeup: Arc<Wakeup>,
+    /// Where the stream begins, until the first chunk has said so.
+    start: Option<String>,
     has_ended: bool,
 }
 
 impl Events {
-    fn response(mut self) -> Response {
-        let (mut first, start) = (String::new(), self.follower.bookmark().to_string());
-        let update = self.ready();
-        // A client that loses its connection before the first message also needs a position. But it
-        // must not get a new one without learning that messages come again.
-        if update != Some(Update::Restarted) {
-            sse::write(&mut first, Some(&start), None, None);
-        }
-        first.extend(update.map(|update| self.burst(update)));
-        let rest = stream::unfold(self, |mut events| async {
-            let update = events.next().await?;
-            Some((events.burst(update), events))
-        });
-        sse::response(stream::iter([first]).chain(rest))
+    fn response(
+        mut follower: Follower,
+        is_plain: bool,
+        audience: Audience,
+        exchange: Arc<Exchange>,
+    ) -> Response {
+        let (start, wakeup) = (Some(follower.bookmark().to_string()), Arc::default());
+        let events =
+            Self { follower, is_plain, audience, exchange, wakeup, start, has_ended: false };
+        let chunks =
+            stream::unfold(events, |mut events| async { Some((events.chunk().await?, events)) });
+        sse::response(audience, chunks)
     }
 
-    /// An error ends the stream, and the client connects again.
-    async fn next(&mut self) -> Option<Update> {
+    async fn chunk(&mut self) -> Option<Bytes> {
         while !self.has_ended {
-            match self.follower.next().await? {
-                Ok(Update::Live) if self.is_plain => {}
-                Ok(update) => return Some(update),
-                Err(error) => {
-                    tracing::error!("can't read a message: {error}");
-                    self.has_ended = true;
-                }
+            let lease = self.exchange.reserve_events(CHUNK_MEMORY).await;
+            let mut update = self.ready();
+            let mut chunk = String::new();
+            // A client that loses its connection before the first message also needs a position. But
+            // it must not get a new one without learning that messages come again.
+            if let Some(start) = self.start.take()
+                && update != Some(Update::Restarted)
+            {
+                self.position(&mut chunk, &start);
+            }
+            while let Some(first) = update {
+                self.burst(&mut chunk, first);
+                update = if chunk.len() < CHUNK_BYTES { self.ready() } else { None };
+            }
+            if !chunk.is_empty() {
+                chunk.shrink_to_fit();
+                return Some(self.exchange.outgoing(chunk.into(), lease));
+            }
+            drop(lease);
+            if !self.has_ended {
+                self.wakeup.wait().await;
             }
         }
         None
     }
 
+    /// An error ends the stream, and the client connects again.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
+        while !self.has_ended {
+            match ready!(self.follower.poll_next_unpin(context)) {
+                Some(Ok(Update::Live)) if self.is_plain => {}
+                Some(Ok(update)) => return Poll::Ready(Some(update)),
+                Some(Err(error)) => {
+                    tracing::error!("can't read a message: {error}");
+                    self.has_ended = true;
+                }
+                None => self.has_ended = true,
+            }
+        }
+        Poll::Ready(None)
+    }
+
+    /// Without an update, either the stream has ended, or a wake-up will follow.
     fn ready(&mut self) -> Option<Update> {
-        self.next().now_or_never().flatten()
+        match self.poll(&mut Context::from_waker(&self.wakeup.clone().into())) {
+            Poll::Ready(update) => update,
+            Poll::Pending => None,
+        }
+    }
+
+    /// Writes a block that only has an id.
+    fn position(&self, chunk: &mut String, id: &str) {
+        let kind = (self.audience == Audience::Library).then_some("position");
+        // Some libraries ignore an id without data. Clients of a plain stream take any data for a message.
+        let data = (kind.is_some() && !self.is_plain).then(|| json!({}));
+        sse::write(chunk, Some(id), kind, data.as_ref());
     }
 
     /// Writes an update and those that are ready after it. The last id is always a bookmark.
-    fn burst(&mut self, mut update: Update) -> String {
-        let (mut chunk, mut is_long) = (String::new(), false);
+    fn burst(&mut self, chunk: &mut String, mut update: Update) {
+        let (end, mut is_long) = (chunk.len() + BURST_BYTES, false);
         for count in 1..=BURST_EVENTS {
             let bookmark = (!is_long).then(|| self.follower.bookmark().to_string());
             let bookmark = bookmark.filter(|bookmark| bookmark.len() <= ID_MAX);
             is_long = bookmark.is_none();
             let id = bookmark.unwrap_or_else(|| self.follower.position().to_string());
             if let Some((kind, data)) = self.event(update) {
-                sse::write(&mut chunk, Some(&id), kind, Some(&data));
+                sse::write(chunk, Some(&id), kind, Some(&data));
             }
-            if count == BURST_EVENTS || chunk.len() >= BURST_BYTES {
+            if count == BURST_EVENTS || chunk.len() >= end {
                 break;
             }
             let Some(next) = self.ready() else { break };
             update = next;
         }
         if is_long {
-            sse::write(&mut chunk, Some(&self.follower.bookmark().to_string()), None, None);
+            let bookmark = self.follower.bookmark().to_string();
+            self.position(chunk, &bookmark);
         }
-        chunk
     }
 
     fn event(&self, update: Update) -> Option<(Option<&'static str>, Value)> {

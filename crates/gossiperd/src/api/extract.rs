@@ -5,31 +5,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Extension;
-use axum::body::{Bytes, HttpBody as _};
-use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request};
-use axum::http::StatusCode;
+use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use futures_util::StreamExt as _;
 use gossiper_net::{Bookmark, Gossiper, Topic, literal};
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout_at};
 
-use super::PAYLOAD_MAX;
-use super::refusal::{Refusal, bad, too_large};
-use crate::connections::SILENCE_MAX;
+use super::refusal::{Refusal, bad};
+use crate::connections::Exchange;
 use crate::tokens::{Right, Rights};
 
-/// The largest batch. Up to this size, a client whose message is too large can also finish, and then
-/// learns what is allowed.
-pub(super) const BODY_MAX: usize = 16 << 20;
-/// A whole body may take this long, which is enough for the largest message at 14 kbit/s.
-const BODY_TIME_MAX: Duration = Duration::from_secs(600);
 /// The library allows 1,024 bytes, and a batch adds line numbers.
 const IDEMPOTENCY_KEY_MAX: usize = 1_000;
 
 /// The rights of a request's token.
 pub(super) type Caller = Extension<Arc<Rights>>;
+
+/// Accounts for the memory of a request.
+pub(super) type Metered = Extension<Arc<Exchange>>;
 
 fn rights(parts: &Parts) -> &Rights {
     parts.extensions.get::<Arc<Rights>>().expect("the guard has admitted the request")
@@ -118,6 +112,10 @@ impl<T: DeserializeOwned> FromRequestParts<Gossiper> for Params<T> {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, _: &Gossiper) -> Result<Self, Refusal> {
+        // Invalid bytes would be replaced, and two different names would become one.
+        if percent_decode_str(parts.uri.query().unwrap_or_default()).decode_utf8().is_err() {
+            return Err(bad("the query isn't percent-encoded UTF-8"));
+        }
         match Query::try_from_uri(&parts.uri) {
             Ok(Query(params)) => Ok(Self(params)),
             Err(error) => Err(bad(error.source().unwrap_or(&error))),
@@ -140,40 +138,6 @@ impl FromRequestParts<Gossiper> for IdempotencyKey {
                 "an Idempotency-Key has 1 to {IDEMPOTENCY_KEY_MAX} bytes of UTF-8"
             ))),
         }
-    }
-}
-
-/// A body that has arrived in time. `MAX` is the limit that an error names.
-///
-/// A slow client may never see an early answer. So handlers take their other parts as `Result`s,
-/// and refuse a request only after its body.
-pub(super) struct Payload<const MAX: usize = PAYLOAD_MAX>(pub(super) Bytes);
-
-impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {
-    type Rejection = Refusal;
-
-    async fn from_request(request: Request, _: &Gossiper) -> Result<Self, Refusal> {
-        let too_large = || {
-            too_large(format!("the payload has more than {BODY_MAX} bytes, and {MAX} is the most"))
-        };
-        if request.body().size_hint().lower() > BODY_MAX as u64 {
-            return Err(too_large());
-        }
-        let mut chunks = request.into_body().into_data_stream();
-        let end = Instant::now() + BODY_TIME_MAX;
-        let late =
-            |_| Refusal(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time".into());
-        let mut body = Vec::new();
-        while let Some(chunk) =
-            timeout_at(end.min(Instant::now() + SILENCE_MAX), chunks.next()).await.map_err(late)?
-        {
-            let chunk = chunk.map_err(|error| bad(format!("can't read the body: {error}")))?;
-            if body.len() + chunk.len() > BODY_MAX {
-                return Err(too_large());
-            }
-            body.extend_from_slice(&chunk);
-        }
-        Ok(Self(body.into()))
     }
 }
 

@@ -2,12 +2,13 @@
 
 use axum::Json;
 use axum::extract::State;
+use axum::http::Method;
 use gossiper_net::{Closed, Gossiper, Since, SubscribeError, Update, literal};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::extract::{Caller, One, Params, Topics, position};
-use super::json::Page;
+use super::extract::{Caller, Metered, One, Params, Topics, position};
+use super::json::{PAGE_MEMORY, Page};
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, readers};
 
@@ -23,15 +24,17 @@ pub(super) async fn page(
     State(gossiper): State<Gossiper>,
     Topics(One { name, topic }): Topics<One>,
     Params(Paging { after, limit, reader }): Params<Paging>,
+    method: Method,
     rights: Caller,
+    exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
     let mut follower = match (reader, after) {
         (Some(_), Some(_)) => {
-            return Err(bad("a reader takes no `after`: confirm `next` to get the next page"));
+            return Err(bad("a reader takes no `after`: acknowledge `next` to get the next page"));
         }
         (Some(reader), None) => {
-            readers::follow(gossiper.reader(reader), vec![literal(&name)], Since::Start, &rights)
-                .await?
+            let patterns = vec![literal(&name)];
+            readers::follow(gossiper, &reader, patterns, Since::Start, &method, &rights).await?
         }
         (None, Some(after)) => {
             let after = position("after", &after)?;
@@ -39,6 +42,7 @@ pub(super) async fn page(
         }
         (None, None) => topic.follow(Since::Start),
     };
+    exchange.reserve_response(PAGE_MEMORY).await?;
     let (mut page, mut is_truncated, mut end) = (Page::new(limit), false, None);
     let has_more = loop {
         // Beyond the end of the page, this only looks for one more message.

@@ -11,8 +11,13 @@ use serde_json::{Value, json};
 /// How many items a page has.
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 1_000;
-/// A page ends with the message that makes it this large.
+/// A page ends with the message that makes its JSON this large.
 const PAGE_BYTES: usize = 4 << 20;
+/// The most that building a page takes. Its last message can be six times as long in JSON, and the
+/// messages exist twice for a moment.
+pub(super) const PAGE_MEMORY: usize = 16 << 20;
+/// The same for a list without payloads.
+pub(super) const LIST_MEMORY: usize = 4 << 20;
 
 /// Asks for a page of a list that is sorted by name.
 #[derive(Deserialize)]
@@ -41,9 +46,21 @@ impl Page {
     }
 
     pub(super) fn push(&mut self, message: &Message) {
-        self.bytes += message.payload.len();
-        self.items.push(message_json(message));
+        let json = message_json(message);
+        let texts = ["key", "payload", "payload_base64"].map(|name| json[name].as_str());
+        self.bytes += texts.into_iter().flatten().map(escaped_len).sum::<usize>();
+        self.items.push(json);
     }
+}
+
+/// How many bytes a text has in JSON.
+fn escaped_len(text: &str) -> usize {
+    let len = |byte| match byte {
+        b'"' | b'\\' | b'\x08' | b'\x0c' | b'\n' | b'\r' | b'\t' => 2,
+        0..0x20 => 6,
+        _ => 1,
+    };
+    text.bytes().map(len).sum()
 }
 
 pub(super) fn time_ms(time: SystemTime) -> u64 {

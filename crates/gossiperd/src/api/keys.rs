@@ -11,12 +11,13 @@ use gossiper_net::Gossiper;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::blocking;
-use super::extract::{Nothing, One, Params, Payload, Segments, Topics, duration};
-use super::json::{Listing, Page};
+use super::extract::{Metered, Nothing, One, Params, Segments, Topics, duration};
+use super::json::{Listing, PAGE_MEMORY, Page};
 use super::publish::{Publishing, answer};
 use super::refusal::{Refusal, bad, not_found};
 use super::search::Search;
+use super::upload::Payload;
+use super::{PAYLOAD_MAX, building};
 
 #[derive(Deserialize)]
 pub(super) struct Key {
@@ -33,13 +34,11 @@ pub(super) struct Setting {
 
 pub(super) async fn set(
     State(gossiper): State<Gossiper>,
-    topics: Result<Topics<One>, Refusal>,
-    key: Result<Segments<Key>, Refusal>,
-    params: Result<Params<Setting>, Refusal>,
+    Topics(One { topic, .. }): Topics<One>,
+    Segments(Key { key }): Segments<Key>,
+    Params(Setting { lifetime, reach, timeout }): Params<Setting>,
     Payload(value): Payload,
 ) -> Result<Response, Refusal> {
-    let (topic, key, Setting { lifetime, reach, timeout }) =
-        (topics?.0.topic, key?.0.key, params?.0);
     let wait = Publishing { reach, timeout }.wait()?;
     let sent = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
@@ -66,14 +65,13 @@ pub(super) async fn get(
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
     _: Params<Nothing>,
+    exchange: Metered,
 ) -> Result<Response, Refusal> {
-    let entry = blocking(move || topic.entry(&key)).await??;
+    let entry = building(exchange.0, PAYLOAD_MAX, move || topic.entry(&key)).await??;
     let entry = entry.ok_or_else(|| not_found("the key has no value"))?;
     let headers = [
         // A browser must never take a value for a page or a script.
         ("content-type", "application/octet-stream"),
-        ("x-content-type-options", "nosniff"),
-        ("cache-control", "no-cache"),
         ("gossiper-id", &entry.id.to_string()),
     ];
     Ok((headers, entry.payload).into_response())
@@ -82,8 +80,9 @@ pub(super) async fn get(
 pub(super) async fn list(
     Topics(One { topic, .. }): Topics<One>,
     Params(Listing { after, limit, contains }): Params<Listing>,
+    exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
-    blocking(move || {
+    building(exchange.0, PAGE_MEMORY, move || {
         let (mut page, mut entries) = (Page::new(limit), topic.entries(&after));
         let (mut search, mut last) = (Search::new(&contains), None);
         while !page.is_full()

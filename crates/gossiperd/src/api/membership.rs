@@ -9,7 +9,6 @@ use axum::{Extension, Json};
 use gossiper_net::{Closed, ForgetError, Gossiper};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
 use super::blocking;
@@ -42,14 +41,15 @@ pub(super) async fn leave(
         return Err(Refusal(StatusCode::CONFLICT, reason.into()));
     }
     // This runs to its end even if the client disconnects.
-    blocking(move || {
-        let marked = lifecycle.mark_as_left();
+    let left = tokio::spawn(async move {
+        let marking = lifecycle.clone();
+        let marked = blocking(move || marking.mark_as_left()).await?;
         marked.map_err(|error| unavailable(format!("can't write to the data folder: {error}")))?;
-        Handle::current().block_on(gossiper.leave());
+        gossiper.leave().await;
         _ = lifecycle.left.set(());
         Ok(Json(json!({ "name": gossiper.name() })))
-    })
-    .await?
+    });
+    left.await.map_err(unavailable)?
 }
 
 /// Waits until another member has all messages. Returns `false` if none is connected.

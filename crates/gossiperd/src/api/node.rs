@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::stream;
@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use super::extract::{Caller, Nothing, Params, Segments, duration};
+use super::extract::{Caller, Metered, Nothing, Params, Segments, duration};
 use super::publish::reach_json;
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, sse};
@@ -25,7 +25,9 @@ const HOLDERS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long `/v1/caught-up` waits by default. nginx gives up after a minute.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long `/readyz` waits for a node that is catching up. Kubernetes gives a probe one second.
-const READY_TIMEOUT: Duration = Duration::from_millis(500);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
+/// What a stream of members keeps of each: about two copies of its name and addresses.
+const MEMBER_BYTES: usize = 1 << 10;
 
 fn member_json(member: &MemberStatus) -> Value {
     json!({
@@ -45,8 +47,11 @@ pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Value> {
 pub(super) async fn member_events(
     State(gossiper): State<Gossiper>,
     _: Params<Nothing>,
-) -> Response {
-    sse::response(stream::unfold(gossiper.watch_members(), |mut events| async {
+    headers: HeaderMap,
+    exchange: Metered,
+) -> Result<Response, Refusal> {
+    exchange.try_grow(MEMBER_BYTES * gossiper.members().len())?;
+    let chunks = stream::unfold(gossiper.watch_members(), |mut events| async {
         let (change, member) = events.next().await?;
         let (mut chunk, mut data) = (String::new(), member_json(&member));
         data["change"] = Value::from(match change {
@@ -57,8 +62,9 @@ pub(super) async fn member_events(
             _ => "changed",
         });
         sse::write(&mut chunk, None, None, Some(&data));
-        Some((chunk, events))
-    }))
+        Some((chunk.into(), events))
+    });
+    Ok(sse::response(sse::Audience::of(&headers), chunks))
 }
 
 #[derive(Deserialize)]
@@ -114,6 +120,7 @@ pub(super) async fn metrics(
     State(gossiper): State<Gossiper>,
     Extension(lifecycle): Extension<Arc<Lifecycle>>,
     rights: Caller,
+    exchange: Metered,
 ) -> Result<Response, Refusal> {
     let mut metrics = Metrics::default();
     metrics.node(&gossiper.stats().await.map_err(unavailable)?);
@@ -123,8 +130,10 @@ pub(super) async fn metrics(
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);
         }
+        metrics.server(exchange.server(), &lifecycle);
         metrics.process();
-        ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], metrics.0).into_response()
+        ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.0)
+            .into_response()
     })
     .await
 }

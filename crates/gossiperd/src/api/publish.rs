@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Gossiper, MessageId, Reach};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::Refusal;
-use super::extract::{IdempotencyKey, One, Params, Payload, Topics, duration};
+use super::extract::{IdempotencyKey, One, Params, Topics, duration};
+use super::refusal::{Refusal, bad};
+use super::upload::Payload;
 
 /// How long a request waits for other nodes, unless it says something else.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,13 +41,18 @@ impl Publishing {
 
 pub(super) async fn publish(
     State(gossiper): State<Gossiper>,
-    topics: Result<Topics<One>, Refusal>,
-    params: Result<Params<Publishing>, Refusal>,
-    key: Result<IdempotencyKey, Refusal>,
+    Topics(One { topic, .. }): Topics<One>,
+    Params(params): Params<Publishing>,
+    IdempotencyKey(key): IdempotencyKey,
+    headers: HeaderMap,
     Payload(payload): Payload,
 ) -> Result<Response, Refusal> {
-    let (wait, topic) = (params?.0.wait()?, topics?.0.topic);
-    let sent = match key?.0 {
+    if key.is_some() && headers.contains_key("idempotency-offset") {
+        // Equal lines of the input would be taken for repetitions of one request.
+        return Err(bad("only a batch takes an Idempotency-Offset"));
+    }
+    let wait = params.wait()?;
+    let sent = match key {
         Some(key) => topic.publish_once(&key, payload).await?,
         None => topic.publish(payload).await?,
     };

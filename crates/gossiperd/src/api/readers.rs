@@ -2,24 +2,35 @@
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use gossiper_net::{Follower, Gossiper, Reader, ReaderError, Since};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::runtime::Handle;
 
-use super::blocking;
-use super::extract::{Caller, Nothing, Params, Patterns, Payload, Segments, position};
+use super::extract::{Caller, Metered, Nothing, Params, Patterns, Segments, position};
+use super::json::LIST_MEMORY;
 use super::refusal::{Refusal, bad};
+use super::upload::Payload;
+use super::{blocking, blocking_steps, building};
 use crate::tokens::{ALL, Right, Rights};
 
+/// Creates the reader if it is new, except for `HEAD`, which must not change anything.
 pub(super) async fn follow(
-    reader: Reader,
+    gossiper: Gossiper,
+    name: &str,
     patterns: Patterns,
     first: Since,
+    method: &Method,
     rights: &Rights,
 ) -> Result<Follower, Refusal> {
-    match blocking(move || Handle::current().block_on(reader.follow(patterns, first))).await? {
+    let (reader, may_create) = (gossiper.reader(name), method != Method::HEAD);
+    let follow = async move {
+        if !may_create && reader.status()?.is_none() {
+            return Ok(gossiper.follow(patterns, first)?);
+        }
+        reader.follow(patterns, first).await
+    };
+    match blocking_steps(follow).await? {
         Err(ReaderError::OtherTopics(others)) if !rights.allow_all(Right::Monitor, &others) => {
             Err(forbidden())
         }
@@ -57,7 +68,7 @@ pub(super) async fn confirm(
         .map_err(|error| bad(format!(r#"send {{"position":"…"}} as the body: {error}"#)))?;
     let upto = position("position", &body.position)?;
     require(&rights, Right::Read, gossiper.reader(&name)).await?;
-    blocking(move || Handle::current().block_on(gossiper.reader(name).confirm(upto))).await??;
+    blocking_steps(async move { gossiper.reader(name).confirm(upto).await }).await??;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -76,8 +87,9 @@ pub(super) async fn list(
     State(gossiper): State<Gossiper>,
     _: Params<Nothing>,
     rights: Caller,
+    exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
-    let readers = blocking(move || gossiper.readers()).await??.into_iter();
+    let readers = building(exchange.0, LIST_MEMORY, move || gossiper.readers()).await??.into_iter();
     let readers = readers.filter(|reader| rights.allow_all(Right::Monitor, &reader.patterns));
     let readers =
         readers.map(|it| json!({ "name": it.name, "topics": it.patterns, "behind": it.behind }));

@@ -3,6 +3,7 @@
 use std::io;
 
 use axum::Json;
+use axum::http::header::ACCEPT_ENCODING;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use gossiper_net::{PublishError, ReaderError};
@@ -13,7 +14,9 @@ pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) String);
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        (self.0, Json(json!({ "error": self.1 }))).into_response()
+        // This tells a client that the coding is the problem (RFC 9110, section 12.5.3).
+        let codings = self.1.starts_with("Content-Encoding").then_some([(ACCEPT_ENCODING, "gzip")]);
+        (self.0, codings, Json(json!({ "error": self.1 }))).into_response()
     }
 }
 

@@ -7,9 +7,9 @@ use gossiper_net::Message;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::blocking;
-use super::extract::{One, Params, Topics, position};
-use super::json::Page;
+use super::building;
+use super::extract::{Metered, One, Params, Topics, position};
+use super::json::{PAGE_MEMORY, Page};
 use super::refusal::{Refusal, bad};
 
 /// A page of a search ends after this time, even if it is empty.
@@ -60,9 +60,10 @@ pub(super) struct Paging {
 pub(super) async fn newest(
     Topics(One { topic, .. }): Topics<One>,
     Params(Paging { after, limit, contains }): Params<Paging>,
+    exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
     let mut next = after.map(|it| position("after", &it)).transpose()?.map(|it| it.position());
-    blocking(move || {
+    building(exchange.0, PAGE_MEMORY, move || {
         let (mut page, mut search) = (Page::new(limit), Search::new(&contains));
         let mut messages = topic.newest(next).map_err(bad)?;
         while !page.is_full()

@@ -4,14 +4,47 @@ use std::fmt::Write as _;
 use std::io;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
+use axum::http::HeaderMap;
+use axum::http::header::ACCEPT;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{Stream, StreamExt as _, stream};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::headers::list;
+
 /// The HTML standard advises a comment this often, so that proxies keep the connection.
 const HEARTBEAT: Duration = Duration::from_secs(15);
+/// JSON allows these in strings, but Python and others take them for the end of a line.
+const LINE_ENDS: [(char, &str); 3] =
+    [('\u{85}', r"\u0085"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
+
+pub(crate) const HEADERS: [(&str, &str); 3] = [
+    // Without a charset, Python's requests decodes text as Latin-1.
+    ("content-type", "text/event-stream; charset=utf-8"),
+    // A proxy that compresses the stream would hold its events back.
+    ("cache-control", "no-cache, no-store, no-transform"),
+    // Without this header, nginx holds events back until it has some kilobytes of them.
+    ("x-accel-buffering", "no"),
+];
+
+/// Who reads a stream. That matters for heartbeats, and for blocks that only carry a position.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// A library, which asks for `text/event-stream`. Some take a block without a name for an empty
+    /// message, so each block that isn't a message has a name.
+    Library,
+    /// A script that reads the text itself, and may not expect a name without data.
+    Script,
+}
+
+impl Audience {
+    pub(super) fn of(headers: &HeaderMap) -> Self {
+        let asks = list(headers, &ACCEPT).iter().any(|it| it.starts_with("text/event-stream"));
+        if asks { Self::Library } else { Self::Script }
+    }
+}
 
 pub(super) fn write(
     chunk: &mut String,
@@ -26,22 +59,31 @@ pub(super) fn write(
         chunk.extend(["event: ", kind, "\n"]);
     }
     if let Some(data) = data {
+        let start = chunk.len();
         _ = writeln!(chunk, "data: {data}");
+        if !chunk[start..].is_ascii() {
+            for (end, escape) in LINE_ENDS {
+                if chunk[start..].contains(end) {
+                    let line = chunk.split_off(start);
+                    chunk.push_str(&line.replace(end, escape));
+                }
+            }
+        }
     }
     chunk.push('\n');
 }
 
-pub(super) fn response(chunks: impl Stream<Item = String> + Send + 'static) -> Response {
-    let chunks = stream::unfold(Box::pin(chunks), |mut chunks| async {
-        let chunk =
-            timeout(HEARTBEAT, chunks.next()).await.unwrap_or_else(|_| Some(":\n\n".into()))?;
-        Some((io::Result::Ok(chunk), chunks))
+pub(super) fn response(
+    audience: Audience,
+    chunks: impl Stream<Item = Bytes> + Send + 'static,
+) -> Response {
+    let heartbeat = match audience {
+        Audience::Library => "event: heartbeat\n\n",
+        Audience::Script => ":\n\n",
+    };
+    let chunks = stream::unfold(Box::pin(chunks), move |mut chunks| async move {
+        let chunk = timeout(HEARTBEAT, chunks.next()).await;
+        Some((io::Result::Ok(chunk.unwrap_or_else(|_| Some(heartbeat.into()))?), chunks))
     });
-    let headers = [
-        ("content-type", "text/event-stream"),
-        ("cache-control", "no-cache"),
-        // Without this header, nginx holds events back until it has some kilobytes of them.
-        ("x-accel-buffering", "no"),
-    ];
-    (headers, Body::from_stream(chunks)).into_response()
+    (HEADERS, Body::from_stream(chunks)).into_response()
 }

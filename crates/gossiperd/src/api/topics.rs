@@ -5,18 +5,19 @@ use axum::extract::State;
 use gossiper_net::{Gossiper, literal};
 use serde_json::{Value, json};
 
-use super::extract::{Caller, Nothing, One, Params, Topics};
-use super::json::{Listing, Page, time_ms};
+use super::extract::{Caller, Metered, Nothing, One, Params, Topics};
+use super::json::{LIST_MEMORY, Listing, Page, time_ms};
 use super::search::Search;
-use super::{Refusal, blocking};
+use super::{Refusal, building};
 use crate::tokens::Right;
 
 pub(super) async fn list(
     State(gossiper): State<Gossiper>,
     rights: Caller,
     Params(Listing { after, limit, contains }): Params<Listing>,
+    exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
-    blocking(move || {
+    building(exchange.0, LIST_MEMORY, move || {
         let (mut page, topics) = (Page::new(limit), gossiper.topics_after(&after));
         let (mut search, mut next) = (Search::new(&contains), after.as_str().into());
         let mut topics = topics.filter(|topic| rights.allow(Right::Monitor, &literal(&topic.name)));

@@ -2,10 +2,12 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use gossiper_net::{Address, InvalidAddress};
 
+use crate::memory;
 use crate::retention::RetentionArgs;
 
 #[derive(Args, Debug)]
@@ -16,8 +18,8 @@ Example, for two machines:
   gossiperd serve --name a --secret-file cluster.key --data /var/lib/gossiper
   gossiperd serve --name b --secret-file cluster.key --data /var/lib/gossiper --join 10.0.0.1:7000
 
-SIGHUP reads the secrets and the tokens again. Flags override variables. In a variable, put a space
-between several values.
+SIGHUP reloads the secrets, the tokens, and the TLS certificate. Flags override variables. In a
+variable, put a space between several values.
 
 The log goes to stderr. RUST_LOG=gossiper_net=debug shows more of it.")]
 pub(crate) struct ServeArgs {
@@ -64,9 +66,28 @@ pub(crate) struct ServeArgs {
     /// A file with a token that API clients must send; needed unless the API listens on loopback
     ///
     /// It may also list several tokens: a line `token SECRET` for each, followed by lines such as
-    /// `read orders.>` or `admin >`. The rights are read, write, admin, and monitor.
+    /// `read orders.>` or `admin >`. The permissions are read, write, admin, and monitor.
     #[arg(long, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
+
+    /// Serve the API over TLS, with this certificate and its intermediates (PEM)
+    #[arg(long, value_name = "FILE", requires = "tls_key")]
+    pub(crate) tls_cert: Option<PathBuf>,
+
+    /// The certificate's private key (PEM, without a passphrase)
+    #[arg(long, value_name = "FILE", requires = "tls_cert")]
+    pub(crate) tls_key: Option<PathBuf>,
+
+    /// How many bytes of memory all HTTP connections, requests, and responses may hold
+    ///
+    /// No token gets more than three quarters of what the others leave. Beyond that, its requests
+    /// wait or get 503.
+    #[arg(long, value_name = "N", value_parser = http_memory, default_value_t = memory::DEFAULT)]
+    pub(crate) http_memory: u64,
+
+    /// Close idle HTTP connections after this time; make it longer than a load balancer's
+    #[arg(long, value_name = "TIME", value_parser = idle_timeout, default_value = "30s")]
+    pub(crate) http_idle_timeout: Duration,
 
     #[command(flatten)]
     pub(crate) pages: PageArgs,
@@ -83,6 +104,17 @@ pub(crate) struct ServeArgs {
 pub(crate) enum LogFormat {
     Text,
     Json,
+}
+
+fn http_memory(text: &str) -> Result<u64, String> {
+    let bytes = text.parse().ok().filter(|&bytes| bytes >= memory::MINIMUM);
+    bytes.ok_or_else(|| format!("write a number of bytes, at least {}", memory::MINIMUM))
+}
+
+fn idle_timeout(text: &str) -> Result<Duration, &'static str> {
+    let time = humantime::parse_duration(text).ok();
+    let time = time.filter(|time| (1..=24 * 3_600).contains(&time.as_secs()));
+    time.ok_or("write a time from 1s to 24h, such as 75s")
 }
 
 fn address(text: &str) -> Result<Address, String> {
@@ -115,7 +147,7 @@ pub(crate) struct DevArgs {
 pub(crate) struct PageArgs {
     /// Let web pages from this origin use the API, such as `http://localhost:5173`; can be repeated
     ///
-    /// If the API has tokens, the pages need one, too. Otherwise, they get all rights.
+    /// If the API has tokens, the pages need one, too. Otherwise, they get all permissions.
     #[arg(long, value_name = "ORIGIN", value_parser = crate::origins::parse)]
     pub(crate) allow_origin: Vec<String>,
 }

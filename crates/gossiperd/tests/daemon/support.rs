@@ -137,7 +137,7 @@ impl Node {
             let (_, rest) = line.split_once(words).unwrap_or_else(|| panic!("{}", self.logged()));
             rest.split_whitespace().next().unwrap().to_owned()
         };
-        let (listens, serves) = (after("for nodes on "), after("serves http://"));
+        let (listens, serves) = (after("for nodes on "), after("://"));
         self.address = format!("{}@{listens}", self.name);
         // The others must find it again after a restart, and so must its clients.
         for (flag, address) in [("--listen", listens), ("--http", serves.clone())] {
@@ -272,6 +272,13 @@ impl Api {
         let (status, body) = self.call(&format!("GET {path}"), "").unwrap();
         assert_eq!(status, 200, "GET {path}: {body}");
         serde_json::from_str(&body).unwrap()
+    }
+
+    /// The value of a series such as `gossiper_http_errors_total{status="401"}`.
+    pub(crate) fn metric(&self, series: &str) -> f64 {
+        let (_, text) = self.call("GET /metrics", "").unwrap();
+        let value = text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
+        value.unwrap_or_else(|| panic!("no {series} in {text}")).parse().unwrap()
     }
 
     /// Publishes a message, which must work, and returns its id.

@@ -1,6 +1,9 @@
 //! Tokens with topics and rights.
 
-use crate::support::{Api, Cluster, TOKEN};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use crate::support::{Api, Cluster, TOKEN, wait_until};
 
 fn answer(api: &Api, token: &str, request: &str, body: &str) -> impl Iterator<Item = String> {
     let headers = format!("Authorization: Bearer {token}\r\nContent-Length: {}", body.len());
@@ -64,7 +67,7 @@ fn sighup_replaces_tokens_unless_the_file_is_bad() {
         ("", "the token is empty"),
         ("token private", "has only one line"),
         ("private\nother", "line 1: expected `token`"),
-        ("# nothing\ntoken private", "line 2: add a right"),
+        ("# nothing\ntoken private", "line 2: add a permission"),
         ("token private\nread a*", "whole part"),
         ("token private\nread a, b", "with spaces between"),
         ("token private\nread \\>", "single quotes"),
@@ -84,4 +87,67 @@ fn sighup_replaces_tokens_unless_the_file_is_bad() {
     assert!(events.next().is_none());
     node.api.expect(401, "GET /v1/members", "");
     assert_eq!(status(&node.api, "one read line", "DELETE /v1/topics/t", ""), 200);
+}
+
+#[test]
+fn a_file_with_only_comments_refuses_every_token() {
+    const COMMENT: &str = "# all tokens revoked";
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    cluster.write("token", COMMENT);
+    node.reload();
+    for _ in 0..2 {
+        for token in [TOKEN, COMMENT] {
+            assert_eq!(status(&node.api, token, "GET /v1/members", ""), 401);
+        }
+        node.start();
+    }
+    assert!(node.logged().contains("every token is refused"));
+}
+
+#[test]
+fn removing_a_token_ends_its_requests() {
+    let cluster = Cluster::new();
+    let admin = format!("token {TOKEN}\nadmin >\n");
+    cluster.write("token", &format!("{admin}token old\nwrite t"));
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    let mut waiting =
+        answer(&node.api, "old", "POST /v1/topics/t/messages?reach=2&timeout=1h", "x");
+    wait_until("the message is stored", || node.api.payloads("t") == ["x"]);
+    let mut upload = TcpStream::connect(&node.api.0).unwrap();
+    let head = "PUT /v1/topics/t/keys/k HTTP/1.1\r\nAuthorization: Bearer old\r\n\
+                Expect: 100-continue\r\nContent-Length: 4\r\n\r\n";
+    upload.write_all(head.as_bytes()).unwrap();
+    let mut lines = BufReader::new(upload.try_clone().unwrap()).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "HTTP/1.1 100 Continue");
+
+    cluster.write("token", &admin);
+    node.reload();
+    upload.write_all(b"late").unwrap();
+    assert_eq!(lines.nth(1).unwrap(), "HTTP/1.1 401 Unauthorized");
+    node.api.expect(404, "GET /v1/topics/t/keys/k", "");
+    // This one has taken effect, which a 401 would deny.
+    assert!(waiting.next().unwrap().contains("503"));
+}
+
+#[test]
+fn failed_reloads_and_wrong_tokens_show_in_the_metrics() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    let is_loaded =
+        |file| node.api.metric(&format!("gossiper_last_reload_successful{{file=\"{file}\"}}"));
+    assert_eq!(["secrets", "tokens"].map(is_loaded), [1.0, 1.0]);
+    for (text, expected) in [("token a\nwirte >", 0.0), (TOKEN, 1.0)] {
+        cluster.write("token", text);
+        node.reload();
+        assert_eq!(["secrets", "tokens"].map(is_loaded), [1.0, expected]);
+    }
+    let refused = || node.api.metric(r#"gossiper_http_errors_total{status="401"}"#);
+    assert_eq!(refused(), 0.0);
+    for _ in 0..3 {
+        assert_eq!(status(&node.api, "guess", "GET /v1/members", ""), 401);
+    }
+    assert_eq!(refused(), 3.0);
+    assert_eq!(node.logged().matches("wrong token").count(), 1);
+    assert!(!node.logged().contains("guess"));
 }

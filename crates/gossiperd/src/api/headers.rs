@@ -1,0 +1,77 @@
+//! Refuses requests whose headers ask for something that the node would silently not do.
+
+use axum::extract::Request;
+use axum::http::header::{CONTENT_TYPE, EXPECT, IF_MATCH, TRANSFER_ENCODING};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+
+use super::refusal::{Refusal, bad};
+
+/// Two different values of one of these would leave the choice to the node.
+const SINGLE: [&str; 4] =
+    ["Authorization", "Idempotency-Key", "Idempotency-Offset", "Last-Event-ID"];
+const NO_CONDITIONS: &str =
+    "there are no conditional writes (compare-and-set); the last writer wins";
+const NO_OVERRIDE: &str = "send the request with the method itself";
+/// Headers that would change what a write does, each with the reason why it can't.
+const NOT_ON_WRITES: [(&str, &str); 7] = [
+    ("If-Match", NO_CONDITIONS),
+    ("If-None-Match", NO_CONDITIONS),
+    ("If-Unmodified-Since", NO_CONDITIONS),
+    ("Content-Range", "send the whole body in one request"),
+    ("X-HTTP-Method", NO_OVERRIDE),
+    ("X-HTTP-Method-Override", NO_OVERRIDE),
+    ("X-Method-Override", NO_OVERRIDE),
+];
+
+pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
+    let headers = request.headers();
+    for name in SINGLE {
+        let mut values = headers.get_all(name).iter();
+        if values.next().is_some_and(|first| values.any(|other| other != first)) {
+            return Err(bad(format!("send only one {name} header")));
+        }
+    }
+    if list(headers, &EXPECT).iter().any(|it| it != "100-continue") {
+        let reason = "Expect: only 100-continue is supported";
+        return Err(Refusal(StatusCode::EXPECTATION_FAILED, reason.into()));
+    }
+    // hyper only decodes the last coding.
+    if list(headers, &TRANSFER_ENCODING).len() > 1 {
+        let reason = "Transfer-Encoding: only chunked is supported; use Content-Encoding: gzip";
+        return Err(Refusal(StatusCode::NOT_IMPLEMENTED, reason.into()));
+    }
+    if request.method().is_safe() {
+        if list(headers, &IF_MATCH).iter().any(|tag| tag != "*") {
+            let reason = "If-Match: responses have no ETag, so none can match";
+            return Err(Refusal(StatusCode::PRECONDITION_FAILED, reason.into()));
+        }
+        return Ok(());
+    }
+    let is_overridden = |value: &_| value != request.method().as_str();
+    for (name, reason) in NOT_ON_WRITES {
+        if headers.get(name).is_some_and(|value| reason != NO_OVERRIDE || is_overridden(value)) {
+            return Err(bad(format!("{name} isn't supported, and nothing was changed: {reason}")));
+        }
+    }
+    Ok(())
+}
+
+/// A batch is split at each byte 10. That would cut these types into meaningless pieces.
+pub(super) fn check_lines(headers: &HeaderMap) -> Result<(), Refusal> {
+    let kind = list(headers, &CONTENT_TYPE).concat().replace('"', "");
+    let reason = if kind.starts_with("multipart/") {
+        "send the lines themselves instead of a form, as `curl --data-binary @FILE` does"
+    } else if kind.contains("charset=utf-16") || kind.contains("charset=utf-32") {
+        "send the lines as UTF-8"
+    } else {
+        return Ok(());
+    };
+    Err(Refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("Content-Type: {reason}")))
+}
+
+/// The items of all headers with this name, in lower case (RFC 9110, section 5.6.1).
+pub(super) fn list(headers: &HeaderMap, name: &HeaderName) -> Vec<String> {
+    let items = headers.get_all(name).iter().flat_map(|it| it.as_bytes().split(|&it| it == b','));
+    let items = items.map(<[u8]>::trim_ascii).filter(|item| !item.is_empty());
+    items.take(16).map(|item| String::from_utf8_lossy(item).to_ascii_lowercase()).collect()
+}

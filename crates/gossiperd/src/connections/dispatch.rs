@@ -1,0 +1,86 @@
+//! What happens to every request and every response, whichever routes answer.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::HttpBody as _;
+use axum::extract::Request;
+use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, StatusCode, Version};
+use axum::response::{IntoResponse as _, Response};
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use tokio::time::timeout;
+
+use super::exchange::{Connection, Exchange};
+use super::{CROWDED, Shared};
+use crate::api::Refusal;
+use crate::memory::lock;
+use crate::origins::Origin;
+use crate::starting;
+
+/// The exchange begins before the future is polled, because hyper may first see the end of the input.
+pub(super) fn dispatch(
+    connection: &Arc<Connection>,
+    request: Request,
+    buffered: usize,
+) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+    let exchange = Exchange::begin(connection, &request, buffered);
+    Box::pin(respond(connection.clone(), exchange, request))
+}
+
+async fn respond(
+    connection: Arc<Connection>,
+    exchange: Result<Arc<Exchange>, Refusal>,
+    mut request: Request,
+) -> Result<Response, Infallible> {
+    let shared = &*connection.shared;
+    let is_http1 = request.version() < Version::HTTP_2;
+    let has_body = !request.body().is_end_stream();
+    // HTTP/2 has the host in the URL.
+    if let Some(Ok(host)) = request.uri().authority().map(|it| HeaderValue::from_str(it.as_str())) {
+        request.headers_mut().entry(HOST).or_insert(host);
+    }
+    let origin = Origin::check(&shared.settings.origins, &mut request);
+    // A node with too many clients must not look dead.
+    let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics");
+    let routed = async {
+        if let Some(preflight) = origin.preflight(&request) {
+            return Ok(preflight);
+        }
+        if connection.is_in_reserve && !is_probe {
+            return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()));
+        }
+        let exchange = exchange?;
+        request.extensions_mut().insert(exchange.clone());
+        exchange.finish(route(shared, request).await).await
+    };
+    let mut response = routed.await.into_response();
+    origin.allow(&mut response);
+
+    let (status, headers) = (response.status(), response.headers_mut());
+    headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if status == StatusCode::SERVICE_UNAVAILABLE {
+        headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
+    }
+    // hyper ends a connection if a body remains unread, but doesn't say so in the response.
+    if is_http1 && (connection.is_in_reserve || has_body && !status.is_success()) {
+        headers.insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    if status.as_u16() >= 400 {
+        *lock(&shared.counters.errors).entry(status.as_u16()).or_default() += 1;
+    }
+    Ok(response)
+}
+
+/// While the node starts, a request first waits a moment for it.
+async fn route(shared: &Shared, request: Request) -> Response {
+    if shared.routes.borrow().is_none() {
+        let mut routes = shared.routes.subscribe();
+        _ = timeout(starting::hold(request.uri().path()), routes.wait_for(Option::is_some)).await;
+    }
+    let routes = shared.routes.borrow().clone().unwrap_or_else(|| shared.starting.routes());
+    let Ok(response) = TowerToHyperService::new(routes).call(request).await;
+    response
+}

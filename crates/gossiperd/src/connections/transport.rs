@@ -1,0 +1,188 @@
+//! Speaks TLS, HTTP/1, and HTTP/2 on a connection, and limits how long its client may stay silent.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody as _};
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_rustls::server::TlsStream;
+
+use super::SILENCE_MAX;
+use super::dispatch::dispatch;
+use super::exchange::Connection;
+use super::socket::{BUFFER_MAX, Socket};
+use crate::tls::{H2, Tls};
+
+/// When the server stops, a new connection has this long to send its request. It is a guess.
+const LAST_CALL: Duration = Duration::from_millis(200);
+/// After its last response, a client may go on sending for this long, with pauses of up to
+/// `LINGER_SILENCE_MAX`. These are nginx's defaults.
+const LINGER_MAX: Duration = Duration::from_secs(30);
+const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Probes wait while the reserve is full, so connections in it allow only this short pause.
+const RESERVE_SILENCE_MAX: Duration = Duration::from_millis(200);
+
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 22;
+/// rustls buffers up to 64 KiB of a handshake, and later a record in each direction and `TLS_UNSENT`.
+const TLS_BYTES: usize = 72 << 10;
+const TLS_UNSENT: usize = 32 << 10;
+const PLAIN_HTTP: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\n\
+    connection: close\r\n\r\n{\"error\":\"this node serves HTTPS: begin its URL with https://\"}";
+
+/// h2 buffers a frame in each direction, and one list of headers.
+const H2_BYTES: usize = 2 * BUFFER_MAX;
+/// Go's default. RFC 9113 recommends at least 100.
+const H2_STREAMS: u32 = 250;
+/// How much of a body may arrive before the node reads it, and how much of all bodies together.
+const H2_STREAM_WINDOW: u32 = 256 << 10;
+const H2_WINDOW: u32 = 4 << 20;
+/// h2 takes another chunk of a response only while it has less than this. So a stalled stream holds two.
+const H2_UNSENT: usize = 16 << 10;
+
+pub(super) async fn serve(
+    mut stream: TcpStream,
+    connection: Arc<Connection>,
+    stopping: watch::Receiver<()>,
+) {
+    // An event must not wait until the previous one is acknowledged.
+    _ = stream.set_nodelay(true);
+    let served = async {
+        match &connection.shared.settings.tls {
+            // Plain connections shouldn't pay for the size of this future.
+            Some(tls) => Box::pin(serve_tls(&mut stream, tls, &connection, stopping)).await,
+            None => serve_http1(&mut stream, &connection, stopping).await,
+        }
+        let silence =
+            if connection.is_in_reserve { RESERVE_SILENCE_MAX } else { LINGER_SILENCE_MAX };
+        _ = timeout(LINGER_MAX, linger(&mut stream, silence)).await;
+    };
+    tokio::select! {
+        () = served => {}
+        () = connection.holder.evicted.notified() => connection.note_eviction(),
+    }
+}
+
+/// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,
+/// and a client that is still sending would get that error instead of its refusal (RFC 9112,
+/// section 9.6).
+async fn linger(stream: &mut TcpStream, silence_max: Duration) -> io::Result<()> {
+    stream.shutdown().await?;
+    let mut unread = vec![0; 16 << 10];
+    while timeout(silence_max, stream.read(&mut unread)).await?? > 0 {}
+    Ok(())
+}
+
+async fn serve_tls(
+    stream: &mut TcpStream,
+    tls: &Tls,
+    connection: &Arc<Connection>,
+    mut stopping: watch::Receiver<()>,
+) {
+    let accepted = tokio::select! {
+        accepted = timeout(SILENCE_MAX, handshake(stream, tls, connection)) => accepted,
+        _ = stopping.changed() => return,
+    };
+    match accepted.map_err(io::Error::from).flatten() {
+        Ok(stream) if stream.get_ref().1.alpn_protocol() == Some(H2) => {
+            serve_http2(stream, connection, stopping).await;
+        }
+        Ok(stream) => serve_http1(stream, connection, stopping).await,
+        Err(error) => tracing::debug!("a TLS handshake has failed: {error}"),
+    }
+}
+
+async fn handshake<'a>(
+    stream: &'a mut TcpStream,
+    tls: &Tls,
+    connection: &Connection,
+) -> io::Result<TlsStream<&'a mut TcpStream>> {
+    let mut first = [HANDSHAKE];
+    stream.peek(&mut first).await?;
+    if first != [HANDSHAKE] {
+        stream.write_all(PLAIN_HTTP.as_bytes()).await?;
+        return Err(io::Error::other("the client speaks plain HTTP"));
+    }
+    connection.grow(TLS_BYTES).await.map_err(|refusal| io::Error::other(refusal.1))?;
+    tls.acceptor().accept_with(stream, |session| session.set_buffer_limit(Some(TLS_UNSENT))).await
+}
+
+async fn serve_http1(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    connection: &Arc<Connection>,
+    mut stopping: watch::Receiver<()>,
+) {
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        dispatch(connection, request.map(Body::new), 0)
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new())
+        .header_read_timeout(connection.shared.settings.idle_timeout)
+        .max_buf_size(BUFFER_MAX);
+    let socket = TokioIo::new(Socket::new(stream, connection, true));
+    let mut served = pin!(http.serve_connection(socket, service));
+    tokio::select! {
+        biased;
+        _ = stopping.changed() => {}
+        _ = &mut served => return,
+    }
+    // hyper would close it at once.
+    if !connection.is_used() && timeout(LAST_CALL, &mut served).await.is_ok() {
+        return;
+    }
+    served.as_mut().graceful_shutdown();
+    if connection.is_used() {
+        _ = served.await;
+    }
+}
+
+async fn serve_http2(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    connection: &Arc<Connection>,
+    mut stopping: watch::Receiver<()>,
+) {
+    if connection.grow(H2_BYTES).await.is_err() {
+        return;
+    }
+    let service = service_fn(|request: hyper::Request<Incoming>| {
+        let length = request.body().size_hint().upper().unwrap_or(u64::MAX);
+        dispatch(connection, request.map(Body::new), length.min(H2_STREAM_WINDOW.into()) as usize)
+    });
+    let mut http = http2::Builder::new(TokioExecutor::new());
+    http.timer(TokioTimer::new())
+        .max_concurrent_streams(H2_STREAMS)
+        .max_header_list_size(BUFFER_MAX as u32)
+        .initial_stream_window_size(H2_STREAM_WINDOW)
+        .initial_connection_window_size(H2_WINDOW)
+        .max_send_buf_size(H2_UNSENT);
+    let socket = TokioIo::new(Socket::new(stream, connection, false));
+    let mut served = pin!(http.serve_connection(socket, service));
+    tokio::select! {
+        _ = stopping.changed() => {}
+        () = idle(connection, connection.shared.settings.idle_timeout) => {}
+        _ = &mut served => return,
+    }
+    served.as_mut().graceful_shutdown();
+    // hyper would wait without end for a client that doesn't acknowledge the shutdown.
+    tokio::select! {
+        () = idle(connection, 5 * LAST_CALL) => {}
+        _ = served => {}
+    }
+}
+
+/// Ends when the connection has had no request for at least `time`, and at most twice as long.
+async fn idle(connection: &Connection, time: Duration) {
+    sleep(time).await;
+    while !connection.is_idle_for(time) {
+        sleep(time).await;
+    }
+}

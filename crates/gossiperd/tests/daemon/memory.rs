@@ -1,0 +1,133 @@
+//! What clients can make a node hold, and that one token leaves room for the others.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
+
+use crate::support::{Api, Cluster, Node, PATIENCE, TOKEN, wait_until};
+
+const MIB: usize = 1 << 20;
+/// One token gets 54 MB of this for connections, and 18 MB each for uploads and responses.
+const LEAST: &[&str] = &["--http-memory", "120000000"];
+
+fn node(cluster: &Cluster, flags: &[&str]) -> Node {
+    cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken bad\nread >\nwrite mine"));
+    cluster.node("a", &[&["--token-file", &cluster.path("token")], flags].concat())
+}
+
+/// Sends the head of a request with the token `bad`.
+fn open(api: &Api, request: &str, headers: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(&api.0).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let head = format!("{request} HTTP/1.1\r\nAuthorization: Bearer bad\r\n{headers}\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    stream
+}
+
+fn status(stream: &TcpStream) -> String {
+    let mut line = String::new();
+    BufReader::with_capacity(64, stream).read_line(&mut line).unwrap();
+    line[9..12].into()
+}
+
+fn held(api: &Api, pool: &str) -> usize {
+    api.metric(&format!("gossiper_http_memory_bytes{{pool=\"{pool}\"}}")) as usize
+}
+
+fn wait_until_all_is_freed(api: &Api) {
+    wait_until("only the scrape is left", || {
+        api.metric("gossiper_http_connections") == 1.0
+            && held(api, "uploads") + held(api, "responses") == 0
+            && held(api, "connections") < 100_000
+    });
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_doomed_upload_holds_nothing() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    let resident = || node.api.metric("process_resident_memory_bytes") as usize;
+    let (before, body) = (resident(), vec![b'x'; 16 * MIB - 1]);
+    let length = format!("Content-Length: {}\r\n", 16 * MIB);
+    for (request, expected) in
+        [("POST /v1/topics/other/batch", "403"), ("POST /v1/topics/mine/messages", "413")]
+    {
+        let mut uploads = [(); 8].map(|()| open(&node.api, request, &length));
+        uploads.iter_mut().for_each(|upload| upload.write_all(&body).unwrap());
+        assert!(resident() < before + 48 * MIB, "from {before} to {} bytes", resident());
+        uploads[0].write_all(b"x").unwrap();
+        assert_eq!(status(&uploads[0]), expected);
+        let asking = open(&node.api, request, &format!("{length}Expect: 100-continue\r\n"));
+        assert_eq!(status(&asking), expected);
+    }
+}
+
+#[test]
+fn unfinished_uploads_leave_room_for_other_tokens_and_for_small_requests() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, LEAST);
+    let uploads = [(); 30].map(|()| {
+        let mut upload =
+            open(&node.api, "POST /v1/topics/mine/messages", &format!("Content-Length: {MIB}\r\n"));
+        upload.write_all(&[b'x'; 20_000]).unwrap();
+        upload
+    });
+    wait_until("the token has its share", || held(&node.api, "uploads") == 17 * MIB);
+    node.api.publish("t", &"x".repeat(MIB));
+    let mut small = open(&node.api, "POST /v1/topics/mine/messages", "Content-Length: 1\r\n");
+    small.write_all(b"x").unwrap();
+    assert_eq!(status(&small), "201");
+    assert!(held(&node.api, "uploads") <= 18_000_000);
+    drop((uploads, small));
+    wait_until_all_is_freed(&node.api);
+}
+
+#[test]
+fn streams_and_long_urls_leave_room_for_other_tokens() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, LEAST);
+    let request = format!("GET /v1/events?{}", format!("topic={}a&", "a.".repeat(100)).repeat(200));
+    let opened = (0..100).map(|_| open(&node.api, &request, ""));
+    let streams = Vec::from_iter(opened.take_while(|stream| status(stream) == "200"));
+    assert!((10..50).contains(&streams.len()), "{}", streams.len());
+    assert_eq!(node.api.metric("gossiper_http_memory_refusals_total"), 1.0);
+    assert!(node.logged().contains("raise --http-memory"));
+    let mut events = node.api.events("t", None).unwrap();
+    node.api.publish("t", "still works");
+    assert_eq!(events.next().unwrap().payload(), "still works");
+    drop((streams, events));
+    wait_until_all_is_freed(&node.api);
+}
+
+#[test]
+fn clients_that_read_nothing_lose_their_memory_to_those_that_do() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    // In JSON, each of these has 6 MiB, which is more than the kernel buffers.
+    for _ in 0..3 {
+        node.api.publish("t", &"\u{1}".repeat(MIB));
+    }
+    let mut slow = node.api.events("t", None).unwrap();
+    let requests = ["GET /v1/topics/t/messages", "GET /v1/topics/t/events?from=start"];
+    let stalled = Vec::from_iter(requests.repeat(10).iter().map(|it| open(&node.api, it, "")));
+    wait_until("a client is evicted", || {
+        assert!(held(&node.api, "responses") <= 120_000_000);
+        node.api.metric("gossiper_http_evictions_total") > 0.0
+    });
+    assert_eq!(node.api.payloads("t").len(), 1, "a page counts the bytes of its JSON");
+    drop(stalled);
+    // This one has read nothing either, but its token isn't the one that holds the memory.
+    assert_eq!(slow.by_ref().take(3).count(), 3);
+    drop(slow);
+    wait_until_all_is_freed(&node.api);
+}
+
+#[test]
+fn an_abandoned_request_frees_what_it_holds() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    let request = open(&node.api, "POST /v1/topics/mine/messages?reach=2&timeout=1h", "");
+    wait_until("the request waits for another node", || node.api.payloads("mine").len() == 1);
+    drop(request);
+    wait_until_all_is_freed(&node.api);
+}

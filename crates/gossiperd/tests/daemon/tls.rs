@@ -1,0 +1,149 @@
+//! The API over TLS, with certificates that openssl makes.
+
+use std::fs;
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use reqwest::{Certificate, Client, ClientBuilder, Version};
+
+use crate::skip;
+use crate::support::{Cluster, Node, PATIENCE, TOKEN, error_of};
+
+const DAY: u64 = 24 * 3_600;
+
+/// Writes `NAME.crt`, which signs itself, and `NAME.key`.
+fn certify(cluster: &Cluster, name: &str, key: &str, days: u64) {
+    let arguments = format!(
+        "req -x509 -nodes -subj /CN={name} -days {days} -newkey {key} -keyout {name}.key \
+         -out {name}.crt -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    );
+    let mut openssl = Command::new("openssl");
+    let output = openssl.args(arguments.split(' ')).current_dir(cluster.path("")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+fn install(cluster: &Cluster, certificate: &str, key: &str) {
+    for (from, to) in [(format!("{certificate}.crt"), "tls.crt"), (format!("{key}.key"), "tls.key")]
+    {
+        cluster.write(to, &fs::read_to_string(cluster.path(&from)).unwrap());
+    }
+}
+
+fn node(cluster: &Cluster, flags: &[&str]) -> Node {
+    let [certificate, key] = ["tls.crt", "tls.key"].map(|name| cluster.path(name));
+    cluster.node("a", &[&["--tls-cert", &certificate, "--tls-key", &key], flags].concat())
+}
+
+fn trusting(cluster: &Cluster, name: &str) -> ClientBuilder {
+    #[expect(deprecated, reason = "the daemon uses it as well")]
+    let provider = rustls::crypto::ring::default_provider();
+    _ = provider.install_default();
+    let root = Certificate::from_pem(&fs::read(cluster.path(&format!("{name}.crt"))).unwrap());
+    Client::builder().tls_certs_only([root.unwrap()]).no_proxy().timeout(PATIENCE)
+}
+
+async fn metric(client: &Client, url: &str, series: &str) -> u64 {
+    let response = client.get(format!("{url}/metrics")).bearer_auth(TOKEN).send().await.unwrap();
+    let text = response.text().await.unwrap();
+    text.lines().find_map(|line| line.strip_prefix(series)).unwrap().trim().parse().unwrap()
+}
+
+#[tokio::test]
+async fn one_connection_carries_many_streams_through_a_new_certificate() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "old", "rsa:2048", 10);
+    // Dates after 2049 have another format.
+    certify(&cluster, "new", "ec -pkeyopt ec_paramgen_curve:P-256", 20_000);
+    install(&cluster, "old", "old");
+    let node = node(&cluster, &["--token-file", &cluster.path("token")]);
+    let (url, old) =
+        (format!("https://{}", node.api.0), trusting(&cluster, "old").build().unwrap());
+    let mut streams = Vec::new();
+    for _ in 0..10 {
+        let request = old.get(format!("{url}/v1/topics/t/events")).bearer_auth(TOKEN);
+        streams.push(request.send().await.unwrap());
+    }
+    assert_eq!(streams[0].version(), Version::HTTP_2);
+    assert_eq!(metric(&old, &url, "gossiper_http_connections").await, 1);
+
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    for (key, is_loaded, days) in [("old", 0, 10), ("new", 1, 20_000)] {
+        install(&cluster, "new", key);
+        node.reload();
+        let series = r#"gossiper_last_reload_successful{file="certificate"}"#;
+        assert_eq!(metric(&old, &url, series).await, is_loaded);
+        let expiry = metric(&old, &url, "gossiper_tls_certificate_expiry_timestamp_seconds").await;
+        assert!(expiry.abs_diff(now + days * DAY) < DAY, "{expiry}");
+    }
+    assert!(node.logged().contains("keeping the old certificate"));
+
+    let (payload, publish) = ("x".repeat(1 << 20), format!("{url}/v1/topics/t/messages"));
+    let new = trusting(&cluster, "new").http1_only().build().unwrap();
+    for (client, payload) in [(&old, payload), (&new, "the end".into())] {
+        let response = client.post(&publish).bearer_auth(TOKEN).body(payload).send().await.unwrap();
+        assert_eq!(response.status(), 201);
+    }
+    let ends = streams.into_iter().map(|mut stream| async move {
+        let mut text = Vec::new();
+        while !text[text.len().saturating_sub(200)..].windows(7).any(|it| it == b"the end") {
+            text.extend(stream.chunk().await.unwrap().unwrap());
+        }
+        assert!(text.len() > 1 << 20);
+    });
+    futures_util::future::join_all(ends).await;
+    assert!(trusting(&cluster, "old").build().unwrap().get(&url).send().await.is_err());
+}
+
+#[tokio::test]
+async fn without_tokens_only_local_names_get_in_and_plain_http_gets_a_hint() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let mut node = node(&cluster, &["--http-idle-timeout", "1s"]);
+    let address: std::net::SocketAddr = node.api.0.parse().unwrap();
+    let client = trusting(&cluster, "tls").tls_danger_accept_invalid_hostnames(true);
+    let client = client.resolve("other.example", address).build().unwrap();
+    for (host, status) in [("127.0.0.1", 200), ("other.example", 403)] {
+        let url = format!("https://{host}:{}/v1/members", address.port());
+        let response = client.get(url).send().await.unwrap();
+        assert_eq!((response.version(), response.status().as_u16()), (Version::HTTP_2, status));
+    }
+    let url = format!("https://{address}");
+    let closed = async { while metric(&client, &url, "gossiper_http_connections").await > 1 {} };
+    tokio::time::timeout(PATIENCE, closed).await.expect("the idle connection is closed");
+    let error = node.api.expect(400, "GET /v1/members", "");
+    assert!(error["error"].as_str().unwrap().contains("https://"));
+    node.stop();
+}
+
+#[test]
+fn a_wrong_file_is_named() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    ["a", "b"].into_iter().for_each(|name| certify(&cluster, name, "ed25519", 1));
+    let text = fs::read_to_string(cluster.path("a.crt")).unwrap();
+    cluster.write("half.crt", &text[..text.len() / 2]);
+    cluster.write("locked.key", "-----BEGIN ENCRYPTED PRIVATE KEY-----\n");
+    for (certificate, key, says) in [
+        ("none.crt", "a.key", "none.crt: No such file"),
+        ("a.key", "a.crt", "a.key: it has no line `-----BEGIN CERTIFICATE"),
+        ("a.crt", "b.crt", "b.crt: it has no line `-----BEGIN PRIVATE KEY"),
+        ("half.crt", "a.key", "half.crt: a certificate in it is damaged"),
+        ("a.crt", "locked.key", "locked.key: the key has a passphrase"),
+        ("a.crt", "b.key", "b.key isn't the key of the first certificate"),
+    ] {
+        let [secret, certificate, key] =
+            ["cluster.key", certificate, key].map(|it| cluster.path(it));
+        let serve = ["serve", "--in-memory", "--secret-file", &secret];
+        let error =
+            error_of(&[&serve[..], &["--tls-cert", &certificate, "--tls-key", &key]].concat());
+        assert!(error.contains(says), "{error}");
+    }
+}
