@@ -172,6 +172,13 @@ impl Follower {
         }
     }
 
+    /// Whether it has read events that it hasn't yielded yet, or is reading some from the disk.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_read_ahead(&self) -> bool {
+        self.reading.is_loading || self.reading.cursor.has_ready()
+    }
+
     /// Where to go on with the next event, at this node.
     #[must_use]
     pub fn position(&self) -> Position {

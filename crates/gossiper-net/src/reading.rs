@@ -24,13 +24,23 @@ pub(crate) struct Reading {
     /// The topic of the last message.
     topic: Arc<str>,
     waiting: Option<Pin<Box<dyn Future<Output = io::Result<Next>> + Send>>>,
+    /// It is `waiting` for the disk, and not for news.
+    pub(crate) is_loading: bool,
     has_failed: bool,
 }
 
 impl Reading {
     pub(crate) fn new(log: Log, selection: Selection, begin: Begin, names: Names) -> Self {
         let cursor = Cursor::new(log.clone(), selection, begin);
-        Self { cursor, log, names, topic: Arc::default(), waiting: None, has_failed: false }
+        Self {
+            cursor,
+            log,
+            names,
+            topic: Arc::default(),
+            waiting: None,
+            is_loading: false,
+            has_failed: false,
+        }
     }
 
     /// Without `is_live`, this ends with the last message that the log has.
@@ -43,6 +53,7 @@ impl Reading {
             if let Some(waiting) = &mut self.waiting {
                 let next = ready!(waiting.as_mut().poll(context));
                 (self.waiting, self.has_failed) = (None, next.is_err());
+                self.is_loading = false;
                 self.cursor.loaded(next?);
             }
             match self.cursor.step() {
@@ -51,6 +62,7 @@ impl Reading {
                     let log = self.log.clone();
                     let load = in_background(move || log.load_all(found));
                     self.waiting = Some(Box::pin(async { load.await? }));
+                    self.is_loading = true;
                 }
                 Step::Load(found) => self.cursor.loaded(self.log.load_all(found)?),
                 Step::Wait(news) if is_live => {

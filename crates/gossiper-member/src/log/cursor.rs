@@ -165,7 +165,11 @@ impl Cursor {
                     return Step::Yield(Yield::Live);
                 }
                 Look::Closed => return Step::Closed,
-                Look::Nothing(news) => return Step::Wait(news),
+                Look::Nothing(news) => {
+                    // Thousands of subscribers may be waiting, each after a long history.
+                    self.ready.shrink_to(4);
+                    return Step::Wait(news);
+                }
             }
         }
     }
@@ -234,6 +238,11 @@ impl Cursor {
                 self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
             }
         }
+        !self.ready.is_empty()
+    }
+
+    /// Whether the next step yields something without reading the log.
+    pub fn has_ready(&self) -> bool {
         !self.ready.is_empty()
     }
 

@@ -26,8 +26,8 @@ const ID_MAX: usize = 120;
 /// A burst ends after this many events or bytes. Both are guesses.
 const BURST_EVENTS: usize = 256;
 const BURST_BYTES: usize = 64 << 10;
-/// A chunk ends after this many bytes.
-const CHUNK_BYTES: usize = 64 << 10;
+/// A chunk has all events that the follower has read at once, which are hardly ever this large.
+const CHUNK_BYTES: usize = 2 << 20;
 /// The most that building a chunk takes. Its last message can be six times as long in JSON.
 const CHUNK_MEMORY: usize = 10 << 20;
 
@@ -116,7 +116,8 @@ pub(super) async fn of_patterns(
 
 /// Turns a follower's updates into chunks of events.
 ///
-/// The follower is only polled while memory is reserved.
+/// The follower is only polled while memory is reserved, and a chunk takes along all that it has read.
+/// So a stream that waits, for messages or for its client, holds nothing but chunks.
 struct Events {
     follower: Follower,
     /// The client may be written for version 0.2, and take a new kind of event for a message.
@@ -148,6 +149,10 @@ impl Events {
         while !self.has_ended {
             let lease = self.exchange.reserve_events(CHUNK_MEMORY).await;
             let mut update = self.ready();
+            while update.is_none() && !self.has_ended && self.follower.has_read_ahead() {
+                self.wakeup.wait().await;
+                update = self.ready();
+            }
             let mut chunk = String::new();
             // A client that loses its connection before the first message also needs a position. But
             // it must not get a new one without learning that messages come again.
@@ -158,7 +163,7 @@ impl Events {
             }
             while let Some(first) = update {
                 self.burst(&mut chunk, first);
-                update = if chunk.len() < CHUNK_BYTES { self.ready() } else { None };
+                update = if chunk.len() < CHUNK_BYTES { self.read_ahead() } else { None };
             }
             if !chunk.is_empty() {
                 chunk.shrink_to_fit();
@@ -196,6 +201,11 @@ impl Events {
         }
     }
 
+    /// The next update, if the follower doesn't have to read the log for it.
+    fn read_ahead(&mut self) -> Option<Update> {
+        if self.follower.has_read_ahead() { self.ready() } else { None }
+    }
+
     /// Writes a block that only has an id.
     fn position(&self, chunk: &mut String, id: &str) {
         let kind = (self.audience == Audience::Library).then_some("position");
@@ -218,7 +228,7 @@ impl Events {
             if count == BURST_EVENTS || chunk.len() >= end {
                 break;
             }
-            let Some(next) = self.ready() else { break };
+            let Some(next) = self.read_ahead() else { break };
             update = next;
         }
         if is_long {
