@@ -2,7 +2,8 @@
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use iroh::endpoint::{
     BindOpts, Incoming, IncomingAddr, MtuDiscoveryConfig, PortmapperConfig, QuicTransportConfig,
@@ -19,6 +20,11 @@ pub(crate) const WINDOW: u32 = 4 << 20;
 
 /// The same, until a node has proved that it is a member.
 const GREETING_WINDOW: u32 = 64 << 10;
+
+/// How many handshakes a node begins per `HANDSHAKE_PERIOD` for addresses that may be forged. Both are
+/// guesses. Further peers must first prove their address, which takes them one round trip.
+const UNPROVEN_HANDSHAKES_MAX: u32 = 256;
+const HANDSHAKE_PERIOD: Duration = Duration::from_secs(10);
 
 /// How an [`addressee`] begins. It is part of the protocol.
 const ADDRESSEE: &[u8] = b"gossiper/to/";
@@ -73,6 +79,8 @@ pub(crate) fn transport() -> QuicTransportConfigBuilder {
         // A node needs a single stream. Outsiders could fill the buffers of others.
         .max_concurrent_bidi_streams(0_u8.into())
         .max_concurrent_uni_streams(1_u8.into())
+        // Nodes send no datagrams, and outsiders could fill their buffer, too.
+        .datagram_receive_buffer_size(None)
         .stream_receive_window(WINDOW.into())
         .receive_window(GREETING_WINDOW.into())
 }
@@ -81,6 +89,38 @@ pub(crate) fn transport() -> QuicTransportConfigBuilder {
 /// encrypted, so it has only the beginning of the key.
 pub(crate) fn addressee(id: EndpointId) -> Vec<u8> {
     [ADDRESSEE, &id.as_bytes()[..4]].concat()
+}
+
+/// Keeps packets with forged addresses from filling the memory with handshakes (RFC 9000, section 8.1.2).
+struct Handshakes {
+    unproven_max: u32,
+    period: Mutex<Period>,
+}
+
+struct Period {
+    since: Instant,
+    unproven: u32,
+}
+
+impl Handshakes {
+    fn new(unproven_max: u32) -> Self {
+        Self { unproven_max, period: Mutex::new(Period { since: Instant::now(), unproven: 0 }) }
+    }
+
+    fn admit(&self, is_proven: bool, now: Instant) -> IncomingFilterOutcome {
+        if is_proven {
+            return IncomingFilterOutcome::Accept;
+        }
+        let mut period = self.period.lock().unwrap_or_else(PoisonError::into_inner);
+        if now >= period.since + HANDSHAKE_PERIOD {
+            *period = Period { since: now, unproven: 0 };
+        }
+        if period.unproven == self.unproven_max {
+            return IncomingFilterOutcome::Retry;
+        }
+        period.unproven += 1;
+        IncomingFilterOutcome::Accept
+    }
 }
 
 impl Gossiper {
@@ -94,13 +134,14 @@ impl Gossiper {
     #[must_use]
     pub fn router(&self, endpoint: Endpoint) -> RouterBuilder {
         let (me, links) = (addressee(endpoint.id()), self.0.links.clone());
+        let handshakes = Handshakes::new(UNPROVEN_HANDSHAKES_MAX);
         let filter = move |incoming: &Incoming| {
             let names = incoming.decrypt().and_then(|packet| packet.alpns());
             let mut names = names.into_iter().flatten().map_while(Result::ok);
             let is_knock = |name: &[u8]| matches!(incoming.remote_addr(), IncomingAddr::Ip(from) if links.answer_knock(name, from));
             match names.any(|name| name.starts_with(ADDRESSEE) && name != me || is_knock(&name)) {
                 true => IncomingFilterOutcome::Ignore,
-                false => IncomingFilterOutcome::Accept,
+                false => handshakes.admit(incoming.remote_addr_validated(), Instant::now()),
             }
         };
         Router::builder(endpoint).incoming_filter(Arc::new(filter)).accept(ALPN, self.clone())
@@ -109,15 +150,13 @@ impl Gossiper {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use iroh::EndpointAddr;
     use tokio::time::timeout;
 
     use super::*;
 
     #[tokio::test]
-    async fn a_peer_gets_a_single_stream() {
+    async fn a_peer_gets_a_single_stream_and_no_datagrams() {
         let local = "127.0.0.1:0".parse().unwrap();
         let a = endpoint(SecretKey::from_bytes(&[1; 32]), local).await.unwrap();
         let b = endpoint(SecretKey::from_bytes(&[2; 32]), local).await.unwrap();
@@ -130,5 +169,35 @@ mod tests {
         let moment = Duration::from_millis(200);
         assert!(timeout(moment, connection.open_uni()).await.is_err());
         assert!(timeout(moment, connection.open_bi()).await.is_err());
+        assert_eq!(connection.max_datagram_size(), None);
+    }
+
+    #[test]
+    fn a_flood_of_handshakes_must_prove_its_addresses() {
+        use IncomingFilterOutcome::{Accept, Retry};
+        let (handshakes, now) = (Handshakes::new(2), Instant::now());
+        let outcomes = [false, true, false, false, true].map(|it| handshakes.admit(it, now));
+        assert_eq!(outcomes, [Accept, Accept, Accept, Retry, Accept]);
+        assert_eq!(handshakes.admit(false, now + HANDSHAKE_PERIOD), Accept);
+    }
+
+    #[tokio::test]
+    async fn a_peer_that_must_prove_its_address_still_connects() {
+        let local = "127.0.0.1:0".parse().unwrap();
+        let a = endpoint(SecretKey::from_bytes(&[1; 32]), local).await.unwrap();
+        let b = endpoint(SecretKey::from_bytes(&[2; 32]), local).await.unwrap();
+        a.set_alpns(vec![b"test".to_vec()]);
+        let address = EndpointAddr::new(a.id()).with_ip_addr(a.bound_sockets()[0]);
+        let accept = async {
+            loop {
+                let incoming = a.accept().await.unwrap();
+                if incoming.remote_addr_validated() {
+                    return incoming.await.unwrap();
+                }
+                incoming.retry().unwrap();
+            }
+        };
+        let (connection, accepted) = tokio::join!(b.connect(address, b"test"), accept);
+        assert_eq!([connection.unwrap().remote_id(), accepted.remote_id()], [a.id(), b.id()]);
     }
 }

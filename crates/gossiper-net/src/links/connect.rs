@@ -54,8 +54,8 @@ impl Links {
         Ok(())
     }
 
-    /// Takes in a connection that another node has dialed. It learns nothing, not even this node's
-    /// name, before it has proved that it belongs to the cluster.
+    /// Takes in a connection that another node has dialed. Before that node has proved that it belongs
+    /// to the cluster, it learns only this node's public key and, from iroh, the endpoint's IP addresses.
     pub(crate) async fn accept(&self, connection: Connection) {
         let accepted = async {
             let key = to_key(&connection.remote_id());
