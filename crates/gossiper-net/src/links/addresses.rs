@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossiper_member::links::{DIAL_TIMEOUT, Failure, IDLE_TIMEOUT, KEEP_ALIVE};
 use gossiper_member::members::{ADDRESSES_MAX, Key};
-use iroh::endpoint::ConnectOptions;
+use iroh::endpoint::{ConnectOptions, ConnectingError, ConnectionError, TransportErrorCode};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
@@ -56,9 +56,9 @@ impl Links {
             let error = match attempt.map_err(Error::from).flatten() {
                 Ok(()) => return Ok(()),
                 Err(Error::Refused(reason)) => return Err(Failure::Refused(reason)),
-                Err(Error::Io(error)) => error.to_string(),
+                Err(Error::Io(error)) => error,
             };
-            if error.contains("certificate") && !has_met_stranger {
+            if is_wrong_key(&error) && !has_met_stranger {
                 // The node may have its key from another secret.
                 let name = self.state().links.dialed_name(key);
                 let keys = name.iter().flat_map(|name| self.0.admission.keys_of(name));
@@ -77,7 +77,7 @@ impl Links {
                     (true, options.with_additional_alpns(vec![addressee(id)]));
                 errors.push("a node there has another name or another secret".to_owned());
             } else if lookups.is_empty() {
-                errors.extend((errors.is_empty() || !to.is_empty()).then_some(error));
+                errors.extend((errors.is_empty() || !to.is_empty()).then(|| error.to_string()));
                 return Err(Failure::Other(errors.join("; ")));
             }
             if self.state().links.is_connected(key) {
@@ -126,6 +126,19 @@ impl Links {
             return Err(format!("listen on [::] to reach {host}, which has another IP version"));
         }
         Ok(found)
+    }
+}
+
+/// Whether a handshake has failed because the node that answered has another key.
+fn is_wrong_key(error: &io::Error) -> bool {
+    // TLS's alerts bad_certificate, certificate_unknown, and unknown_ca (RFC 8446, section 6).
+    let alerts = [42, 46, 48].map(TransportErrorCode::crypto);
+    match error.get_ref().and_then(|error| error.downcast_ref()) {
+        Some(ConnectingError::ConnectionError {
+            source: ConnectionError::TransportError(error),
+            ..
+        }) => alerts.contains(&error.code),
+        _ => false,
     }
 }
 
