@@ -79,7 +79,12 @@ async fn join(
         .admit(Admission::secrets(secrets))
         .advertise(args.advertise.iter().map(|host| host.trim().to_owned()));
     let builder = args.retention.apply(builder);
-    let (gossiper, router) = start(builder, args.data.clone(), endpoint, http).await?;
+    let started = start(builder, args.data.clone(), endpoint, http).await;
+    let (gossiper, router) =
+        started.map_err(|error| match args.data.as_deref().and_then(system::read_only_hint) {
+            Some(hint) => format!("{error}; {hint}").into(),
+            None => error,
+        })?;
     args.join.iter().for_each(|address| note_mix_up(args, &address.to_string()));
     gossiper.join(args.join.clone())?;
     note_small_buffers();

@@ -3,11 +3,13 @@
 use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _, Write};
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{env, mem};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::StatVfsMountFlags;
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -117,6 +119,17 @@ impl Write for Line<'_> {
 
 pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// Says what to do if a data folder is read-only. systemd's `ProtectSystem=strict` makes nearly all so.
+pub(crate) fn read_only_hint(folder: &Path) -> Option<String> {
+    let volume = folder.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
+    volume.f_flag.contains(StatVfsMountFlags::RDONLY).then(|| {
+        format!(
+            "under systemd, create the folder and add ReadWritePaths={} to the unit",
+            folder.display()
+        )
+    })
 }
 
 pub(crate) fn files_max() -> u64 {
