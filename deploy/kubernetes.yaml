@@ -50,7 +50,8 @@ spec:
       labels: {app: gossiperd}
     spec:
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 10
+      # Five seconds for preStop, and five for the node.
+      terminationGracePeriodSeconds: 15
       securityContext:
         runAsNonRoot: true
         fsGroup: 65532
@@ -83,8 +84,13 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 5
+          lifecycle:
+            # The Service sends clients here until it has noticed that the pod is terminating.
+            preStop:
+              exec: {command: [sleep, "5"]}
           resources:
-            requests: {cpu: 100m, memory: 512Mi}
+            # Clients can take up to --http-memory, 600 MB by default, besides the node's own.
+            requests: {cpu: 100m, memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
