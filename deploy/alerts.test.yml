@@ -15,6 +15,12 @@ tests:
       - {series: 'process_open_fds{job="gossiperd"}', values: 1x90}
       - {series: 'process_max_fds{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_build_info{version="1"}', values: 1x90}
+      - {series: 'process_start_time_seconds{job="gossiperd"}', values: 0x70 1x20}
+      - {series: 'gossiper_last_reload_successful{file="tokens"}', values: 1x90}
+      - {series: 'gossiper_http_errors_total{status="401"}', values: 0+1x90}
+      - {series: 'gossiper_http_memory_refusals_total{job="gossiperd"}', values: 0x90}
+      - {series: 'gossiper_http_evictions_total{job="gossiperd"}', values: 0x90}
+      - {series: 'gossiper_tls_certificate_expiry_timestamp_seconds{job="gossiperd"}', values: 7776000x90}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
@@ -35,7 +41,13 @@ tests:
       - {series: 'process_max_fds{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_build_info{version="1"}', values: 1x90}
       - {series: 'gossiper_build_info{version="2"}', values: 1x90}
+      - {series: 'process_start_time_seconds{job="gossiperd"}', values: 0+1x90}
+      - {series: 'gossiper_last_reload_successful{file="tokens"}', values: 0x90}
+      - {series: 'gossiper_http_errors_total{status="401"}', values: 0+9x90}
+      - {series: 'gossiper_http_memory_refusals_total{job="gossiperd"}', values: 0x90}
+      - {series: 'gossiper_http_evictions_total{job="gossiperd"}', values: 0+1x90}
+      - {series: 'gossiper_tls_certificate_expiry_timestamp_seconds{job="gossiperd"}', values: 864000x90}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{}', value: 10}]
+        exp_samples: [{labels: '{}', value: 15}]

@@ -1,4 +1,4 @@
-# docs/daemon/operations.md says what to do about each alert. Use one job per cluster.
+# docs/daemon/metrics.md says what to do about each alert. Use one job per cluster.
 groups:
   - name: gossiperd
     rules:
@@ -31,7 +31,7 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: A member has been away for five minutes.
+          summary: A member has been unreachable for five minutes.
       - alert: GossiperSplit
         expr: gossiper_members < on (job) group_left count by (job) (gossiper_members)
         for: 10m
@@ -49,7 +49,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: A reader has over 10,000 unconfirmed messages.
+          summary: A reader has over 10,000 unacknowledged messages.
       - alert: GossiperDescriptorsLow
         expr: process_open_fds{job="gossiperd"} / process_max_fds > 0.7
         for: 5m
@@ -62,3 +62,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Nodes have run different versions for an hour.
+      - alert: GossiperRestarting
+        expr: changes(process_start_time_seconds{job="gossiperd"}[30m]) > 3
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: The node has restarted more than three times in 30 minutes.
+      - alert: GossiperReloadFailed
+        expr: gossiper_last_reload_successful == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The node still uses its old {{ $labels.file }}, because a reload has failed.
+      - alert: GossiperRequestsDenied
+        expr: sum by (job, instance) (increase(gossiper_http_errors_total{status=~"401|403"}[10m])) > 20
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 20 requests in ten minutes had a wrong token, or lacked a permission.
+      - alert: GossiperHttpMemoryFull
+        expr: increase(gossiper_http_memory_refusals_total[10m]) + increase(gossiper_http_evictions_total[10m]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations:
+          summary: The node has refused or disconnected clients for lack of memory.
+      - alert: GossiperCertificateExpiring
+        expr: gossiper_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The API's certificate expires within 14 days.

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use axum::Router;
 use tokio::net::{TcpListener, TcpSocket};
@@ -64,6 +64,7 @@ pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) memory: Memory,
     pub(crate) counters: Counters,
+    pub(crate) started: SystemTime,
     /// Answers until there are `routes`.
     starting: Starting,
     routes: watch::Sender<Option<Router>>,
@@ -114,6 +115,7 @@ impl Server {
             memory: Memory::new(settings.memory),
             settings,
             counters: Counters::default(),
+            started: SystemTime::now(),
             starting: Starting::default(),
             routes: watch::Sender::new(None),
             memory_warning: Warning::default(),

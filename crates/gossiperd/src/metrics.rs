@@ -2,7 +2,7 @@
 
 mod server;
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -85,13 +85,21 @@ impl Metrics {
         if let Some(Ok(kibibytes)) = memory.map(str::parse::<u64>) {
             self.gauge("process_resident_memory_bytes", "Resident memory.", kibibytes << 10);
         }
+        if let Some(seconds) = cpu_seconds() {
+            self.figure(
+                "counter",
+                "process_cpu_seconds_total",
+                "User and system CPU time.",
+                seconds,
+            );
+        }
     }
 
     fn gauge(&mut self, name: &str, help: &str, value: u64) {
         self.figure("gauge", name, help, value);
     }
 
-    fn figure(&mut self, kind: &str, name: &str, help: &str, value: u64) {
+    fn figure(&mut self, kind: &str, name: &str, help: &str, value: impl Display) {
         _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}");
     }
 
@@ -119,6 +127,15 @@ impl Metrics {
             _ = writeln!(self.0, "{name}{{{label}=\"{text}\"}} {value}");
         }
     }
+}
+
+/// See proc_pid_stat(5). The program's name comes before the fields, and may have spaces.
+fn cpu_seconds() -> Option<f64> {
+    const TICKS_PER_SECOND: f64 = 100.0;
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    let user_and_system = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    let ticks: Option<f64> = user_and_system.map(|ticks| ticks.parse::<f64>().ok()).sum();
+    Some(ticks? / TICKS_PER_SECOND)
 }
 
 fn file_bytes(folder: &Path) -> u64 {

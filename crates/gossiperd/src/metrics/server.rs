@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::UNIX_EPOCH;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::Metrics;
 use crate::connections::Shared;
@@ -14,6 +14,9 @@ const WATCHED_STATUSES: [u16; 4] = [401, 403, 503, 507];
 
 impl Metrics {
     pub(crate) fn server(&mut self, server: &Shared, lifecycle: &Lifecycle) {
+        let help = "When the process started, as Unix time.";
+        self.gauge("process_start_time_seconds", help, unix_time(server.started));
+
         let counters = &server.counters;
         let help = "Open HTTP connections.";
         self.gauge("gossiper_http_connections", help, counters.connections.load(Relaxed));
@@ -43,9 +46,13 @@ impl Metrics {
         self.gauges("gossiper_last_reload_successful", help, "file", reloads);
 
         if let Some(tls) = &server.settings.tls {
-            let expiry = tls.expiry().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+            let expiry = unix_time(tls.expiry());
             let help = "When the API's certificate expires, as Unix time.";
             self.gauge("gossiper_tls_certificate_expiry_timestamp_seconds", help, expiry);
         }
     }
+}
+
+fn unix_time(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }

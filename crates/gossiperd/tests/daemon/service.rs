@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::net::UdpSocket;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
@@ -26,7 +27,7 @@ fn a_service_needs_no_flags_and_reports_its_state() {
     let expect = |state: &str| {
         wait_until(state, || {
             let mut got = [0; 100];
-            manager.recv(&mut got).is_ok_and(|len| got[..len] == *state.as_bytes())
+            manager.recv(&mut got).is_ok_and(|len| got[..len].starts_with(state.as_bytes()))
         })
     };
     let mut command = Command::new(GOSSIPERD);
@@ -51,12 +52,37 @@ fn a_service_needs_no_flags_and_reports_its_state() {
     api.wait_for_members(3);
     assert_eq!(api.get("/v1/members")["me"], rustix::system::uname().nodename().to_str().unwrap());
     let pid = Pid::from_child(&process.0);
+    fs::rename(cluster.path("cluster.key"), cluster.path("moved")).unwrap();
+    kill_process(pid, Signal::HUP).unwrap();
+    expect("STATUS=keeping the old secrets");
     assert_eq!(terminate(&mut process, pid), Some(0));
     expect("STOPPING=1");
     for line in fs::read_to_string(cluster.path("log")).unwrap().lines() {
         assert!(line.parse::<Value>().unwrap()["message"].is_string());
     }
     assert!(stdout(&["serve", "--help"], "").concat().contains("GOSSIPERD_DATA"));
+}
+
+#[test]
+fn the_journal_gets_warnings_with_their_priority_whatever_rust_log_adds() {
+    let cluster = Cluster::new();
+    for filter in ["gossiper_net=debug", ""] {
+        let log = File::create(cluster.path("log")).unwrap();
+        let file = log.metadata().unwrap();
+        let mut command = Command::new(GOSSIPERD);
+        command.args(["serve", "--in-memory", "--retain-count=0", "--secret-file"]);
+        command
+            .arg(cluster.path("cluster.key"))
+            .args(["--listen=127.0.0.1:0", "--http=127.0.0.1:0"]);
+        command
+            .env("RUST_LOG", filter)
+            .env("JOURNAL_STREAM", format!("{}:{}", file.dev(), file.ino()));
+        let _process = Process(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
+        wait_until("the warning is logged", || {
+            let log = fs::read_to_string(cluster.path("log")).unwrap();
+            log.lines().any(|line| line.starts_with("<4>") && line.contains("--retain limit is 0"))
+        });
+    }
 }
 
 #[test]
@@ -145,6 +171,8 @@ fn the_alerts_and_the_dashboard_use_metrics_that_exist() {
     );
     let words = files.split(|it: char| !it.is_alphanumeric() && it != '_');
     for name in words.filter(|it| it.starts_with("gossiper_") || it.starts_with("process_")) {
-        assert!(metrics.contains(&format!("# TYPE {name} ")), "{name}");
+        // tls.rs has a node with a certificate.
+        let is_tls = name == "gossiper_tls_certificate_expiry_timestamp_seconds";
+        assert!(is_tls || metrics.contains(&format!("# TYPE {name} ")), "{name}");
     }
 }
