@@ -20,6 +20,7 @@ mod origins;
 mod page;
 mod positions;
 mod proxy;
+mod reference;
 mod restart;
 mod search;
 mod service;
