@@ -59,7 +59,7 @@ impl Settings {
     }
 }
 
-/// What all connections of a server share.
+/// The state that all connections of a server share.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) memory: Memory,

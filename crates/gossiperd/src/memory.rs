@@ -4,7 +4,7 @@
 //! the client's token. One rule keeps a token from starving the others: an account gets at most three
 //! quarters of what the other accounts leave.
 //!
-//! A lease whose end depends on the client is *evictable*. As long as nobody waits for memory, such a
+//! A lease whose end depends on the client is *evictable*. While no request waits for memory, such a
 //! client may be as slow as it likes. Otherwise, it loses its connection.
 
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ impl Memory {
     }
 }
 
-/// Who pays for a lease.
+/// The payer of a lease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Account {
     /// Clients that haven't been admitted, and probes.
@@ -68,7 +68,7 @@ pub(crate) enum Account {
     Token([u8; 8]),
 }
 
-/// What a pool needs of a connection to evict it.
+/// The part of a connection that a pool needs to evict it.
 pub(crate) struct Holder {
     pub(crate) evicted: Notify,
     /// When the kernel last took bytes for the client.

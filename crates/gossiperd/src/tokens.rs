@@ -103,7 +103,7 @@ pub(crate) struct Tokens {
     rights: HashMap<blake3::Hash, Arc<Rights>>,
     /// The file has one line, which looks as if it was left over from a list.
     pub(crate) is_fragment: bool,
-    /// What is valid, but hardly what its author meant.
+    /// Lines that are valid, but probably mistakes.
     warnings: Vec<String>,
 }
 

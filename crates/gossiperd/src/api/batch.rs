@@ -20,7 +20,7 @@ use super::upload::{BODY_MAX, Payload};
 
 /// This keeps the answer below 500 kB.
 const LINES_MAX: usize = 10_000;
-/// What a line takes besides its payload: a receipt, and its id in the response.
+/// The memory of a line besides its payload: a receipt, and its id in the response.
 const LINE_BYTES: usize = 400;
 /// The internal topic with the hash of each batch that has an idempotency key.
 const BATCHES: &str = "\0batches";

@@ -26,7 +26,7 @@ const HOLDERS_TIMEOUT: Duration = Duration::from_millis(500);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long `/readyz` waits for a node that is catching up. Kubernetes gives a probe one second.
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
-/// What a stream of members keeps of each: about two copies of its name and addresses.
+/// A stream of members keeps about two copies of each member's name and addresses.
 const MEMBER_BYTES: usize = 1 << 10;
 
 fn member_json(member: &MemberStatus) -> Value {

@@ -29,7 +29,7 @@ pub(crate) const HEADERS: [(&str, &str); 3] = [
     ("x-accel-buffering", "no"),
 ];
 
-/// Who reads a stream. That matters for heartbeats, and for blocks that only carry a position.
+/// The kind of client. It matters for heartbeats, and for blocks that only carry a position.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     /// A library, which asks for `text/event-stream`. Some take a block without a name for an empty

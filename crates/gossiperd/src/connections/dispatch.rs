@@ -1,4 +1,4 @@
-//! What happens to every request and every response, whichever routes answer.
+//! The steps that every request and every response takes, whichever routes answer.
 
 use std::convert::Infallible;
 use std::sync::Arc;

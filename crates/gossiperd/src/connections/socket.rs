@@ -25,7 +25,7 @@ pub(super) struct Socket<'a, S> {
     is_http1: bool,
     /// The bytes that were read since the last write.
     unanswered: usize,
-    /// What the connection pays for the growth of the read buffer, which never shrinks.
+    /// The bytes that are leased for the growth of the read buffer, which never shrinks.
     charged: usize,
     half_closed: Option<Pin<Box<Sleep>>>,
 }
