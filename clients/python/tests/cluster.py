@@ -4,6 +4,7 @@ import os
 import random
 import shutil
 import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -14,13 +15,15 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+import pytest
 
 from gossiper.sync import Gossiper
 
 CLIENTS = Path(__file__).parents[2]
 GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
 # The system doesn't hand out these ports, so they stay free while a node restarts.
-PORTS = iter(random.sample(range(12_000, 16_000), 4_000))
+FIRST_PORT = int(os.environ.get("FIRST_PORT", 12_000))
+PORTS = iter(random.sample(range(FIRST_PORT, FIRST_PORT + 1_000), 1_000))
 http = httpx.Client(timeout=None, trust_env=False)
 
 
@@ -42,9 +45,20 @@ def wait_until(condition: Callable[[], object]) -> None:
         time.sleep(0.02)
 
 
+def needs_new_daemon() -> None:
+    """Skips a test in the run against the oldest daemon."""
+    if os.environ.get("GOSSIPERD_OLDEST") == GOSSIPERD:
+        pytest.skip("the oldest daemon lacks this")
+
+
 class Server:
-    def __init__(self, address: str, command: list[str]) -> None:
-        self.address, self.url, self._command = address, f"http://{address}", command
+    def __init__(self, address: str, command: list[str], ca: Path | None = None) -> None:
+        self.address, self._command = address, command
+        self.url = f"{'https' if ca else 'http'}://{address}"
+        self._http = http
+        if ca:
+            context = ssl.create_default_context(cafile=ca)
+            self._http = httpx.Client(timeout=None, trust_env=False, verify=context)
 
     def start(self) -> None:
         self.process = subprocess.Popen(self._command)
@@ -57,7 +71,7 @@ class Server:
     def _answers(self) -> bool:
         assert self.process.poll() is None, f"{self._command} has ended"
         with suppress(httpx.TransportError):
-            return http.get(f"{self.url}/v1/members").status_code != 503
+            return self._http.get(f"{self.url}/v1/members").status_code != 503
         return False
 
 
@@ -67,13 +81,22 @@ class Cluster(ExitStack):
         self.folder = folder
         subprocess.run([GOSSIPERD, "secret", folder / "secret"], check=True)
 
-    def node(self, *flags: str) -> Server:
+    def node(self, *flags: str, ca: Path | None = None) -> Server:
         """Without `--join`, the node is cut off from all others."""
         address = free_address()
         name = "n" + address.partition(":")[2]
         command = [GOSSIPERD, "serve", "--name", name, "--listen", address, "--http", address]
         command += [f"--secret-file={self.folder}/secret", f"--data={self.folder}/{name}", *flags]
-        return self._start(address, command)
+        return self._start(address, command, ca)
+
+    def make_certificates(self) -> None:
+        subprocess.run([CLIENTS / "certificates.sh", self.folder], check=True)
+
+    def tls_node(self) -> Server:
+        needs_new_daemon()
+        self.make_certificates()
+        flags = [f"--tls-cert={self.folder}/node.pem", f"--tls-key={self.folder}/node.key"]
+        return self.node(*flags, ca=self.folder / "ca.pem")
 
     def nodes(self, count: int) -> list[Server]:
         nodes: list[Server] = []
@@ -111,8 +134,8 @@ class Cluster(ExitStack):
         urls = [it if isinstance(it, str) else it.url for it in servers]
         return self.enter_context(Gossiper(urls, **{"timeout": 60, "retry_for": 120, **options}))
 
-    def _start(self, address: str, command: list[str]) -> Server:
-        server = Server(address, command)
+    def _start(self, address: str, command: list[str], ca: Path | None = None) -> Server:
+        server = Server(address, command, ca)
         self.callback(server.kill)
         server.start()
         return server

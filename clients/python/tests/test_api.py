@@ -5,6 +5,7 @@ import re
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler
 from typing import Any
 
@@ -13,25 +14,33 @@ from cluster import CLIENTS, Cluster, http, wait_until
 
 from gossiper import Change, Gossiper, GossiperError, RefusedError
 
+README = (CLIENTS / "python/README.md").read_text()
 
-def test_the_examples_in_the_readme_run_and_have_correct_types(cluster: Cluster) -> None:
-    nodes = cluster.nodes(2)
-    readme = (CLIENTS / "python/README.md").read_text()
-    readme = re.sub(r"http://127.0.0.1:808(\d)", lambda it: nodes[int(it[1])].url, readme)
+
+def write_examples(folder, readme):
     for number, code in enumerate(re.findall(r"```python\n(.*?)```", readme, re.DOTALL)):
-        path = cluster.folder / f"example{number}.py"
-        path.write_text(code)
-        output = subprocess.check_output(
-            [sys.executable, path], stderr=subprocess.STDOUT, text=True
-        )
-        assert output.splitlines() == re.findall(r"print.*  # (.*)", code)
-    examples = list(cluster.folder.glob("*.py"))
+        (folder / f"example{number}.py").write_text(code)
+    examples = sorted(folder.glob("example*.py"))
     assert examples
-    subprocess.run([sys.executable, "-m", "mypy", "--strict", *examples], check=True)
+    return examples
+
+
+def test_the_examples_in_the_readme_run(cluster):
+    nodes = cluster.nodes(2)
+    readme = re.sub(r"http://127.0.0.1:808(\d)", lambda it: nodes[int(it[1])].url, README)
+    for path in write_examples(cluster.folder, readme):
+        command = [sys.executable, path]
+        output = subprocess.check_output(command, stderr=subprocess.STDOUT, text=True)
+        assert output.splitlines() == re.findall(r"print.*  # (.*)", path.read_text())
+
+
+def test_the_examples_in_the_readme_have_correct_types(tmp_path):
+    command = [sys.executable, "-m", "mypy", "--strict", *write_examples(tmp_path, README)]
+    subprocess.run(command, check=True)
 
 
 def test_names_and_payloads_arrive_unchanged(cluster: Cluster) -> None:
-    topic = cluster.client(cluster.node()).topic("a/b ü+%?.*.\\.>")
+    topic = cluster.client(cluster.node()).topic("a/b ü+%20%?.*.\\.>")
     payloads = [b"", b"\xff\0", "\ufeffa\u2028b\r".encode(), b"x" * 2**20]
     ids = [topic.publish(payload).id for payload in payloads] + topic.publish_batch(payloads).ids
     assert [it.payload for it in topic.history()] == payloads * 2
@@ -189,7 +198,42 @@ def test_a_password_in_a_url_stays_secret(
         Gossiper(url, token="abc")
 
 
-def test_a_local_node_needs_no_proxy(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("http_proxy", cluster.fake(lambda it: it.send_error(403)))
-    monkeypatch.setenv("no_proxy", "")
-    assert cluster.client(cluster.node()).members()
+def test_ttl_is_another_name_for_lifetime(cluster):
+    node = cluster.node()
+    topic = cluster.client(node).topic("t")
+    topic.set("a", "v", ttl=60)
+    topic.set("b", "v", lifetime=70)
+    messages = http.get(f"{node.url}/v1/topics/t/messages").json()["messages"]
+    assert [it["lifetime_ms"] for it in messages] == [60_000, 70_000]
+
+
+def test_wrong_options_fail_before_anything_is_stored(cluster):
+    gossiper = cluster.client(cluster.node())
+    topic = gossiper.topic("t")
+    for options in [{"ttl": "30s"}, {"ttl": timedelta(1)}, {"ttl": 1, "lifetime": 1}, {"ex": 1}]:
+        with pytest.raises(TypeError, match=next(iter(options))):
+            topic.set("k", "v", **options)
+    for ttl in [-1, float("inf")]:
+        with pytest.raises(ValueError, match="ttl must be"):
+            topic.set("k", "v", ttl=ttl)
+    with pytest.raises(TypeError, match="position"):
+        topic.messages(since=0)
+    with pytest.raises(ValueError, match="don't fit"):
+        next(gossiper.messages(*["ü" * 100] * 200))
+    for options in [{"timeout": None}, {"retry_for": "5"}, {"token": b"abc"}]:
+        with pytest.raises(TypeError, match=next(iter(options))):
+            Gossiper("http://127.0.0.1:1", **options)
+    assert list(topic.history()) == []
+
+
+@pytest.mark.parametrize("body", [b"{}", b"[]", b"null", b"{"])
+def test_another_service_s_json_is_no_success(cluster, body):
+    def answer(request):
+        request.rfile.read(int(request.headers.get("content-length", 0)))
+        request.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n" + body)
+
+    gossiper = cluster.client(cluster.fake(answer))
+    topic = gossiper.topic("t")
+    for call in [gossiper.members, topic.entries, lambda: topic.publish("x")]:
+        with pytest.raises(GossiperError, match="like a node"):
+            call()

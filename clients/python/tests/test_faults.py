@@ -11,6 +11,7 @@ import pytest
 from cluster import Cluster
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
+from gossiper._cursors import Event, LatestCursor
 from gossiper._seen import WINDOW
 from gossiper.sync import Subscription
 
@@ -183,3 +184,31 @@ def test_a_login_page_is_no_success(cluster: Cluster) -> None:
     page = b"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n"
     with pytest.raises(GossiperError, match="like a node"):
         cluster.client(cluster.fake(lambda it: it.wfile.write(page))).remove_reader("r")
+
+
+def reply(request, status, body, kind="application/json"):
+    request.rfile.read(int(request.headers.get("content-length", 0)))
+    request.wfile.write(f"HTTP/1.0 {status} -\r\nContent-Type: {kind}\r\n\r\n{body}".encode())
+
+
+def test_a_lack_of_space_is_not_retried_at_another_node(cluster):
+    full = cluster.fake(lambda it: reply(it, 507, '{"error":"no space"}'))
+    topic = cluster.client(full, cluster.node()).topic("t")
+    for call in [lambda: topic.set("k", "v"), lambda: next(topic.messages(reader="r"))]:
+        with pytest.raises(RefusedError, match=r"no space \(HTTP 507\)"):
+            call()
+
+
+def test_a_damaged_key_never_looks_absent(cluster, caplog):
+    page = '{"keys":[{"key":"k","damaged":true,"error":"bad checksum"}],"more":false}'
+    damaged, healthy = cluster.fake(lambda it: reply(it, 200, page)), cluster.node()
+    with pytest.raises(UnavailableError, match="'k' is damaged: bad checksum"):
+        cluster.client(damaged, retry_for=0).topic("t").entries()
+    cluster.client(healthy).topic("t").set("k", "v")
+    assert cluster.client(damaged, healthy).topic("t").entries() == [Change("t", "k", b"v")]
+
+    cursor, key = LatestCursor(["t"]), {"topic": "t", "key": "k"}
+    cursor.handle(Event("1", "message", {**key, "payload": "v"}))
+    cursor.begin()
+    assert cursor.handle(Event("2", "truncated", key)) + cursor.handle(Event("3", "live", {})) == []
+    assert "'k' of 't' is damaged" in caplog.text

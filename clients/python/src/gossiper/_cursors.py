@@ -2,8 +2,8 @@
 
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from ._errors import log
 from ._models import Change, Message, message_of, payload_of
-from ._nodes import log
 from ._seen import Seen
 
 T = TypeVar("T")
@@ -38,6 +38,8 @@ class MessageCursor:
     needs_current_node = False
 
     def __init__(self, patterns: list[str], since: str, reader: str | None = None) -> None:
+        if not isinstance(since, str):
+            raise TypeError(f'since is "now", "start", or a position, but got {since!r}')
         if since == "latest":
             raise ValueError("use latest() to follow the newest values")
         self.patterns = patterns
@@ -91,6 +93,10 @@ class LatestCursor:
                 return self._change(event.data["topic"], event.data["key"], payload_of(event.data))
             case "removed":
                 return self._change(event.data["topic"], event.data["key"], None)
+            case "truncated" if "key" in event.data:
+                topic, key = event.data["topic"], event.data["key"]
+                self._missing.discard((topic, key))
+                log.warning("the key %r of %r is damaged, and waits for a repair", key, topic)
             case "restarted":
                 self._missing = set(self._values)
             case "live":

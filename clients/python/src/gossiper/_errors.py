@@ -1,4 +1,8 @@
-"""The errors of the client."""
+"""The errors of the client, and its logger."""
+
+import logging
+
+log = logging.getLogger("gossiper")
 
 
 class GossiperError(Exception):

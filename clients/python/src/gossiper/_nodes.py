@@ -1,30 +1,27 @@
 """Sends requests to one node until it fails, and then to the next."""
 
 import asyncio
-import logging
 import random
-import re
 import ssl
 import time
-from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
-from typing import Any
-from urllib.parse import quote
+from typing import Any, TypeVar
+from urllib.parse import urlencode
 
 import httpx
 
-from ._errors import GossiperError, RefusedError, UnavailableError
+from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._pools import Pools
+from ._routes import Routes
 
-log = logging.getLogger("gossiper")
+T = TypeVar("T")
 
 EVENTS = "text/event-stream"
-# Further requests wait for their turn. Streams don't count. The number is a guess.
-REQUESTS_MAX = 16
 # The first and the longest pause between attempts, in seconds. Both are guesses.
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
-# A proxy from the environment would look for these on its own machine, and see the token.
-DIRECT = {"all://localhost": None, "all://127.0.0.1": None, "all://[::1]": None}
+# The topic has used up its space. Another node would accept the write only to replicate it back.
+INSUFFICIENT_STORAGE = 507
 
 
 class NotCaughtUpError(GossiperError):
@@ -42,22 +39,8 @@ class Request:
     """The type of the answer, or `None` if it has no content."""
     wait: float = 0
     """How long the node may hold its answer back on purpose."""
-
-
-def segment(name: str) -> str:
-    if not isinstance(name, str):
-        raise TypeError(f"a name or key must be str, but got {type(name).__name__}")
-    if name in ("", ".", ".."):
-        raise ValueError(f"{name!r} can't be the name of a topic, key, or reader")
-    return quote(name, safe="")
-
-
-def header(what: str, value: str) -> bytes:
-    if not isinstance(value, str):
-        raise TypeError(f"{what} must be str, but got {type(value).__name__}")
-    if not value or not value.isprintable() or value != value.strip():
-        raise ValueError(f"{what} must be printable, not empty, and without spaces around it")
-    return value.encode()
+    check: Callable[[httpx.Response], None] = lambda _: None
+    """Raises `UnavailableError` if another node may have a better answer."""
 
 
 async def pause(failures: int) -> None:
@@ -65,34 +48,42 @@ async def pause(failures: int) -> None:
     await asyncio.sleep(random.uniform(longest / 2, longest))
 
 
+async def cancel(task: asyncio.Task[Any]) -> None:
+    """Repeats the cancellation, because it can get lost in httpx just as a connection opens."""
+    task.add_done_callback(lambda it: it.cancelled() or it.exception())
+    while task.cancel():
+        await asyncio.wait([task], timeout=0.1)
+
+
+async def _within(seconds: float, work: Coroutine[Any, Any, T]) -> T:
+    """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape."""
+    task = asyncio.create_task(work)
+    try:
+        await asyncio.wait([task], timeout=seconds)
+        if not task.done():
+            raise TimeoutError
+        return task.result()
+    finally:
+        await cancel(task)
+
+
 class Nodes:
+    """The nodes in the order in which to try them. Loops in several threads may share it."""
+
     def __init__(
         self,
-        urls: Sequence[str],
-        token: str | None,
+        routes: Routes,
+        max_requests: int,
         timeout: float,
         retry_for: float,
         idle_timeout: float,
-        verify: ssl.SSLContext | bool,
     ) -> None:
-        self._logins = dict(map(_split_login, urls))
-        self._urls = list(self._logins)
-        if not self._urls:
-            raise ValueError("expected at least one URL")
         self.timeout, self.retry_for, self.idle_timeout = timeout, retry_for, idle_timeout
-        self._turns = asyncio.Semaphore(REQUESTS_MAX)
-        headers = {}
-        if token is not None:
-            if any(self._logins.values()):
-                raise ValueError("use a token or a password in the URL, not both")
-            headers[b"Authorization"] = b"Bearer " + header("a token", token.strip())
-        self.http = httpx.AsyncClient(
-            headers=headers,
-            verify=verify,
-            timeout=None,
-            limits=httpx.Limits(max_connections=None),
-            mounts=DIRECT,
-        )
+        self.pools = Pools(routes, max_requests)
+        self._routes = routes
+        self._urls = list(routes.logins)
+        self._failures: dict[str, str] = {}
+        """Why each node has failed, since the last answer of any node."""
 
     @property
     def current(self) -> str:
@@ -103,44 +94,46 @@ class Nodes:
         return len(self._urls)
 
     def avoid(self, url: str) -> None:
-        self._urls.remove(url)
-        self._urls.append(url)
+        self._urls = [*(other for other in self._urls if other != url), url]
 
-    def check_open(self) -> None:
-        if self.http.is_closed:
-            raise GossiperError("the client is closed")
-
-    @asynccontextmanager
-    async def attempt(self, url: str, seconds: float) -> AsyncIterator[None]:
+    async def attempt(
+        self, url: str, seconds: float, work: Callable[[], Coroutine[Any, Any, T]]
+    ) -> T:
         """Limits the time of some I/O, and moves on to the next node if it fails."""
-        self.check_open()
+        self.pools.check_open()
         try:
-            async with asyncio.timeout(seconds):
-                yield
+            result = await _within(seconds, work())
         except (httpx.RequestError, OSError, UnavailableError) as error:
             self.avoid(url)
-            late = isinstance(error, TimeoutError)
-            reason = f"no answer for {seconds:g} s" if late else str(error) or "connection lost"
-            raise UnavailableError(f"{url}: {reason}") from error
+            failure = f"{self._routes.describe(url)}: {_describe(error, seconds)}"
+            self._failures[url] = failure
+            raise UnavailableError(failure) from error
+        self._failures.clear()
+        return result
 
     async def send(self, url: str, request: Request) -> httpx.Response:
         """Makes one attempt. The caller must close an event stream."""
-        built = self.http.build_request(
-            request.method,
-            url + request.path,
-            params=request.query,
-            content=request.body,
-            headers=request.headers,
+        http = (await self.pools.current()).http[url]
+        # With `params`, httpx 0.27.0 would send the name `a%20b` as `a b`.
+        query = f"?{urlencode(request.query, doseq=True)}" if request.query else ""
+        try:
+            target = httpx.URL(url + request.path + query)
+        except httpx.InvalidURL as error:
+            raise ValueError(f"the names or patterns don't fit into a URL: {error}") from None
+        built = http.build_request(
+            request.method, target, content=request.body, headers=request.headers
         )
-        async with self.attempt(url, self.timeout + request.wait):
-            response = await self.http.send(
-                built, auth=self._logins[url], stream=request.expects == EVENTS
+
+        async def exchange() -> httpx.Response:
+            response = await http.send(
+                built, auth=self._routes.logins[url], stream=request.expects == EVENTS
             )
             kind = response.headers.get("content-type", "")
             fits = (
                 kind.startswith(request.expects) if request.expects else response.status_code == 204
             )
             if response.is_success and fits:
+                request.check(response)
                 return response
             await response.aread()
             reason = _reason_of(response)
@@ -149,36 +142,61 @@ class Nodes:
                 self.avoid(url)
             elif reason == "the node hasn't caught up yet":
                 raise NotCaughtUpError(reason)
-            raise _error_of(url, response, reason)
+            raise _error_of(self._routes.describe(url), response, reason)
+
+        return await self.attempt(url, self.timeout + request.wait, exchange)
 
     async def request(
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
     ) -> httpx.Response:
         """Retries until the time is up, and at least until there was one attempt per node."""
-        end = time.monotonic() + (self.retry_for if retry_for is None else retry_for)
+        start = time.monotonic()
+        end = start + (self.retry_for if retry_for is None else retry_for)
+        pool = await self.pools.current()
+        turns = pool.slow_turns if request.wait else pool.turns
         failures = 0
+        untrusted = set()
         while True:
-            try:
-                async with self._turns:
-                    return await self.send(self.current, request)
-            except UnavailableError as error:
-                failures += 1
-                if not retry or (failures >= self.count and time.monotonic() >= end):
-                    raise
-                log.info("%s; retrying", error)
+            must_wait = turns.locked()
+            async with turns:
+                if must_wait and time.monotonic() >= max(end, start + self.timeout):
+                    self._check_outage()
+                url = self.current
+                try:
+                    return await self.send(url, request)
+                except UnavailableError as error:
+                    failures += 1
+                    if is_untrusted(error):
+                        untrusted.add(url)
+                    is_late = failures >= self.count and time.monotonic() >= end
+                    if not retry or is_late or len(untrusted) == self.count:
+                        raise
+                    log.info("%s; retrying", error)
             await pause(failures)
 
+    def _check_outage(self) -> None:
+        """While all nodes hang, a long queue would otherwise take one timeout per turn."""
+        failures = list(self._failures.values())
+        if len(failures) == self.count:
+            raise UnavailableError(failures[-1])
 
-def _split_login(text: str) -> tuple[str, tuple[str, str] | None]:
-    """Checks a URL, and takes the user and password out, so that logs don't show them."""
-    with suppress(httpx.InvalidURL):
-        url = httpx.URL(text)
-        has_address = url.host and 0 <= (url.port or 0) < 2**16
-        if url.scheme in ("http", "https") and has_address and set(text).isdisjoint("?#, "):
-            login = (url.username, url.password) if url.userinfo else None
-            return str(url.copy_with(userinfo=b"")).rstrip("/"), login
-    shown = re.sub(r"//.*@", "//", text)
-    raise ValueError(f"expected a URL such as http://127.0.0.1:8080, but got {shown!r}")
+
+def is_untrusted(error: BaseException | None) -> bool:
+    """Whether a node's certificate was rejected. Retrying that node won't help."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
+def _describe(error: Exception, seconds: float) -> str:
+    if isinstance(error, TimeoutError):
+        return f"no answer for {seconds:g} s"
+    reason = str(error) or "connection lost"
+    if is_untrusted(error) and ("issuer" in reason or "signed certificate" in reason):
+        return f"{reason}; for a private CA, pass ca_file"
+    if "WRONG_VERSION_NUMBER" in reason or "RECORD_LAYER_FAILURE" in reason:
+        return f"{reason}; if the node has no --tls-cert, write http://"
+    return reason
 
 
 def _reason_of(response: httpx.Response) -> str | None:
@@ -194,6 +212,6 @@ def _error_of(url: str, response: httpx.Response, reason: str | None) -> Gossipe
         return GossiperError(f"{url} redirects to {response.headers['location']}")
     if not response.is_error:
         return GossiperError(f"{url} doesn't answer like a node")
-    if status >= 500 or status in (408, 429):
+    if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
         return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
     return RefusedError(reason or f"{url}: {response.reason_phrase}", status)

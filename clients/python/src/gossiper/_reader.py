@@ -1,45 +1,116 @@
-"""Confirms the messages that a reader has handled."""
+"""Acknowledges the messages that a reader has handled."""
 
+import asyncio
 import json
 import time
+from collections import OrderedDict
+from collections.abc import Iterable
 
-from ._cursors import MessageCursor
-from ._errors import GossiperError, RefusedError
-from ._nodes import EVENTS, Nodes, Request, log, segment
+from ._arguments import segment
+from ._cursors import MessageCursor, Progress
+from ._errors import GossiperError, RefusedError, log
+from ._nodes import EVENTS, Nodes, Request
 
-# Seconds between confirmations while messages are waiting. It is a guess.
+# Seconds between acknowledgements while messages are waiting. It is a guess.
 INTERVAL = 1.0
 # Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 RETRY_FOR = 1.0
+# Ten of the largest batches. This bounds the memory of a program that never acknowledges.
+UNHANDLED_MAX = 100_000
+# Stands for all messages beyond that limit. No message has this id.
+OVERFLOW = ""
 
 
 class Reader:
-    def __init__(self, nodes: Nodes, name: str, cursor: MessageCursor) -> None:
+    """Tracks which delivered messages are unhandled, and stores the position before the first.
+
+    The cluster keeps one position per reader, but the application may finish messages in any order.
+    The position therefore never passes a message that is unhandled.
+    """
+
+    def __init__(
+        self, nodes: Nodes, name: str, cursor: MessageCursor, auto_confirm: bool | None
+    ) -> None:
         self._nodes, self._name, self._cursor = nodes, name, cursor
         self._path = f"/v1/readers/{segment(name)}"
-        self._handled = cursor.progress
+        self._auto_confirm = auto_confirm
+        """`None` means yes, unless the application turns out to read ahead."""
+        self._unhandled: OrderedDict[str, Progress] = OrderedDict()
+        """The progress before each message, by id, in the order of delivery."""
+        self._before_event = cursor.progress
         self._confirmed = 0
         self._last_attempt = time.monotonic()
+        self._sending = asyncio.Lock()
+        self._next_round: asyncio.Task[None] | None = None
 
     @property
     def is_due(self) -> bool:
         return time.monotonic() - self._last_attempt >= INTERVAL
 
-    def mark_handled(self) -> None:
-        self._handled = self._cursor.progress
+    @property
+    def unhandled(self) -> set[str]:
+        return set(self._unhandled)
+
+    def track(self, ids: Iterable[str]) -> None:
+        """Call this after each event that the cursor handles, with the messages to deliver."""
+        for id in ids:
+            if len(self._unhandled) < UNHANDLED_MAX:
+                self._unhandled[id] = self._before_event
+            elif OVERFLOW not in self._unhandled:
+                self._unhandled[OVERFLOW] = self._before_event
+                log.warning(
+                    "the reader %s has over %d unacknowledged messages: "
+                    "only confirm() without arguments acknowledges the further ones",
+                    self._name,
+                    UNHANDLED_MAX,
+                )
+        self._before_event = self._cursor.progress
+
+    def mark_handled(self, ids: Iterable[str]) -> None:
+        for id in ids:
+            self._unhandled.pop(id, None)
+
+    def on_next(self) -> None:
+        """The application asks for more, which usually means that it has handled everything."""
+        if self._auto_confirm is None or self._auto_confirm:
+            self._unhandled.clear()
+
+    def on_read_ahead(self, cause: str) -> None:
+        """Redelivery is within a reader's guarantee, and losing a message is not."""
+        if self._auto_confirm is None:
+            self._auto_confirm = False
+            log.warning(
+                "%s, so the reader %s no longer acknowledges automatically: pass "
+                "auto_confirm=False, and call confirm(message) after handling each message",
+                cause,
+                self._name,
+            )
 
     async def try_confirm(self) -> None:
-        """After a failure that may pass, the confirmation stays pending."""
+        """After a failure that may pass, the acknowledgement stays pending."""
         try:
-            await self.confirm(retry_for=RETRY_FOR)
+            await self._send(RETRY_FOR)
         except GossiperError as error:
             if isinstance(error, RefusedError) and error.status != 404:
                 raise
             log.warning("can't confirm for the reader %s: %s", self._name, error)
         self._last_attempt = time.monotonic()
 
-    async def confirm(self, retry_for: float | None = None) -> None:
-        count, exact, portable = self._handled
+    async def confirm(self) -> None:
+        """Each acknowledgement is a write to the cluster, so concurrent calls share one."""
+        if self._next_round is None:
+            self._next_round = asyncio.create_task(self._send_round())
+            # All callers may be cancelled, and then nobody else looks at the error.
+            self._next_round.add_done_callback(lambda it: it.cancelled() or it.exception())
+        await asyncio.shield(self._next_round)
+
+    async def _send_round(self) -> None:
+        async with self._sending:
+            self._next_round = None
+            await self._send(None)
+
+    async def _send(self, retry_for: float | None) -> None:
+        count, exact, portable = next(iter(self._unhandled.values()), self._before_event)
         if count <= self._confirmed:
             return
         try:

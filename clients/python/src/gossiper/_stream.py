@@ -8,8 +8,8 @@ from typing import Any
 import httpx
 
 from ._cursors import Cursor, Event
-from ._errors import GossiperError, RefusedError, UnavailableError
-from ._nodes import EVENTS, Nodes, NotCaughtUpError, Request, log, pause
+from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._nodes import EVENTS, Nodes, NotCaughtUpError, Request, is_untrusted, pause
 
 # A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
 CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
@@ -53,6 +53,7 @@ class Stream:
         self._caught_up: str | None = None
         self._failures = 0
         self._failing_since = 0.0
+        self._untrusted: set[str] = set()
 
     async def read(self) -> list[Event]:
         """Returns the next events, or none for a heartbeat. The cursor must be up to date."""
@@ -60,11 +61,12 @@ class Stream:
             url = self._connection.url if self._connection else self._nodes.current
             try:
                 self._connection = self._connection or await self._connect(url)
-                async with self._nodes.attempt(url, self._nodes.idle_timeout):
-                    events = await self._connection.read()
+                events = await self._nodes.attempt(
+                    url, self._nodes.idle_timeout, self._connection.read
+                )
             except GossiperError as error:
                 await self.close()
-                self._nodes.check_open()
+                self._nodes.pools.check_open()
                 self._fail(url, error)
                 await pause(self._failures)
                 continue
@@ -101,6 +103,11 @@ class Stream:
             if not self.has_begun or (isinstance(error, RefusedError) and error.status != 404):
                 raise error
             self._nodes.avoid(url)
+        # Once a stream has worked, it waits for an operator to renew the certificate.
+        if is_untrusted(error) and not self.has_begun:
+            self._untrusted.add(url)
+            if len(self._untrusted) == self._nodes.count:
+                raise error
         if self._failures == 0:
             self._failing_since = time.monotonic()
             log.warning("%s; reconnecting", error)

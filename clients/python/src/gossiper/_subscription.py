@@ -7,8 +7,10 @@ from collections.abc import AsyncIterator
 from typing import Any, Generic, Self, TypeVar
 
 from ._cursors import Cursor, Event
-from ._errors import GossiperError, RefusedError
-from ._nodes import Nodes, log
+from ._errors import GossiperError, RefusedError, log
+from ._models import Message
+from ._nodes import Nodes, cancel
+from ._pools import Home, Pool
 from ._reader import Reader
 from ._stream import Stream
 
@@ -16,27 +18,34 @@ T = TypeVar("T")
 
 
 class Subscription(Generic[T]):
-    """Iterate over it with `async for`. To connect before the loop, use `async with`."""
+    """Iterate over it with `async for`. To connect before the loop, use `async with`.
+
+    It stays with the event loop and the process that first use it.
+    """
 
     def __init__(
         self,
         nodes: Nodes,
-        active: set["Subscription[Any]"],
         cursor: Cursor[T],
         *,
         reader: Reader | None = None,
         is_history: bool = False,
     ) -> None:
-        self._active, self._cursor, self._reader = active, cursor, reader
+        self._nodes, self._cursor, self._reader = nodes, cursor, reader
         self._stream = Stream(nodes, cursor, nodes.retry_for if is_history else math.inf)
         self._is_history = is_history
         self._is_entered = False
         self._events: deque[Event] = deque()
         self._items: deque[T] = deque()
+        self._home: Home | None = None
+        self._pool: Pool | None = None
+        self._callers: set[asyncio.Task[Any] | None] = set()
+        """The tasks that are waiting for an item."""
         self._io: asyncio.Task[None] | None = None
         self._closing: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
+        self._check_home()
         self._is_entered = True
         try:
             while not (self._stream.has_begun or self._closing):
@@ -69,36 +78,72 @@ class Subscription(Generic[T]):
                 raise GossiperError("the subscription has ended")
             return item
 
-    async def confirm(self) -> None:
-        """Confirms all messages that a reader has delivered, including the current one."""
+    async def confirm(self, *messages: Message) -> None:
+        """Acknowledges these messages of a reader, or without arguments all that it has delivered.
+
+        The order doesn't matter. The reader resumes at its first unacknowledged message.
+        """
         if self._reader is None:
             raise GossiperError("only a subscription with a reader can confirm")
-        self._reader.mark_handled()
+        if not all(isinstance(it, Message) for it in messages):
+            raise TypeError("pass messages as separate arguments, as in confirm(*batch)")
+        self._check_home()
+        ids = {it.id for it in messages} or self._reader.unhandled - self._undelivered()
+        self._reader.mark_handled(ids)
         await self._reader.confirm()
 
     async def aclose(self) -> None:
         """Ends the subscription, also if another task is waiting for it."""
-        self._closing = self._closing or asyncio.create_task(self._close())
-        await asyncio.shield(self._closing)
+        self._home = self._home or Home.current()
+        await self._home.close(self._close_once, self._nodes.timeout)
+
+    def _check_home(self) -> None:
+        home = Home.current()
+        self._home = self._home or home
+        if self._home.pid != home.pid:
+            raise GossiperError("the subscription began before a fork: subscribe in each process")
+        if self._home != home:
+            raise GossiperError("the subscription belongs to another event loop: subscribe again")
+
+    def _undelivered(self) -> set[str]:
+        return {it.id for it in self._items if isinstance(it, Message)}
+
+    def _put_back(self, item: T | None) -> None:
+        """Takes back an item whose caller was interrupted before it got it."""
+        if item is not None:
+            self._items.appendleft(item)
 
     async def _next(self) -> T | None:
-        while not self._closing:
-            if self._items:
-                return self._items.popleft()
+        self._check_home()
+        if self._reader and any(task and not task.cancelling() for task in self._callers):
+            self._reader.on_read_ahead("several tasks or threads wait for the next message")
+        caller = asyncio.current_task()
+        self._callers.add(caller)
+        try:
+            while not self._closing:
+                if self._items:
+                    return self._items.popleft()
+                await self._advance()
+            return None
+        finally:
+            self._callers.discard(caller)
+
+    async def _advance(self) -> None:
+        if self._reader:
+            self._reader.on_next()
+        if self._io or not self._events or (self._reader and self._reader.is_due):
+            await self._wait()
+        elif (event := self._events.popleft()).kind == "live" and self._is_history:
+            await self.aclose()
+        else:
+            self._items.extend(self._cursor.handle(event))
             if self._reader:
-                # The application asks for more, so it has handled everything so far.
-                self._reader.mark_handled()
-            if self._io or not self._events or (self._reader and self._reader.is_due):
-                await self._wait()
-            elif (event := self._events.popleft()).kind == "live" and self._is_history:
-                await self.aclose()
-            else:
-                self._items.extend(self._cursor.handle(event))
-        return None
+                self._reader.track(self._undelivered())
 
     async def _wait(self) -> None:
         """I/O has its own task, so that cancelling the caller doesn't break the connection."""
-        self._active.add(self)
+        self._pool = await self._nodes.pools.current()
+        self._pool.subscriptions.add(self)
         io = self._io = self._io or asyncio.create_task(self._confirm_and_read())
         await asyncio.wait([io])
         if self._io is io:
@@ -113,15 +158,19 @@ class Subscription(Generic[T]):
         if not self._events:
             self._events.extend(await self._stream.read())
 
+    async def _close_once(self) -> None:
+        self._closing = self._closing or asyncio.create_task(self._close())
+        await asyncio.shield(self._closing)
+
     async def _close(self) -> None:
         try:
-            # Repeat the cancellation, because it can get lost in httpx just as a connection opens.
-            while self._io and self._io.cancel():
-                await asyncio.wait([self._io], timeout=0.1)
+            if self._io:
+                await cancel(self._io)
             await self._stream.close()
             if self._reader:
                 await self._reader.try_confirm()
         except RefusedError as error:
             log.warning("can't confirm the last messages: %s", error)
         finally:
-            self._active.discard(self)
+            if self._pool:
+                self._pool.subscriptions.discard(self)

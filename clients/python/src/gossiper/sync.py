@@ -1,18 +1,23 @@
-"""The client without `async`. Threads can share it."""
+"""The client without `async`. Threads, greenlets, and forked processes can share it."""
 
+import os
 import ssl
+import sys
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import update_wrapper
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import _client, _subscription
 from ._loop import Loop
-from ._models import BatchReceipt
+from ._models import BatchReceipt, Message
 
 __all__ = ["Gossiper", "Subscription", "Topic"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+# Their `map` functions take items faster than their workers handle them.
+_WORKER_POOLS = ("concurrent.futures.", "multiprocessing.pool", "gevent.pool")
 
 
 class Subscription(Generic[T]):
@@ -29,6 +34,11 @@ class Subscription(Generic[T]):
         self.close()
 
     def __iter__(self) -> Iterator[T]:
+        caller = sys._getframe().f_back
+        module = caller.f_globals.get("__name__", "") if caller else ""
+        del caller
+        if self._inner._reader and module.startswith(_WORKER_POOLS):
+            self._inner._reader.on_read_ahead("a pool of workers reads ahead")
         try:
             while (item := next(self, None)) is not None:
                 yield item
@@ -37,18 +47,22 @@ class Subscription(Generic[T]):
                 self.close()
 
     def __next__(self) -> T:
-        item = None if self._inner._closing else self._loop.run(self._inner._next)
+        inner = self._inner
+        item = None if inner._closing else self._loop.run(inner._next, undo=inner._put_back)
         if item is None:
             raise StopIteration
         return item
 
     def receive(self, timeout: float | None = None) -> T:
         """Returns the next item, or raises `TimeoutError`. A timeout loses nothing."""
-        return self._loop.run(lambda: self._inner.receive(timeout))
+        return self._loop.run(lambda: self._inner.receive(timeout), undo=self._inner._put_back)
 
-    def confirm(self) -> None:
-        """Confirms all messages that a reader has delivered, including the current one."""
-        self._loop.run(self._inner.confirm)
+    def confirm(self, *messages: Message) -> None:
+        """Acknowledges these messages of a reader, or without arguments all that it has delivered.
+
+        The order doesn't matter. The reader resumes at its first unacknowledged message.
+        """
+        self._loop.run(lambda: self._inner.confirm(*messages))
 
     def close(self) -> None:
         """Ends the subscription, also if another thread is waiting for it."""
@@ -122,6 +136,9 @@ class Gossiper:
         retry_for: float = 30,
         idle_timeout: float = 35,
         verify: ssl.SSLContext | bool = True,
+        ca_file: str | os.PathLike[str] | None = None,
+        trust_env: bool = True,
+        max_requests: int = 16,
     ) -> None:
         self._loop = Loop()
         self._inner = _client.Gossiper(
@@ -131,6 +148,9 @@ class Gossiper:
             retry_for=retry_for,
             idle_timeout=idle_timeout,
             verify=verify,
+            ca_file=ca_file,
+            trust_env=trust_env,
+            max_requests=max_requests,
         )
 
     def __enter__(self) -> Self:
@@ -142,7 +162,8 @@ class Gossiper:
     def close(self) -> None:
         """Ends all subscriptions, and closes the connections."""
         try:
-            self._loop.clean_up(self._inner.aclose)
+            if self._loop.has_started:
+                self._loop.clean_up(self._inner.aclose)
         finally:
             self._loop.close()
 

@@ -1,0 +1,61 @@
+"""Checks what the application passes, and converts it to its form in HTTP."""
+
+import math
+import re
+from contextlib import suppress
+from urllib.parse import quote
+
+import httpx
+
+
+def segment(name: str) -> str:
+    if not isinstance(name, str):
+        raise TypeError(f"a name or key must be str, but got {type(name).__name__}")
+    if name in ("", ".", ".."):
+        raise ValueError(f"{name!r} can't be the name of a topic, key, or reader")
+    return quote(name, safe="")
+
+
+def header(what: str, value: str) -> bytes:
+    if not isinstance(value, str):
+        raise TypeError(f"{what} must be str, but got {type(value).__name__}")
+    if not value or not value.isprintable() or value != value.strip():
+        raise ValueError(f"{what} must be printable, not empty, and without spaces around it")
+    return value.encode()
+
+
+def patterns_of(patterns: tuple[str, ...]) -> list[str]:
+    if not patterns or not all(isinstance(it, str) for it in patterns):
+        raise TypeError('pass one or more patterns as separate strings, as in ("a.*", "b")')
+    return list(patterns)
+
+
+def encode(payload: str | bytes) -> bytes:
+    if not isinstance(payload, str | bytes):
+        raise TypeError(f"expected str or bytes, but got {type(payload).__name__}")
+    return payload.encode() if isinstance(payload, str) else payload
+
+
+def seconds(what: str, value: float) -> float:
+    with suppress(TypeError):
+        if not math.isnan(value):
+            return value
+    raise TypeError(f"{what} must be a number of seconds, but got {value!r}")
+
+
+def duration(what: str, value: float) -> str:
+    if not 0 <= seconds(what, value) < math.inf:
+        raise ValueError(f"{what} must be finite and not negative, but got {value!r}")
+    return f"{math.ceil(value * 1000)}ms"
+
+
+def split_login(text: str) -> tuple[str, tuple[str, str] | None]:
+    """Checks a URL, and takes the user and password out, so that logs don't show them."""
+    with suppress(httpx.InvalidURL):
+        url = httpx.URL(text)
+        has_address = url.host and 0 <= (url.port or 0) < 2**16
+        if url.scheme in ("http", "https") and has_address and set(text).isdisjoint("?#, "):
+            login = (url.username, url.password) if url.userinfo else None
+            return str(url.copy_with(userinfo=b"")).rstrip("/"), login
+    shown = re.sub(r"//.*@", "//", text)
+    raise ValueError(f"expected a URL such as http://127.0.0.1:8080, but got {shown!r}")

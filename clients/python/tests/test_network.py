@@ -1,0 +1,98 @@
+"""Proxy variables and TLS."""
+
+import os
+import ssl
+
+import pytest
+
+from gossiper import Gossiper, RefusedError, UnavailableError
+from gossiper._proxies import proxy_for
+
+
+@pytest.fixture(autouse=True)
+def without_proxies(monkeypatch, cluster):
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy"):
+            monkeypatch.delenv(name)
+
+
+@pytest.mark.parametrize(
+    ("no_proxy", "direct", "proxied"),
+    [
+        ("", "localhost a.localhost 127.0.0.2 [::1]", "node 10.0.0.1 notlocalhost"),
+        ("*", "node 10.0.0.1", ""),
+        ("10.0.0.0/8, fd00::/8", "10.1.2.3 [fd00::1]:8080", "11.0.0.1 [fe00::1]"),
+        ("10.0.0.1 [fd00::1]:81,fd00::2", "10.0.0.1 [fd00::1]:81 [fd00::2]", "[fd00::1] 110.0.0.1"),
+        ("A.test", "a.test b.a.test a.test.", "ba.test"),
+        (".a.test,*.b.test", "x.a.test x.b.test", "a.test"),
+        ("a:8080,b:80", "a:8080 b", "a b:81"),
+        ("http://a,https://b,all://*.c", "a x.c", "b"),
+        ("[,10.0.0.0/99,a:b:c,<local>,,", "", "a 10.0.0.1"),
+    ],
+)
+def test_no_proxy_selects_nodes(monkeypatch, no_proxy, direct, proxied):
+    monkeypatch.setenv("HTTP_PROXY", "proxy:3128")
+    monkeypatch.setenv("NO_PROXY", no_proxy)
+    hosts = [*direct.split(), *proxied.split()]
+    assert [it for it in hosts if proxy_for(f"http://{it}") is None] == direct.split()
+
+
+def test_a_remote_node_is_reached_through_the_proxy(cluster, monkeypatch):
+    def answer(request):
+        seen.append((request.path, request.headers["proxy-authorization"]))
+        request.send_error(403)
+
+    seen = []
+    monkeypatch.setenv("http_proxy", cluster.fake(answer).replace("//", "//me:hunter2@"))
+    with pytest.raises(RefusedError, match=r"through the proxy http://127.* from HTTP_PROXY"):
+        cluster.client("http://node.test").members()
+    assert cluster.client(cluster.node()).members()
+    assert seen == [("http://node.test/v1/members", "Basic bWU6aHVudGVyMg==")]
+
+
+def test_a_useless_proxy_matters_only_where_it_applies(cluster, monkeypatch):
+    monkeypatch.setenv("ALL_PROXY", "socks://me:hunter2@127.0.0.1:1")
+    monkeypatch.setenv("NO_PROXY", "fd00::/8,[::1]")
+    monkeypatch.setenv("SSL_CERT_FILE", str(cluster.folder / "missing.pem"))
+    assert cluster.client(cluster.node()).members()
+    with pytest.raises(ValueError, match=r"socks://127\.0\.0\.1:1 from ALL_PROXY"):
+        Gossiper("http://node.test")
+    Gossiper("http://node.test", trust_env=False)
+
+
+def test_a_private_ca_is_trusted_on_request(cluster, monkeypatch):
+    node, ca = cluster.tls_node(), cluster.folder / "ca.pem"
+    topic = cluster.client(node, ca_file=ca).topic("t")
+    with topic.messages(reader="r") as messages:
+        topic.publish("x")
+        assert next(messages).text == "x"
+    saved_on_windows = cluster.folder / "windows.pem"
+    saved_on_windows.write_text(f"# Büro\n{ca.read_text()}", "utf-8-sig", newline="\r\n")
+    assert cluster.client(node, ca_file=saved_on_windows).members()
+    assert cluster.client(node, verify=ssl.create_default_context(cafile=ca)).members()
+    monkeypatch.setenv("SSL_CERT_FILE", str(ca))
+    assert cluster.client(node).members()
+
+
+def test_a_rejected_certificate_is_not_retried(cluster):
+    node = cluster.tls_node()
+    gossiper = cluster.client(node, retry_for=1e9)
+    for call in [gossiper.members, lambda: next(gossiper.messages("t"))]:
+        with pytest.raises(UnavailableError, match="pass ca_file"):
+            call()
+    other_name = node.url.replace("127.0.0.1", "localhost")
+    with pytest.raises(UnavailableError, match="mismatch"):
+        cluster.client(other_name, ca_file=cluster.folder / "ca.pem", retry_for=1e9).members()
+    assert cluster.client(other_name, node, ca_file=cluster.folder / "ca.pem").members()
+
+
+def test_mistakes_with_tls_name_their_cause(cluster, caplog):
+    cluster.make_certificates()
+    for name in ["missing.pem", "node.key", "."]:
+        with pytest.raises(ValueError, match=f"ca_file: .*{cluster.folder / name}"):
+            Gossiper("https://127.0.0.1:1", ca_file=cluster.folder / name)
+    node = cluster.node()
+    cluster.client(node, ca_file=cluster.folder / "ca.pem")
+    assert "doesn't use TLS" in caplog.text
+    with pytest.raises(UnavailableError, match="write http://"):
+        cluster.client(f"https://{node.address}", retry_for=0).members()

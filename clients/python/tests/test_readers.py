@@ -1,0 +1,115 @@
+"""Acknowledging by hand, and programs that read ahead."""
+
+import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from cluster import wait_until
+
+from gossiper import Gossiper, _reader
+from gossiper._loop import Call
+
+
+@pytest.fixture
+def topic(cluster):
+    topic = cluster.client(cluster.node()).topic("t")
+    topic.publish_batch(map(str, range(5)))
+    return topic
+
+
+def resumes_at(topic):
+    with topic.messages(reader="r") as messages:
+        return next(messages).text
+
+
+def test_a_reader_resumes_at_its_first_unacknowledged_message(topic):
+    with topic.messages(reader="r", auto_confirm=False) as messages:
+        batch = [next(messages) for _ in range(4)]
+        messages.confirm(batch[3], batch[1])
+        assert resumes_at(topic) == "0"
+        messages.confirm(batch[0], batch[0])
+        assert resumes_at(topic) == "2"
+    assert resumes_at(topic) == "2"
+    # Workers may finish after the subscription has closed.
+    messages.confirm(batch[2])
+    assert resumes_at(topic) == "4"
+
+
+def test_confirm_without_arguments_covers_what_was_delivered(topic):
+    with topic.messages(reader="r", auto_confirm=False) as messages:
+        batch = [next(messages) for _ in range(3)]
+        with pytest.raises(TypeError, match=r"\*batch"):
+            messages.confirm(batch)
+        messages.confirm()
+    assert resumes_at(topic) == "3"
+    with pytest.raises(ValueError, match="needs a reader"):
+        topic.messages(auto_confirm=False)
+
+
+def test_concurrent_acknowledgements_share_a_request(cluster, caplog):
+    async def main(url):
+        async with Gossiper(url) as gossiper:
+            await gossiper.topic("t").publish_batch(map(str, range(101)))
+            messages = gossiper.messages("t", reader="r", auto_confirm=False)
+            batch = [await anext(messages) for _ in range(100)]
+            caplog.set_level("INFO", "httpx")
+            await asyncio.gather(*map(messages.confirm, batch))
+
+    node = cluster.node()
+    asyncio.run(main(node.url))
+    assert caplog.text.count("/v1/readers/r") == 1
+    assert resumes_at(cluster.client(node).topic("t")) == "100"
+
+
+def test_a_pool_of_workers_loses_no_message(topic, caplog):
+    messages, seen = topic.messages(reader="r"), threading.Event()
+
+    def fail(message):
+        if message.text == "4":
+            seen.set()
+            messages.close()
+        raise RuntimeError("the database is down")
+
+    with ThreadPoolExecutor(1) as pool, pytest.raises(RuntimeError):
+        list(pool.map(fail, messages))
+    assert seen.is_set()
+    assert resumes_at(topic) == "0"
+    assert "auto_confirm=False" in caplog.text
+
+
+@pytest.mark.parametrize(("auto_confirm", "first"), [(None, "0"), (True, "2")])
+def test_concurrent_callers_acknowledge_only_on_request(cluster, auto_confirm, first):
+    async def main(url):
+        async with Gossiper(url) as gossiper:
+            await gossiper.topic("t").publish_batch(["0", "1", "2"])
+            messages = gossiper.messages("t", reader="r", auto_confirm=auto_confirm)
+            await asyncio.gather(*(anext(messages) for _ in range(3)))
+
+    node = cluster.node()
+    asyncio.run(main(node.url))
+    assert resumes_at(cluster.client(node).topic("t")) == first
+
+
+def test_an_interrupted_call_does_not_swallow_its_message(topic, monkeypatch):
+    def interrupt(call):
+        wait_until(lambda: call._task and call._task.done())
+        raise KeyboardInterrupt
+
+    with topic.messages(reader="r") as messages:
+        with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+            patch.setattr(Call, "result", interrupt)
+            next(messages)
+        messages.confirm()
+        assert resumes_at(topic) == "0"
+        assert next(messages).text == "0"
+
+
+def test_messages_beyond_the_limit_are_not_skipped(topic, monkeypatch, caplog):
+    monkeypatch.setattr(_reader, "UNHANDLED_MAX", 2)
+    with topic.messages(reader="r", auto_confirm=False) as messages:
+        messages.confirm(*[next(messages) for _ in range(4)])
+        assert resumes_at(topic) == "2"
+        messages.confirm()
+        assert resumes_at(topic) == "4"
+    assert caplog.text.count("unacknowledged messages") == 1
