@@ -11,7 +11,11 @@ export interface Options {
   retryFor?: number;
   /** A silent subscription reconnects after this time. The default is 35 seconds. */
   idleTimeout?: number;
-  /** Reports outages and gaps of subscriptions. The default is `console.warn`. */
+  /** Beyond this many requests at a time, further ones queue. The default is 32. */
+  maxRequests?: number;
+  /** The PEM certificates of a private CA, instead of the default ones. Only in Node. */
+  ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
+  /** Reports outages, gaps, and arguments that are ignored. The default is `console.warn`. */
   onWarning?: (warning: string) => void;
 }
 
@@ -39,6 +43,8 @@ export interface RemoveOptions extends WriteOptions {
 
 export interface SetOptions extends RemoveOptions {
   /** Removes the key after this many milliseconds. */
+  ttl?: number;
+  /** Another name for `ttl`. */
   lifetime?: number;
 }
 
@@ -48,8 +54,13 @@ export interface HistoryOptions extends Abortable {
 }
 
 export interface MessagesOptions extends HistoryOptions {
-  /** Resumes after this reader's last confirmed message. A new one defaults to the start. */
+  /** Resumes after this reader's last acknowledged message. A new one defaults to the start. */
   reader?: string | undefined;
+  /**
+   * With `true`, asking for the next message acknowledges the previous one. With `false`, only
+   * `confirm()` does. By default it is on, until the client notices that the program reads ahead.
+   */
+  autoConfirm?: boolean | undefined;
 }
 
 export interface Receipt {
@@ -103,13 +114,15 @@ export interface Member {
   addresses: string[];
 }
 
-/** Iterate over it with `for await`. A reader's message is handled when you ask for the next. */
+/** Iterate over it with `for await`. */
 export interface Subscription<T> extends AsyncIterable<T> {
   next(): Promise<IteratorResult<T, void>>;
   /** Connects now, instead of when the loop begins. */
   ready(): Promise<Subscription<T>>;
-  /** Confirms all messages that a reader has delivered, including the current one. */
+  /** Acknowledges all messages that a reader has delivered, including the current one. */
   confirm(): Promise<void>;
+  /** Acknowledges only these, in any order. The reader resumes at its first unacknowledged one. */
+  confirm(messages: Message | readonly Message[]): Promise<void>;
   /** Ends the subscription. A loop finishes its current message, and ends without an error. */
   close(): Promise<void>;
 }
@@ -154,7 +167,7 @@ export class Gossiper {
 /** The base class. It is also thrown if the client is closed, or a server isn't a node. */
 export class GossiperError extends Error {}
 
-/** A request was refused. Repeating it won't help. */
+/** A request was refused, or a topic is out of space. Repeating it won't help. */
 export class RefusedError extends GossiperError {
   constructor(reason: string, status: number);
   reason: string;

@@ -77,14 +77,16 @@ export class MessageCursor {
 export class LatestCursor {
   needsCurrentNode = false;
   #patterns;
+  #warn;
   /** @type {Map<string, { payload?: string, payload_base64?: string }>} */
   #values = new Map();
   /** @type {Set<string>} */
   #missing = new Set();
 
-  /** @param {string[]} patterns */
-  constructor(patterns) {
+  /** @param {string[]} patterns @param {(warning: string) => void} warn */
+  constructor(patterns, warn) {
     this.#patterns = patterns;
+    this.#warn = warn;
   }
 
   begin() {
@@ -103,6 +105,13 @@ export class LatestCursor {
         return this.#remove(JSON.stringify([data.topic, data.key]));
       case "live":
         return [...this.#missing].flatMap((name) => this.#remove(name));
+      case "truncated":
+        if (data.key !== undefined) {
+          this.#missing.delete(JSON.stringify([data.topic, data.key]));
+          const [key, topic] = [data.key, data.topic].map((name) => JSON.stringify(name));
+          this.#warn(`the key ${key} of ${topic} is damaged, and waits for a repair`);
+        }
+        break;
       case "restarted":
         this.#missing = new Set(this.#values.keys());
     }

@@ -6,7 +6,8 @@ export const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Copies bytes, so that all attempts send the same. @param {string | Uint8Array} payload */
 export function encode(payload) {
   if (typeof payload === "string") return encoder.encode(payload);
-  if (payload instanceof Uint8Array) return new Uint8Array(payload);
+  // `instanceof` would refuse the arrays of another realm, such as an iframe or a Jest sandbox.
+  if (payload?.[Symbol.toStringTag] === "Uint8Array") return new Uint8Array(payload);
   throw new TypeError("expected a string or a Uint8Array: use JSON.stringify() for other values");
 }
 

@@ -2,6 +2,9 @@
 
 import { header, milliseconds, search } from "./encoding.js";
 import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { onAbort } from "./signals.js";
+import { PrivateCa, isUntrusted } from "./tls.js";
+import { Turns } from "./turns.js";
 
 export const EVENTS = "text/event-stream";
 const JSON_TYPE = "application/json";
@@ -10,6 +13,8 @@ const PAUSE_MIN = 50;
 const PAUSE_MAX = 2000;
 // Longer timers would fire at once.
 const TIMER_MAX = 2 ** 31 - 1;
+// The topic has used up its space. Another node would accept the write only to replicate it back.
+const INSUFFICIENT_STORAGE = 507;
 
 /**
  * @typedef {object} Request
@@ -22,6 +27,7 @@ const TIMER_MAX = 2 ** 31 - 1;
  * @property {string} [field] A field that a node's JSON answer always has.
  * @property {string} [tolerates] A node's error that counts as an answer without a body.
  * @property {number} [wait] How long the node may hold its answer back on purpose.
+ * @property {(body: any) => void} [check] Throws if another node may have a better JSON answer.
  * @property {AbortSignal} [signal]
  * @property {boolean} [retry]
  * @property {number} [retryFor]
@@ -34,9 +40,19 @@ export class Nodes {
   /** @type {Set<AbortController>} */
   #running = new Set();
   #isClosed = false;
+  #turns;
+  /** For writes that wait for other nodes, so that they can't hold up the other requests. */
+  #slowTurns;
+  /** Why each node has failed, since the last answer of any node. @type {Map<string, string>} */
+  #failures = new Map();
+  /** @type {PrivateCa | undefined} */
+  #privateCa;
 
-  /** @param {(string | URL)[]} urls @param {import("../types.js").Options} options */
-  constructor(urls, options) {
+  /**
+   * @param {(string | URL)[]} urls @param {import("../types.js").Options} options
+   * @param {(warning: string) => void} warn
+   */
+  constructor(urls, options, warn) {
     if (urls.length === 0) throw new TypeError("expected at least one URL");
     this.#urls = [...new Set(urls.map(baseOf))];
     if (options.token !== undefined) {
@@ -45,11 +61,27 @@ export class Nodes {
     this.timeout = milliseconds("timeout", options.timeout ?? 10_000, 1);
     this.retryFor = milliseconds("retryFor", options.retryFor ?? 30_000);
     this.idleTimeout = milliseconds("idleTimeout", options.idleTimeout ?? 35_000, 1);
-    this.warn = options.onWarning ?? ((warning) => console.warn(`gossiper: ${warning}`));
+    this.warn = warn;
+    const maxRequests = options.maxRequests ?? 32;
+    if (!(maxRequests >= 1 && Math.floor(maxRequests) === maxRequests)) {
+      throw new TypeError("maxRequests must be a positive integer");
+    }
+    this.#turns = new Turns(maxRequests);
+    this.#slowTurns = new Turns(maxRequests);
+    if (options.ca !== undefined) {
+      this.#privateCa = new PrivateCa(options.ca);
+      for (const url of this.#urls.filter((url) => url.startsWith("http:"))) {
+        warn(`${url} doesn't use TLS, although ca is set: write https://`);
+      }
+    }
   }
 
   get current() {
     return this.#urls[0];
+  }
+
+  get count() {
+    return this.#urls.length;
   }
 
   /** @param {string} url */
@@ -60,20 +92,41 @@ export class Nodes {
   close() {
     this.#isClosed = true;
     for (const controller of this.#running) controller.abort();
+    this.#privateCa?.close();
   }
 
   /** Retries until the time is up, and at least once per node. @param {Request} request */
   async request(request) {
-    const end = performance.now() + (request.retryFor ?? this.retryFor);
+    const start = performance.now();
+    const end = start + (request.retryFor ?? this.retryFor);
+    const turns = request.wait ? this.#slowTurns : this.#turns;
+    const untrusted = new Set();
     for (let failures = 1; ; failures++) {
+      const mustWait = turns.isFull;
+      /** @type {string | undefined} */
+      let url;
       try {
-        return await this.send(this.current, request);
+        return await turns.run(request.signal, () => {
+          if (mustWait && performance.now() >= Math.max(end, start + this.timeout)) {
+            this.#checkOutage();
+          }
+          url = this.current;
+          return this.send(url, request);
+        });
       } catch (error) {
-        if (!(error instanceof UnavailableError) || request.retry === false) throw error;
-        if (failures >= this.#urls.length && performance.now() >= end) throw error;
+        if (!(error instanceof UnavailableError) || request.retry === false || !url) throw error;
+        if (isUntrusted(error)) untrusted.add(url);
+        if (untrusted.size === this.count) throw error;
+        if (failures >= this.count && performance.now() >= end) throw error;
       }
       await this.pause(failures, request.signal);
     }
+  }
+
+  /** While all nodes hang, a long queue would otherwise take one timeout per turn. */
+  #checkOutage() {
+    const failures = [...this.#failures.values()];
+    if (failures.length === this.count) throw new UnavailableError(failures.at(-1));
   }
 
   /**
@@ -84,7 +137,7 @@ export class Nodes {
   send(url, request) {
     const { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0 } = request;
     return this.attempt(url, this.timeout + wait, request.signal, async (signal) => {
-      const response = await fetch(url + path + search(query), {
+      const response = await this.#fetch(url + path + search(query), {
         method,
         body,
         signal,
@@ -109,10 +162,17 @@ export class Nodes {
       if (expects === JSON_TYPE) {
         const body = await response.json();
         if (request.field && !body?.[request.field]) throw errorOf(url, response);
+        request.check?.(body);
         return { status, body };
       }
       return { status, body: new Uint8Array(await response.arrayBuffer()) };
     });
+  }
+
+  /** @param {string} url @param {RequestInit} request */
+  #fetch(url, request) {
+    if (this.#privateCa && url.startsWith("https:")) return this.#privateCa.fetch(url, request);
+    return fetch(url, request);
   }
 
   /**
@@ -123,12 +183,16 @@ export class Nodes {
    */
   async attempt(url, time, signal, work) {
     try {
-      return await this.#within(time, signal, work);
+      const result = await this.#within(time, signal, work);
+      this.#failures.clear();
+      return result;
     } catch (/** @type {any} */ error) {
       this.check(signal);
       if (error instanceof GossiperError && !(error instanceof UnavailableError)) throw error;
       this.avoid(url);
-      throw new UnavailableError(`${url}: ${describe(error)}`, { cause: error });
+      const failure = `${url}: ${describe(error)}`;
+      this.#failures.set(url, failure);
+      throw new UnavailableError(failure, { cause: error });
     }
   }
 
@@ -156,7 +220,7 @@ export class Nodes {
     const controller = new AbortController();
     const abort = () => controller.abort();
     const timer = setTimeout(abort, Math.min(time, TIMER_MAX));
-    signal?.addEventListener("abort", abort);
+    const stopListening = onAbort(signal, abort);
     this.#running.add(controller);
     try {
       return await new Promise((resolve, reject) => {
@@ -165,7 +229,7 @@ export class Nodes {
       });
     } finally {
       clearTimeout(timer);
-      signal?.removeEventListener("abort", abort);
+      stopListening();
       this.#running.delete(controller);
     }
   }
@@ -190,6 +254,12 @@ function baseOf(url) {
 /** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */
 function describe(error) {
   const reason = (error.cause?.message || error.cause?.code || error.message).trim();
+  if (isUntrusted(error) && /unable to|signed certificate/.test(reason)) {
+    return `${reason}; for a private CA, pass the option ca`;
+  }
+  if (/wrong version number|packet length too long/.test(reason)) {
+    return "it doesn't speak TLS; if the node has no --tls-cert, write http://";
+  }
   if (!(error instanceof TypeError) || !globalThis.location) return reason;
   return `${reason} (the node is unreachable, or lacks --allow-origin ${globalThis.location.origin})`;
 }
@@ -200,7 +270,7 @@ function errorOf(url, { ok, status, statusText }, error) {
   const reason = typeof error === "string" ? error : statusText || "no reason given";
   if (ok) return new GossiperError(`${url} doesn't answer like a node`);
   if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
-  if (status >= 500 || status === 408 || status === 429) {
+  if ((status >= 500 && status !== INSUFFICIENT_STORAGE) || status === 408 || status === 429) {
     return new UnavailableError(`${reason} (HTTP ${status})`);
   }
   return new RefusedError(reason === error ? reason : `${url}: ${reason}`, status);

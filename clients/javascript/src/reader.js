@@ -1,48 +1,117 @@
-// Confirms the messages that a reader has handled.
+// Acknowledges the messages that a reader has handled.
 
 import { segment } from "./encoding.js";
 import { RefusedError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
 
+/** @import { Message } from "../types.js" */
 /** @import { MessageCursor } from "./cursors.js" */
 /** @import { Nodes } from "./nodes.js" */
 /** @typedef {{ retryFor?: number, signal?: AbortSignal }} Limits */
 
-// The time between confirmations while messages are waiting. It is a guess.
+// The time between acknowledgements while messages are waiting. It is a guess.
 const INTERVAL = 1000;
 // Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 const RETRY_FOR = 1000;
+// Ten of the largest batches. This bounds the memory of a program that never acknowledges.
+export const UNHANDLED_MAX = 100_000;
+// Stands for all messages beyond that limit. No message has this id.
+const OVERFLOW = "";
 
+/**
+ * Tracks which delivered messages are unhandled, and stores the position before the first.
+ *
+ * The cluster keeps one position per reader, but the application may finish messages in any order.
+ * The position therefore never passes a message that is unhandled.
+ */
 export class Reader {
   #nodes;
   #name;
   #path;
   #cursor;
-  #handled;
+  /** `undefined` means yes, unless the application turns out to read ahead. */
+  #autoConfirm;
+  /**
+   * The progress before each message, by id, in the order of delivery.
+   * @type {Map<string, MessageCursor["progress"]>}
+   */
+  #unhandled = new Map();
+  #beforeEvent;
   #confirmed = 0;
   #lastAttempt = performance.now();
+  #lastRound = Promise.resolve();
+  /** @type {Promise<void> | undefined} */
+  #nextRound;
 
-  /** @param {Nodes} nodes @param {string} name @param {MessageCursor} cursor */
-  constructor(nodes, name, cursor) {
+  /**
+   * @param {Nodes} nodes @param {string} name
+   * @param {MessageCursor} cursor @param {boolean} [autoConfirm]
+   */
+  constructor(nodes, name, cursor, autoConfirm) {
     this.#nodes = nodes;
     this.#name = name;
     this.#path = `/v1/readers/${segment(name)}`;
     this.#cursor = cursor;
-    this.#handled = cursor.progress;
+    this.#autoConfirm = autoConfirm;
+    this.#beforeEvent = cursor.progress;
   }
 
   get isDue() {
     return performance.now() - this.#lastAttempt >= INTERVAL;
   }
 
-  markHandled() {
-    this.#handled = this.#cursor.progress;
+  get isAutomatic() {
+    return this.#autoConfirm !== false;
   }
 
-  /** After a failure that may pass, the confirmation stays pending. @param {AbortSignal} [signal] */
+  /**
+   * Call this after each event that the cursor handles, with the messages to deliver.
+   * @param {Message[]} messages
+   */
+  track(messages) {
+    for (const { id } of messages) {
+      if (this.#unhandled.size < UNHANDLED_MAX) {
+        this.#unhandled.set(id, this.#beforeEvent);
+      } else if (!this.#unhandled.has(OVERFLOW)) {
+        this.#unhandled.set(OVERFLOW, this.#beforeEvent);
+        this.#nodes.warn(
+          `the reader ${this.#name} has over ${UNHANDLED_MAX} unacknowledged messages: ` +
+            "only confirm() without arguments acknowledges the further ones",
+        );
+      }
+    }
+    this.#beforeEvent = this.#cursor.progress;
+  }
+
+  /** @param {Message[]} messages */
+  markHandled(messages) {
+    for (const { id } of messages) this.#unhandled.delete(id);
+  }
+
+  markAllHandled() {
+    this.#unhandled.clear();
+  }
+
+  /**
+   * Redelivery is within a reader's guarantee, and losing a message is not.
+   * @param {string} cause
+   */
+  onReadAhead(cause) {
+    if (this.#autoConfirm !== undefined) return;
+    this.#autoConfirm = false;
+    this.#nodes.warn(
+      `${cause}, so the reader ${this.#name} no longer acknowledges automatically: pass ` +
+        "{ autoConfirm: false }, and call confirm(message) after handling each message",
+    );
+  }
+
+  /**
+   * After a failure that may pass, the acknowledgement stays pending.
+   * @param {AbortSignal} [signal]
+   */
   async tryConfirm(signal) {
     try {
-      await this.confirm({ retryFor: RETRY_FOR, signal });
+      await this.#send({ retryFor: RETRY_FOR, signal });
     } catch (error) {
       if (!mayPass(error)) throw error;
       this.#nodes.warn(`can't confirm for the reader ${this.#name}: ${error.message}`);
@@ -50,9 +119,22 @@ export class Reader {
     this.#lastAttempt = performance.now();
   }
 
+  /** Each acknowledgement is a write to the cluster, so concurrent calls share one. */
+  confirm() {
+    if (!this.#nextRound) {
+      this.#nextRound = this.#lastRound.then(() => {
+        this.#nextRound = undefined;
+        return this.#send({});
+      });
+      this.#lastRound = this.#nextRound.catch(() => {});
+    }
+    return this.#nextRound;
+  }
+
   /** @param {Limits} limits */
-  async confirm(limits) {
-    const { count, exact, portable } = this.#handled;
+  async #send(limits) {
+    const [first = this.#beforeEvent] = this.#unhandled.values();
+    const { count, exact, portable } = first;
     if (count <= this.#confirmed) return;
     try {
       await this.#store(exact, limits);

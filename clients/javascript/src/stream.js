@@ -2,6 +2,7 @@
 
 import { UnavailableError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
+import { isUntrusted } from "./tls.js";
 
 /** @import { Cursor, Event } from "./cursors.js" */
 /** @import { Nodes } from "./nodes.js" */
@@ -54,6 +55,8 @@ export class Stream {
   #caughtUp = "";
   #failures = 0;
   #failingSince = 0;
+  /** @type {Set<string>} */
+  #untrusted = new Set();
 
   /** @param {Nodes} nodes @param {Cursor<unknown>} cursor @param {number} retryFor */
   constructor(nodes, cursor, retryFor) {
@@ -109,11 +112,17 @@ export class Stream {
   #fail(url, error) {
     if (!mayPass(error) || !(this.hasBegun || error instanceof UnavailableError)) throw error;
     this.#nodes.avoid(url);
+    // Once a stream has worked, it waits for an operator to renew the certificate.
+    if (isUntrusted(error) && !this.hasBegun) {
+      this.#untrusted.add(url);
+      if (this.#untrusted.size === this.#nodes.count) throw error;
+    }
     if (this.#failures++ === 0) {
       this.#failingSince = performance.now();
       this.#nodes.warn(`${error.message}; reconnecting`);
-    } else if (performance.now() - this.#failingSince >= this.#retryFor) {
-      throw error;
+      return;
     }
+    const isLate = performance.now() - this.#failingSince >= this.#retryFor;
+    if (isLate && this.#failures >= this.#nodes.count) throw error;
   }
 }

@@ -1,11 +1,17 @@
 // Hands the items of a stream to the application, one at a time.
 
 import { GossiperError } from "./errors.js";
+import { onAbort } from "./signals.js";
 import { Stream } from "./stream.js";
 
+/** @import { Message } from "../types.js" */
 /** @import { Cursor, Event } from "./cursors.js" */
 /** @import { Nodes } from "./nodes.js" */
 /** @import { Reader } from "./reader.js" */
+
+// The functions by which Node's streams read from an iterable. They fill their buffers at once.
+const NODE_STREAMS =
+  /node:internal\/streams\/from:|pump\w* \(node:internal\/streams\/pipeline:|FromIterable \(node:internal\/webstreams\//;
 
 /** @template T */
 export class Subscription {
@@ -16,7 +22,9 @@ export class Subscription {
   #signal;
   #items;
   #stop = new AbortController();
-  #onAbort = () => this.close();
+  #stopListening = () => {};
+  /** How many calls of `next()` are waiting for an item. */
+  #callers = 0;
   /** @type {Promise<Event[]> | undefined} */
   #opening;
   /** @type {Promise<void> | undefined} */
@@ -36,11 +44,18 @@ export class Subscription {
   }
 
   [Symbol.asyncIterator]() {
+    if (isCalledByStream()) this.#reader?.onReadAhead("a stream reads ahead");
     return this;
   }
 
-  next() {
-    return this.#items.next();
+  async next() {
+    if (this.#callers > 0) this.#reader?.onReadAhead("several calls wait for the next message");
+    this.#callers++;
+    try {
+      return await this.#items.next();
+    } finally {
+      this.#callers--;
+    }
   }
 
   async return() {
@@ -53,10 +68,21 @@ export class Subscription {
     return this;
   }
 
-  async confirm() {
-    if (!this.#reader) throw new GossiperError("only a subscription with a reader can confirm");
-    this.#reader.markHandled();
-    await this.#reader.confirm({});
+  /** @param {(Message | readonly Message[])[]} given */
+  async confirm(...given) {
+    const reader = this.#reader;
+    if (!reader) throw new GossiperError("only a subscription with a reader can confirm");
+    const messages = given.flat();
+    const areMessages = messages.every((message) => message?.id && message.position);
+    if (given.length > 0 && areMessages) {
+      reader.markHandled(messages);
+    } else if (given.length === 0 || reader.isAutomatic) {
+      // As a callback, this gets arbitrary arguments. They mean the only unhandled message.
+      reader.markAllHandled();
+    } else {
+      throw new TypeError("confirm() takes a message of this subscription, or an array of them");
+    }
+    await reader.confirm();
   }
 
   close() {
@@ -66,7 +92,7 @@ export class Subscription {
   async #open() {
     this.#signal?.throwIfAborted();
     this.#stop.signal.throwIfAborted();
-    this.#signal?.addEventListener("abort", this.#onAbort);
+    this.#stopListening = onAbort(this.#signal, () => this.close());
     this.#active.add(this);
     for (;;) {
       const events = await this.#stream.read(this.#stop.signal);
@@ -83,18 +109,20 @@ export class Subscription {
         for (const event of events) {
           signal.throwIfAborted();
           if (isHistory && event.kind === "live") return await this.close();
-          for (const item of cursor.handle(event)) {
+          const items = cursor.handle(event);
+          this.#reader?.track(/** @type {Message[]} */ (items));
+          for (const item of items) {
             yield item;
-            // A `close()` during the work couldn't confirm it yet. An abort may have cut it short.
-            if (signal.aborted && !this.#signal?.aborted) {
+            // An abort may have cut the work short. Otherwise, asking for more means it is done.
+            this.#signal?.throwIfAborted();
+            if (this.#reader?.isAutomatic) this.#reader.markAllHandled();
+            // A `close()` during the work couldn't acknowledge it yet.
+            if (signal.aborted) {
               await this.close();
-              this.#reader?.markHandled();
               await this.#confirmLast();
             }
             signal.throwIfAborted();
           }
-          // The application asks for more, so it has handled everything so far.
-          this.#reader?.markHandled();
           if (this.#reader?.isDue) await this.#reader.tryConfirm(signal);
         }
         await this.#reader?.tryConfirm(signal);
@@ -113,7 +141,7 @@ export class Subscription {
   }
 
   async #close() {
-    this.#signal?.removeEventListener("abort", this.#onAbort);
+    this.#stopListening();
     this.#stop.abort();
     this.#stream.close();
     await this.#confirmLast();
@@ -125,4 +153,11 @@ export class Subscription {
       this.#nodes.warn(`can't confirm the last messages: ${error.message}`);
     });
   }
+}
+
+/** A stream iterates just like a loop, so only the stack tells them apart. */
+function isCalledByStream() {
+  // This leaves room for one generator in between. Deeper frames may be an unrelated stream's.
+  const frames = new Error().stack?.split("\n").slice(3, 7) ?? [];
+  return frames.some((frame) => NODE_STREAMS.test(frame));
 }

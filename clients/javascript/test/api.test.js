@@ -23,6 +23,8 @@ test("the examples in the README run and have correct types", async (cluster) =>
     examples.push(cluster.write(`example${examples.length}.ts`, code));
   }
   const flags = ["--strict", "--noEmit", "--skipDefaultLibCheck", "--module", "nodenext"];
+  flags.push("--target", "es2022", "--skipLibCheck");
+  flags.push("--typeRoots", `${PACKAGE}node_modules/@types`, "--types", "node");
   await run(`${PACKAGE}node_modules/.bin/tsc`, ...flags, ...examples);
 });
 

@@ -5,7 +5,8 @@ import { execFileSync, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, request } from "node:http";
+import http, { createServer, request } from "node:http";
+import https from "node:https";
 import { tmpdir } from "node:os";
 import { test as nodeTest } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -16,11 +17,17 @@ export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const GOSSIPERD = process.env.GOSSIPERD ?? `${PACKAGE}../../target/debug/gossiperd`;
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, RUST_LOG: "error" };
 // The system doesn't hand out these ports, so they stay free while a node restarts.
-let nextPort = randomInt(16_000, 19_500);
+let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
+
+/** Options for a test that the run against the oldest daemon skips. */
+export const NEW_DAEMON = {
+  skip: GOSSIPERD === process.env.GOSSIPERD_OLDEST && "the oldest daemon lacks this",
+};
 
 /** Gives the test a cluster. The timeout only ends tests that hang. */
-export function test(name, body) {
-  nodeTest(name, { timeout: 120_000 }, (context) => {
+export function test(name, ...rest) {
+  const [body, options] = rest.reverse();
+  nodeTest(name, { timeout: 120_000, ...options }, (context) => {
     const cluster = new Cluster();
     context.after(() => cluster.close());
     return body(cluster);
@@ -46,13 +53,14 @@ async function freeAddress() {
   const port = nextPort++;
   const server = createServer().listen(port, "127.0.0.1");
   if (!(await once(server, "listening").catch(() => false))) return freeAddress();
-  await once(server.close(), "close");
+  await new Promise((resolve) => server.close(resolve));
   return `127.0.0.1:${port}`;
 }
 
 class Server {
-  constructor(address, program, flags) {
-    Object.assign(this, { address, url: `http://${address}`, program, flags });
+  constructor(address, program, flags, ca) {
+    const scheme = flags.includes("--tls-cert") ? "https" : "http";
+    Object.assign(this, { address, url: `${scheme}://${address}`, program, flags, ca });
   }
 
   async start() {
@@ -60,10 +68,20 @@ class Server {
     this.ended = once(this.process, "exit");
     await waitUntil(async () => {
       assert.equal(this.process.exitCode ?? this.process.signalCode, null);
-      const response = await fetch(`${this.url}/v1/members`).catch(() => undefined);
-      return response && response.status !== 503;
+      return ![undefined, 503].includes(await this.#status());
     });
     return this;
+  }
+
+  #status() {
+    const get = this.url.startsWith("https:") ? https.get : http.get;
+    const options = { agent: false, ca: this.ca };
+    return new Promise((resolve) => {
+      get(`${this.url}/v1/members`, options, (answer) => resolve(answer.resume().statusCode)).on(
+        "error",
+        () => resolve(),
+      );
+    });
   }
 
   async kill() {
@@ -94,6 +112,21 @@ class Cluster {
     return this.#start(address, GOSSIPERD, ["serve", ...flags]);
   }
 
+  makeCertificates() {
+    execFileSync(`${PACKAGE}../certificates.sh`, [this.folder], { stdio: "pipe" });
+    this.ca = readFileSync(`${this.folder}/ca.pem`);
+  }
+
+  tlsNode() {
+    this.makeCertificates();
+    return this.node(
+      "--tls-cert",
+      `${this.folder}/node.pem`,
+      "--tls-key",
+      `${this.folder}/node.key`,
+    );
+  }
+
   async nodes(count, ...flags) {
     const nodes = [];
     while (nodes.length < count) {
@@ -117,7 +150,10 @@ class Cluster {
   async serve(answer) {
     const server = createServer(answer).listen(0, "127.0.0.1");
     await once(server, "listening");
-    this.cleanups.push(() => server.close().closeAllConnections());
+    this.cleanups.push(() => {
+      server.close();
+      server.closeAllConnections();
+    });
     return { url: `http://127.0.0.1:${server.address().port}` };
   }
 
@@ -146,7 +182,7 @@ class Cluster {
   }
 
   #start(address, program, flags) {
-    const server = new Server(address, program, flags);
+    const server = new Server(address, program, flags, this.ca);
     this.cleanups.push(() => server.kill());
     return server.start();
   }

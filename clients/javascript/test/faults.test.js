@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 import { UnavailableError } from "gossiper";
+import { LatestCursor } from "../src/cursors.js";
 import { WINDOW } from "../src/seen.js";
 import { take, test } from "./cluster.js";
 
@@ -136,6 +137,12 @@ test("history gives up", async (cluster) => {
   await assert.rejects(history.next(), UnavailableError);
 });
 
+test("history tries every node", async (cluster) => {
+  const broken = () => cluster.serve((_, response) => response.destroy());
+  const servers = [await broken(), await broken(), await cluster.node()];
+  assert.deepEqual(await take(cluster.client(servers, { retryFor: 0 }).history("t")), []);
+});
+
 test("broken streams and long replays repeat nothing", async (cluster) => {
   const data = (n) => JSON.stringify({ id: `a-1-${n}`, topic: "t", time_ms: 0, payload: `${n}` });
   const events = (numbers) => numbers.map((n) => `id: short\ndata: ${data(n)}\n\n`).join("");
@@ -155,4 +162,35 @@ test("broken streams and long replays repeat nothing", async (cluster) => {
   const received = await take(cluster.client(server).messages("t"), last + 3);
   assert.deepEqual(received.map(Number), [...range(last), last + 1, last, last + 2]);
   assert.deepEqual(positions, ["now", "now", "long.1", "long.1"]);
+});
+
+function answering(cluster, status, body) {
+  return cluster.serve((_, response) => {
+    response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
+  });
+}
+
+test("a lack of space is not retried at another node", async (cluster) => {
+  const full = await answering(cluster, 507, { error: "no space" });
+  const topic = cluster.client([full, await cluster.node()]).topic("t");
+  const refusal = { name: "RefusedError", status: 507, reason: "no space" };
+  await assert.rejects(topic.set("k", "v"), refusal);
+  await assert.rejects(topic.messages({ reader: "r" }).next(), refusal);
+});
+
+test("a damaged key never looks absent", async (cluster) => {
+  const keys = [{ key: "k", damaged: true, error: "bad checksum" }];
+  const [damaged, healthy] = [await answering(cluster, 200, { keys }), await cluster.node()];
+  const entries = (servers) => cluster.client(servers, { retryFor: 0 }).topic("t").entries();
+  await assert.rejects(entries(damaged), /^UnavailableError.*"k" is damaged: bad checksum/);
+  await cluster.client(healthy).topic("t").set("k", "v");
+  assert.equal((await entries([damaged, healthy]))[0].value, "v");
+
+  const warnings = [];
+  const cursor = new LatestCursor(["t"], (warning) => warnings.push(warning));
+  const data = { topic: "t", key: "k" };
+  cursor.handle({ kind: "message", data: { ...data, payload: "v" } });
+  cursor.begin();
+  for (const kind of ["truncated", "live"]) assert.deepEqual(cursor.handle({ kind, data }), []);
+  assert.match(warnings.join(), /"k" of "t" is damaged/);
 });

@@ -1,0 +1,149 @@
+// Acknowledging by hand, and programs that read ahead.
+
+import assert from "node:assert/strict";
+import channels from "node:diagnostics_channel";
+import { Readable, Writable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import { setTimeout } from "node:timers/promises";
+import { Reader, UNHANDLED_MAX } from "../src/reader.js";
+import { take, test } from "./cluster.js";
+
+async function setUp(cluster, count = 10) {
+  const warnings = [];
+  const onWarning = (warning) => warnings.push(warning);
+  const topic = cluster.client(await cluster.node(), { onWarning }).topic("t");
+  await topic.publishBatch(Array.from({ length: count }, (_, number) => `${number}`));
+  async function resumesAt(reader = "r") {
+    for await (const { text } of topic.messages({ reader })) return text;
+  }
+  return { topic, warnings, resumesAt };
+}
+
+async function next(messages, count) {
+  const batch = [];
+  while (batch.length < count) batch.push((await messages.next()).value);
+  return batch;
+}
+
+/** A destination that is slower than the reader, and fails at the message 2. */
+function failing(onHandled = () => {}) {
+  async function handle(message) {
+    await setTimeout(10);
+    if (message.text === "2") throw new Error("down");
+    await onHandled(message);
+  }
+  const write = (message, _, done) => handle(message).then(() => done(), done);
+  return new Writable({ objectMode: true, write });
+}
+
+test("a reader resumes at its first unacknowledged message", async (cluster) => {
+  const { topic, resumesAt } = await setUp(cluster);
+  const messages = topic.messages({ reader: "r", autoConfirm: false });
+  const batch = await next(messages, 4);
+  await messages.confirm([batch[3], batch[1]]);
+  await messages.confirm([]);
+  await assert.rejects(messages.confirm(undefined), TypeError);
+  assert.equal(await resumesAt(), "0");
+  await messages.confirm(batch[0]);
+  await messages.close();
+  assert.equal(await resumesAt(), "2");
+  // Workers may finish after the subscription has closed.
+  await messages.confirm(batch[2]);
+  assert.equal(await resumesAt(), "4");
+  assert.throws(() => topic.messages({ autoConfirm: false }), /needs a reader/);
+  assert.throws(() => topic.messages({ reader: "r", autoConfirm: "false" }), /true or false/);
+});
+
+test("confirm without messages covers what was delivered", async (cluster) => {
+  const { topic, resumesAt } = await setUp(cluster);
+  const manual = topic.messages({ reader: "r", autoConfirm: false });
+  await take(manual, 3);
+  await manual.confirm();
+  assert.equal(await resumesAt(), "3");
+  const automatic = topic.messages({ reader: "r" });
+  await take(automatic, 1).then(automatic.confirm.bind(automatic));
+  assert.equal(await resumesAt(), "4");
+});
+
+test("concurrent acknowledgements share a request", async (cluster) => {
+  const { topic, resumesAt } = await setUp(cluster, 101);
+  const messages = topic.messages({ reader: "r", autoConfirm: false });
+  const batch = await next(messages, 100);
+  let requests = 0;
+  const count = () => requests++;
+  channels.subscribe("undici:request:create", count);
+  await Promise.all(batch.map((message) => messages.confirm(message)));
+  channels.unsubscribe("undici:request:create", count);
+  assert.equal(requests, 1);
+  assert.equal(await resumesAt(), "100");
+});
+
+test("a pipeline acknowledges what its destination has handled", async (cluster) => {
+  const { topic, warnings, resumesAt } = await setUp(cluster);
+  const messages = topic.messages({ reader: "r", autoConfirm: false });
+  const destination = failing((message) => messages.confirm(message));
+  await assert.rejects(pipeline(Readable.from(messages), destination), /down/);
+  await messages.close();
+  assert.equal(await resumesAt(), "2");
+  assert.deepEqual(warnings, []);
+});
+
+test("reading ahead stops automatic acknowledgements", async (cluster) => {
+  // These overflow the destination's buffer, so that the pipeline notices its failure.
+  const { topic, warnings, resumesAt } = await setUp(cluster, 50);
+  async function* forward(source) {
+    for await (const message of source) yield message;
+  }
+  const hosts = {
+    pipeline: (it) => pipeline(it, failing()),
+    generator: (it) => pipeline(it, forward, failing()),
+    from: (it) => pipeline(Readable.from(it), failing()),
+    wrapped: (it) => pipeline(Readable.from(forward(it)), failing()),
+    concurrent: (it) => Promise.all([it.next(), it.next(), it.next()]),
+  };
+  if (ReadableStream.from) {
+    hosts.web = (it) => ReadableStream.from(it).pipeTo(Writable.toWeb(failing()));
+  }
+  for (const [reader, consume] of Object.entries(hosts)) {
+    const messages = topic.messages({ reader });
+    await consume(messages).catch((error) => assert.equal(error.message, "down"));
+    await messages.close();
+    assert.equal(await resumesAt(reader), "0", reader);
+    assert.match(warnings.splice(0).join(), /^[^{]*\{ autoConfirm: false \}[^{]*$/, reader);
+  }
+});
+
+test("a loop at the end of a pipeline, and autoConfirm, still acknowledge", async (cluster) => {
+  const { topic, warnings, resumesAt } = await setUp(cluster);
+  const looped = topic.messages({ reader: "r" });
+  await pipeline(looped, async (source) => {
+    for await (const { text } of source) if (text === "2") break;
+  });
+  assert.equal(await resumesAt(), "2");
+  const forced = topic.messages({ reader: "r", autoConfirm: true });
+  await Promise.all([forced.next(), forced.next(), forced.next()]);
+  await forced.close();
+  assert.equal(await resumesAt(), "4");
+  assert.deepEqual(warnings, []);
+});
+
+test("messages beyond the limit are not skipped", async () => {
+  const [stored, warnings] = [[], []];
+  const nodes = {
+    request: async ({ body }) => stored.push(Number(JSON.parse(body).position)),
+    warn: (warning) => warnings.push(warning),
+  };
+  const cursor = { progress: { count: 0 } };
+  const reader = new Reader(nodes, "r", cursor, false);
+  const messages = Array.from({ length: UNHANDLED_MAX + 2 }, (_, index) => {
+    cursor.progress = { count: index + 1, exact: `${index + 1}` };
+    reader.track([{ id: `${index}` }]);
+    return { id: `${index}` };
+  });
+  reader.markHandled(messages);
+  await reader.confirm();
+  reader.markAllHandled();
+  await reader.confirm();
+  assert.deepEqual(stored, [UNHANDLED_MAX, UNHANDLED_MAX + 2]);
+  assert.equal(warnings.length, 1);
+});
