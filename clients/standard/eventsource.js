@@ -1,0 +1,36 @@
+// Follows the topic `t` at a stream's URL with npm's `eventsource`, and prints the payloads as JSON.
+// The connection breaks before each message. The arguments are the two URLs, and the payloads.
+
+import { EventSource } from "eventsource";
+
+const [streamUrl, publishUrl, ...payloads] = process.argv.slice(2);
+const unpublished = [...payloads];
+let connections = 0;
+
+/** Publishes while the client is disconnected, and ends each answer after a complete event. */
+async function breakingFetch(url, options) {
+  if (connections++ > 0 && unpublished.length > 0) {
+    await fetch(publishUrl, { method: "POST", body: unpublished.shift() });
+  }
+  const response = await fetch(url, options);
+  const end = connections === 1 ? /\n\n$/ : /"payload".*\n\n$/s;
+  let text = "";
+  for await (const chunk of response.body.pipeThrough(
+    new TextDecoderStream(),
+  )) {
+    text += chunk;
+    if (end.test(text)) break;
+  }
+  return new Response(`retry: 10\n\n${text}`, response);
+}
+
+const source = new EventSource(streamUrl, { fetch: breakingFetch });
+const received = [];
+source.onmessage = ({ data }) => received.push(JSON.parse(data).payload);
+while (received.length < payloads.length) {
+  await new Promise((resolve) =>
+    source.addEventListener("error", resolve, { once: true }),
+  );
+}
+source.close();
+console.log(JSON.stringify(received));
