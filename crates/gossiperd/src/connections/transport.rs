@@ -43,9 +43,10 @@ const PLAIN_HTTP: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/
 const H2_BYTES: usize = 2 * BUFFER_MAX;
 /// Go's default. RFC 9113 recommends at least 100.
 const H2_STREAMS: u32 = 250;
-/// How much of a body may arrive before the node reads it, and how much of all bodies together.
+/// How much of a body may arrive before the node reads it. Its request pays for that.
 const H2_STREAM_WINDOW: u32 = 256 << 10;
-const H2_WINDOW: u32 = 4 << 20;
+/// With less, uploads that wait for memory could use it up, and block those that have memory.
+const H2_WINDOW: u32 = H2_STREAMS * H2_STREAM_WINDOW;
 /// h2 takes another chunk of a response only while it has less than this. So a stalled stream holds two.
 const H2_UNSENT: usize = 16 << 10;
 
