@@ -11,6 +11,7 @@ use futures_util::stream;
 use gossiper_net::{Gossiper, MemberChange, MemberStatus, MessageId};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::extract::{Caller, Metered, Nothing, Params, Segments, duration};
@@ -28,6 +29,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stream of members keeps about two copies of each member's name and addresses.
 const MEMBER_BYTES: usize = 1 << 10;
+
+/// Scrapes reserve no memory, so that they work when it is used up. This bounds theirs, and their threads.
+static SCRAPES: Semaphore = Semaphore::const_new(4);
 
 fn member_json(member: &MemberStatus) -> Value {
     json!({
@@ -125,7 +129,9 @@ pub(super) async fn metrics(
     let mut metrics = Metrics::default();
     metrics.node(&gossiper.stats().await.map_err(unavailable)?);
     metrics.members(&gossiper, gossiper.members_behind().await.map_err(unavailable)?);
+    let turn = SCRAPES.acquire().await;
     blocking(move || {
+        let _turn = turn;
         metrics.topics(&gossiper, &rights);
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);
