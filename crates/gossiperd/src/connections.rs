@@ -25,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use self::exchange::Connection;
 pub(crate) use self::exchange::{Exchange, Leased, SMALL};
-use crate::memory::{self, Memory, lock};
+use crate::memory::{self, Memory, Pool, lock};
 use crate::starting::Starting;
 use crate::system;
 use crate::tls::Tls;
@@ -65,6 +65,8 @@ pub(crate) struct Shared {
     pub(crate) memory: Memory,
     pub(crate) counters: Counters,
     pub(crate) started: SystemTime,
+    /// The file descriptors outside the reserve.
+    descriptors: Arc<Pool>,
     /// Answers until there are `routes`.
     starting: Starting,
     routes: watch::Sender<Option<Router>>,
@@ -116,6 +118,7 @@ impl Server {
             settings,
             counters: Counters::default(),
             started: SystemTime::now(),
+            descriptors: Pool::of_items(system::files_max() - reserve(system::files_max())),
             starting: Starting::default(),
             routes: watch::Sender::new(None),
             memory_warning: Warning::default(),
@@ -148,6 +151,10 @@ impl Server {
     }
 }
 
+fn reserve(files_max: u64) -> u64 {
+    RESERVE.min(files_max / 4)
+}
+
 async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
     let (mut in_reserve, warning) = (JoinSet::new(), Warning::default());
     loop {
@@ -163,7 +170,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
             }
         };
         let limit = system::files_max();
-        let reserve = RESERVE.min(limit / 4);
+        let reserve = reserve(limit);
         // A new descriptor has the lowest free number, so all below it are in use.
         let is_in_reserve = stream.as_raw_fd() as u64 >= limit - reserve;
         let connection = Connection::open(shared.clone(), peer, is_in_reserve).await;

@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, ORIGIN, WWW_AUTHENTICATE};
+use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -88,9 +88,14 @@ struct Caller {
 }
 
 impl Caller {
-    fn account(&self) -> Account {
-        let beginning = self.token.as_ref().and_then(|(hash, _)| hash.as_bytes().first_chunk());
-        beginning.map_or(Account::Local, |&beginning| Account::Token(beginning))
+    /// Makes the caller's token pay for a request.
+    fn assign(&self, exchange: &Exchange) -> Result<(), Refusal> {
+        let Some((hash, tokens)) = &self.token else { return exchange.assign(Account::Local) };
+        let account = Account::Token(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
+        if tokens.borrow().count() > 1 {
+            exchange.assign_descriptor(account)?;
+        }
+        exchange.assign(account)
     }
 
     /// Ends when a reload changes the token's permissions, and says whether it has removed the token.
@@ -108,10 +113,10 @@ impl Caller {
         // Monitoring must go on while the token's clients have used up their memory.
         let assigned = match request.uri().path() {
             "/metrics" => Ok(()),
-            _ => Exchange::of(&request).assign(self.account()),
+            _ => self.assign(&Exchange::of(&request)),
         };
         if let Err(refusal) = assigned {
-            return refusal.into_response();
+            return ([(CONNECTION, "close")], refusal).into_response();
         }
         request.extensions_mut().insert(self.rights.clone());
         let (is_read, upload) = (request.method().is_safe(), Upload::detach(&mut request));

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-/// With the default, one token can have about 10,000 streams.
+/// With the default, one token can have about 9,000 streams.
 pub(crate) const DEFAULT: u64 = 600_000_000;
 /// With less, the largest batch and the largest page wouldn't fit.
 pub(crate) const MINIMUM: u64 = 120_000_000;
@@ -160,6 +160,11 @@ impl State {
 }
 
 impl Pool {
+    /// A pool of something other than bytes, to which the same rule applies.
+    pub(crate) fn of_items(count: u64) -> Arc<Self> {
+        Self::new(usize::try_from(count).unwrap_or(usize::MAX), HOLD_MAX)
+    }
+
     fn new(limit: usize, patience: Duration) -> Arc<Self> {
         Arc::new(Self { limit, patience, state: Mutex::default(), freed: Notify::new() })
     }

@@ -145,6 +145,10 @@ impl Tokens {
         self.warnings.iter().for_each(|warning| tracing::warn!("{}, {warning}", path.display()));
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.rights.len()
+    }
+
     pub(crate) fn hash(token: &str) -> blake3::Hash {
         blake3::hash(token.as_bytes())
     }

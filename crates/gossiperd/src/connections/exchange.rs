@@ -37,6 +37,8 @@ pub(super) struct Connection {
     pub(super) is_in_reserve: bool,
     peer: SocketAddr,
     lease: Mutex<Lease>,
+    /// Only while tokens compete for descriptors.
+    descriptor: Mutex<Option<Lease>>,
     activity: Mutex<Activity>,
 }
 
@@ -61,8 +63,8 @@ impl Connection {
         let mut lease = shared.memory.connections.take(Account::Strangers, CONNECTION_BYTES).await;
         lease.make_evictable(&holder);
         shared.counters.connections.fetch_add(1, Ordering::Relaxed);
-        let (lease, activity) = (Mutex::new(lease), Mutex::default());
-        Arc::new(Self { shared, holder, is_in_reserve, peer, lease, activity })
+        let (lease, descriptor, activity) = (Mutex::new(lease), Mutex::default(), Mutex::default());
+        Arc::new(Self { shared, holder, is_in_reserve, peer, lease, descriptor, activity })
     }
 
     /// Accounts for buffers that last as long as the connection.
@@ -203,6 +205,21 @@ impl Exchange {
         let fits = lock(&self.state).lease.try_transfer(account)
             && lock(&self.connection.lease).try_transfer(account);
         if fits { Ok(()) } else { Err(self.connection.out_of_memory("connections")) }
+    }
+
+    /// Counts the connection toward a token's share of the file descriptors. With a low limit, those
+    /// run out before the memory does.
+    pub(crate) fn assign_descriptor(&self, account: Account) -> Result<(), Refusal> {
+        let mut descriptor = lock(&self.connection.descriptor);
+        if descriptor.as_ref().is_none_or(|lease| lease.account() != account) {
+            *descriptor = self.server().descriptors.try_take(account, 1);
+        }
+        if descriptor.is_some() {
+            return Ok(());
+        }
+        let reason = "this token's clients have used up their share of the node's file descriptors: \
+                      keep fewer connections open, or raise `ulimit -n` or LimitNOFILE";
+        Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, reason.into()))
     }
 
     /// Accounts for memory that lasts as long as the request.

@@ -3,14 +3,18 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
-use crate::support::{Api, Cluster, Node, PATIENCE, TOKEN, wait_until};
+use crate::support::{Api, Cluster, GOSSIPERD, Node, PATIENCE, TOKEN, wait_until};
 
 const MIB: usize = 1 << 20;
 /// One token gets 54 MB of this for connections, and 18 MB each for uploads and responses.
 const LEAST: &[&str] = &["--http-memory", "120000000"];
 
-fn node(cluster: &Cluster, flags: &[&str]) -> Node {
+fn write_tokens(cluster: &Cluster) {
     cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken bad\nread >\nwrite mine"));
+}
+
+fn node(cluster: &Cluster, flags: &[&str]) -> Node {
+    write_tokens(cluster);
     cluster.node("a", &[&["--token-file", &cluster.path("token")], flags].concat())
 }
 
@@ -97,6 +101,26 @@ fn streams_and_long_urls_leave_room_for_other_tokens() {
     assert_eq!(events.next().unwrap().payload(), "still works");
     drop((streams, events));
     wait_until_all_is_freed(&node.api);
+}
+
+#[test]
+fn one_token_does_not_get_all_file_descriptors() {
+    let cluster = Cluster::new();
+    write_tokens(&cluster);
+    let limited = ["sh", "-c", r#"ulimit -n 300; exec "$0" "$@""#, GOSSIPERD];
+    let flags = [
+        "--listen",
+        "127.0.0.1:0",
+        "--http",
+        "127.0.0.1:0",
+        "--token-file",
+        &cluster.path("token"),
+    ];
+    let node = cluster.node_with(&limited, "a", &flags);
+    let opened = (0..300).map(|_| open(&node.api, "GET /v1/topics/t/events", ""));
+    let streams = Vec::from_iter(opened.take_while(|stream| status(stream) == "200"));
+    assert!((150..200).contains(&streams.len()), "{}", streams.len());
+    node.api.publish("t", "still works");
 }
 
 #[test]
