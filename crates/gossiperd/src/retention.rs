@@ -30,8 +30,8 @@ pub(crate) struct RetentionArgs {
 
     /// How many bytes of messages all topics keep together
     ///
-    /// Beyond that, the oldest messages of the largest topics go first. Without a limit, a node does
-    /// this only when its volume is nearly full.
+    /// Beyond that, the oldest messages of the largest topics are evicted first. Without a limit, a
+    /// node does this only when its volume is nearly full.
     #[arg(long, value_name = "N", value_parser = bytes)]
     retain_total: Option<u64>,
 }

@@ -29,12 +29,12 @@ pub(crate) struct ServeArgs {
 
     /// A file with the cluster's secret; see `gossiperd secret`
     ///
-    /// Anyone with the secret can join. While you change it, the file has several secrets, one per
+    /// Anyone with the secret can join. During a rotation, the file has several secrets, one per
     /// line.
     #[arg(long, value_name = "FILE")]
     pub(crate) secret_file: PathBuf,
 
-    /// The folder for messages
+    /// The data folder
     #[arg(long, value_name = "DIR", group = "store")]
     pub(crate) data: Option<PathBuf>,
 
@@ -42,7 +42,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, group = "store")]
     pub(crate) in_memory: bool,
 
-    /// Other members, as host:port or name@host:port; one is enough, several are safer
+    /// Seed nodes, as host:port or name@host:port; one is enough, several are safer
     ///
     /// Without a member's name, the host may be a DNS name for several nodes, including this one.
     /// Members of version 0.2 can only be joined with their names.
@@ -145,7 +145,7 @@ pub(crate) struct DevArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct PageArgs {
-    /// Let web pages from this origin use the API, such as `http://localhost:5173`; can be repeated
+    /// Let web pages from this origin use the API (CORS), such as `http://localhost:5173`; can be repeated
     ///
     /// If the API has tokens, the pages need one, too. Otherwise, they get all permissions.
     #[arg(long, value_name = "ORIGIN", value_parser = crate::origins::parse)]
