@@ -1,6 +1,6 @@
 //! The state of a node and of the other members.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use axum::extract::State;
@@ -18,6 +18,7 @@ use super::extract::{Caller, Metered, Nothing, Params, Segments, duration};
 use super::publish::reach_json;
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, sse};
+use crate::connections::Warning;
 use crate::lifecycle::Lifecycle;
 use crate::metrics::Metrics;
 
@@ -29,9 +30,13 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const READY_TIMEOUT: Duration = Duration::from_millis(500);
 /// A stream of members keeps about two copies of each member's name and addresses.
 const MEMBER_BYTES: usize = 1 << 10;
+/// How long a scrape counts topics and readers. Prometheus gives up after ten seconds, and would then
+/// raise `GossiperDown` and lose all other alerts.
+const COUNTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Scrapes reserve no memory, so that they work when it is used up. This bounds theirs, and their threads.
 static SCRAPES: Semaphore = Semaphore::const_new(4);
+static LATE_SCRAPE: LazyLock<Warning> = LazyLock::new(Warning::default);
 
 fn member_json(member: &MemberStatus) -> Value {
     json!({
@@ -129,10 +134,16 @@ pub(super) async fn metrics(
     let mut metrics = Metrics::default();
     metrics.node(&gossiper.stats().await.map_err(unavailable)?);
     metrics.members(&gossiper, gossiper.members_behind().await.map_err(unavailable)?);
-    let turn = SCRAPES.acquire().await;
+    match timeout(COUNTING_TIMEOUT, topic_metrics(gossiper, rights)).await {
+        Ok(topics) => metrics.0 += &topics?.0,
+        Err(_) if LATE_SCRAPE.is_due() => {
+            tracing::warn!(
+                "/metrics leaves out topics and readers, because counting takes too long"
+            );
+        }
+        Err(_) => {}
+    }
     blocking(move || {
-        let _turn = turn;
-        metrics.topics(&gossiper, &rights);
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);
         }
@@ -140,6 +151,16 @@ pub(super) async fn metrics(
         metrics.process();
         ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.0)
             .into_response()
+    })
+    .await
+}
+
+async fn topic_metrics(gossiper: Gossiper, rights: Caller) -> Result<Metrics, Refusal> {
+    let turn = SCRAPES.acquire().await;
+    blocking(move || {
+        let (mut metrics, _turn) = (Metrics::default(), turn);
+        metrics.topics(&gossiper, &rights);
+        metrics
     })
     .await
 }
