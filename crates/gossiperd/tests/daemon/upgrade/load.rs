@@ -74,7 +74,8 @@ fn publish(api: &Api, publisher: usize, retries: Retries, is_over: &AtomicBool) 
         wait_until("the message is stored", || {
             attempt(format!("{publisher} {number:06}")) || retries == Retries::None
         });
-        thread::sleep(Duration::from_millis(2));
+        // The load with idempotency keys runs for much longer, on daemons that aren't optimized.
+        thread::sleep(Duration::from_millis(if retries == Retries::None { 2 } else { 20 }));
     }
     wait_until("the last message is stored", || attempt(format!("{publisher} {END}")));
     acknowledged
