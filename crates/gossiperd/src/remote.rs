@@ -76,6 +76,8 @@ impl Remote {
         let builder = || {
             let client =
                 reqwest::Client::builder().redirect(redirects()).pool_idle_timeout(IDLE_MAX);
+            // HTTP/2 would put a new stream on the connection that has just gone silent.
+            let client = client.http1_only();
             // The proxy that `http_proxy` names can't reach this machine's loopback.
             if is_local(url.authority()) { client.no_proxy() } else { client }
         };
@@ -231,8 +233,6 @@ fn advice(cause: &str) -> &'static str {
         "Check the node's certificate, and the host in --url"
     } else if cause.contains("corrupt message") {
         "Does the node serve TLS? If not, begin --url with http://"
-    } else if cause.contains("invalid HTTP version") {
-        "Does the node serve TLS? Then begin --url with https://"
     } else {
         "Is the node running? --url says where its API is"
     }

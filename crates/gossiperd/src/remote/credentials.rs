@@ -35,26 +35,21 @@ impl Token {
 }
 
 fn authorization(path: &Path) -> Result<HeaderValue, Failure> {
-    let header = HeaderValue::try_from(format!("Bearer {}", read_token(path)?)).ok();
-    let mut header = header.filter(|header| header.to_str().is_ok()).ok_or_else(|| {
-        let rule = "a token has only printable ASCII characters";
-        format!("{}: {rule}. If it looks right, save the file as UTF-8", path.display())
-    })?;
+    let mut header = HeaderValue::try_from(format!("Bearer {}", read_token(path)?))?;
     header.set_sensitive(true);
     Ok(header)
 }
 
 /// Reads certificates as PEM, or one as DER, which is how Windows exports them.
 pub(super) fn authorities(path: &Path) -> Result<Vec<Certificate>, Failure> {
-    /// The tag of a sequence, and the mark of a length of two bytes.
-    const DER: &[u8] = b"\x30\x82";
     let invalid = |why: &dyn std::fmt::Display| format!("--ca-file {}: {why}", path.display());
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(CA_FILE_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| invalid(&error))? as u64 > CA_FILE_MAX {
         return Err(invalid(&format!("it has more than {CA_FILE_MAX} bytes")).into());
     }
-    let certificates = if bytes.starts_with(DER) {
+    // The tag of a sequence, and the mark of a length of one or two bytes.
+    let certificates = if matches!(bytes[..], [0x30, 0x81 | 0x82, ..]) {
         Certificate::from_der(&bytes).map(|certificate| vec![certificate])
     } else if bytes.contains(&0) {
         return Err(invalid(&"save it as PEM in UTF-8, not as UTF-16").into());

@@ -4,6 +4,7 @@ pub(crate) mod manual;
 mod readers;
 mod scripts;
 mod terminal;
+mod tls;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
