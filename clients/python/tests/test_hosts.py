@@ -193,7 +193,16 @@ def test_gevent_can_patch_after_a_client_with_tls_was_created(cluster):
         from gossiper.sync import Gossiper
         gossiper = Gossiper(URL, ca_file={ca_file!r}, timeout=60, retry_for=0)
     """
-    assert run(cluster.tls_node().url, QUIET, before, PATCH, "assert gossiper.members()") == ""
+    after = f"""
+        assert gossiper.members()
+
+        # For a subclass, such as that of `truststore`, anyio starts a thread.
+        import ssl
+        context = type("Context", (ssl.SSLContext,), {{}})(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations({ca_file!r})
+        assert Gossiper(URL, verify=context, timeout=60, retry_for=0).members()
+    """
+    assert run(cluster.tls_node().url, QUIET, before, PATCH, after) == ""
 
 
 def test_500_publishes_share_a_few_connections(cluster):

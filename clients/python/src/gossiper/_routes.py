@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import Sequence
+from functools import partial
 
 import httpx
 
@@ -32,10 +33,9 @@ class Routes:
             token = token.strip() if isinstance(token, str) else token
             self._headers[b"Authorization"] = b"Bearer " + header("a token", token)
         self.proxies = {url: proxy_for(url) if trust_env else None for url in self.logins}
-        if ca_file is None and all(url.startswith("http:") for url in self.logins):
-            # Loading the default certificates is slow, and fails if `SSL_CERT_FILE` is stale.
-            verify = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        self._tls = _tls_context(verify, ca_file, trust_env)
+        is_needed = ca_file is not None or any(url.startswith("https:") for url in self.logins)
+        self._new_tls = partial(_tls_context, verify, ca_file, trust_env) if is_needed else _no_tls
+        self._tls = self._new_tls()
         for url, proxy in self.proxies.items():
             if ca_file is not None and url.startswith("http:"):
                 log.warning("%s doesn't use TLS, although ca_file is set: write https://", url)
@@ -50,6 +50,9 @@ class Routes:
                 ) from None
 
     def new_client(self, proxy: Proxy | None) -> httpx.AsyncClient:
+        if type(self._tls) is not ssl.SSLContext:
+            # gevent may have replaced that class since, and httpx 0.27 refuses the old one.
+            self._tls = self._new_tls()
         transport = httpx.AsyncHTTPTransport(
             verify=self._tls,
             limits=httpx.Limits(max_connections=None),
@@ -62,6 +65,11 @@ class Routes:
     def describe(self, url: str) -> str:
         proxy = self.proxies[url]
         return url if proxy is None else f"{url} (through {proxy})"
+
+
+def _no_tls() -> ssl.SSLContext:
+    """Loading the default certificates is slow, and fails if `SSL_CERT_FILE` is stale."""
+    return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 def _tls_context(
