@@ -18,7 +18,7 @@ use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 use crate::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number, put_with};
 use crate::log::{Log, Source};
 use crate::members;
-use crate::ranges::stream_of;
+use crate::ranges::{StreamId, stream_of};
 use crate::record::{Packet, Record};
 use crate::survey::{Question, Report};
 
@@ -50,6 +50,9 @@ const LARGE: usize = 1024;
 const HUGE: (usize, usize) = (16 << 10, 64);
 /// How often it forgets them, because a peer that has retired their stream needs them again.
 const HUGE_KEPT_FOR: Duration = Duration::from_secs(300);
+/// How often a stream with new messages tells its publisher's clock again. Clocks run at different rates,
+/// so a new message would otherwise seem older and older.
+const CLOCK_TOLD_EVERY: Duration = Duration::from_secs(5);
 /// The most bytes that a rumor takes next to its record.
 const RUMOR_HEAD_MAX: usize = 64;
 
@@ -101,6 +104,9 @@ pub struct Encoder {
     /// The last [`HUGE`] messages, and when they are forgotten.
     huge: VecDeque<RumorId>,
     huge_until: Option<Instant>,
+    /// The streams whose sources were recently sent, and when they are due again.
+    introduced: BTreeSet<StreamId>,
+    introduced_until: Option<Instant>,
     /// The receiver. It may ask for its own messages again, to compare them.
     to: Option<NodeId>,
 }
@@ -158,11 +164,16 @@ impl Encoder {
             self.huge.clear();
             self.huge_until = Some(now + HUGE_KEPT_FOR);
         }
-        let streams = frame.rumors.iter().filter_map(|rumor| rumor.id.map(stream_of));
-        let is_new = |stream: &_| !self.said.streams.iter().any(|it| stream_of(it.id) == *stream);
-        for stream in streams.filter(is_new).collect::<BTreeSet<_>>() {
-            let source = log.sources().tell(stream, now);
-            source.into_iter().for_each(|source| _ = self.encode(&Packet::Source(source), out));
+        if self.introduced_until.is_none_or(|until| until <= now) {
+            self.introduced.clear();
+            self.introduced_until = Some(now + CLOCK_TOLD_EVERY);
+        }
+        for stream in frame.rumors.iter().filter_map(|rumor| rumor.id.map(stream_of)) {
+            if self.introduced.insert(stream)
+                && let Some(source) = log.sources().tell(stream, now)
+            {
+                self.encode(&Packet::Source(source), out);
+            }
         }
     }
 

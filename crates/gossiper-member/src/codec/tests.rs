@@ -9,6 +9,7 @@ use gossiper_core::StreamDigest;
 use super::*;
 use crate::members::{Key, Member};
 use crate::survey::{Step, Via};
+use crate::writer::tests::now;
 
 fn record(len: usize) -> Record {
     Record::new("", 0, &vec![b'r'; len])
@@ -309,4 +310,36 @@ fn a_huge_message_is_repeated_only_after_a_while() {
         encoder.take(&mut out).concat().len() > HUGE.0
     });
     assert_eq!(is_sent, [true, false, true, false]);
+}
+
+#[test]
+fn a_new_message_seems_new_although_its_publishers_clock_is_slow() {
+    let (start, id) = (now(), RumorId { origin: NodeId(1), incarnation: 1, sequence: 1 });
+    let (publisher, receiver) = (Log::in_memory(start), Log::in_memory(start));
+    let source =
+        Source { stream: stream_of(id), name: "a".into(), clock_ms: Some(0), previous: None };
+    publisher.sources().learn(source, start.at);
+    let rumors = vec![Rumor { id: Some(id), hops: 0, payload: Payload::kept(8) }];
+    let packet = Packet::Frame {
+        frame: Frame { rumors, ..Frame::default() },
+        records: vec![Some(record(1))],
+    };
+    let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
+    for second in 0..600 {
+        // It loses 1 %, so its time is this.
+        let (theirs, ours) = (Duration::from_millis(990 * second), Duration::from_secs(second));
+        let mut out = Vec::new();
+        encoder.introduce(&packet, &publisher, start.at + theirs, &mut out);
+        if let Some(source) = out.get(3..) {
+            let Ok(Some(Packet::Source(source))) = decoder.decode(source.to_vec().into()) else {
+                panic!()
+            };
+            receiver.sources().learn(source, start.at + ours);
+        }
+        encoder.encode(&packet, &mut out);
+        let sources = receiver.sources();
+        let published_ms = theirs.as_millis() as i64 - sources.ahead_ms(stream_of(id)).unwrap();
+        let age_ms = sources.clock.ms(start.at + ours) - published_ms;
+        assert!(age_ms < 300, "after {second} s, a new message seems {age_ms} ms old");
+    }
 }

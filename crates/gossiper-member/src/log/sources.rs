@@ -1,6 +1,6 @@
 //! Which node has published each stream, and by which clock.
 //!
-//! A node says this before the first message of a stream that it sends on a connection. So names
+//! A node says this before it sends messages of a stream on a connection, and again every few seconds. So names
 //! stay with their messages, whatever happens to the member list. And a node can tell the true age
 //! of a message, however wrong its publisher's clock is. A publisher whose clock jumps begins
 //! another stream.
@@ -25,6 +25,10 @@ use crate::time::{Clock, Now, TOLERANCE_MS};
 const SOURCE: &str = "source ";
 /// The note with the log's clock.
 const CLOCK: &str = "clock";
+
+/// A publisher's clock that seems to have fallen behind by more than this has. Less can be the time that a
+/// packet took. It is also how much of a TTL a slow clock can cost per hop.
+const DRIFT_MS: i64 = 200;
 
 /// The publisher of a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -163,13 +167,17 @@ impl Sources {
     /// which the messages are younger.
     pub fn learn(&mut self, source: Source, at: Instant) {
         let source = source.shifted(-self.clock.ms(at));
-        let is_better = |known: &Source| {
-            source.clock_ms.is_some_and(|ms| ms + TOLERANCE_MS < known.clock_ms.unwrap_or(i64::MAX))
-        };
-        if self.known.get(&source.stream).is_none_or(is_better) {
-            self.unstored.insert(source.stream);
-            self.known.insert(source.stream, source);
+        match self.known.get_mut(&source.stream) {
+            None => _ = self.known.insert(source.stream, source.clone()),
+            Some(known) => {
+                let limit = known.clock_ms.unwrap_or(i64::MAX);
+                if source.clock_ms.is_none_or(|ms| ms + DRIFT_MS >= limit) {
+                    return;
+                }
+                *known = Source { previous: source.previous.or(known.previous), ..source.clone() };
+            }
         }
+        self.unstored.insert(source.stream);
     }
 
     pub fn remove(&mut self, stream: StreamId) {
