@@ -31,7 +31,17 @@ impl Scenario {
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
         draw.scenario.incidents.sort_by_key(|incident| incident.at_ms);
         draw.scenario.draw_acts();
+        draw.scenario.draw_clock_rates();
         draw.scenario
+    }
+
+    /// Lets the clocks drift in most scenarios that last for days. NTP slews by up to 500 ppm.
+    fn draw_clock_rates(&mut self) {
+        let mut random = Stream::new(self.seed, "clock rates");
+        if self.has_incident(|what| matches!(what, What::Skip(_))) && random.chance(0.7) {
+            let rates = self.machines.iter().map(|_| random.below(1_001) as i32 - 500);
+            self.clock_ppm = rates.collect();
+        }
     }
 
     /// Adds acts to some scenarios. They have their own random numbers, so the rest stays the same.

@@ -47,6 +47,9 @@ impl Scenario {
         if let Some(kbit) = self.bandwidth_kbit {
             within("`bandwidth_kbit`", kbit, 250..=100_000_000)?;
         }
+        for &ppm in &self.clock_ppm {
+            within("`clock_ppm`", ppm, -10_000..=10_000)?;
+        }
         let machine = |machine| within("a machine's number", machine, 0..=self.machines.len() - 1);
         let time = |at_ms| within("`at_ms`", at_ms, 0..=self.calm_at_ms);
         let (mut bytes, mut skipped, mut jumped) = (0, 0u64, 0u64);

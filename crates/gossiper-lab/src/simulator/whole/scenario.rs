@@ -27,6 +27,10 @@ pub struct Scenario {
     pub bandwidth_kbit: Option<u64>,
     /// How long a write to a disk takes.
     pub disk_ms: u64,
+    /// By how many parts per million the clock of each machine runs fast. That only adds up in
+    /// [skipped](What::Skip) hours. Machines beyond the list have exact clocks.
+    #[serde(default)]
+    pub clock_ppm: Vec<i32>,
     /// The retention of each topic.
     pub topics: Vec<Keep>,
     /// The published messages.
@@ -213,6 +217,11 @@ impl Scenario {
         self.incidents.iter().any(|incident| is_it(incident.what))
     }
 
+    /// How many ms the clock of a machine gains in this many.
+    pub(super) fn drift_ms(&self, machine: usize, ms: u64) -> i64 {
+        ms as i64 * i64::from(self.clock_ppm.get(machine).copied().unwrap_or(0)) / 1_000_000
+    }
+
     /// The size of the largest payload.
     pub(super) fn largest(&self) -> usize {
         self.publishes.iter().map(|publish| publish.bytes).max().unwrap_or(0)
@@ -237,6 +246,7 @@ impl Scenario {
             ("shorter retention", has(|kind| matches!(kind, Kind::ShortRetention(_)))),
             ("total limit", has(|kind| matches!(kind, Kind::Total(_)))),
             ("near limits", self.near_limits),
+            ("drifting clocks", self.clock_ppm.iter().any(|&ppm| ppm != 0)),
             ("narrow bandwidth", self.bandwidth_kbit.is_some()),
             ("large messages", self.largest() > 10_000),
             ("large cluster", self.machines.len() > 8),

@@ -6,7 +6,8 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 7] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 8] = [
+    |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.joins_all, false),
     |it| replace(&mut it.near_limits, false),
     |it| it.topics.pop().is_some(),
@@ -143,6 +144,9 @@ fn remove_machine(it: &mut Scenario, gone: usize) -> bool {
         stays
     };
     it.machines.remove(gone);
+    if gone < it.clock_ppm.len() {
+        it.clock_ppm.remove(gone);
+    }
     it.publishes.retain_mut(|publish| renumber(&mut publish.machine));
     it.acts.retain_mut(|act| renumber(&mut act.machine));
     it.incidents.retain_mut(|incident| match &mut incident.what {

@@ -167,6 +167,8 @@ pub(super) struct Judge<'a> {
     pub(super) ageless_until: u64,
     /// The [leaps](Folder::leaps) of all nodes, whatever has become of their folders.
     leaps: Vec<(u64, u64)>,
+    /// When hours were skipped, and by how much the worst clock has mismeasured them.
+    pub(super) drifts: Vec<(u64, u64)>,
     /// Until when the network may have held up packets for seconds.
     pub(super) delayed_until: u64,
 }
@@ -193,6 +195,7 @@ impl<'a> Judge<'a> {
             roamers: BTreeMap::new(),
             ageless_until: 0,
             leaps: Vec::new(),
+            drifts: Vec::new(),
             delayed_until: 0,
         }
     }

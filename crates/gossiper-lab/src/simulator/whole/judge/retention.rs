@@ -65,6 +65,13 @@ impl Judge<'_> {
         faults.map(|it| it.for_ms).sum::<u64>().min(until.saturating_sub(since))
     }
 
+    /// How far a node may be wrong about the age of a message from this time. No node can measure it better
+    /// than clocks run, but the drift from before the message must not count.
+    fn tolerance_ms(&self, since: u64) -> u64 {
+        let later = self.drifts.iter().filter(|&&(at, _)| at >= since);
+        TOLERANCE_MS + later.map(|&(_, ms)| ms).sum::<u64>()
+    }
+
     /// The limit that allows a message to expire on a machine.
     pub(super) fn expiry(&self, machine: usize, number: usize) -> Option<&'static str> {
         let message = &self.published[number];
@@ -75,7 +82,7 @@ impl Judge<'_> {
             .leaps
             .iter()
             .filter(|it| it.0 >= message.at && (it.0 <= arrived || own.contains(it)));
-        let error = TOLERANCE_MS + leaps.map(|(_, ms)| ms).sum::<u64>();
+        let error = self.tolerance_ms(message.at) + leaps.map(|(_, ms)| ms).sum::<u64>();
         let age = self.scenario.age_ms(machine, message.topic);
         if age.is_some_and(|age| self.now - message.at + error >= age) {
             return Some("age");
@@ -202,7 +209,8 @@ impl Judge<'_> {
             for (topic, &keep) in self.scenario.topics.iter().enumerate() {
                 let kept = all.clone().filter(|message| message.topic == topic);
                 let oldest = kept.clone().next().filter(|it| it.at >= self.ageless_until);
-                let age = oldest.map_or(0, |it| (self.now - it.at).saturating_sub(TOLERANCE_MS));
+                let age = oldest
+                    .map_or(0, |it| (self.now - it.at).saturating_sub(self.tolerance_ms(it.at)));
                 let is_too_much = match keep {
                     Keep::Count(most) => kept.count() > most,
                     Keep::Bytes(most) => kept.map(|it| it.bytes).sum::<u64>() > most,

@@ -110,7 +110,14 @@ impl Run<'_> {
     }
 
     pub(super) fn skip(&mut self, ms: u64) {
-        self.running().into_iter().for_each(|place| self.pass(place, Input::Skip(ms)));
+        let mut most_ms = 0;
+        for place in 0..self.sites.len() {
+            let drift_ms = self.scenario.drift_ms(place, ms);
+            most_ms = drift_ms.unsigned_abs().max(most_ms);
+            self.sites[place].drift_ms += drift_ms;
+            self.pass(place, Input::Skip(ms.saturating_add_signed(drift_ms)));
+        }
+        self.judge.drifts.push((self.judge.now, most_ms));
         self.skipped_ms += ms;
         self.judge.outcome.totals.add("skipped days", ms / DAY_MS);
     }

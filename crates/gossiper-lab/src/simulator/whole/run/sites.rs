@@ -22,6 +22,8 @@ pub(super) struct Site {
     pub(super) is_member: bool,
     /// How far its clock is ahead, in ms.
     pub(super) ahead: i64,
+    /// How much it has gained besides, because of its rate.
+    pub(super) drift_ms: i64,
     pub(super) backup: Option<(Faulty, Folder)>,
     /// With the time at which it was taken, and the time of day that the machine had.
     pub(super) snapshot: Option<(Snapshot, Folder, u64, u64)>,
@@ -48,6 +50,7 @@ impl Site {
             setup,
             is_member: false,
             ahead: 0,
+            drift_ms: 0,
             backup: None,
             snapshot: None,
             old_names: Vec::new(),
@@ -177,7 +180,7 @@ impl Run<'_> {
     }
 
     pub(super) fn wall_ms(&self, place: usize) -> u64 {
-        self.true_ms().saturating_add_signed(self.sites[place].ahead)
+        self.true_ms().saturating_add_signed(self.sites[place].ahead + self.sites[place].drift_ms)
     }
 
     /// The time of day by a clock that is right.
@@ -195,7 +198,8 @@ impl Run<'_> {
         if wall_ms.abs_diff(self.wall_ms(place)) > TOLERANCE_MS as u64 + small.sum::<u64>() {
             self.judge.nodes[place].unaware_until = 0;
         }
-        self.sites[place].ahead = wall_ms as i64 - self.true_ms() as i64;
+        self.sites[place].ahead =
+            wall_ms as i64 - self.true_ms() as i64 - self.sites[place].drift_ms;
         self.note_clock(place, true);
         self.pass(place, Input::SetClock(wall_ms));
     }
