@@ -256,7 +256,7 @@ impl Members {
             }
         } else if record.has_left {
             return Learned::Nothing;
-        } else if self.by_name.len() >= MEMBERS_MAX {
+        } else if self.by_name.len() >= MEMBERS_MAX && !self.forget_longest_gone() {
             return Learned::Refused;
         }
         let owner = self.names.get(&record.number);
@@ -268,6 +268,14 @@ impl Members {
         }
         self.insert(record.clone(), now.checked_sub(absence).unwrap_or(now));
         Learned::News(record)
+    }
+
+    /// Makes room in the list, if any member has left. Returns whether one has.
+    fn forget_longest_gone(&mut self) -> bool {
+        let gone =
+            self.by_name.values().filter(|it| it.member.has_left && it.member.name != self.me);
+        let name = gone.min_by_key(|entry| entry.since).map(|entry| entry.member.name.clone());
+        name.and_then(|name| self.by_name.remove(&name)).is_some()
     }
 
     /// Logs it if a new member and this node have their data from the same folder.

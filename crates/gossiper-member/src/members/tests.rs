@@ -106,7 +106,7 @@ fn a_connection_ends_even_if_news_of_its_member_comes_first() {
 }
 
 #[test]
-fn a_full_list_refuses_newcomers() {
+fn a_full_list_refuses_newcomers_until_a_member_leaves() {
     let now = Instant::now();
     let mut a = list(&[("a", 1)]);
     for number in 2..=MEMBERS_MAX as u64 {
@@ -114,6 +114,10 @@ fn a_full_list_refuses_newcomers() {
         assert!(matches!(a.learn(newcomer, now), Learned::News(_)));
     }
     assert_eq!(a.learn(member("b", 0), now), Learned::Refused);
+    // Members that have left take no room from a new one.
+    a.remove(|it| it.member.name == "7", now);
+    assert!(matches!(a.learn(member("b", 0), now), Learned::News(_)));
+    assert_eq!((a.count(), a.records().count()), (MEMBERS_MAX, MEMBERS_MAX));
 }
 
 #[test]
