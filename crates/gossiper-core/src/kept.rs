@@ -75,6 +75,12 @@ impl Node {
         self.streams.values_of(rumors).any(|value| !self.unreadable.contains(&value))
     }
 
+    /// The host can read the payload at this place again, after it was
+    /// [unreadable](crate::Input::Unreadable).
+    pub fn offer_again(&mut self, place: usize) {
+        self.unreadable.remove(&ValueIx(place as u64));
+    }
+
     /// Returns those of these rumors that the node has never held, if there are any.
     #[must_use]
     pub fn missing(&self, rumors: &StreamDigest) -> Option<StreamDigest> {

@@ -17,7 +17,7 @@ use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 
 use crate::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number, put_with};
 use crate::log::{Log, Source};
-use crate::members;
+use crate::members::{self, Identity};
 use crate::ranges::{StreamId, stream_of};
 use crate::record::{Packet, Record};
 use crate::survey::{Question, Report};
@@ -74,6 +74,9 @@ const FLOOD: u64 = 12;
 const ANSWERS: u64 = 13;
 const SURVEY: u64 = 14;
 const REPORT: u64 = 15;
+const IDENTITY: u64 = 16;
+const AUDIT: u64 = 17;
+const AUDITED: u64 = 18;
 /// The kinds that can be within another packet.
 const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT];
 
@@ -241,7 +244,22 @@ impl Encoder {
                 put_number(out, REPORT);
                 report.put(out);
             }
-            Packet::Repeat(rumors) => put_question(out, REPEAT, 0, rumors),
+            Packet::Repeat(rumors) => {
+                if rumors.is_empty() {
+                    // The peer has asked for the copies, even if this stream has carried them.
+                    self.huge.clear();
+                }
+                put_question(out, REPEAT, 0, rumors);
+            }
+            Packet::Identity(identity) => {
+                put_number(out, IDENTITY);
+                identity.put(out);
+            }
+            Packet::Audit { query, rumors } => put_question(out, AUDIT, *query, rumors),
+            Packet::Audited { query, lacking, bytes } => {
+                put_question(out, AUDITED, *query, lacking);
+                put(out, 3, *bytes);
+            }
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
             Packet::Flood { origin, number, question } => {
                 put_numbers(out, FLOOD, [number.0, number.1]);
@@ -391,6 +409,15 @@ impl Decoder {
             SURVEY => Packet::Survey(Question::take(reader)?),
             REPORT => Packet::Report(Report::take(reader)?),
             REPEAT => Packet::Repeat(take_question(reader)?.1),
+            IDENTITY => Packet::Identity(Identity::take(reader)?),
+            AUDIT => {
+                take_question(reader).map(|(query, rumors)| Packet::Audit { query, rumors })?
+            }
+            AUDITED => {
+                let [_, _, bytes] = take_numbers(reader.clone())?;
+                let (query, lacking) = take_question(reader)?;
+                Packet::Audited { query, lacking, bytes }
+            }
             NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,
             FLOOD => {
                 let number = take_numbers::<2>(reader.clone())?.into();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::fields::{Field, Malformed, Reader, put, put_with};
-use crate::members::Member;
+use crate::members::{Identity, Member};
 
 /// The largest greeting. Its member record may have 16 addresses with 260 bytes each.
 pub const GREETING_MAX: usize = 8 << 10;
@@ -21,6 +21,8 @@ pub struct Greeting {
     pub known: u64,
     /// If the sender doesn't connect to all members: the [hash](crate::members::Members::hash) of its list.
     pub sparse: Option<u64>,
+    /// The cluster that the sender's data belongs to. Version 0.4 and earlier don't say.
+    pub identity: Option<Identity>,
     /// They show which secrets the sender has. The host makes and checks them.
     pub proofs: Vec<[u8; 32]>,
 }
@@ -36,6 +38,9 @@ impl Greeting {
         put(&mut out, 5, self.known);
         put_with(&mut out, 6, |out| out.extend(self.proofs.as_flattened()));
         self.sparse.into_iter().for_each(|hash| put(&mut out, 7, hash));
+        if let Some(identity) = &self.identity {
+            put_with(&mut out, 8, |out| identity.put(out));
+        }
         let len = out.len() - 3;
         out[..3].copy_from_slice(&(len as u32).to_le_bytes()[..3]);
         out
@@ -49,6 +54,7 @@ impl Greeting {
     pub fn from_packet(bytes: Bytes) -> Result<Self, Malformed> {
         let (mut reader, mut incarnation, mut member) = (Reader(bytes), 0, None);
         let (mut format, mut known, mut proofs, mut sparse) = (0, 0, Vec::new(), None);
+        let mut identity = None;
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, number) => incarnation = number,
@@ -57,9 +63,18 @@ impl Greeting {
                 Field::Number(5, number) => known = number,
                 Field::Bytes(6, bytes) => proofs = bytes.0.as_chunks().0.to_vec(),
                 Field::Number(7, hash) => sparse = Some(hash),
+                Field::Bytes(8, fields) => identity = Some(Identity::take(fields)?),
                 _ => {}
             }
         }
-        Ok(Self { incarnation, member: member.ok_or(Malformed)?, format, known, sparse, proofs })
+        Ok(Self {
+            incarnation,
+            member: member.ok_or(Malformed)?,
+            format,
+            known,
+            sparse,
+            identity,
+            proofs,
+        })
     }
 }

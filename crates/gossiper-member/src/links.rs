@@ -3,6 +3,7 @@
 //! A pair of nodes has at most one connection. In a small cluster, every pair has one. The host opens
 //! and closes them, and says how that went.
 
+mod cluster;
 mod dial;
 mod events;
 mod output;
@@ -89,8 +90,10 @@ pub struct Links {
     dial_time: Duration,
     /// The latest format of the cluster's messages.
     required: u64,
-    /// Members that can't join because they can't read the cluster's messages.
+    /// The nodes of which the log has said why they can't join.
     refused: BTreeSet<String>,
+    /// Whether the node can store messages. Otherwise, it has no connections.
+    is_storing: bool,
     is_closing: bool,
     expires_at: Instant,
     /// When a random peer gets the whole list, and how long it takes until the next one does.
@@ -117,6 +120,7 @@ impl Links {
             dial_time: Duration::ZERO,
             required: 0,
             refused: BTreeSet::new(),
+            is_storing: true,
             is_closing: false,
             expires_at: now + EXPIRE_INTERVAL,
             compares_at: now + COMPARE.0,
@@ -154,11 +158,12 @@ impl Links {
 
     /// The greeting that this node sends at the beginning of each connection.
     #[must_use]
-    pub fn greeting(&self) -> Greeting {
+    pub fn greeting(&self, now: Instant) -> Greeting {
         let (incarnation, member) = (self.incarnation, self.members.me().clone());
         let (known, sparse) =
             (self.members.count() as u64, self.is_sparse().then(|| self.members.hash()));
-        Greeting { incarnation, member, format: FORMAT, known, sparse, proofs: Vec::new() }
+        let (identity, proofs) = (self.members.identity(now), Vec::new());
+        Greeting { incarnation, member, format: FORMAT, known, sparse, identity, proofs }
     }
 
     /// Returns what the host must do now.
@@ -220,14 +225,17 @@ impl Links {
         is_dialer: bool,
         now: Instant,
     ) -> Result<NodeId, Reason> {
-        let Greeting { incarnation, member, format, known, sparse, .. } = greeting;
+        let Greeting { incarnation, member, format, known, sparse, identity, .. } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
         let is_new = self.members.get(&name).is_none_or(|known| known.has_left);
-        if format < self.required {
+        if !self.is_storing {
+            return Err(Reason::NotStoring);
+        } else if format < self.required {
             return Err(self.refuse(name, Reason::Outdated));
         } else if format < SPARSE && is_new && self.members.count() >= OLD_MESH_MAX {
             return Err(self.refuse(name, Reason::TooLarge));
         }
+        self.meet(number, &name, identity, now)?;
         let is_dialed_by_lower = is_dialer == (self.members.me().number < number);
         let link = Link {
             connection,
@@ -278,6 +286,8 @@ impl Links {
             }
         }
         self.links.insert(number, link);
+        // It may have changed since this node sent its greeting.
+        self.tell_identity(number, now);
         self.members.set_connected(number, true, now);
         self.reshape(now);
         self.spread(news, None, now);
@@ -395,6 +405,26 @@ impl Links {
     pub fn forget(&mut self, name: &str, now: Instant) {
         let gone = self.members.remove(|status| status.member.name == name, now);
         self.tell_gone(&gone, now);
+    }
+
+    /// A node that can't store reads nothing from its peers, and they would wait for its answers. So it
+    /// closes all connections and accepts none until it recovers: every version copes with a member that
+    /// is down.
+    pub fn set_storing(&mut self, is_storing: bool, now: Instant) {
+        self.is_storing = is_storing;
+        if is_storing {
+            return self.dial_again(now);
+        }
+        tracing::warn!("this node can't store messages, so it is down for the other members");
+        for peer in Vec::from_iter(self.links.keys().copied()) {
+            self.disconnect(peer, Reason::NotStoring, now);
+        }
+    }
+
+    /// Whether the node accepts connections.
+    #[must_use]
+    pub fn is_storing(&self) -> bool {
+        self.is_storing
     }
 
     /// From now on, no connections begin. The host closes those that there are.

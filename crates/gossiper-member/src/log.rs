@@ -3,12 +3,13 @@
 //! Every entry has an offset. Offsets increase and are never reused. The newest messages are also
 //! in memory, which serves nearly all reads. Without a folder, messages are only in memory.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io, mem};
 
 use gossiper_core::RumorId;
 use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
 
 use crate::ranges::stream_of;
 use crate::record::Record;
@@ -18,12 +19,15 @@ use crate::store::{self, Place, Read, Span};
 use crate::time::Now;
 
 mod cursor;
+mod damage;
 mod entry;
+mod holdings;
 mod load;
 mod messages;
 mod origins;
 mod scan;
 mod sources;
+mod space;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -31,15 +35,17 @@ mod topics;
 mod values;
 
 pub use cursor::{Begin, Cursor, Step, Yield};
+pub use damage::Damage;
 pub use entry::{Entry, Head};
 pub use load::{Expiry, Loader};
 use messages::Messages;
 pub use messages::{Found, Removed, Stored};
 pub use scan::Look;
 pub use sources::{Source, Sources};
+pub use space::{Pinned, Quota, Usage};
 pub use topics::Removals;
-use topics::{Shown, Times, Topic, fair_size, forget_unused};
-pub use values::Summary;
+use topics::{Shown, Times, Topic, forget_unused};
+pub use values::{Seen, Summary};
 
 /// How long a subscriber may take to learn that a key has ended. Then it gets all values again.
 const ENDED_FOR_MS: i64 = 600_000;
@@ -79,6 +85,20 @@ pub enum Next {
     Messages(Vec<(u64, Stored)>),
     /// Messages up to this offset have expired, here or before they arrived.
     Removed(u64),
+    /// The next message is damaged. This ends when there may be a copy.
+    Repairing(OwnedNotified),
+    /// The message at this position is damaged, and no peer has sent a copy in time.
+    Damaged(u64),
+}
+
+/// A key that has lost its value without a message.
+#[derive(Debug)]
+struct Ended {
+    time_ms: i64,
+    /// The end of the log at that time. Its value is before that.
+    position: u64,
+    topic: Arc<str>,
+    key: Arc<str>,
 }
 
 #[derive(Debug, Default)]
@@ -91,13 +111,15 @@ struct Index {
     active: BTreeMap<u64, Arc<str>>,
     /// Wakes the subscribers of patterns.
     news: Arc<Notify>,
-    /// The keys that have recently ended without a message, each with its time and its topic, and how
-    /// many there ever were.
-    ended: VecDeque<(i64, Arc<str>, Arc<str>)>,
+    /// The keys that have recently ended without a message, and how many there ever were.
+    ended: VecDeque<Ended>,
     ended_count: u64,
     gaps: Vec<Gap>,
-    /// The files in which readers have found damage.
-    damaged: BTreeSet<u32>,
+    quota: Quota,
+    /// Wakes the subscribers that wait for a damaged message.
+    repairs: Arc<Notify>,
+    /// How many damaged messages have got a copy.
+    repaired: u64,
     /// No message before this offset is hidden. `None` if none is.
     first_hidden: Option<u64>,
     /// The last of the misses that readers know of.
@@ -107,6 +129,13 @@ struct Index {
     /// The highest offset in use.
     newest: u64,
     is_closed: bool,
+}
+
+impl Index {
+    fn wake_all(&self) {
+        self.news.notify_waiters();
+        self.topics.values().for_each(|topic| topic.news.notify_waiters());
+    }
 }
 
 impl Log {
@@ -186,9 +215,12 @@ impl Log {
                     let mut index = self.lock();
                     match index.messages.slot(offset).and_then(|slot| slot.on_disk()) {
                         Some(now) if now == place => {
-                            index.damaged.extend(
-                                (error.kind() == io::ErrorKind::InvalidData).then_some(place.file),
-                            );
+                            if store::is_damage(&error) {
+                                index.note_damage(offset, &error);
+                            }
+                            if let Some(Found::Memory(copy)) = index.messages.find(offset) {
+                                return Ok(Some(copy));
+                            }
                             return Err(error);
                         }
                         Some(now) => place = now,
@@ -197,11 +229,6 @@ impl Log {
                 }
             }
         }
-    }
-
-    /// A file in which a reader has found damage.
-    pub fn take_damaged(&self) -> Option<u32> {
-        self.lock().damaged.pop_first()
     }
 
     /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
@@ -256,17 +283,20 @@ impl Log {
     pub fn load_all(&self, mut found: Vec<(u64, Found)>) -> io::Result<Next> {
         self.read_ahead(found.iter_mut().map(|(_, found)| found));
         let mut messages = Vec::with_capacity(found.len());
-        for (position, found) in found {
-            match self.load(found) {
+        let mut found = found.into_iter();
+        while let Some((position, next)) = found.next() {
+            match self.load(next) {
                 Ok(Some(stored)) => messages.push((position, stored)),
                 // These are returned first.
                 _ if !messages.is_empty() => break,
                 Ok(None) => return Ok(Next::Removed(position)),
                 Err(error) if store::is_damage(&error) => {
-                    tracing::error!(
-                        "a message is lost, because its file is damaged or gone: {error}"
-                    );
-                    return Ok(Next::Removed(position));
+                    let next = self.next_after_damage(position);
+                    if matches!(next, Next::Repairing(_)) {
+                        // Its neighbors may be damaged, too. Then peers are asked for all at once.
+                        found.for_each(|(_, later)| _ = self.load(later));
+                    }
+                    return Ok(next);
                 }
                 Err(error) => return Err(error),
             }
@@ -328,6 +358,10 @@ impl Log {
         news.iter().for_each(|topic| topic.notify_waiters());
     }
 
+    pub fn id(&self, offset: u64) -> Option<RumorId> {
+        self.lock().messages.id_of(offset)
+    }
+
     pub fn has(&self, offset: u64) -> bool {
         self.lock().messages.slot(offset).is_some()
     }
@@ -351,50 +385,29 @@ impl Log {
     pub fn expire(&self, retentions: &Retentions) -> Removed {
         let (mut sources, mut index) = (self.sources(), self.lock());
         let now = sources.now_ms();
-        let Index { messages, topics, ended, ended_count, news, .. } = &mut *index;
+        let Index { messages, topics, ended, ended_count, news, newest, .. } = &mut *index;
         let numbers = *ended_count - ended.len() as u64 + 1..;
-        for ((_, name, _), number) in
-            ended.drain(..ended.partition_point(|it| it.0 + ENDED_FOR_MS < now)).zip(numbers)
+        for (Ended { topic: name, .. }, number) in
+            ended.drain(..ended.partition_point(|it| it.time_ms + ENDED_FOR_MS < now)).zip(numbers)
         {
             if let Some(state) = topics.get_mut(&name).and_then(|topic| topic.state.as_mut()) {
                 state.ended_forgotten = number;
             }
         }
         for (name, topic) in topics.iter_mut() {
-            topic.expire(now, retentions.of(name), messages);
+            topic.expire(now, &retentions.of(name), messages);
             if let Some(state) = topic.state.as_mut().filter(|state| !state.ended.is_empty()) {
                 // Otherwise, the key could come back after a start without the time of day.
                 sources.clock.note_soon();
                 *ended_count += state.ended.len() as u64;
-                ended.extend(
-                    mem::take(&mut state.ended).into_iter().map(|it| (now, name.clone(), it)),
-                );
+                let end = |key| Ended { time_ms: now, position: *newest, topic: name.clone(), key };
+                ended.extend(mem::take(&mut state.ended).into_iter().map(end));
                 topic.news.notify_waiters();
                 news.notify_waiters();
             }
         }
         forget_unused(&mut index, TOPICS_MAX);
         mem::take(&mut index.messages.removed)
-    }
-
-    /// How many bytes the values have that outlast the retention.
-    pub fn pinned_bytes(&self) -> u64 {
-        self.lock().topics.values().map(|topic| topic.pinned_bytes).sum()
-    }
-
-    /// How many bytes the other visible messages have.
-    pub fn bytes(&self) -> u64 {
-        self.lock().topics.values().map(Topic::bytes).sum()
-    }
-
-    /// Removes the oldest messages of the largest topics, until all together have at most `max`
-    /// bytes.
-    pub fn shrink(&self, max: u64) -> Removed {
-        let mut index = self.lock();
-        let Index { messages, topics, .. } = &mut *index;
-        let size = fair_size(topics.values().map(Topic::bytes).collect(), max);
-        topics.values_mut().for_each(|topic| topic.shrink(size, messages));
-        mem::take(&mut messages.removed)
     }
 
     /// Which messages have expired, for each topic in which any have.
@@ -420,8 +433,8 @@ impl Log {
     pub fn close(&self) {
         let mut index = self.lock();
         index.is_closed = true;
-        index.news.notify_waiters();
-        index.topics.values().for_each(|topic| topic.news.notify_waiters());
+        index.repairs.notify_waiters();
+        index.wake_all();
     }
 
     fn lock(&self) -> MutexGuard<'_, Index> {

@@ -4,7 +4,7 @@
 //! them, so all lists converge. A member is the authority on its own record: if it receives a
 //! different one, it answers with a higher version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,10 @@ use gossiper_core::NodeId;
 use crate::fields::{self, put_with};
 use crate::random::hash;
 
+mod cluster;
 mod record;
 
+pub use cluster::{Cluster, Fingerprint, Foreign, Identity};
 pub use record::{Absences, Key, Member, decode, encode, is_name, put, rename};
 
 /// The most bytes in a node's name.
@@ -95,6 +97,8 @@ pub struct Members {
     names: BTreeMap<NodeId, String>,
     /// Whether other members would say so if one was down.
     has_hearsay: bool,
+    /// It is stored with the list. `None` until the node [knows its past](Self::set_cluster).
+    cluster: Option<Cluster>,
     changes: u64,
 }
 
@@ -106,6 +110,7 @@ impl Members {
             by_name: BTreeMap::new(),
             names: BTreeMap::new(),
             has_hearsay: false,
+            cluster: None,
             changes: 0,
         };
         stored.into_iter().for_each(|member| members.insert(member, now));
@@ -133,7 +138,34 @@ impl Members {
                 fields::put(&mut out, 2, (now - *since).as_secs() / HOUR.as_secs());
             }
         }
+        if let Some(cluster) = &self.cluster {
+            cluster.stored().put_in_note(&mut out);
+        }
         out.into()
+    }
+
+    pub fn set_cluster(&mut self, cluster: Cluster) {
+        self.cluster = Some(cluster);
+        self.changes += 1;
+    }
+
+    /// This node's identity, for a peer.
+    pub fn identity(&self, now: Instant) -> Option<Identity> {
+        self.cluster.as_ref()?.tell(now)
+    }
+
+    /// Calls a method of the [`Cluster`]. Returns whether the identity has changed.
+    ///
+    /// # Errors
+    ///
+    /// If the method fails.
+    pub fn change_cluster(
+        &mut self,
+        change: impl FnOnce(&mut Cluster) -> Result<bool, Foreign>,
+    ) -> Result<bool, Foreign> {
+        let has_changed = self.cluster.as_mut().map_or(Ok(false), change)?;
+        self.changes += u64::from(has_changed);
+        Ok(has_changed)
     }
 
     /// The record of this node.
@@ -276,6 +308,16 @@ impl Members {
             self.by_name.values().filter(|it| it.member.has_left && it.member.name != self.me);
         let name = gone.min_by_key(|entry| entry.since).map(|entry| entry.member.name.clone());
         name.and_then(|name| self.by_name.remove(&name)).is_some()
+    }
+
+    /// Notes in their records that the members with these keys are down, unless they are connected.
+    pub fn mark_down(&mut self, keys: &BTreeSet<Key>) {
+        for Entry { member, is_connected, .. } in self.by_name.values_mut() {
+            if !*is_connected && !member.has_left && keys.contains(&member.key) {
+                member.is_down = true;
+                self.changes += 1;
+            }
+        }
     }
 
     /// Logs it if a new member and this node have their data from the same folder.

@@ -25,6 +25,7 @@ use crate::record::{Packet, Record};
 use crate::time::{Clock, Now};
 use crate::writer::Gone;
 
+mod audit;
 mod catch_up;
 mod change;
 mod frames;
@@ -33,11 +34,13 @@ mod lag;
 mod publish;
 mod reach;
 mod relay;
+mod repair;
 mod search;
 mod ways;
 
-pub use catch_up::Waiter;
-pub use change::Conflict;
+pub use audit::{AUDITED_MAX, Audited};
+pub use catch_up::{Silent, Waiter};
+pub use change::{Conflict, OverQuota};
 pub use interface::{Input, Limits, Output};
 pub use ways::Answer;
 
@@ -45,6 +48,8 @@ pub use ways::Answer;
 /// that can retire.
 const TICK: Duration = Duration::from_secs(1);
 const SWEEP: Duration = Duration::from_secs(10);
+/// How long a disk may fail before the node is down for its peers. Many failures end with the next attempt.
+const FAILS_FOR: Duration = Duration::from_secs(2);
 /// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
 /// could overflow a link's queue.
 const GATHERED_MAX: usize = 8;
@@ -63,6 +68,15 @@ struct Peer {
     asked: Option<(Instant, Summary)>,
 }
 
+/// Whether the node can store messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Disk {
+    Works,
+    FailsSince(Instant),
+    /// It has failed for so long that the node has closed its connections.
+    Failed,
+}
+
 pub struct Node {
     me: NodeId,
     core: gossiper_core::Node,
@@ -76,7 +90,10 @@ pub struct Node {
     outbox: Outbox,
     outputs: Vec<Output>,
     committer: Committer,
+    disk: Disk,
     log: Log,
+    /// Whether a message has arrived since the start.
+    has_messages: bool,
     /// The latest format of the cluster's messages.
     required: u64,
     /// Work for the disk.
@@ -98,6 +115,8 @@ pub struct Node {
     changes: change::Changes,
     lags: lag::Lags,
     ways: ways::Ways,
+    audits: audit::Audits,
+    repair: repair::Repair,
     catch_ups: Vec<catch_up::CatchUp>,
 }
 
@@ -143,7 +162,9 @@ impl Node {
             outbox: Outbox::default(),
             outputs: Vec::new(),
             committer,
+            disk: Disk::Works,
             log,
+            has_messages: false,
             required: past.required,
             batch: Batch::default(),
             fresh: VecDeque::new(),
@@ -158,6 +179,8 @@ impl Node {
             changes: change::Changes::default(),
             lags: lag::Lags::default(),
             ways: ways::Ways::default(),
+            audits: audit::Audits::default(),
+            repair: repair::Repair::default(),
             catch_ups: Vec::new(),
         };
         node.search.evicted_ms = past.evicted_ms;
@@ -180,7 +203,7 @@ impl Node {
         match input {
             Input::Member(event) => self.on_member(event),
             Input::Received { from, packet } => self.on_packet(from, packet),
-            Input::Unreadable(place) => self.pass(core::Input::Unreadable(place), []),
+            Input::Unreadable(place) => self.on_unreadable(place),
             Input::Gone(Gone { expired, evicted }) => {
                 if !evicted.is_empty() {
                     self.search.evicted_ms = Some(self.clock.ms(now.at));
@@ -193,18 +216,22 @@ impl Node {
                 self.change(&record, meaning, publisher)
             }
             Input::Lags(answer) => self.ask_counts(answer),
-            Input::CatchUp(waiter) => self.catch_ups.push(catch_up::CatchUp::new(waiter)),
+            Input::CatchUp(waiter) => self.catch_ups.push(catch_up::CatchUp::new(waiter, now.at)),
+            Input::Audit { peer, ids, answer } => self.audit(peer, &ids, answer),
             Input::Ask { id, count, holders } => self.ask(id, count, holders),
             Input::Survey { question, answers } => self.survey(question, answers),
             Input::Arrivals { since, counts } => {
                 _ = counts.send(since.into_iter().map(|at| self.ways.count_since(at)).collect());
             }
             Input::Wakeup => {
+                self.publish_values(now.at);
                 self.pass(core::Input::Wakeup, []);
                 self.relay_answers();
                 if now.at - self.ticked >= TICK {
                     // Members can move without an event.
                     (self.ticked, self.needs_members) = (now.at, true);
+                    self.watch_disk();
+                    self.go_on_repairing();
                     self.ask_again();
                     self.forget_routes();
                     self.settle_changes();
@@ -226,7 +253,8 @@ impl Node {
     #[must_use]
     pub fn next_wakeup(&self) -> Instant {
         let core = self.core.next_wakeup().map(|at| self.started + (at - core::Instant::START));
-        core.into_iter().chain(self.relay.sends_at).fold(self.ticked + TICK, Instant::min)
+        let due = [core, self.relay.sends_at, self.changes.next_wakeup()];
+        due.into_iter().flatten().fold(self.ticked + TICK, Instant::min)
     }
 
     /// Whether the host must call [`store_members`](Self::store_members) now.
@@ -260,6 +288,7 @@ impl Node {
     /// Sends everything that the core holds back, before the node ends.
     pub fn flush(&mut self, now: Instant) {
         self.now.at = now;
+        self.flush_values();
         while self.core.is_holding_back() {
             self.pass(core::Input::Flush, []);
         }
@@ -314,6 +343,19 @@ impl Node {
     #[must_use]
     pub fn backlog(&self) -> &Arc<Backlog> {
         self.committer.backlog()
+    }
+
+    fn watch_disk(&mut self) {
+        let (now, before) = (self.now.at, self.disk);
+        self.disk = match before {
+            _ if self.backlog().failure(now).is_none() => Disk::Works,
+            Disk::Works => Disk::FailsSince(now),
+            Disk::FailsSince(since) if now - since < FAILS_FOR => before,
+            Disk::FailsSince(_) | Disk::Failed => Disk::Failed,
+        };
+        if (before == Disk::Failed) != (self.disk == Disk::Failed) {
+            self.outputs.push(Output::Storing(self.disk != Disk::Failed));
+        }
     }
 
     fn next_query(&mut self) -> u64 {
@@ -371,10 +413,9 @@ impl Node {
             Packet::Searched { query, has_any, has_evicted } => {
                 self.on_searched(from, query, has_any, has_evicted);
             }
-            Packet::Repeat(streams) => {
-                streams.iter().for_each(|it| self.core.send_last(from, it, &mut self.outbox));
-                self.carry_out([]);
-            }
+            Packet::Repeat(streams) => self.send_copies(from, &streams),
+            Packet::Audit { query, rumors } => self.on_audit(from, query, &rumors),
+            Packet::Audited { query, lacking, bytes } => self.on_audited(query, &lacking, bytes),
             Packet::Count { count, asks } => self.on_count(from, count, asks),
             Packet::Flood { origin, number, question } => {
                 self.on_flood(from, origin, number, question)
@@ -382,7 +423,7 @@ impl Node {
             Packet::Answers { to, answers } => self.on_answers(to, answers),
             Packet::Survey(question) => self.on_survey(from, &question),
             Packet::Report(report) => self.on_report(from, report),
-            Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) => {}
+            Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) | Packet::Identity(_) => {}
         }
     }
 
@@ -411,6 +452,9 @@ impl Node {
                     // The core delivers them in the order of their arrival.
                     let is_it = |(known, _): &Arrived| known.is_none_or(|known| known == id);
                     let (_, record) = arrived.find(is_it).expect("it has just arrived");
+                    if !mem::replace(&mut self.has_messages, true) {
+                        self.outputs.push(Output::Settle);
+                    }
                     self.require(record.format());
                     self.note_request(id, &record);
                     self.note_way(id, place, &record);
@@ -440,3 +484,6 @@ impl Node {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

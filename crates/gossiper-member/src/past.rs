@@ -1,13 +1,14 @@
 //! A node's state from before its start.
 
 use std::io;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use gossiper_core::{NodeId, StreamDigest};
 
 use crate::log::Log;
-use crate::members::{self, Absences, Member};
+use crate::members::{self, Absences, Cluster, Fingerprint, Identity, Member};
+use crate::time::Clock;
 use crate::writer::Writer;
 
 /// The note with the number of the node's last stream.
@@ -35,6 +36,9 @@ pub struct Past {
     /// The last member list.
     pub members: Vec<Member>,
     pub absences: Absences,
+    /// `None` if the folder is new, or was last used by version 0.4 or earlier.
+    identity: Option<Identity>,
+    clock: Clock,
     pub is_sparse: bool,
     /// See [`Links::require`](crate::links::Links::require).
     pub required: u64,
@@ -53,7 +57,9 @@ impl Past {
     pub fn load(writer: &mut Writer, name: &str, random: u64, now: SystemTime) -> io::Result<Self> {
         let list = writer.note(MEMBERS).and_then(|list| members::decode(list.clone()).ok());
         let (mut members, absences) = list.unwrap_or_default();
-        let number = identify(writer, &mut members, name, random, now)?;
+        let identity = writer.note(MEMBERS).cloned().and_then(Identity::from_note);
+        let clock = writer.log().sources().clock;
+        let number = identify(writer, &mut members, identity.as_ref(), name, random, now)?;
         // A stream's source can get to the disk before the note.
         let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
         let incarnation = next_incarnation(last.unwrap_or(0), now, random);
@@ -70,11 +76,35 @@ impl Past {
             incarnation,
             members,
             absences,
+            identity,
+            clock,
             is_sparse,
             required,
             held,
             evicted_ms,
         })
+    }
+
+    /// The cluster that the folder belongs to, for a node with these secrets. `has_made` says whether a
+    /// secret has made the key of a member, and `merges` whether foreign clusters are welcome.
+    pub fn cluster(
+        &self,
+        secrets: &[Fingerprint],
+        has_made: impl Fn(Fingerprint, &Member) -> bool,
+        merges: bool,
+        now: Instant,
+    ) -> Cluster {
+        let identity = self.identity.clone().unwrap_or_else(|| {
+            let numbers = self.members.iter().flat_map(|it| it.former.iter().chain([&it.number]));
+            let is_founding = |&secret: &Fingerprint| {
+                self.members.is_empty() || self.members.iter().any(|it| has_made(secret, it))
+            };
+            let founding = secrets.iter().copied().filter(is_founding);
+            Identity::infer(numbers.copied(), founding, self.clock.ms(now))
+        });
+        let mut cluster = Cluster::new(identity, !self.held.is_empty(), merges, self.clock);
+        cluster.set_secrets(secrets.to_vec(), now);
+        cluster
     }
 
     /// Gives the core what is on disk.
@@ -95,6 +125,7 @@ pub(crate) fn next_incarnation(last: u64, now: SystemTime, random: u64) -> u64 {
 fn identify(
     writer: &mut Writer,
     members: &mut Vec<Member>,
+    identity: Option<&Identity>,
     name: &str,
     random: u64,
     now: SystemTime,
@@ -112,7 +143,11 @@ fn identify(
             let number =
                 NodeId(ms.wrapping_mul(NUMBERS_PER_MS).wrapping_add(random % NUMBERS_PER_MS));
             old.into_iter().for_each(|old| members::rename(members, old, name, number));
-            writer.set_note(MEMBERS, members::encode(members).into());
+            let mut note = members::encode(members);
+            if let Some(identity) = identity {
+                identity.put_in_note(&mut note);
+            }
+            writer.set_note(MEMBERS, note.into());
             number
         }
     };

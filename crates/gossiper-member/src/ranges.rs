@@ -9,6 +9,27 @@ pub fn stream_of(id: RumorId) -> StreamId {
     (id.origin, id.incarnation)
 }
 
+/// Lists messages as ranges.
+pub fn digests_of(ids: impl IntoIterator<Item = RumorId>) -> Vec<StreamDigest> {
+    let mut ids = Vec::from_iter(ids);
+    ids.sort_unstable();
+    let digest = |ids: &[RumorId]| {
+        let mut ranges = Ranges::default();
+        ids.iter().for_each(|id| _ = ranges.add((id.sequence, id.sequence)));
+        ranges.to_digest(stream_of(ids[0]))
+    };
+    ids.chunk_by(|id, next| stream_of(*id) == stream_of(*next)).map(digest).collect()
+}
+
+/// The messages in some ranges. Those of a peer can have 2⁶⁴.
+pub fn ids_of(digests: &[StreamDigest]) -> impl Iterator<Item = RumorId> {
+    digests.iter().flat_map(|digest| {
+        let StreamDigest { origin, incarnation, .. } = *digest;
+        let sequences = digest.ranges().flat_map(|(first, last)| first..=last);
+        sequences.map(move |sequence| RumorId { origin, incarnation, sequence })
+    })
+}
+
 /// Closed ranges in rising order, with gaps between them.
 #[derive(Clone, Debug, Default)]
 pub struct Ranges(pub Vec<(u64, u64)>);

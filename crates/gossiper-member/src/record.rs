@@ -8,7 +8,7 @@ use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 use crate::fields::{Malformed, Reader};
 use crate::log::Source;
 use crate::meaning::{MEANINGS, Meaning};
-use crate::members::Member;
+use crate::members::{Identity, Member};
 use crate::survey::{Question, Report};
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
@@ -34,7 +34,10 @@ const SHARED_MAX: (usize, usize) = (512, 32);
 /// | 1 | how to skip fields |
 /// | 2 | each [`Meaning`], and the packets from [`Packet::Proofs`] on |
 /// | 3 | the packets from [`Packet::Need`] on; no message needs it |
-pub const FORMAT: u64 = 3;
+/// | 4 | the packets from [`Packet::Identity`] on; no message needs it |
+pub const FORMAT: u64 = 4;
+/// From this format on, a member says which messages it [lacks](Packet::Audit).
+pub const AUDITS: u64 = 4;
 /// From this format on, a member doesn't need a full mesh.
 pub const SPARSE: u64 = 3;
 
@@ -263,7 +266,8 @@ pub enum Packet {
     Search { query: u64, rumors: Vec<StreamDigest> },
     /// The answer, and whether the sender has recently removed messages for lack of room.
     Searched { query: u64, has_any: bool, has_evicted: bool },
-    /// The sender wants the receiver's last message of each of these, to compare it with its own.
+    /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
+    /// replace a damaged one. An empty list says that such copies follow.
     Repeat(Vec<StreamDigest>),
     /// Whether the sender needs this connection. It does until it says otherwise.
     Need(bool),
@@ -275,6 +279,12 @@ pub enum Packet {
     Survey(Question),
     /// The answer to that.
     Report(Report),
+    /// The sender knows more of its cluster than in its greeting. This doesn't get past the links.
+    Identity(Identity),
+    /// The sender wants to know which of these messages the receiver doesn't have on its disk now.
+    Audit { query: u64, rumors: Vec<StreamDigest> },
+    /// The answer, and how many bytes of messages the sender keeps.
+    Audited { query: u64, lacking: Vec<StreamDigest>, bytes: u64 },
 }
 
 impl Packet {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::selection::INTERNAL;
+
 /// How long the messages of a topic are kept. When any limit is exceeded, the oldest messages
 /// expire first. The newest value of a key never does.
 ///
@@ -39,7 +41,18 @@ pub struct Retentions {
 }
 
 impl Retentions {
-    pub fn of(&self, topic: &str) -> &Retention {
-        self.topics.get(topic).unwrap_or(&self.default)
+    /// The node's own topics have acknowledgements and hashes, which nobody wants to keep forever. So they
+    /// never exceed the built-in default.
+    pub fn of(&self, topic: &str) -> Retention {
+        let (own, most) = (self.default, Retention::default());
+        match self.topics.get(topic) {
+            Some(&retention) => retention,
+            None if topic.starts_with(INTERNAL) => Retention {
+                age: own.age.min(most.age),
+                count: own.count.min(most.count),
+                bytes: own.bytes.min(most.bytes),
+            },
+            None => own,
+        }
     }
 }

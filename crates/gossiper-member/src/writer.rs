@@ -1,7 +1,7 @@
 //! Writes the log.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::time::Instant;
 
@@ -9,7 +9,7 @@ use gossiper_core::{RumorId, StreamDigest};
 
 use crate::commit::Task;
 use crate::log::{Gap, Head, Loader, Log, Removed, Sources, Stored};
-use crate::order::{Early, Order, PATIENCE};
+use crate::order::{Early, Order};
 use crate::random::Random;
 use crate::record::Record;
 use crate::retention::Retentions;
@@ -18,12 +18,11 @@ use crate::store::{Disk, Place, Store};
 use crate::time::Now;
 
 mod notes;
+mod repair;
+mod space;
 mod write;
 
 use notes::MISSED;
-
-/// How many files' worth of messages are removed on a full volume while no new one fits.
-const EVICTED_FILES_MAX: u64 = 3;
 
 /// The only one that writes to a log. It collects entries, until [`commit`](Self::commit) writes
 /// them together.
@@ -39,7 +38,12 @@ pub struct Writer {
     is_volume_full: bool,
     /// How many bytes were removed on a full volume since something was last stored.
     evicted_bytes: u64,
+    /// How many more bytes of values may be written before the quota is set again.
+    quota_lasts: u64,
     unsynced: write::Unsynced,
+    scrub: repair::Scrub,
+    /// The offsets of the hidden messages that were damaged when their turn came.
+    unshown: BTreeSet<u64>,
     /// The highest offset in use.
     newest: u64,
     gaps: Vec<Gap>,
@@ -81,7 +85,10 @@ impl Writer {
             staged: VecDeque::new(),
             is_volume_full: false,
             evicted_bytes: 0,
+            quota_lasts: 0,
             unsynced: write::Unsynced::default(),
+            scrub: repair::Scrub::default(),
+            unshown: BTreeSet::new(),
             newest: 0,
             gaps: Vec::new(),
             has_new_gaps: false,
@@ -110,6 +117,7 @@ impl Writer {
         writer.log.number();
         writer.load_hidden(hidden, now.at)?;
         writer.note_gaps();
+        writer.set_quota();
         Ok(writer)
     }
 
@@ -123,7 +131,11 @@ impl Writer {
         for offset in offsets {
             let stored = match self.log.stored(offset) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    tracing::error!("a message is lost: {error}");
+                    // Later messages wait for its copy.
+                    self.unshown.insert(offset);
+                    if let Some(id) = self.log.id(offset) {
+                        self.order.lose(id);
+                    }
                     continue;
                 }
                 stored => stored?,
@@ -205,9 +217,9 @@ impl Writer {
         self.give_up(now.at);
         self.has_new_gaps |= self.gaps.iter().any(|gap| gap.1 == u64::MAX);
         self.store_hidden();
+        self.scrub(now.at);
         let expired = self.expire();
-        let room = self.retentions.total.map(|total| total.saturating_sub(self.log.pinned_bytes()));
-        let evicted = room.map_or(Vec::new(), |room| self.shrink(room));
+        let evicted = self.keep_total();
         Gone { expired, evicted }
     }
 
@@ -223,64 +235,6 @@ impl Writer {
         let Removed { places, on_disk } = self.log.expire(&self.retentions);
         self.forget(on_disk);
         places
-    }
-
-    /// Removes the oldest messages of the largest topics, until all have at most `bytes` together.
-    fn shrink(&mut self, bytes: u64) -> Vec<usize> {
-        let Removed { places, on_disk } = self.log.shrink(bytes);
-        if !places.is_empty() {
-            self.note_eviction();
-        }
-        self.forget(on_disk);
-        places
-    }
-
-    /// On a full volume, removes messages until the room of a file can be given back. If that doesn't
-    /// help, the messages stay. For example, the room can belong to a snapshot of the volume, too.
-    pub fn make_room(&mut self) -> Gone {
-        let mut evicted = Vec::new();
-        let file_bytes = self.store.as_ref().map_or(0, |store| u64::from(store.file_bytes()));
-        if self.evicted_bytes >= EVICTED_FILES_MAX * file_bytes || self.has_backup() {
-            return Gone::default();
-        }
-        while let Some(store) = &self.store
-            && store.can_shrink()
-            && (evicted.is_empty() || store.surplus(true).is_none())
-            && let bytes @ 1.. = self.log.bytes()
-        {
-            evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
-            self.evicted_bytes += bytes - self.log.bytes();
-        }
-        while self.store.as_ref().is_some_and(|it| it.can_shrink() && it.surplus(true).is_none())
-            && self.show_unwritten().is_some()
-        {
-            self.evicted_bytes += self.log.bytes();
-            evicted.extend(self.shrink(0));
-        }
-        if !evicted.is_empty() {
-            let count = evicted.len();
-            tracing::warn!("the volume is nearly full, so the {count} oldest messages are removed");
-        }
-        Gone { expired: Vec::new(), evicted }
-    }
-
-    /// Hidden messages fill the volume. Only visible ones can be removed, and there is no room to
-    /// write that they are. So this shows the next ones without writing, if there are any.
-    fn show_unwritten(&mut self) -> Option<()> {
-        let now = self.log.sources().now.at;
-        self.give_up(now + PATIENCE);
-        let mut entries = self.next_entries().ok()?;
-        entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
-        self.staged.drain(..entries.len());
-        self.log.add(&entries, entries.iter().map(|entry| entry.position).max()?);
-        // Values of keys stay, and are written when there is room.
-        self.unsynced.dropped.extend(entries);
-        Some(())
-    }
-
-    /// Whether a backup on the volume also has files of the log. Removing those frees nothing.
-    fn has_backup(&self) -> bool {
-        self.store.as_ref().is_some_and(Store::has_backup)
     }
 
     /// Says what to do about a full volume.
@@ -315,27 +269,14 @@ impl Writer {
         }
     }
 
-    /// The disk has lost messages. After the next start, peers send them again.
-    fn lose(&mut self, lost: Vec<RumorId>) {
-        tracing::error!(
-            "the disk has damaged {} messages: restart the node to get them from its peers",
-            lost.len()
-        );
-        lost.into_iter().for_each(|id| self.order.lose(id));
-        self.miss();
-    }
-
     /// Gives back the room of a file, if expired messages have left one mostly empty. Returns whether
     /// there may be another one.
     pub fn tidy(&mut self) -> io::Result<bool> {
         // Moving messages out of a file that stays would only take room.
         let is_full = self.is_volume_full && !self.has_backup();
-        let surplus = self.store.as_ref().and_then(|store| store.surplus(is_full));
-        // A start reads only a file's index, so it would take damaged messages for whole ones.
-        let damaged = || if self.is_volume_full { None } else { self.log.take_damaged() };
-        let Some(file) = surplus.or_else(damaged) else {
-            return Ok(false);
-        };
+        let Some(store) = &mut self.store else { return Ok(false) };
+        store.keep_files(self.log.damaged_files());
+        let Some(file) = store.surplus(is_full) else { return Ok(false) };
         // The notes also count the hidden messages. If the volume is full, the file must go anyway.
         self.store_hidden();
         match self.commit() {
@@ -343,28 +284,25 @@ impl Writer {
             _ => self.write_notes(),
         }
         let Some(store) = &mut self.store else { return Ok(false) };
-        let (needed, mut lost) = (RefCell::new(BTreeMap::new()), Vec::new());
+        let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
         let is_needed = &mut |place, kind, head: &[u8]| {
             // Later versions may have other kinds. This one can't tell whether they are needed.
             let Some(head) = Head::decode(kind, head) else { return true };
             let is_needed = self.log.is_at(head.offset, place);
             if is_needed {
-                needed.borrow_mut().insert(place, (head.offset, head.position, head.id));
+                needed.borrow_mut().insert(place, head.offset);
             }
             is_needed
         };
         // Readers must know the new places before the file is gone.
         let moved = &mut |old, new| match (needed.borrow().get(&old), new) {
-            (Some(&(offset, ..)), Some(new)) => _ = self.log.locate([(offset, new)]),
-            // The loss of a hidden message shows when it becomes visible.
-            (Some(&(_, 1.., id)), None) => lost.push(id),
-            _ => {}
+            (Some(&offset), Some(new)) => _ = self.log.locate([(offset, new)]),
+            (Some(&offset), None) => damaged.push(offset),
+            (None, _) => {}
         };
         let tidied = store.tidy(file, is_needed, moved);
-        if !lost.is_empty() {
-            self.lose(lost);
-            self.write_notes();
-        }
+        // Reading them begins their repair.
+        damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
         tidied.map(|()| true).map_err(|error| self.explain(error))
     }
 

@@ -3,14 +3,18 @@
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::{Arc, PoisonError, RwLock};
-use std::{fmt, fs, io};
+use std::time::Instant;
+use std::{fmt, fs, io, iter};
 
-use gossiper_member::members::{HOST_MAX, Key, NAME_MAX, is_name};
+use gossiper_member::members::{Cluster, Fingerprint, HOST_MAX, Key, Member, NAME_MAX, is_name};
+use gossiper_member::past::Past;
 use iroh::{EndpointId, SecretKey};
 
 /// Changing this expels every node.
 const KEY_CONTEXT: &str = "gossiper/1 key of a node, from the cluster's secret and the node's name";
 const PROOF_CONTEXT: &str = "gossiper/1 proof that a node has the cluster's secret";
+/// Changing this makes every data folder foreign.
+const FINGERPRINT_CONTEXT: &str = "gossiper/1 fingerprint of the cluster's secret";
 /// How many secrets a node may have at once. Their proofs must fit into the first packet.
 const SECRETS_MAX: usize = 4;
 
@@ -162,6 +166,23 @@ impl Admission {
     fn each_secret<T>(&self, each: impl Fn(&Secret) -> T) -> Vec<T> {
         let Rule::Secret(secrets) = &self.0 else { return Vec::new() };
         secrets.read().unwrap_or_else(PoisonError::into_inner).iter().map(each).collect()
+    }
+
+    /// Names the secrets, in the order of [`keys_of`](Self::keys_of).
+    pub(crate) fn fingerprints(&self) -> Vec<Fingerprint> {
+        self.each_secret(|secret| {
+            let bytes = blake3::derive_key(FINGERPRINT_CONTEXT, &secret.0);
+            Fingerprint(u64::from_le_bytes(bytes.as_chunks().0[0]))
+        })
+    }
+
+    /// The cluster that a folder belongs to.
+    pub(crate) fn cluster(&self, past: &Past, merges: bool) -> Cluster {
+        let secrets = self.fingerprints();
+        let has_made = |secret, member: &Member| {
+            iter::zip(&secrets, self.keys_of(&member.name)).any(|it| it == (&secret, member.key))
+        };
+        past.cluster(&secrets, has_made, merges, Instant::now())
     }
 
     /// Signs a statement with each secret.

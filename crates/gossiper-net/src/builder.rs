@@ -47,6 +47,7 @@ pub struct Builder {
     addresses: Vec<String>,
     payload_max: usize,
     retentions: Retentions,
+    merges_clusters: bool,
 }
 
 /// The reason why a node can't start.
@@ -85,6 +86,7 @@ impl Builder {
             addresses: Vec::new(),
             payload_max: PAYLOAD_MAX,
             retentions: Retentions::default(),
+            merges_clusters: false,
         }
     }
 
@@ -99,6 +101,17 @@ impl Builder {
     #[must_use]
     pub fn admit(mut self, admission: Admission) -> Self {
         self.admission = Some(admission.detached());
+        self
+    }
+
+    /// Connects to nodes whose data belongs to another cluster. All messages and keys of both then spread to
+    /// all members, and they are one cluster from then on. It is enough if one of the two nodes has this.
+    ///
+    /// Without it, a node refuses such peers, although they have the [secret](Admission::secret). A folder
+    /// remembers its cluster through all changes of the secret.
+    #[must_use]
+    pub fn merge_clusters(mut self) -> Self {
+        self.merges_clusters = true;
         self
     }
 
@@ -152,6 +165,9 @@ impl Builder {
     /// How many bytes the messages of all topics may have together. If they have more, the oldest
     /// messages of the largest topics go first. Other nodes may still have these messages. On disk,
     /// they can take half as much again, 80 MB more, and 230 bytes each.
+    ///
+    /// [Pinned](crate::Usage) data counts, but takes at most half of the limit from messages. A node in memory
+    /// refuses more of it when it holds most of the limit and that is nearly reached.
     ///
     /// Without this, a node removes messages early only when its volume is nearly full.
     #[must_use]
@@ -238,6 +254,7 @@ impl Builder {
         let (reports_in, reports) = mpsc::unbounded_channel();
         let (number, incarnation) = (past.number, past.incarnation);
         let me = Me { name: name.clone(), number, incarnation, addresses: self.addresses };
+        let cluster = admission.cluster(&past, self.merges_clusters);
         let links = Links::start(
             endpoint,
             admission,
@@ -247,7 +264,10 @@ impl Builder {
             events_in,
             counters.clone(),
         );
-        links.change(|links, now| links.resume(&past, now));
+        links.change(|links, now| {
+            links.set_cluster(cluster);
+            links.resume(&past, now);
+        });
         let (sender, own) = (links.clone(), reports_in.clone());
         let (committer, worker) = Worker::new(
             writer,

@@ -183,6 +183,18 @@ impl Read for Folder {
     fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()> {
         self.file(file)?.read_exact_at(bytes, at.into())
     }
+
+    #[cfg(target_os = "linux")]
+    fn drop_cache(&self, file: u32, at: u32, len: u32) {
+        use rustix::fs::{Advice, fadvise};
+        // Only whole pages are dropped.
+        const PAGE: u64 = 4_096;
+        let (start, end) =
+            (u64::from(at) / PAGE * PAGE, u64::from(at + len).next_multiple_of(PAGE));
+        if let Ok(file) = self.file(file) {
+            _ = fadvise(&*file, start, (end - start).try_into().ok(), Advice::DontNeed);
+        }
+    }
 }
 
 impl Disk for Folder {
@@ -236,6 +248,10 @@ impl Disk for Folder {
 
     fn reader(&self) -> Arc<dyn Read + Send + Sync> {
         Arc::new(Self { _lock: None, ..self.clone() })
+    }
+
+    fn free_bytes(&self) -> Option<u64> {
+        folder::free_bytes(&self.path)
     }
 
     fn has_backup(&self) -> bool {

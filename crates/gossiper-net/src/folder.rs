@@ -167,12 +167,14 @@ impl Folder {
 
     /// How many bytes the volume has left, not counting those that the journal already has.
     pub(crate) fn room(&self) -> u64 {
-        match statvfs(&self.path) {
-            Ok(volume) if volume.f_blocks > 0 => volume.f_bavail.saturating_mul(volume.f_frsize),
-            // Some network volumes don't say.
-            _ => u64::MAX,
-        }
+        free_bytes(&self.path).unwrap_or(u64::MAX)
     }
+}
+
+/// How many bytes a volume has left. Some network volumes don't say.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    let volume = statvfs(path).ok().filter(|volume| volume.f_blocks > 0)?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
 }
 
 /// Puts the notice for earlier releases into a folder. At every moment, there is either the notice or

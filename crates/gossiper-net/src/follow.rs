@@ -97,6 +97,15 @@ pub enum Update {
         /// The key.
         key: Arc<str>,
     },
+    /// Only when following the newest values: the disk has damaged the value of this key, and no member has
+    /// sent a copy. The key isn't gone. Its value comes when it is repaired or set again, and
+    /// [`Live`](Self::Live) waits for that.
+    Damaged {
+        /// The key's topic.
+        topic: Arc<str>,
+        /// The key.
+        key: Arc<str>,
+    },
     /// Messages may be missing here. See [`Event::Truncated`](crate::Event::Truncated).
     Truncated,
     /// The subscription begins again, because the node doesn't know its position. Skip the ids that you
@@ -179,6 +188,12 @@ impl Follower {
         self.reading.is_loading || self.reading.cursor.has_ready()
     }
 
+    /// Whether it leaves out messages that were read at another node. Until it has passed those, they come
+    /// again if it resumes at a [`position`](Self::position) instead of a [`bookmark`](Self::bookmark).
+    pub fn is_ahead(&mut self) -> bool {
+        self.reading.cursor.is_ahead()
+    }
+
     /// Where to go on with the next event, at this node.
     #[must_use]
     pub fn position(&self) -> Position {
@@ -195,6 +210,7 @@ impl Stream for Follower {
             Ok(match next {
                 Yield::Message(offset, stored) => Update::Message(reading.message(offset, stored)),
                 Yield::Ended { topic, key } => Update::Removed { topic, key },
+                Yield::Damaged { topic, key } => Update::Damaged { topic, key },
                 Yield::Truncated(_) => Update::Truncated,
                 Yield::Restarted => Update::Restarted,
                 Yield::Live => Update::Live,

@@ -7,7 +7,7 @@ use std::{fmt, io};
 
 use gossiper_member::commit::Backlog;
 use gossiper_member::log::Log;
-use gossiper_member::node::{Input, Waiter};
+use gossiper_member::node::Input;
 use iroh::endpoint::Connection;
 use iroh::protocol::{AcceptError, ProtocolHandler, Router};
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
@@ -122,33 +122,6 @@ impl Gossiper {
         Reach { at: names(at), lacking: names(lacking) }
     }
 
-    /// Waits until this node has everything that each member had that it can reach, and returns their
-    /// names. If there are none, its values may be out of date. A member has five seconds to connect.
-    /// In a large cluster, only members with a [direct](MemberStatus::is_direct) connection count.
-    ///
-    /// # Errors
-    ///
-    /// If the node has shut down.
-    pub async fn caught_up(&self) -> Result<Vec<String>, Closed> {
-        loop {
-            let ((members, compared), (stored, answer)) = (oneshot::channel(), oneshot::channel());
-            self.command(Command::Input(Input::CatchUp(Waiter { members, stored }), None))?;
-            let compared = compared.await.map_err(|_| Closed)?;
-            if answer.await.map_err(|_| Closed)?.is_ok() {
-                let end = self.0.log.end().1;
-                while self.0.log.hides_any(end) {
-                    tokio::time::sleep(Duration::from_millis(20)).await;
-                }
-                return Ok(compared
-                    .into_iter()
-                    .map(|it| self.0.links.name_of(it).to_string())
-                    .collect());
-            }
-            // The disk fails.
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-
     /// The node's counters since it started.
     ///
     /// # Errors
@@ -159,12 +132,15 @@ impl Gossiper {
         self.command(Command::Inspect(answer))?;
         let counters = &*self.0.counters;
         let stats = stats.await.map_err(|_| Closed)?;
+        let damage = self.0.log.damage();
         Ok(Stats {
             packets_dropped: stats.packets_dropped + counters.packets_dropped.total(),
             packets_malformed: counters.packets_malformed.total(),
             connections_refused: counters.connections_refused.total(),
             members_refused: counters.members_refused.total(),
             messages_unreadable: counters.messages_unreadable.total(),
+            messages_repaired: damage.repaired,
+            messages_damaged: damage.open,
             ..stats
         })
     }
@@ -175,8 +151,8 @@ impl Gossiper {
         self.0.backlog.failure(Instant::now())
     }
 
-    /// Removes this node from the member list, and shuts down. Before a restart, use
-    /// [`shutdown`](Self::shutdown) instead.
+    /// Removes this node from the member list, and shuts down. Call [`hand_over`](Self::hand_over)
+    /// first, so that no message is lost. Before a restart, use [`shutdown`](Self::shutdown) instead.
     pub async fn leave(&self) {
         self.stop(true).await;
     }

@@ -20,7 +20,7 @@
 //!     .store("/var/lib/app/gossiper")
 //!     .start(secret, "[::]:7000".parse()?, ["b@10.0.0.7:7000".parse()?])
 //!     .await?;
-//! gossiper.caught_up().await?;
+//! gossiper.catch_up().await?;
 //!
 //! let flags = gossiper.topic("flags");
 //! flags.set("dark_mode", "on").await?;
@@ -49,18 +49,21 @@
 //! | history | by age, count, and size: [`Retention`] |
 //! | members | 10,000; above 80, each node connects to only a few others |
 //! | a key, or the name of a request or a reader | 1,024 bytes |
+//! | readers | 10,000, each with 4,096 bytes of patterns |
 //!
 //! [`Stats`] counts everything that a node drops.
 
 mod admission;
 mod backup;
 mod builder;
+mod catch_up;
 mod committer;
 mod disk;
 mod endpoint;
 mod folder;
 mod follow;
 mod gossiper;
+mod hand_over;
 mod links;
 mod members;
 mod migrate;
@@ -74,6 +77,7 @@ mod storage;
 mod subscription;
 mod survey;
 mod topic;
+mod usage;
 mod values;
 mod way;
 
@@ -82,6 +86,7 @@ use gossiper_member::{codec, record};
 pub use admission::{Address, Admission, InvalidAddress, InvalidSecret, Secret, UnknownKey};
 pub use backup::backup;
 pub use builder::{Builder, StartError};
+pub use catch_up::CatchUpError;
 pub use endpoint::endpoint;
 pub use folder::StoreError;
 pub use follow::{Begin, Bookmark, Follower, PatternError, Update, literal};
@@ -89,6 +94,7 @@ pub use gossiper::{Closed, Gossiper};
 pub use gossiper_member::codec::ALPN;
 pub use gossiper_member::retention::Retention;
 pub use gossiper_member::survey::Via;
+pub use hand_over::HandOverError;
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;
 pub use reader::{Reader, ReaderError, ReaderStatus};
@@ -98,5 +104,6 @@ pub use subscription::{
 };
 pub use survey::{MemberReport, Silence};
 pub use topic::{NotReached, PublishError, Reach, Receipt, Sent, Topic};
-pub use values::TopicSummary;
+pub use usage::Usage;
+pub use values::{Damaged, TopicSummary};
 pub use way::{Arrival, Way, Whereabouts};

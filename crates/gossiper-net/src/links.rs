@@ -141,6 +141,9 @@ impl Links {
                 Output::Need { to, is_needed } => {
                     _ = state.wire(to).map(|wire| wire.send(Packet::Need(is_needed)))
                 }
+                Output::Identity { to, identity } => {
+                    _ = state.wire(to).map(|wire| wire.send(Packet::Identity(identity)))
+                }
                 Output::Tell { to, members } => {
                     if let Some(wire) = state.wire(to) {
                         wire.tell(members);

@@ -11,9 +11,12 @@ use gossiper_member::selection::Selection;
 
 use crate::follow::{Begin, Bookmark, Follower, PatternError};
 use crate::topic::{PublishError, Topic, check_key};
-use crate::{Gossiper, Since};
+use crate::{CatchUpError, Damaged, Gossiper, Since};
 
 const READERS: &str = "\0readers";
+/// Limits for new readers. Anyone who may read can create one, and it stays until it is removed.
+const READERS_MAX: usize = 10_000;
+const PATTERN_BYTES_MAX: usize = 4_096;
 
 /// A subscriber with a name. It goes on after the last message that it has confirmed, at any node.
 ///
@@ -50,6 +53,19 @@ pub enum ReaderError {
     /// The position is the short form of another node.
     #[error("this node doesn't know the position")]
     UnknownPosition,
+    /// The patterns of a new reader have more than 4,096 bytes together.
+    #[error(
+        "a reader's patterns may have {PATTERN_BYTES_MAX} bytes together: use wildcards, or several readers"
+    )]
+    TooLarge,
+    /// The cluster has 10,000 readers, so it takes no new one.
+    #[error(
+        "the cluster has {READERS_MAX} readers, which is the most: remove those that aren't used"
+    )]
+    TooMany,
+    /// The node can't tell whether other members know the reader.
+    #[error(transparent)]
+    CatchUp(CatchUpError),
     /// A pattern isn't valid.
     #[error(transparent)]
     Pattern(#[from] PatternError),
@@ -110,7 +126,14 @@ impl Gossiper {
     /// If the disk fails.
     pub fn readers(&self) -> io::Result<Vec<ReaderStatus>> {
         let status = |it: crate::Message| Some(Kept::decode(it.payload)?.status(self, &it.key?));
-        self.topic(READERS).entries("").filter_map(|entry| entry.map(status).transpose()).collect()
+        // The node's log names a damaged reader, and it must not hide the others.
+        let is_readable =
+            |entry: &io::Result<_>| entry.as_ref().err().and_then(Damaged::of).is_none();
+        self.topic(READERS)
+            .entries("")
+            .filter(is_readable)
+            .filter_map(|entry| entry.map(status).transpose())
+            .collect()
     }
 }
 
@@ -124,7 +147,8 @@ impl Reader {
     ///
     /// # Errors
     ///
-    /// If the reader has followed other patterns before, or can't be stored.
+    /// If the reader has followed other patterns before, or can't be stored. If it is new, also if it exceeds
+    /// a limit, or if it doesn't begin at the start and the node can't [catch up](Gossiper::catch_up).
     pub async fn follow(
         &self,
         patterns: impl IntoIterator<Item: Into<String>>,
@@ -137,11 +161,20 @@ impl Reader {
         let gossiper = &self.readers.gossiper;
         if first != Since::Start && self.kept()?.is_none() {
             // If other nodes know the reader, it must not skip what it hasn't confirmed.
-            gossiper.caught_up().await.map_err(PublishError::from)?;
+            gossiper.catch_up().await.map_err(|error| match error {
+                CatchUpError::Closed(closed) => PublishError::from(closed).into(),
+                error => ReaderError::CatchUp(error),
+            })?;
         }
         let kept = match self.kept()? {
             Some(kept) if kept.patterns == patterns => kept,
             Some(kept) => return Err(ReaderError::OtherTopics(kept.patterns)),
+            None if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX => {
+                return Err(ReaderError::TooLarge);
+            }
+            None if gossiper.0.log.key_count(READERS) >= READERS_MAX => {
+                return Err(ReaderError::TooMany);
+            }
             None => {
                 let (log, begin) = (gossiper.0.log.clone(), Begin::from(first).0);
                 let bookmark = Cursor::new(log, selection.clone(), begin).bookmark();

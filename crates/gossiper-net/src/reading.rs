@@ -61,7 +61,13 @@ impl Reading {
                 Step::Load(found) if found.iter().any(|(_, found)| found.is_on_disk()) => {
                     let log = self.log.clone();
                     let load = in_background(move || log.load_all(found));
-                    self.waiting = Some(Box::pin(async { load.await? }));
+                    self.waiting = Some(Box::pin(async {
+                        match load.await?? {
+                            Next::Repairing(repair) => repair.await,
+                            next => return Ok(next),
+                        }
+                        Ok(Next::Messages(Vec::new()))
+                    }));
                     self.is_loading = true;
                 }
                 Step::Load(found) => self.cursor.loaded(self.log.load_all(found)?),

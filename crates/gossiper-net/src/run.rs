@@ -158,6 +158,10 @@ impl Task {
             match output {
                 Output::Send { to, packet } => _ = self.links.send(to, packet),
                 Output::Visit(member) => self.links.change(|links, now| links.visit(member, now)),
+                Output::Settle => self.links.change(|links, now| links.settle(now)),
+                Output::Storing(is_storing) => {
+                    self.links.change(|links, now| links.set_storing(is_storing, now));
+                }
                 Output::Require(format) => {
                     _ = self.links.change(|links, now| links.require(format, now))
                 }

@@ -53,6 +53,10 @@ pub struct Stats {
     pub messages_refused: u64,
     /// Messages that a peer lacked, but that couldn't be read from disk. The disk may be failing.
     pub messages_unreadable: u64,
+    /// Messages that the disk had damaged, and that the node has got again.
+    pub messages_repaired: u64,
+    /// How many damaged messages have no copy at the moment. This is no counter: it also falls.
+    pub messages_damaged: u64,
 }
 
 impl Stats {
@@ -84,6 +88,11 @@ impl Stats {
                 "messages_unreadable",
                 "Messages that the disk didn't return.",
                 self.messages_unreadable,
+            ),
+            (
+                "messages_repaired",
+                "Damaged messages that were replaced by a copy.",
+                self.messages_repaired,
             ),
         ];
         counters.into_iter()

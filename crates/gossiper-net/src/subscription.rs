@@ -218,7 +218,9 @@ impl Stream for Subscription {
             return Poll::Ready(Some(Ok(match next {
                 Yield::Message(offset, stored) => Event::Message(reading.message(offset, stored)),
                 Yield::Truncated(offset) => Event::Truncated { upto: reading.at(offset) },
-                Yield::Ended { .. } | Yield::Restarted | Yield::Live => continue,
+                Yield::Ended { .. } | Yield::Damaged { .. } | Yield::Restarted | Yield::Live => {
+                    continue;
+                }
             })));
         }
         Poll::Ready(None)

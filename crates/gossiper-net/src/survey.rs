@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::run::Command;
-use crate::{Closed, Gossiper, MemberStatus};
+use crate::{Closed, Gossiper, MemberStatus, MessageId};
 
 /// A member's place in the tree, and its counts.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,6 +69,24 @@ impl Gossiper {
             .zip(answers)
             .map(|(it, answer)| (it.name, answer.map(report)))
             .collect())
+    }
+
+    /// Asks all members whether they have a message now, and waits up to `time` for those that are up. Unlike
+    /// [`reach`](Self::reach), this tells a member that lacks it from one that doesn't answer.
+    ///
+    /// # Errors
+    ///
+    /// If the node has shut down.
+    pub async fn holders(
+        &self,
+        id: MessageId,
+        time: Duration,
+    ) -> Result<Vec<(String, Result<bool, Silence>)>, Closed> {
+        let (members, question) =
+            (self.members(), Question { message: Some(id.0), ..Question::default() });
+        let answers = self.ask(&members, question, time).await?.into_iter();
+        let holds = answers.map(|answer| answer.map(|it| it.report.holds));
+        Ok(members.into_iter().map(|member| member.name).zip(holds).collect())
     }
 
     /// Returns the answers of these members, in the same order.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use gossiper_core::RumorId;
 use gossiper_member::log::Found;
 use gossiper_member::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
-use gossiper_member::node::{Conflict, Input};
+use gossiper_member::node::{Conflict, Input, OverQuota};
 use gossiper_member::selection::INTERNAL;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
@@ -60,6 +60,17 @@ pub enum PublishError {
     /// A request of this name was published with another payload.
     #[error("this request was already published with another payload")]
     Conflict,
+    /// [Pinned](crate::Usage) data holds most of the node's space, which is nearly full, and this topic is among
+    /// those that hold most. Keys can still be removed, and set to values that aren't larger.
+    #[error(
+        "this node is nearly full, mostly with keys and tombstones, and this topic has {pinned_bytes} bytes of \
+         them: remove keys or the topic, or give the node more space"
+    )]
+    #[non_exhaustive]
+    NoSpace {
+        /// How many pinned bytes the topic has.
+        pinned_bytes: u64,
+    },
     /// 128 MiB of messages wait for the node. [`Topic::send`] hasn't accepted this one.
     #[error("too many messages wait for the disk: await a receipt, and try again")]
     Busy,
@@ -152,7 +163,7 @@ impl Topic {
         Ok((len + QUEUED_BYTES) as u32)
     }
 
-    fn record(&self, payload: &[u8]) -> Record {
+    pub(crate) fn record(&self, payload: &[u8]) -> Record {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Record::new(&self.name, now.as_millis() as u64, payload)
     }
@@ -251,7 +262,10 @@ impl Future for Receipt {
             Err(error) if error.get_ref().is_some_and(|it| it.is::<Conflict>()) => {
                 Err(PublishError::Conflict)
             }
-            Err(error) => Err(PublishError::Store(error)),
+            Err(error) => Err(match error.get_ref().and_then(|it| it.downcast_ref()) {
+                Some(&OverQuota { pinned_bytes }) => PublishError::NoSpace { pinned_bytes },
+                None => PublishError::Store(error),
+            }),
         })
     }
 }

@@ -7,11 +7,16 @@ use std::{io, iter};
 use bytes::Bytes;
 use gossiper_member::meaning::Meaning;
 use gossiper_member::selection::Selection;
+use gossiper_member::store::is_damage;
 
 use crate::Gossiper;
 use crate::follow::{Begin, Follower};
+use crate::storage::now;
 use crate::subscription::Message;
 use crate::topic::{PublishError, Sent, Topic, check_key};
+
+/// How many parts of a topic's removal may wait for the disk.
+const CHANGES_AT_ONCE: usize = 1_024;
 
 /// A node's view of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,10 +28,37 @@ pub struct TopicSummary {
     pub messages: usize,
     /// How many bytes they have, as [`Retention`](crate::Retention) counts them.
     pub bytes: u64,
+    /// How many of those bytes are [pinned](crate::Usage): newest values and tombstones.
+    pub pinned_bytes: u64,
     /// How many of its keys have a value.
     pub keys: usize,
     /// When its newest message was published, by this node's clock.
     pub newest: SystemTime,
+}
+
+/// The disk has damaged the value of a key. The node fetches a copy from its peers, which usually takes a
+/// second. Reads return this inside an [`io::Error`]; see [`Damaged::of`].
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error(
+    "the value of the key {key:?} in {topic:?} is damaged on this node's disk, and no member has sent a \
+     copy yet: read it at another node, or set it again"
+)]
+#[non_exhaustive]
+pub struct Damaged {
+    /// The key's topic.
+    pub topic: Arc<str>,
+    /// The key.
+    pub key: Arc<str>,
+    /// Whether the node still expects a copy. After five seconds without one, it only asks now and then.
+    pub is_repairing: bool,
+}
+
+impl Damaged {
+    /// Finds this in an error of [`Topic::get`], [`Topic::entry`], or [`Topic::entries`].
+    #[must_use]
+    pub fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
 }
 
 impl Gossiper {
@@ -52,6 +84,7 @@ impl Gossiper {
                 name,
                 messages: it.messages,
                 bytes: it.bytes,
+                pinned_bytes: it.pinned_bytes,
                 keys: it.keys,
                 newest,
             })
@@ -69,7 +102,7 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// Like [`publish`](Self::publish), if the key isn't valid, or while members of version 0.2 or
+    /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or while members of version 0.2 or
     /// earlier are connected.
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
         self.change(Meaning::value(check_key(key)?, None), value.into()).await
@@ -103,15 +136,19 @@ impl Topic {
     /// used again afterwards. Returns whether it had any.
     ///
     /// Messages that haven't reached this node stay. Such values only stay if they are newer than all
-    /// that it has.
+    /// that it has, or than this call.
     ///
     /// # Errors
     ///
     /// Like [`set`](Self::set).
     pub async fn clear(&self) -> Result<bool, PublishError> {
-        let parts = self.gossiper.0.log.clearing(&self.name);
-        for part in &parts {
-            self.change(part.clone(), Bytes::new()).await?;
+        let parts = self.gossiper.0.log.clearing(&self.name, now().time_ms());
+        // They keep their order, and share their syncs.
+        for some in parts.chunks(CHANGES_AT_ONCE) {
+            let send = |part: &Meaning| self.enqueue(self.record(&[]), Some(part.clone()), None);
+            for receipt in some.iter().map(send).collect::<Result<Vec<_>, _>>()? {
+                self.shown(receipt.await?).await;
+            }
         }
         Ok(!parts.is_empty())
     }
@@ -122,12 +159,15 @@ impl Topic {
         meaning: Meaning,
         payload: Bytes,
     ) -> Result<Sent, PublishError> {
-        let sent = self.submit(&payload, Some(meaning)).await?;
-        // A node that was restored from a backup may still lack its own earlier messages.
+        Ok(self.shown(self.submit(&payload, Some(meaning)).await?).await)
+    }
+
+    /// A node that was restored from a backup may still lack its own earlier messages.
+    async fn shown(&self, sent: Sent) -> Sent {
         while !self.gossiper.0.log.has_shown(&self.name, sent.id().0) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        Ok(sent)
+        sent
     }
 
     /// Returns the value of a key at this node, without asking others. A value that isn't among the
@@ -135,7 +175,7 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// If the disk fails.
+    /// If the disk fails, or the value is [damaged](Damaged). Such a key never looks absent or older.
     pub fn get(&self, key: &str) -> io::Result<Option<Bytes>> {
         Ok(self.entry(key)?.map(|message| message.payload))
     }
@@ -148,15 +188,22 @@ impl Topic {
     pub fn entry(&self, key: &str) -> io::Result<Option<Message>> {
         let log = &self.gossiper.0.log;
         while let Some((offset, found)) = log.value(&self.name, key, Instant::now()) {
-            // Otherwise, another value has just replaced it.
-            if let Some(message) = self.load(offset, found)? {
-                return Ok(Some(message));
+            match self.load(offset, found) {
+                // Another value has just replaced it.
+                Ok(None) => {}
+                Err(error) if is_damage(&error) => {
+                    let (topic, is_repairing) = (self.name.clone(), log.is_repairing(offset));
+                    let damaged = Damaged { topic, key: key.into(), is_repairing };
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, damaged));
+                }
+                loaded => return loaded,
             }
         }
         Ok(None)
     }
 
     /// The [entries](Self::entry) of all keys after this one, sorted by key. With `""`, that is all.
+    /// After the error for a [damaged](Damaged) key, it goes on with the next one.
     pub fn entries(&self, after: &str) -> impl Iterator<Item = io::Result<Message>> + use<> {
         let (topic, same) = (self.clone(), self.clone());
         let next = move |key: &str| topic.gossiper.0.log.next_key(&topic.name, key);

@@ -7,7 +7,7 @@ use proptest::test_runner::TestRunner;
 use gossiper_core::StreamDigest;
 
 use super::*;
-use crate::members::{Key, Member};
+use crate::members::{Fingerprint, Key, Member};
 use crate::survey::{Step, Via};
 use crate::writer::tests::now;
 
@@ -109,6 +109,9 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Source(Source { stream: stream_of(id), name: name.into(), clock_ms, previous: clock_ms.map(|_| Default::default()) })
         }),
         1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Search { query, rumors }),
+        1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Audit { query, rumors }),
+        1 => (any::<(u64, u64)>(), vec(digest(), 0..3)).prop_map(|((query, bytes), lacking)| Packet::Audited { query, lacking, bytes }),
+        1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))),
         1 => any::<(u64, bool, bool)>().prop_map(|(query, has_any, has_evicted)| {
             Packet::Searched { query, has_any, has_evicted }
         }),

@@ -52,6 +52,8 @@ pub(super) struct Dial {
     since: Option<Instant>,
     /// How often it has failed since the last connection.
     failures: u32,
+    /// Whether there has been a connection since this node started.
+    was_connected: bool,
     /// When it first failed since the last connection.
     failing_since: Option<Instant>,
     /// Whether the log has had a warning since the last connection.
@@ -136,7 +138,8 @@ impl Links {
             Some(trouble) if is_first => tracing::info!("{trouble}"),
             _ => tracing::debug!("still can't connect to {hosts}: {failure:?}"),
         }
-        self.schedule(key, trouble.map_or(REFUSED_DELAY, |_| Duration::ZERO), now);
+        let is_refused = matches!(failure, Failure::Refused(it) if *it != Reason::NotStoring);
+        self.schedule(key, if is_refused { REFUSED_DELAY } else { Duration::ZERO }, now);
         self.report_down(key, now);
         self.reshape(now);
     }
@@ -159,6 +162,25 @@ impl Links {
     /// The nodes that this one has failed to reach.
     pub(super) fn failed_keys(&self) -> BTreeSet<Key> {
         self.dials.iter().filter(|(_, dial)| dial.failures > 0).map(|(&key, _)| key).collect()
+    }
+
+    /// The nodes that this one has lost or failed to reach, or is connected to. Of the others, it knows nothing.
+    pub(super) fn tried_keys(&self) -> BTreeSet<Key> {
+        let tried = self.dials.iter().filter(|(_, dial)| dial.failures > 0 || dial.was_connected);
+        tried.map(|(&key, _)| key).collect()
+    }
+
+    /// Dials as if no attempt had failed.
+    pub(super) fn dial_again(&mut self, now: Instant) {
+        let waiting = self.dials.iter_mut().filter(|(_, dial)| dial.at.is_some());
+        let keys = waiting.map(|(&key, dial)| {
+            (dial.failures, dial.failing_since) = (0, None);
+            key
+        });
+        for key in Vec::from_iter(keys) {
+            self.schedule(key, Duration::ZERO, now);
+        }
+        self.reshape(now);
     }
 
     /// Failures say nothing about other nodes if this one was cut off.
@@ -204,7 +226,7 @@ impl Links {
         dial.joined.append(&mut joined);
         dial.name = Some(name.to_owned());
         (dial.at, dial.failures, dial.failing_since, dial.has_warned) = (None, 0, None, false);
-        dial.reports_at = 0;
+        (dial.reports_at, dial.was_connected) = (0, true);
         if let Some(since) = dial.since.take().filter(|_| is_dialer) {
             self.dial_time = (now - since).min(DIAL_TIME_MAX);
         }
@@ -212,6 +234,9 @@ impl Links {
 
     /// When the next node is dialed, and which. Retries and nodes to join don't wait for others.
     pub(super) fn next_dial(&self) -> Option<(Instant, Key)> {
+        if !self.is_storing {
+            return None;
+        }
         let latest = self.dials.values().filter_map(|dial| dial.since).max();
         let free_at = latest.map(|since| since + PATIENCE + 4 * self.dial_time);
         let planned = self.dials.iter().filter(|it| !it.1.is_spare).filter_map(|(&key, dial)| {

@@ -6,7 +6,7 @@ use gossiper_core::NodeId;
 
 #[cfg(doc)]
 use super::Links;
-use crate::members::{Key, Member};
+use crate::members::{Identity, Key, Member};
 
 /// The host ends a connection whose peer is silent for this long. That only happens to a healthy
 /// peer if several packets in a row are lost.
@@ -46,6 +46,8 @@ pub enum Output {
     },
     /// Send a member [`Packet::Need`](crate::record::Packet::Need).
     Need { to: NodeId, is_needed: bool },
+    /// Send a member [`Packet::Identity`](crate::record::Packet::Identity).
+    Identity { to: NodeId, identity: Identity },
 }
 
 /// Why a connection is closed. The number is part of the protocol.
@@ -63,6 +65,10 @@ pub enum Reason {
     Outdated = 4,
     /// The other node needs a full mesh, and the cluster is too large for that.
     TooLarge = 5,
+    /// This node can't store messages, so it counts as down.
+    NotStoring = 6,
+    /// The two nodes have the data of different clusters.
+    Foreign = 7,
 }
 
 impl Reason {
@@ -76,6 +82,8 @@ impl Reason {
             Self::TooLarge => {
                 "this cluster has too many members for your version of gossiper: upgrade it"
             }
+            Self::NotStoring => "the node can't store messages, and is down until it can",
+            Self::Foreign => "the two nodes have the data of different clusters",
             _ => "",
         }
     }

@@ -72,6 +72,10 @@ impl Links {
         if is_sparse != self.is_sparse() {
             let whom = if is_sparse { "only some" } else { "all" };
             tracing::info!("connecting to {whom} of the {} members", self.members.count());
+            if is_sparse {
+                // From now on, members count as up unless their records say otherwise.
+                self.members.mark_down(&self.tried_keys());
+            }
             // In a full mesh, not every peer has heard all news.
             let names = self.members.records().filter(|_| !self.links.is_empty());
             let news = names.map(|member| (member.name.clone(), None)).collect();

@@ -40,7 +40,7 @@ impl Cluster {
 
     fn connect(&mut self, from: usize, to: usize) -> Result<(), Reason> {
         let (connection, now) = (self.connections.len(), self.now);
-        let greetings = [from, to].map(|node| self.nodes[node].greeting());
+        let greetings = [from, to].map(|node| self.nodes[node].greeting(now));
         let numbers = [&greetings[0], &greetings[1]].map(|greeting| greeting.member.number);
         self.connections.push([(from, numbers[1]), (to, numbers[0])]);
         let [dialer, other] = greetings;
@@ -77,6 +77,11 @@ impl Cluster {
                             let (from, to) =
                                 (self.nodes[at].members.me().number, self.numbered(to));
                             self.nodes[to].learn(from, members, self.now);
+                        }
+                        Output::Identity { to, identity } => {
+                            let (from, to) =
+                                (self.nodes[at].members.me().number, self.numbered(to));
+                            self.nodes[to].on_identity(from, identity, self.now);
                         }
                         Output::Need { to, is_needed } => {
                             let (from, to) =
@@ -237,6 +242,7 @@ fn a_member_that_would_misread_messages_is_refused() {
         format: 0,
         known: 0,
         sparse: None,
+        identity: None,
         proofs: Vec::new(),
     };
     let now = cluster.now;
@@ -292,6 +298,41 @@ fn all_of_a_large_cluster_know_since_when_a_member_is_down() {
 }
 
 #[test]
+fn dead_members_stay_down_when_the_81st_joins() {
+    let mut cluster = Cluster::new();
+    cluster.grow(80);
+    (2..79).for_each(|node| cluster.kill(node));
+    let died = cluster.now;
+    cluster.run(12 * SOON);
+    // Nobody has dialed this one again yet.
+    cluster.kill(79);
+    let newcomer = cluster.start("new", 100, 1, &[]);
+    cluster.connect(newcomer, 0).unwrap();
+    for time in [Duration::ZERO, Duration::from_millis(300), SOON] {
+        cluster.run(time);
+        for node in [0, 1, newcomer] {
+            let mut dead = cluster.nodes[node].members.status();
+            let is_dead = |number: NodeId| (2..80).contains(&number.0);
+            assert!(!dead.any(|it| it.is_up && is_dead(it.member.number)), "node {node}");
+            let since = cluster.nodes[node].members.status().find(|it| it.member.name == "n5");
+            assert!(since.unwrap().since.saturating_duration_since(died) < SOON, "node {node}");
+        }
+    }
+}
+
+#[test]
+fn a_node_that_cannot_store_is_down_until_it_can() {
+    let mut cluster = Cluster::new();
+    cluster.grow(3);
+    cluster.nodes[1].set_storing(false, cluster.now);
+    cluster.run(12 * SOON);
+    assert_eq!([0, 1, 2].map(|node| cluster.connected(node)), [&[2][..], &[], &[0]]);
+    cluster.nodes[1].set_storing(true, cluster.now);
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(cluster.connected(1), [0, 2]);
+}
+
+#[test]
 fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it() {
     let now = Instant::now();
     let stored = (2..=100).map(|number| member(&format!("n{number}"), number)).collect();
@@ -300,7 +341,7 @@ fn a_version_that_needs_a_full_mesh_stays_in_a_large_cluster_but_can_not_join_it
         member,
         format: 2,
         sparse: None,
-        ..node.greeting()
+        ..node.greeting(now)
     });
     assert_eq!(node.connected(1, new, false, now), Err(Reason::TooLarge));
     assert_eq!(node.connected(2, known, false, now), Ok(NodeId(7)));

@@ -9,7 +9,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::scan::{Frontier, Look, View, Wants};
 use super::topics::Topic;
-use super::{Found, Log, Next, Stored};
+use super::{Ended, Found, Log, Next, Stored};
 use crate::bookmark::{Bookmark, Read};
 use crate::meaning::Meaning;
 use crate::selection::{INTERNAL, Selection};
@@ -37,6 +37,8 @@ pub enum Yield {
     Message(u64, Stored),
     /// A key no longer has a value.
     Ended { topic: Arc<str>, key: Arc<str> },
+    /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
+    Damaged { topic: Arc<str>, key: Arc<str> },
     /// Messages up to this position are missing.
     Truncated(u64),
     /// The subscription begins again.
@@ -67,6 +69,8 @@ pub struct Cursor {
     history_end: Option<u64>,
     /// How many keys had ended when it last looked.
     ended: u64,
+    /// The positions of the damaged values that it still owes the subscriber.
+    owed: Vec<u64>,
     /// The bookmark of another node at which it began, until it has yielded something.
     foreign: Option<Bookmark>,
     /// For bookmarks, with the position at which the log was asked.
@@ -80,9 +84,19 @@ impl Cursor {
         let (starts, newest) = log.end();
         let view = View { selection, wants: Wants::All, covered: BTreeMap::new() };
         let (ready, history_end) = (VecDeque::new(), Some(newest));
-        let (foreign, frontier) = (None, None);
-        let mut cursor =
-            Self { log, starts, view, after: 0, ready, history_end, ended, foreign, frontier };
+        let (owed, foreign, frontier) = (Vec::new(), None, None);
+        let mut cursor = Self {
+            log,
+            starts,
+            view,
+            after: 0,
+            ready,
+            history_end,
+            ended,
+            owed,
+            foreign,
+            frontier,
+        };
         match begin {
             Begin::Start => {}
             Begin::Now => cursor.after = newest,
@@ -154,11 +168,20 @@ impl Cursor {
             if let Some(next) = self.ready.pop_front() {
                 return Step::Yield(self.pass(next));
             }
-            match self.scan() {
+            // A subscriber that is always a little behind must learn of these, too.
+            if self.view.wants == Wants::Changes && self.take_ended(self.after) {
+                continue;
+            }
+            // This begins to wait before the repairs are looked at, so that it misses none.
+            let look = self.scan();
+            if let Some(repaired) = self.next_repaired() {
+                return Step::Load(vec![repaired]);
+            }
+            match look {
                 Look::Found(found) => return Step::Load(found),
                 Look::Removed(upto) => self.loaded(Next::Removed(upto)),
-                _ if self.view.wants != Wants::All && self.take_ended() => {}
-                _ if self.history_end.take().is_some() => {
+                _ if self.view.wants != Wants::All && self.take_ended(u64::MAX) => {}
+                _ if self.owed.is_empty() && self.history_end.take().is_some() => {
                     if self.view.wants != Wants::All {
                         self.view.wants = Wants::Changes;
                     }
@@ -186,16 +209,38 @@ impl Cursor {
     pub fn loaded(&mut self, next: Next) {
         match next {
             Next::Messages(messages) => {
-                self.after = messages.last().map_or(self.after, |(position, _)| *position);
+                self.after = self.after.max(messages.last().map_or(0, |(position, _)| *position));
                 self.ready
                     .extend(messages.into_iter().map(|(at, stored)| Yield::Message(at, stored)));
             }
             Next::Removed(upto) => {
-                self.after = upto;
+                self.after = self.after.max(upto);
                 self.ready
                     .extend((self.view.wants == Wants::All).then_some(Yield::Truncated(upto)));
             }
+            Next::Damaged(position) if self.view.wants == Wants::All => {
+                self.loaded(Next::Removed(position));
+            }
+            Next::Damaged(position) => {
+                self.after = self.after.max(position);
+                if let Some((topic, key)) = self.log.lock().key_at(position) {
+                    self.owed.push(position);
+                    self.ready.push_back(Yield::Damaged { topic, key });
+                }
+            }
+            Next::Repairing(_) => {}
         }
+    }
+
+    /// An owed value that can be read again. Those that others have replaced are no longer owed.
+    fn next_repaired(&mut self) -> Option<(u64, Found)> {
+        if self.owed.is_empty() {
+            return None;
+        }
+        let index = self.log.lock();
+        self.owed.retain(|&position| index.key_at(position).is_some());
+        let position = self.owed.extract_if(.., |position| !index.lacks_copy(*position)).next()?;
+        Some((position, index.messages.find_visible(position)?))
     }
 
     /// The subscriber gets this now.
@@ -217,8 +262,9 @@ impl Cursor {
         }
     }
 
-    /// Looks for keys that have ended without a message. Returns whether there is something to yield.
-    fn take_ended(&mut self) -> bool {
+    /// Looks for keys that have ended without a message, before the log went beyond a position. Returns
+    /// whether there is something to yield.
+    fn take_ended(&mut self, upto: u64) -> bool {
         let index = self.log.lock();
         let new = (index.ended_count - self.ended) as usize;
         let has_missed =
@@ -230,9 +276,10 @@ impl Cursor {
             return true;
         }
         let seen = index.ended.len().saturating_sub(new);
-        self.ended = index.ended_count;
-        for (_, topic, key) in index.ended.range(seen..).filter(|it| self.view.selection.has(&it.1))
-        {
+        let end = index.ended.partition_point(|it| it.position <= upto).max(seen);
+        self.ended = index.ended_count - (index.ended.len() - end) as u64;
+        let due = index.ended.range(seen..end).filter(|it| self.view.selection.has(&it.topic));
+        for Ended { topic, key, .. } in due {
             let value = index.state(topic).and_then(|state| state.keys.get(key));
             if value.is_none_or(|value| value.ends_ms == 0) {
                 self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
@@ -265,6 +312,14 @@ impl Cursor {
             Some(Yield::Message(position, _)) => position - 1,
             _ => self.after,
         }
+    }
+
+    /// Whether it leaves out later messages, because they were read at another node. The position alone
+    /// doesn't say that.
+    pub fn is_ahead(&mut self) -> bool {
+        let is_ahead = |read: Read| read.is_ahead;
+        !self.view.covered.is_empty()
+            && (self.foreign.is_some() || self.bookmark().read.is_some_and(is_ahead))
     }
 
     /// The same for all nodes.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use gossiper_core::RumorId;
 
+use super::damage::Repair;
 use crate::ranges::{StreamId, stream_of};
 use crate::record::Record;
 use crate::store::Place;
@@ -125,6 +126,8 @@ pub(super) struct Messages {
     names: Names,
     /// The index of the slot that was last looked for. The next one is usually beside it.
     hint: Cell<usize>,
+    /// The messages that can't be read from their places, by offset.
+    pub(super) damaged: BTreeMap<u64, Repair>,
     /// The messages that were removed, until the writer takes them.
     pub(super) removed: Removed,
 }
@@ -190,22 +193,53 @@ impl Messages {
         self.slots.get(place).map(|slot| (self.names.id(slot.name), slot.on_disk))
     }
 
+    /// The offset of the message that became visible at this position.
+    pub(super) fn offset_at(&self, position: u64) -> u64 {
+        self.early.get(&position).copied().unwrap_or(position)
+    }
+
+    /// The reverse, for offsets in rising order. This looks at all messages that became visible late.
+    pub(super) fn positions(&self, offsets: &[u64]) -> Vec<u64> {
+        let mut positions = offsets.to_vec();
+        let later = offsets.first().into_iter().flat_map(|first| self.early.range(first..));
+        for (&position, offset) in later {
+            if let Ok(at) = offsets.binary_search(offset) {
+                positions[at] = position;
+            }
+        }
+        positions
+    }
+
+    /// The messages after an offset.
+    pub(super) fn slots_after(&self, offset: u64) -> impl Iterator<Item = &Slot> {
+        let later = self.slots.range(self.slots.partition_point(|slot| slot.offset <= offset)..);
+        later.filter(|slot| slot.on_disk != GONE)
+    }
+
+    /// The name of the message with this offset.
+    pub(super) fn id_of(&self, offset: u64) -> Option<RumorId> {
+        Some(self.names.id(self.slot(offset)?.name))
+    }
+
     /// The name of the message that became visible at this position.
     pub(super) fn id(&self, position: u64) -> Option<RumorId> {
-        let slot = self.slot(self.early.get(&position).copied().unwrap_or(position))?;
-        Some(self.names.id(slot.name))
+        self.id_of(self.offset_at(position))
     }
 
     /// Where the message is that became visible at this position.
     pub(super) fn find_visible(&self, position: u64) -> Option<Found> {
-        self.find(self.early.get(&position).copied().unwrap_or(position))
+        self.find(self.offset_at(position))
     }
 
     /// Where the message with this offset is.
     pub(super) fn find(&self, offset: u64) -> Option<Found> {
         let at = self.at(offset)?;
         let slot = &self.slots[at];
-        Some(match self.recent_at(at).and_then(|at| self.recent[at].clone()) {
+        let copy = || match self.damaged.get(&offset)? {
+            Repair::Found(copy) => Some(copy.clone()),
+            Repair::Wanted | Repair::Overdue => None,
+        };
+        Some(match self.recent_at(at).and_then(|at| self.recent[at].clone()).or_else(copy) {
             Some(record) => Found::Memory(Stored { id: self.names.id(slot.name), record }),
             None => Found::Disk { offset, place: slot.on_disk()? },
         })
@@ -242,6 +276,7 @@ impl Messages {
         let Some(at) = self.at(offset) else { return Some(place) };
         let before = self.slots[at].on_disk();
         self.slots[at].on_disk = place;
+        self.damaged.remove(&offset);
         before
     }
 
@@ -262,6 +297,7 @@ impl Messages {
         self.removed.places.push(self.place(&slot));
         self.removed.on_disk.extend(slot.on_disk());
         self.names.remove(slot.name);
+        self.damaged.remove(&offset);
         self.slots[at].on_disk = GONE;
         self.gone += 1;
         while self.slots.front().is_some_and(|slot| slot.on_disk == GONE) {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use gossiper_core::{NodeId, RumorId};
 
+use super::space::Pinned;
 use super::topics::Item;
 use crate::meaning::{HOUR_MS, Meaning, YEAR_MS};
 use crate::selection::INTERNAL;
@@ -19,6 +20,8 @@ pub(super) struct State {
     newest: BTreeMap<u64, Arc<str>>,
     /// How many keys have a value.
     pub(super) alive: usize,
+    /// The size of all newest values, whether retention has passed them or not.
+    pub(super) size: Pinned,
     /// The newest values that retention has passed.
     pub(super) pinned: BTreeMap<u64, Item>,
     /// When to look at the newest value at a position again.
@@ -46,12 +49,25 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Value {
     pub(super) version: u64,
-    id: RumorId,
+    pub(super) id: RumorId,
     pub(super) position: u64,
+    /// The size of its message.
+    pub(super) bytes: u32,
     /// When its lifetime ends. It is 0 once subscribers know that.
     pub(super) ends_ms: i64,
     /// Until then, a start could find an older value on disk, or a peer could bring one.
     pub(super) needed_ms: i64,
+}
+
+impl Value {
+    /// The part of a topic's size that it belongs to.
+    fn part<'a>(&self, size: &'a mut Pinned) -> &'a mut u64 {
+        match self {
+            Self { version: u64::MAX, .. } => &mut size.removals,
+            Self { ends_ms: 0, .. } => &mut size.tombstones,
+            _ => &mut size.values,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -73,6 +89,7 @@ impl State {
         times: (i64, i64),
     ) {
         let (position, (time_ms, now_ms)) = (item.position, times);
+        let bytes = item.bytes() as u32;
         let after = |ms: u64| time_ms.saturating_add_unsigned(ms);
         match meaning {
             Meaning::Value { key, version, lifetime_ms, guards_ms } => {
@@ -80,7 +97,8 @@ impl State {
                     lifetime_ms.map_or(i64::MAX, |ms| if ms == 0 { 0 } else { after(ms) });
                 let needed_ms = ends_ms.saturating_add(HOUR_MS).max(after(guards_ms));
                 item.set(Item::IS_VALUE);
-                let wins = self.set(key, Value { version, id, position, ends_ms, needed_ms });
+                let wins =
+                    self.set(key, Value { version, id, position, bytes, ends_ms, needed_ms });
                 if wins && !(1..=now_ms).contains(&ends_ms) {
                     item.set(Item::IS_CHANGE);
                 }
@@ -124,7 +142,7 @@ impl State {
                 }
                 // It stays like the removal of a key that no client can set.
                 item.set(Item::IS_SILENT | Item::IS_VALUE);
-                let value = Value { version: u64::MAX, id, position, ends_ms: 0, needed_ms };
+                let value = Value { version: u64::MAX, id, position, bytes, ends_ms: 0, needed_ms };
                 self.set(format!("{INTERNAL}{position}").into(), value);
             }
         }
@@ -143,6 +161,8 @@ impl State {
             self.unset(&key);
         }
         self.alive += usize::from(value.ends_ms > 0);
+        *value.part(&mut self.size) += u64::from(value.bytes);
+        self.size.count += 1;
         self.set_timer(value.ends_ms, value.position);
         self.newest.insert(value.position, key.clone());
         self.keys.insert(key, value);
@@ -150,9 +170,10 @@ impl State {
     }
 
     fn unset(&mut self, key: &str) {
-        let Some(Value { position, ends_ms, needed_ms, .. }) = self.keys.remove(key) else {
-            return;
-        };
+        let Some(value) = self.keys.remove(key) else { return };
+        let Value { position, ends_ms, needed_ms, .. } = value;
+        *value.part(&mut self.size) -= u64::from(value.bytes);
+        self.size.count -= 1;
         self.alive -= usize::from(ends_ms > 0);
         self.newest.remove(&position);
         self.timers.remove(&(ends_ms, position));
@@ -167,6 +188,11 @@ impl State {
     /// The value at a position, if it is the newest one of its key.
     pub(super) fn value_at(&self, position: u64) -> Option<&Value> {
         self.keys.get(self.newest.get(&position)?)
+    }
+
+    /// The key whose newest value is at a position.
+    pub(super) fn key_at(&self, position: u64) -> Option<&Arc<str>> {
+        self.newest.get(&position).filter(|key| !key.starts_with(INTERNAL))
     }
 
     /// All names of the request at a position.
@@ -200,6 +226,8 @@ impl State {
             let value = self.keys.get_mut(&key).expect("it is the newest one");
             if (1..=now_ms).contains(&value.ends_ms) {
                 (value.ends_ms, self.alive) = (0, self.alive - 1);
+                self.size.values -= u64::from(value.bytes);
+                self.size.tombstones += u64::from(value.bytes);
                 self.ended.push(key.clone());
             }
             match (self.pinned.contains_key(&position), value.needed_ms) {

@@ -247,7 +247,7 @@ fn a_slow_subscriber_learns_of_a_removal_that_is_gone_with_its_topic() {
     change(&mut writer, id(1, 1), &value(1, 1, None));
     let mut cursor = Cursor::new(writer.log().clone(), Selection::Topic("t".into()), Begin::Latest);
     change(&mut writer, id(1, 2), &value(1, 2, Some(0)));
-    let clear = writer.log().clearing("t").remove(0);
+    let clear = writer.log().clearing("t", now().time_ms()).remove(0);
     change(&mut writer, id(1, 3), &clear);
     writer.tick(now());
     assert!(matches!(cursor.clone().step(), Step::Yield(Yield::Ended { .. })));
@@ -272,4 +272,43 @@ fn a_full_topic_keeps_the_last_message_of_a_publisher_whose_clock_seems_to_go_ba
     }
     writer.commit().unwrap();
     assert_eq!(writer.tick(now()).expired, [0]);
+}
+
+#[test]
+fn a_watcher_that_is_always_behind_learns_that_a_ttl_has_ended() {
+    let mut writer = open(&disk(), 1_000, 1, now());
+    let log = writer.log().clone();
+    let mut cursor = Cursor::new(log.clone(), Selection::Topic("t".into()), Begin::Latest);
+    assert!(matches!(cursor.step(), Step::Yield(Yield::Live)));
+    let mut next = || loop {
+        match cursor.step() {
+            Step::Yield(next) => return next,
+            Step::Load(found) => cursor.loaded(log.load_all(found).unwrap()),
+            other => panic!("{other:?}"),
+        }
+    };
+    (1..=10).for_each(|version| change(&mut writer, id(1, version), &value(2, version, None)));
+    change(&mut writer, id(1, 11), &value(1, 1, Some(1_000)));
+    writer.tick(after(2_000));
+    let ended_at = (12..100).position(|version| {
+        change(&mut writer, id(1, version), &value(2, version, None));
+        matches!(next(), Yield::Ended { .. })
+    });
+    assert!(matches!(ended_at, Some(11..=13)), "after its value, and soon: {ended_at:?}");
+}
+
+#[test]
+fn a_removal_of_a_topic_covers_no_later_write_although_a_version_is_ahead() {
+    let mut writer = open(&disk(), 10, 1, now());
+    change(&mut writer, id(1, 1), &value(1, TIME_MS - 1, None));
+    change(&mut writer, id(1, 2), &value(2, TIME_MS + 60_000, None));
+    let [Meaning::Value { key, lifetime_ms: Some(0), .. }, removal] =
+        &writer.log().clearing("t", now().time_ms())[..]
+    else {
+        panic!("the key from the future needs a tombstone");
+    };
+    assert_eq!(&**key, "2");
+    change(&mut writer, id(1, 3), removal);
+    change(&mut writer, id(2, 1), &value(3, TIME_MS + 3_000, None));
+    assert_eq!([1, 3].map(|key| get(&writer, key, now())), [None, Some(id(2, 1))]);
 }

@@ -11,6 +11,7 @@ use super::Index;
 use super::messages::{Messages, OVERHEAD_BYTES};
 use super::origins::Origins;
 use super::sources::Sources;
+use super::space::Pinned;
 use super::state::State;
 use crate::meaning::{HOUR_MS, Meaning};
 use crate::retention::Retention;
@@ -18,6 +19,8 @@ use crate::time::TOLERANCE_MS;
 
 /// How long a request stays at least. One that comes after that must not pass for a repetition.
 const LINGERS_MS: i64 = HOUR_MS + 60_000;
+/// Two nodes can disagree on the order of messages whose ages differ by less than this many seconds.
+const EDGE_S: u32 = 2 * (TOLERANCE_MS / 1000) as u32;
 /// Beyond this many runs, a message counts as no older than the one before it.
 const RUNS_MAX: usize = 16;
 
@@ -28,9 +31,10 @@ pub(super) struct Topic {
     runs: Vec<VecDeque<Item>>,
     /// How many bytes they have.
     bytes: u64,
-    /// Only topics with keys or requests have one. These are the bytes of the messages in it.
+    /// Only topics with keys or requests have one.
     pub(super) state: Option<Box<State>>,
-    pub(super) pinned_bytes: u64,
+    /// The bytes of the values and of the requests that retention has passed, but that stay.
+    passed_bytes: u64,
     lingering_bytes: u64,
     /// How many messages subscribers get.
     len: usize,
@@ -79,8 +83,13 @@ impl Item {
         self.bytes & flag != 0
     }
 
-    fn bytes(&self) -> u64 {
+    pub(super) fn bytes(&self) -> u64 {
         (self.bytes % Self::IS_CHANGE).into()
+    }
+
+    /// Older messages come first.
+    pub(super) fn age_order(&self) -> (u32, u64) {
+        (self.time, self.position)
     }
 
     /// How much memory the message takes.
@@ -196,12 +205,20 @@ impl Topic {
             self.bytes -= item.bytes();
             self.pass(item, messages);
         }
-        self.forget_requests(messages, |_, _| true);
+        self.forget_requests(messages, |_| true);
     }
 
-    /// How many bytes the messages have that could be removed.
+    /// How many bytes all of its messages have.
     pub(super) fn bytes(&self) -> u64 {
-        self.bytes + self.lingering_bytes
+        self.bytes + self.passed_bytes + self.lingering_bytes
+    }
+
+    pub(super) fn pinned(&self) -> Pinned {
+        self.state.as_ref().map_or_else(Pinned::default, |state| state.size)
+    }
+
+    pub(super) fn evictable_bytes(&self) -> u64 {
+        self.bytes() - self.pinned().bytes()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -232,10 +249,25 @@ impl Topic {
         self.runs_after(after).map(|run| run.size_hint().1.unwrap_or_else(|| run.count())).sum()
     }
 
+    /// The positions of the messages that another node with the same retention may have removed, and of the
+    /// oldest other one.
+    pub(super) fn edge(&self) -> (Vec<u64>, Option<u64>) {
+        let first = self.runs.iter().map(|run| run[0].time).min().unwrap_or(0);
+        let end = if self.removed.last > 0 { first + EDGE_S } else { 0 };
+        let split = |run: &VecDeque<Item>| run.iter().take_while(|item| item.time < end).count();
+        let lingering = self.state.iter().flat_map(|state| &state.lingering);
+        let edge = self.runs.iter().flat_map(|run| run.range(..split(run))).chain(lingering);
+        let is_pinned =
+            |position| self.state.as_ref().is_some_and(|it| it.value_at(position).is_some());
+        let edge = edge.map(|item| item.position).filter(|&position| !is_pinned(position));
+        let next = self.runs.iter().filter_map(|run| run.get(split(run)));
+        (edge.collect(), next.min_by_key(|item| item.age_order()).map(|item| item.position))
+    }
+
     /// Passes the oldest messages while there is a reason.
     fn pass_oldest(&mut self, messages: &mut Messages, is_surplus: impl Fn(&Self, &Item) -> bool) {
         while let firsts = self.runs.iter().map(|run| run[0]).enumerate()
-            && let Some((run, item)) = firsts.min_by_key(|(_, item)| (item.time, item.position))
+            && let Some((run, item)) = firsts.min_by_key(|(_, item)| item.age_order())
             && is_surplus(self, &item)
         {
             self.runs[run].pop_front();
@@ -248,7 +280,7 @@ impl Topic {
     /// Retention has passed a message. It goes, unless it is the newest value of a key.
     fn pass(&mut self, item: Item, messages: &mut Messages) {
         if self.state.as_mut().is_some_and(|state| state.pin(item)) {
-            self.pinned_bytes += item.bytes();
+            self.passed_bytes += item.bytes();
             return;
         }
         self.len -= usize::from(!item.has(Item::IS_SILENT));
@@ -274,17 +306,16 @@ impl Topic {
     /// Removes values that have stayed beyond the retention, and are no longer the newest.
     fn remove_dead(&mut self, messages: &mut Messages) {
         for item in self.state.as_mut().map_or(Vec::new(), |state| mem::take(&mut state.dead)) {
-            self.pinned_bytes -= item.bytes();
+            self.passed_bytes -= item.bytes();
             self.pass(item, messages);
         }
     }
 
-    /// Removes the oldest requests that have stayed beyond the retention. `is_over` also gets the
-    /// topic's [`bytes`](Self::bytes).
-    fn forget_requests(&mut self, messages: &mut Messages, is_over: impl Fn(u64, &Item) -> bool) {
+    /// Removes the oldest requests that have stayed beyond the retention.
+    fn forget_requests(&mut self, messages: &mut Messages, is_over: impl Fn(&Item) -> bool) {
         while let Some(state) = &mut self.state
             && let Some(&item) = state.lingering.front()
-            && is_over(self.bytes + self.lingering_bytes, &item)
+            && is_over(&item)
         {
             state.lingering.pop_front();
             state.forget_request(item.position);
@@ -301,32 +332,30 @@ impl Topic {
             let len: usize = topic.runs.iter().map(VecDeque::len).sum();
             len > count || topic.bytes > bytes || u128::from(item.time) < oldest
         });
-        self.forget_requests(messages, |_, item| {
-            i64::from(item.time) < (now_ms - LINGERS_MS) / 1000
-        });
+        self.forget_requests(messages, |item| i64::from(item.time) < (now_ms - LINGERS_MS) / 1000);
         self.state.iter_mut().for_each(|state| state.tick(now_ms));
         self.remove_dead(messages);
     }
 
-    /// Removes the oldest messages until the others have at most this many bytes.
-    pub(super) fn shrink(&mut self, max: u64, messages: &mut Messages) {
-        self.pass_oldest(messages, |topic, _| topic.bytes > max);
-        self.forget_requests(messages, |bytes, _| bytes > max);
-    }
-}
-
-/// To which size the largest topics must shrink, so that all together have at most `max` bytes.
-pub(super) fn fair_size(mut sizes: Vec<u64>, max: u64) -> u64 {
-    sizes.sort_unstable();
-    let (mut rest, mut count) = (max, sizes.len() as u64);
-    for size in sizes {
-        // The others share what the smaller ones leave.
-        if size > rest / count {
-            return rest / count;
+    /// The message that [`evict_oldest`](Self::evict_oldest) removes. Newest values in front of it are
+    /// passed, which leaves them where they are.
+    pub(super) fn oldest_evictable(&mut self, messages: &mut Messages) -> Option<Item> {
+        if let Some(&request) = self.state.as_ref().and_then(|state| state.lingering.front()) {
+            return Some(request);
         }
-        (rest, count) = (rest - size, count - 1);
+        self.pass_oldest(messages, |topic, item| {
+            topic.state.as_ref().is_some_and(|state| state.value_at(item.position).is_some())
+        });
+        self.runs.iter().map(|run| run[0]).min_by_key(Item::age_order)
     }
-    u64::MAX
+
+    /// Removes the oldest message that isn't pinned, and forgets its request. Returns its size.
+    pub(super) fn evict_oldest(&mut self, messages: &mut Messages) -> u64 {
+        let Some(oldest) = self.oldest_evictable(messages) else { return 0 };
+        self.pass_oldest(messages, |_, item| item.position == oldest.position);
+        self.forget_requests(messages, |item| item.position == oldest.position);
+        oldest.bytes()
+    }
 }
 
 /// Forgets the topics beyond `max` that have neither messages nor subscribers, the longest unused
@@ -336,33 +365,12 @@ pub(super) fn forget_unused(index: &mut Index, max: usize) {
     let Some(surplus) = topics.len().checked_sub(max).filter(|surplus| *surplus > 0) else {
         return;
     };
-    let is_unused = |topic: &Topic| {
-        topic.bytes() + topic.pinned_bytes == 0 && Arc::strong_count(&topic.news) == 1
-    };
+    let is_unused = |topic: &Topic| topic.bytes() == 0 && Arc::strong_count(&topic.news) == 1;
     let unused = topics.iter().filter(|(_, topic)| is_unused(topic));
     let mut unused: Vec<_> =
         unused.map(|(name, topic)| (topic.removed.last, name.clone())).collect();
     unused.sort_unstable();
     for (_, name) in unused.into_iter().take(surplus) {
         topics.remove(&name).and_then(|topic| active.remove(&topic.last));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_largest_topics_shrink() {
-        for (sizes, max, expected) in [
-            (vec![], 0, u64::MAX),
-            (vec![5, 1], 6, u64::MAX),
-            (vec![5, 1], 5, 4),
-            (vec![100, 3, 90, 80], 203, 66),
-            (vec![100, 3, 90, 80], 263, 90),
-            (vec![7, 7], 0, 0),
-        ] {
-            assert_eq!(fair_size(sizes.clone(), max), expected, "{sizes:?} to {max}");
-        }
     }
 }

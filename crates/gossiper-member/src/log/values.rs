@@ -10,6 +10,7 @@ use super::state::State;
 use super::{Found, Index, Log};
 use crate::meaning::{CLEARED_MAX, Meaning, YEAR_MS};
 use crate::selection::INTERNAL;
+use crate::time::TOLERANCE_MS;
 
 /// The contents of a topic.
 #[derive(Clone, Debug)]
@@ -17,9 +18,21 @@ pub struct Summary {
     pub name: Arc<str>,
     pub messages: usize,
     pub bytes: u64,
+    /// How many of them are [pinned](super::Pinned).
+    pub pinned_bytes: u64,
     pub keys: usize,
     /// The age of its newest message.
     pub age: Duration,
+}
+
+/// The newest change of a key that a node has seen.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Seen {
+    pub version: u64,
+    /// It breaks a tie. Without one, the version is that of the topic's removal or of a forgotten key.
+    pub id: Option<RumorId>,
+    /// For how long older values could still come back.
+    pub needed_ms: u64,
 }
 
 impl Index {
@@ -37,6 +50,11 @@ impl Log {
         Some((value.position, index.messages.find_visible(value.position)?))
     }
 
+    /// How many keys of a topic have a value.
+    pub fn key_count(&self, topic: &str) -> usize {
+        self.lock().state(topic).map_or(0, |state| state.alive)
+    }
+
     /// The first key with a value after this one.
     pub fn next_key(&self, topic: &str, after: &str) -> Option<Arc<str>> {
         let index = self.lock();
@@ -44,16 +62,21 @@ impl Log {
         keys.find(|(_, value)| value.ends_ms > 0).map(|(key, _)| key.clone())
     }
 
-    /// The highest version that a change of a key must beat, and for how many milliseconds.
-    pub fn version(&self, topic: &str, key: &str, now_ms: i64) -> (u64, u64) {
+    /// What a change of a key must beat.
+    pub fn seen(&self, topic: &str, key: &str, now_ms: i64) -> Seen {
         let index = self.lock();
-        let Some(state) = index.state(topic) else { return (0, 0) };
-        state
-            .keys
-            .get(key)
-            .map_or((state.cleared_version.max(state.forgotten_version), 0), |value| {
-                (value.version, (value.needed_ms - now_ms).clamp(0, YEAR_MS) as u64)
-            })
+        let Some(state) = index.state(topic) else { return Seen::default() };
+        match state.keys.get(key) {
+            Some(value) => Seen {
+                version: value.version,
+                id: Some(value.id),
+                needed_ms: (value.needed_ms - now_ms).clamp(0, YEAR_MS) as u64,
+            },
+            None => Seen {
+                version: state.cleared_version.max(state.forgotten_version),
+                ..Seen::default()
+            },
+        }
     }
 
     /// The id of a request, and the hash of its payload.
@@ -68,16 +91,27 @@ impl Log {
         index.is_closed || origins.any(|it| it.last.1.origin == id.origin && it.last.1 >= id)
     }
 
-    /// The messages that remove all that a topic has now.
-    pub fn clearing(&self, name: &str) -> Vec<Meaning> {
+    /// The messages that remove all that a topic has now, in order.
+    ///
+    /// A removal covers all values up to its version, also those that this node hasn't seen. So its version
+    /// stays near `time_ms`, the time of day, and keys with later ones get tombstones of their own.
+    pub fn clearing(&self, name: &str, time_ms: i64) -> Vec<Meaning> {
         let index = self.lock();
         let Some(topic) = index.topics.get(name).filter(|it| it.len() > 0) else {
             return Vec::new();
         };
-        let values = index.state(name).into_iter().flat_map(|state| state.keys.values());
-        let version = values.map(|it| it.version).filter(|&it| it < u64::MAX).max().unwrap_or(0);
+        let (mut version, mut parts) = (0, Vec::new());
+        for (key, value) in index.state(name).into_iter().flat_map(|state| &state.keys) {
+            if value.version <= (time_ms + TOLERANCE_MS) as u64 {
+                version = value.version.max(version);
+            } else if value.ends_ms > 0 {
+                parts.push(Meaning::value(key, Some(0)));
+            }
+        }
         let ids = Vec::from_iter(topic.origins.0.iter().map(|origin| origin.last.1));
-        ids.chunks(CLEARED_MAX).map(|ids| Meaning::Clear { upto: ids.to_vec(), version }).collect()
+        let clear = |ids: &[RumorId]| Meaning::Clear { upto: ids.to_vec(), version };
+        parts.extend(ids.chunks(CLEARED_MAX).map(clear));
+        parts
     }
 
     /// The first topic with messages after this one.
@@ -91,7 +125,8 @@ impl Log {
         Some(Summary {
             name: name.clone(),
             messages: topic.len(),
-            bytes: topic.bytes() + topic.pinned_bytes,
+            bytes: topic.bytes(),
+            pinned_bytes: topic.pinned().bytes(),
             keys: topic.state.as_ref().map_or(0, |state| state.alive),
             age: Duration::from_millis((now_ms - topic.newest_ms).max(0) as u64),
         })

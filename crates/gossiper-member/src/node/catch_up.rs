@@ -6,7 +6,7 @@ use std::time::Instant;
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest, Summary};
 use tokio::sync::oneshot;
 
-use super::search::CONNECTS_IN;
+use super::search::{ANSWERS_IN, CONNECTS_IN};
 use super::{Node, Output};
 use crate::commit::Publisher;
 use crate::ranges::{Ranges, StreamId};
@@ -16,11 +16,16 @@ use crate::record::Packet;
 #[derive(Debug)]
 pub struct Waiter {
     /// Gets the members that the node has compared with.
-    pub members: oneshot::Sender<Vec<NodeId>>,
+    pub members: oneshot::Sender<Result<Vec<NodeId>, Silent>>,
     /// Gets an answer when their messages are stored. The id means nothing.
     pub stored: Publisher,
 }
 
+/// The node has waited for these members in vain. They may have messages that it lacks.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Silent(pub Vec<NodeId>);
+
+/// One wait. It ends when nothing is missing, or when nothing that is missing has come for [`ANSWERS_IN`].
 pub(super) struct CatchUp {
     waiter: Waiter,
     /// The messages still missing from those that each member had when it first said so.
@@ -28,17 +33,22 @@ pub(super) struct CatchUp {
     /// Messages that no reachable member has any more.
     skipped: BTreeMap<StreamId, Ranges>,
     asked: BTreeMap<NodeId, Instant>,
+    /// When a digest or one of its messages last arrived.
+    progressed: Instant,
 }
 
 impl CatchUp {
-    pub(super) fn new(waiter: Waiter) -> Self {
+    pub(super) fn new(waiter: Waiter, now: Instant) -> Self {
         let (digests, skipped, asked) = Default::default();
-        Self { waiter, digests, skipped, asked }
+        Self { waiter, digests, skipped, asked, progressed: now }
     }
 
-    pub(super) fn on_frame(&mut self, from: NodeId, frame: &Frame) {
-        if let Some(streams) = &frame.streams {
-            self.digests.entry(from).or_insert_with(|| streams.clone());
+    pub(super) fn on_frame(&mut self, from: NodeId, frame: &Frame, now: Instant) {
+        if let Some(streams) = &frame.streams
+            && !self.digests.contains_key(&from)
+        {
+            self.digests.insert(from, streams.clone());
+            self.progressed = now;
         }
     }
 
@@ -58,17 +68,23 @@ impl Node {
         for mut catch_up in std::mem::take(&mut self.catch_ups) {
             let now = self.now.at;
             // A new node doesn't know any member before it has connected to one.
-            let mut waits = self.peers.is_empty() && now - self.started < CONNECTS_IN;
+            let is_joining = self.peers.is_empty() && now - self.started < CONNECTS_IN;
+            let mut awaited = Vec::new();
             for (&to, peer) in &self.peers {
                 if let Some(digest) = catch_up.digests.get(&to) {
                     let missing = digest.iter().filter_map(|rumors| self.core.missing(rumors));
                     let missing = Vec::from_iter(missing.filter(|it| !catch_up.was_skipped(it)));
+                    if missing != *digest {
+                        catch_up.progressed = now;
+                    }
                     catch_up.digests.insert(to, missing);
                     if catch_up.digests[&to].is_empty() {
                         continue;
                     }
                 }
-                waits |= peer.is_up || now - peer.since < CONNECTS_IN;
+                if peer.is_up || now - peer.since < CONNECTS_IN {
+                    awaited.push(to);
+                }
                 if peer.is_up && catch_up.asked.get(&to).is_none_or(|&at| now - at >= super::TICK) {
                     catch_up.asked.insert(to, now);
                     // Peers of all versions answer a summary that isn't theirs with a digest.
@@ -79,11 +95,13 @@ impl Node {
                     self.outputs.push(Output::Send { to, packet });
                 }
             }
-            if !waits {
+            if awaited.is_empty() && !is_joining {
                 let done = catch_up.digests.into_iter().filter(|(_, missing)| missing.is_empty());
-                _ = catch_up.waiter.members.send(done.map(|(member, _)| member).collect());
+                _ = catch_up.waiter.members.send(Ok(done.map(|(member, _)| member).collect()));
                 let id = RumorId { origin: self.me, incarnation: 0, sequence: 0 };
                 self.batch.publishers.push((id, catch_up.waiter.stored));
+            } else if now - catch_up.progressed >= ANSWERS_IN {
+                _ = catch_up.waiter.members.send(Err(Silent(awaited)));
             } else if !catch_up.waiter.members.is_closed() {
                 self.catch_ups.push(catch_up);
             }

@@ -29,7 +29,8 @@ impl Node {
         records: Vec<Option<Record>>,
     ) {
         self.watch_names(from, &frame, &records);
-        self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_frame(from, &frame));
+        self.take_copies(&frame, &records);
+        self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_frame(from, &frame, self.now.at));
         if frame.asks && frame.summary.count <= self.core.rumor_count() {
             // The peer needs the next digest for itself.
             self.peers.entry(from).and_modify(|peer| peer.asked = None);

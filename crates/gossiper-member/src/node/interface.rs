@@ -5,7 +5,7 @@ use std::time::Instant;
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Answer, Waiter};
+use super::{Answer, Audited, Waiter};
 use crate::commit::Publisher;
 use crate::links::Event;
 use crate::meaning::Meaning;
@@ -58,6 +58,8 @@ pub enum Input {
     /// The application wants to know which members have a message. Each answers as soon as it has it.
     /// It needs `count` answers.
     Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
+    /// The application wants to know which of these messages a peer doesn't have on its disk.
+    Audit { peer: NodeId, ids: Vec<RumorId>, answer: oneshot::Sender<Audited> },
     /// The application asks members how they are, or how they got a message. The node numbers the question.
     Survey { question: Question, answers: mpsc::UnboundedSender<Answer> },
     /// The application wants to know how many messages have arrived since each of these times.
@@ -76,4 +78,8 @@ pub enum Output {
     Require(u64),
     /// See [`Links::visit`](crate::links::Links::visit).
     Visit(NodeId),
+    /// See [`Links::settle`](crate::links::Links::settle).
+    Settle,
+    /// See [`Links::set_storing`](crate::links::Links::set_storing).
+    Storing(bool),
 }

@@ -16,7 +16,7 @@ use crate::record::Packet;
 
 /// How long a search waits for a member to connect, and for a connected one to answer.
 pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);
-const ANSWERS_IN: Duration = Duration::from_secs(20);
+pub(super) const ANSWERS_IN: Duration = Duration::from_secs(20);
 /// In a large cluster, some member is always away. If it may have the messages, a node asks all members
 /// once more after this time, and then gives up.
 const LAST_CALL: Duration = Duration::from_secs(3_600);
@@ -113,8 +113,10 @@ impl Node {
         // If a member that hasn't answered may have them, only later messages stop waiting.
         let gaps: usize = round.rumors.iter().map(|rumors| rumors.beyond.len()).sum();
         for rumors in &round.rumors {
-            self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_skipped(rumors));
-            self.batch.tasks.extend(match is_complete && !waits || gaps > GAPS_MAX {
+            if !waits {
+                self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_skipped(rumors));
+            }
+            self.batch.tasks.extend(match !waits && (is_complete || gaps > GAPS_MAX) {
                 true => self.core.give_up(rumors).map(Task::Missed),
                 false => self.core.missing(rumors).map(Task::Skip),
             });

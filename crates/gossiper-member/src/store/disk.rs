@@ -6,6 +6,8 @@ use std::sync::Arc;
 /// Reads numbered files, from any thread.
 pub trait Read {
     fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()>;
+    /// Makes the next read of these bytes go to the device, where the system allows that.
+    fn drop_cache(&self, _file: u32, _at: u32, _len: u32) {}
 }
 
 /// Numbered files. Only [`sync`](Self::sync) and [`sync_folder`](Self::sync_folder) make changes
@@ -30,6 +32,10 @@ pub trait Disk: Read {
     fn sync_folder(&mut self) -> io::Result<()>;
     /// Nothing is written any more. Readers may go on.
     fn close(&mut self) {}
+    /// How many more bytes the volume has room for, if it says so.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
     /// Whether a backup has the same files. Then removing them gives back no room.
     fn has_backup(&self) -> bool {
         false

@@ -5,14 +5,14 @@ use std::io;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use crc32fast::Hasher;
 
-use super::{NOTE, Place, Read};
+use super::{NOTE, Place, Read, is_note};
 
 /// The beginning of every file.
 const MAGIC: &[u8; 8] = b"gossiper";
 /// A reader refuses files with a higher one. New kinds of entries don't need a new format.
 const FORMAT: u32 = 2;
 pub(super) const FILE_HEADER: u32 = 32;
-/// Checksum, length, length of the head, kind, and a byte for later.
+/// Checksum, length, length of the head, kind, and the [check of the head](Shape::encode_with_check).
 pub(super) const ENTRY_HEADER: u32 = 12;
 /// An entry in the index is as long as in the file, but without its checksum and its body.
 pub(super) const INDEX_HEADER: u32 = 8;
@@ -94,6 +94,18 @@ impl Shape {
         out.put_u32_le(self.len);
         out.put_u16_le(self.head);
         out.put_u8(self.kind);
+        bytes
+    }
+
+    /// The same with a sum of shape and head in the last byte, from 1 to 255. If an entry's checksum is wrong
+    /// and this is right, only its body is damaged. Notes have 0, and so has everything of version 0.4 and
+    /// earlier, which ignore the byte.
+    pub(super) fn encode_with_check(self, head: &[u8]) -> [u8; INDEX_HEADER as usize] {
+        let mut bytes = self.encode();
+        if !is_note(self.kind) {
+            let sum: u32 = bytes.iter().chain(head).copied().map(u32::from).sum();
+            bytes[INDEX_HEADER as usize - 1] = (sum % 255) as u8 + 1;
+        }
         bytes
     }
 

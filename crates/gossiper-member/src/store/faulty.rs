@@ -287,6 +287,11 @@ impl Disk for Faulty {
         Ok(true)
     }
 
+    fn free_bytes(&self) -> Option<u64> {
+        let state = self.state();
+        Some(state.room.saturating_sub(state.used()) as u64)
+    }
+
     fn sync_folder(&mut self) -> io::Result<()> {
         let mut state = self.step()?;
         if state.fails() {

@@ -5,7 +5,7 @@
 //! entry behind the last sync. `tidy` gives back the room of entries that aren't needed any more.
 //! There are no threads and no clock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::{mem, thread};
@@ -67,6 +67,15 @@ impl Place {
 struct Count {
     all: u32,
     forgotten: u32,
+    /// How many bytes those have.
+    garbage: u32,
+}
+
+impl Count {
+    fn forget(&mut self, place: Place) {
+        self.forgotten += 1;
+        self.garbage += place.len;
+    }
 }
 
 /// A file that is complete.
@@ -97,6 +106,15 @@ struct Newest {
     live_synced: u32,
     count: Count,
     index: Vec<u8>,
+    /// Whether it has entries besides notes after its last [`Shape::SYNCED`].
+    has_unmarked: bool,
+}
+
+impl Newest {
+    /// How many more bytes of entries and their index it has room for.
+    fn rest(&self) -> u32 {
+        self.len.saturating_sub(self.end).saturating_sub(self.index.len() as u32)
+    }
 }
 
 /// Bytes that aren't written yet.
@@ -128,6 +146,8 @@ pub struct Store {
     failure: Option<io::Error>,
     /// Descriptions of files that have lost something.
     damage: Vec<String>,
+    /// See [`keep_files`](Self::keep_files).
+    kept: BTreeSet<u32>,
 }
 
 impl Store {
@@ -154,6 +174,7 @@ impl Store {
             owes_notes: false,
             failure: None,
             damage: Vec::new(),
+            kept: BTreeSet::new(),
         };
         store.load(entry)?;
         Ok(store)
@@ -167,6 +188,18 @@ impl Store {
     /// Whether a backup has the same files. Then removing entries gives back no room.
     pub fn has_backup(&self) -> bool {
         self.disk.has_backup()
+    }
+
+    /// How many more bytes the volume has room for, if it says so.
+    pub fn free_bytes(&self) -> Option<u64> {
+        self.disk.free_bytes()
+    }
+
+    /// How many bytes all files take, including the spare ones.
+    pub fn used_bytes(&self) -> u64 {
+        let complete = self.full.values().map(|full| full.len);
+        let others = self.newest.iter().map(|it| it.len).chain(self.spare.iter().map(|it| it.1));
+        complete.chain(others).map(u64::from).sum()
     }
 
     /// The usual size of the entries in a file.
@@ -235,11 +268,24 @@ impl Store {
         self.write().inspect_err(|_| self.give_up())
     }
 
+    /// Notes that the last entries are synced, if they are. Otherwise, only the next entry would say so, and
+    /// after a crash, damage to them would look like an interrupted write.
+    pub fn mark_synced(&mut self) {
+        let needed = Shape::SYNCED.size() + Shape::SYNCED.index_size() + TRAILER;
+        if let Some(newest) = &self.newest
+            && newest.has_unmarked
+            && newest.synced == newest.end
+            && newest.rest() >= needed
+        {
+            self.stage(Shape::SYNCED, &[], &Bytes::new());
+        }
+    }
+
     /// This entry is no longer needed.
     pub fn forget(&mut self, place: Place) {
         if let Some(newest) = self.newest.as_mut().filter(|newest| newest.number == place.file) {
             newest.live -= place.len;
-            newest.count.forgotten += 1;
+            newest.count.forget(place);
             if place.start < newest.synced {
                 newest.live_synced -= place.len;
             }
@@ -248,7 +294,7 @@ impl Store {
             && place.start < full.end
         {
             full.live -= place.len;
-            full.count.forgotten += 1;
+            full.count.forget(place);
         }
     }
 
@@ -258,12 +304,14 @@ impl Store {
             return Ok(());
         }
         let (number, mut created) = (self.next, self.new_len().max(len));
+        // Complete files are a little shorter than new ones. Deleting one must make room for a spare.
+        let least = if len == 0 { created - created / 8 } else { len };
         while let Err(error) = self.disk.create(number, created) {
-            if len == 0 || created == len {
+            if created <= least {
                 return Err(error);
             }
             // A shorter one may fit. If it only had room for one note, deleting a file would take a new one.
-            created = len.max(created / 2);
+            created = least.max(created / 2);
         }
         self.next += 1;
         // Nothing may be written to a file that could vanish.
@@ -291,10 +339,7 @@ impl Store {
         let shape = Shape::new(kind, head, body).ok_or(io::ErrorKind::FileTooLarge)?;
         let needed = [shape, Shape::SYNCED].map(|shape| shape.size() + shape.index_size());
         let needed = needed.iter().sum::<u32>() + TRAILER;
-        if let Some(newest) = &self.newest
-            && u64::from(newest.end) + newest.index.len() as u64 + u64::from(needed)
-                > u64::from(newest.len)
-        {
+        if self.newest.as_ref().is_some_and(|newest| newest.rest() < needed) {
             self.finish().inspect_err(|error| {
                 self.failure = Some(io::Error::new(error.kind(), error.to_string()));
                 self.give_up();
@@ -311,7 +356,7 @@ impl Store {
 
     fn stage(&mut self, shape: Shape, head: &[u8], body: &Bytes) -> Place {
         let newest = self.newest.as_mut().expect("there is a newest file");
-        let (start, content) = (newest.end, shape.encode());
+        let (start, content) = (newest.end, shape.encode_with_check(head));
 
         let Pending { bytes, long } = &mut self.pending;
         let at = bytes.len();
@@ -329,6 +374,9 @@ impl Store {
         if !is_note(shape.kind) {
             newest.live += shape.size();
             newest.count.all += 1;
+            newest.has_unmarked = true;
+        } else if shape == Shape::SYNCED {
+            newest.has_unmarked = false;
         }
         Place { file: newest.number, start, len: shape.size() }
     }
@@ -353,6 +401,7 @@ impl Store {
             live_synced: 0,
             count: Count::default(),
             index: Vec::new(),
+            has_unmarked: false,
         });
         for (name, value) in self.notes.clone() {
             if let Some(shape) = note_shape(&name, &value) {

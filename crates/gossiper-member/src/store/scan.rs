@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, trailer,
 };
-use super::{Place, Read};
+use super::{Place, Read, is_note};
 
 /// Whether a file has entries. Others are spare.
 pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
@@ -83,12 +83,34 @@ impl Scan<'_> {
         let mut bytes = vec![0; promised.unwrap_or(len).min(len) as usize];
         disk.read(header.number, 0, &mut bytes)?;
         let (mut end, mut damage) = (self.read_from(FILE_HEADER, &bytes), Vec::new());
-        while let Some(synced) = Self::find_synced(end, &bytes, header) {
-            damage.push(end..synced);
-            end = self.read_from(synced, &bytes);
+        let promised = promised.unwrap_or(0);
+        while let Some(synced) =
+            Self::find_synced(end, &bytes, header).or((end < promised).then_some(promised))
+        {
+            let next = self.take_damaged(end, &bytes[..bytes.len().min(synced as usize)]);
+            if next.is_none() {
+                damage.push(end..synced);
+            }
+            if next.is_none() && synced == promised {
+                break;
+            }
+            end = self.read_from(next.unwrap_or(synced), &bytes);
         }
-        damage.extend(promised.filter(|promised| end < *promised).map(|promised| end..promised));
         Ok(Extent { end, is_complete: false, damage })
+    }
+
+    /// Hands over an entry that was synced and isn't whole, if its head is. Whoever reads its body then finds
+    /// the damage. Returns where it ends.
+    fn take_damaged(&mut self, start: u32, synced: &[u8]) -> Option<u32> {
+        let content = synced.get((start + ENTRY_HEADER - INDEX_HEADER) as usize..)?;
+        let shape = Shape::decode(content).filter(|shape| !is_note(shape.kind))?;
+        let content = content.get(..INDEX_HEADER.checked_add(shape.len)? as usize)?;
+        let (check, head) = content[..shape.index_size() as usize].split_at(INDEX_HEADER as usize);
+        if check != shape.encode_with_check(head) {
+            return None;
+        }
+        (self.take)(Place { file: self.header.number, start, len: shape.size() }, shape, head);
+        Some(start + shape.size())
     }
 
     /// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.

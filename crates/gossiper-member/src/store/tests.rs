@@ -232,7 +232,7 @@ fn damage_is_reported_and_costs_only_what_it_hits() {
 }
 
 #[test]
-fn damage_after_a_crash_costs_one_batch() {
+fn damage_to_a_head_after_a_crash_costs_one_batch() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);
     let mut places = Vec::new();
@@ -244,12 +244,15 @@ fn damage_after_a_crash_costs_one_batch() {
     drop(store);
     disk.state().steps_left = u32::MAX;
     let (from, to) = (places[3].start, places[4].start - ENTRY_HEADER);
-    disk.damage(1, from + 1);
+    disk.damage(1, from + ENTRY_HEADER);
+    // With its head intact, it is listed, and a reader finds the damage.
+    disk.damage(1, places[6].start + places[6].len - 1);
     // This could also be a write that the crash has interrupted.
     disk.damage(1, places[11].start + 20);
     let lost = format!("file 1 is damaged from byte {from} to {to}");
     for _ in 0..2 {
-        assert_eq!(damage(&disk), (vec![lost.clone()], 10));
+        assert_eq!(damage(&disk), (vec![lost.clone()], 9));
+        assert_eq!(open(&disk, 2).1.len(), 10);
     }
 }
 

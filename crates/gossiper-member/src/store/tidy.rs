@@ -4,22 +4,25 @@
 //! newest file.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
 
 use super::entry::{FileHeader, Shape, read_exact};
 use super::scan::Scan;
-use super::{Count, FILES, Full, Place, Store, is_note, numbers};
+use super::{Count, FILES, Full, Newest, Place, Store, is_note, numbers};
 
 /// So many files are kept for new entries instead of removed.
 const SPARE_MAX: usize = 2;
+/// Room for a file's header and trailer, and for notes that have grown.
+const NOTES_GROW: u32 = 1 << 10;
 
 impl Full {
     /// The room of the needed entries with their share of the index, which is nearly half for tiny ones.
     fn needed(&self) -> u64 {
         let index = u64::from(self.len.saturating_sub(self.end));
-        let Count { all, forgotten } = self.count;
+        let Count { all, forgotten, .. } = self.count;
         u64::from(self.live)
             + index * u64::from(all.saturating_sub(forgotten)) / u64::from(all.max(1))
     }
@@ -32,10 +35,18 @@ impl Store {
         bytes > 2 * u64::from(self.file_bytes)
     }
 
+    /// These files are never [surplus](Self::surplus), because they have damaged entries that are needed.
+    pub fn keep_files(&mut self, files: BTreeSet<u32>) {
+        self.kept = files;
+    }
+
     /// The file of which [`tidy`](Self::tidy) should give back the room, if any is worth it. On a full
-    /// volume, less is worth it.
+    /// volume, files with less garbage are.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
-        let usable = || self.full.iter().filter(|(_, full)| !full.is_stuck || full.live == 0);
+        let is_usable = |&(number, full): &(&u32, &Full)| {
+            full.live == 0 || !full.is_stuck && !self.kept.contains(number)
+        };
+        let usable = || self.full.iter().filter(is_usable);
         // A small file counts for more than it has, so that many restarts don't leave many files.
         let cost = |full: &Full| u64::from(full.len.max(self.file_bytes / 4));
         let (&number, full) = match is_volume_full {
@@ -50,12 +61,33 @@ impl Store {
         // Its entries must fit into the spare file.
         let is_urgent =
             is_volume_full && full.needed() < u64::from(full.len.min(self.file_bytes) / 2);
-        (full.live == 0 || is_wasteful || is_urgent).then_some(number)
+        if full.live == 0 || is_wasteful || is_urgent {
+            return Some(number);
+        }
+        if !is_volume_full {
+            return None;
+        }
+        // Values and small topics can fill most of each file. Then the garbage is spread over many.
+        let room = self.room_for_moves();
+        let movable = || usable().filter(|(_, it)| it.live + it.len.saturating_sub(it.end) <= room);
+        let garbage: u64 = movable().map(|(_, full)| u64::from(full.count.garbage)).sum();
+        let (&number, _) = movable().max_by_key(|(_, full)| full.count.garbage)?;
+        (garbage >= u64::from(self.file_bytes / 2)).then_some(number)
+    }
+
+    /// How many bytes of entries and their index certainly fit without a new file. All notes may be written
+    /// before them, and a spare file also begins with those.
+    fn room_for_moves(&self) -> u32 {
+        let notes = self.notes_len() + NOTES_GROW;
+        let rest = self.newest.as_ref().map_or(0, Newest::rest);
+        let spare = self.spare.front().map_or(0, |spare| spare.1.saturating_sub(notes));
+        rest.max(spare).saturating_sub(notes)
     }
 
     /// Gives back the room of a file. Entries that are still needed move to the newest file:
     /// `is_needed` says so for each entry, and `moved` learns the old and the new place when the new
-    /// one lasts. An entry that is damaged has no new place. After an error, the file is still there.
+    /// one lasts. If any of them is damaged, `moved` only learns of those, without a new place, and the
+    /// file stays. So it does after an error.
     ///
     /// This also makes everything else last, like [`sync`](Self::sync), and with the same errors.
     pub fn tidy(
@@ -65,13 +97,32 @@ impl Store {
         moved: &mut dyn FnMut(Place, Option<Place>),
     ) -> io::Result<()> {
         let Some(&full) = self.full.get(&file) else { return Ok(()) };
+        let needed =
+            if full.live == 0 { Ok(Vec::new()) } else { self.read_needed(file, full, is_needed) };
+        let needed = needed.inspect_err(|_| {
+            // Otherwise, it would be the next one again, and the others would never get their turn.
+            self.full.entry(file).and_modify(|full| full.is_stuck = true);
+        })?;
+        let (mut whole, mut is_damaged) = (Vec::new(), false);
+        for (place, shape, entry) in needed {
+            match entry {
+                Some(entry) => whole.push((place, shape, entry)),
+                None => {
+                    is_damaged = true;
+                    moved(place, None);
+                }
+            }
+        }
+        if is_damaged {
+            self.kept.insert(file);
+            return self.sync();
+        }
         let mut moves = Vec::new();
-        let emptied = self.empty(file, is_needed, &mut moves);
-        if let Err(error) = emptied.and_then(|()| self.unlist(file, full)) {
-            moves.into_iter().filter_map(|(_, new)| new).for_each(|new| self.forget(new));
+        if let Err(error) = self.copy(whole, &mut moves).and_then(|()| self.unlist(file, full)) {
+            moves.into_iter().for_each(|(_, new)| self.forget(new));
             return Err(error);
         }
-        moves.into_iter().for_each(|(old, new)| moved(old, new));
+        moves.into_iter().for_each(|(old, new)| moved(old, Some(new)));
         if full.len == 0 {
             // It was missing at the start.
             return Ok(());
@@ -111,29 +162,16 @@ impl Store {
         Ok(())
     }
 
-    /// Copies what is needed of a file to the newest one.
-    fn empty(
+    /// Copies entries to the newest file, and notes their old and their new places.
+    fn copy(
         &mut self,
-        file: u32,
-        is_needed: &mut dyn FnMut(Place, u8, &[u8]) -> bool,
-        moves: &mut Vec<(Place, Option<Place>)>,
+        entries: Vec<(Place, Shape, Bytes)>,
+        moves: &mut Vec<(Place, Place)>,
     ) -> io::Result<()> {
-        let full = self.full[&file];
-        if full.live == 0 {
-            return Ok(());
-        }
-        let needed = self.read_needed(file, full, is_needed).inspect_err(|_| {
-            // Otherwise, it would be the next one again, and the others would never get their turn.
-            self.full.entry(file).and_modify(|full| full.is_stuck = true);
-        })?;
-        for (place, shape, entry) in needed {
-            let Some(mut body) = entry else {
-                moves.push((place, None));
-                continue;
-            };
+        for (place, shape, mut body) in entries {
             let head = body.split_to(shape.head.into());
             let shape = self.make_room(shape.kind, &head, &body)?;
-            moves.push((place, Some(self.stage(shape, &head, &body))));
+            moves.push((place, self.stage(shape, &head, &body)));
         }
         Ok(())
     }

@@ -9,8 +9,12 @@ use gossiper_core::NodeId;
 
 use super::*;
 use crate::log::{Found, Look, Next, Source};
+use crate::order::PATIENCE;
 use crate::retention::Retention;
 use crate::store::faulty::Faulty;
+
+mod damage;
+mod space;
 
 pub(crate) const FILE_BYTES: u32 = 64 << 10;
 
@@ -86,7 +90,11 @@ fn read_all(log: &Log, topic: &str, mut after: u64) -> (Vec<u64>, usize) {
     loop {
         match next(log, topic, after) {
             None => return (numbers, notices),
-            Some(Next::Removed(offset)) => (after, notices) = (offset, notices + 1),
+            Some(Next::Removed(offset) | Next::Damaged(offset)) => {
+                (after, notices) = (offset, notices + 1);
+            }
+            // No peer has a copy.
+            Some(Next::Repairing(_)) => log.stop_waiting(|_| true),
             Some(Next::Messages(messages)) => {
                 numbers.extend(messages.iter().map(|(_, stored)| number(&stored.record)));
                 after = messages.last().unwrap().0;
@@ -478,39 +486,6 @@ fn a_node_starts_on_a_full_volume_although_a_message_becomes_visible() {
 }
 
 #[test]
-fn subscribers_learn_of_damage_that_the_node_finds_later() {
-    let disk = disk();
-    let (mut writer, _) = open(&disk);
-    // The first file has the fewest messages that stay.
-    let is_rare = |number| number == 10 || number > 500 && number % 10 == 0;
-    for number in 1..=4000 {
-        let topic = if is_rare(number) { "rare" } else { "t" };
-        writer.add(id(1, number), record(topic, number), now().at);
-        if number % 100 == 0 {
-            writer.commit().unwrap();
-        }
-    }
-    let found = writer.log().find(&[9]).pop().unwrap();
-    let Some(Found::Disk { place, .. }) = found else { panic!("{found:?}") };
-    disk.damage(place.file, place.start + place.len - 1);
-    let retention = Retention { count: 0, ..Retention::default() };
-    writer.retentions.topics.insert("t".into(), retention);
-    writer.tick(now());
-    while writer.tidy().unwrap() {}
-    assert!(disk.list().unwrap().iter().all(|(file, _)| *file != place.file));
-    writer.commit().unwrap();
-
-    let rest = Vec::from_iter((501..=4000).filter(|number| is_rare(*number)));
-    let (numbers, notices) = read_all(writer.log(), "rare", 0);
-    assert_eq!(numbers, rest);
-    assert!(notices > 0);
-    drop(writer);
-    let (writer, _) = open(&disk);
-    assert_eq!(read_all(writer.log(), "rare", 0), (rest, 1));
-    assert_eq!(writer.held()[0].beyond, [(11, 4000)], "peers must send it again");
-}
-
-#[test]
 fn a_notice_of_missing_messages_hides_no_others() {
     let mut writer = Writer::in_memory(Retentions::default(), 1, now());
     let log = writer.log().clone();
@@ -557,6 +532,7 @@ impl Client {
         assert!(self.after <= log.end().1, "the node doesn't know the position");
         loop {
             match next(log, "t", self.after) {
+                Some(Next::Repairing(_) | Next::Damaged(_)) => panic!("nothing is damaged"),
                 None => return,
                 Some(Next::Removed(offset)) => {
                     assert!(offset > self.after);
@@ -695,21 +671,4 @@ fn the_index_of_expired_messages_counts_as_waste() {
     writer.tick(now());
     assert!((0..1_000).any(|_| !writer.tidy().unwrap()));
     assert!(disk.used() < 500 * 15_230 + 5 * FILE_BYTES as usize, "{}", disk.used());
-}
-
-#[test]
-fn a_message_that_a_reader_found_damaged_comes_back_after_a_crash() {
-    let disk = disk();
-    add_many(&mut open(&disk).0);
-    let (mut writer, _) = open(&disk);
-    let Some(Found::Disk { place, .. }) = writer.log().find(&[9]).remove(0) else { panic!() };
-    disk.damage(place.file, place.start + place.len - 1);
-    assert_eq!(read_all(writer.log(), "t", 0).0.len(), 1999);
-    assert!(writer.tidy().unwrap());
-    writer.commit().unwrap();
-
-    let (mut writer, _) = open(&disk.copy());
-    assert_eq!(writer.held()[0].beyond, [(11, 2000)], "peers must send it again");
-    add(&mut writer, 1, [10]);
-    assert_eq!(read_all(writer.log(), "t", 0).0.len(), 2000);
 }

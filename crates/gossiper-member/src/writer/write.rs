@@ -78,6 +78,9 @@ impl Writer {
         while result.is_ok() && !self.staged.is_empty() {
             result = self.write(must_sync);
         }
+        if result.is_ok() && must_sync {
+            self.store_copies();
+        }
         if result.is_ok() {
             // Looking for it takes time, so it may be up to a tick old.
             let find = |_| self.first_hidden.or_else(|| self.order.hidden().min());
@@ -107,7 +110,10 @@ impl Writer {
                 Err(Err(error)) if !store::is_damage(&error) => return Err(error),
                 Err(_) => {
                     self.staged.remove(entries.len());
-                    self.lose(vec![id]);
+                    // Later messages don't wait for the copy. After a restart, peers send it anyway.
+                    self.unshown.insert(offset);
+                    self.order.lose(id);
+                    self.miss();
                     continue;
                 }
             };
@@ -147,6 +153,7 @@ impl Writer {
         // Subscribers who get the notice never look at what comes before it.
         let next = self.staged.iter().find(|entry| entry.position > 0);
         self.log.add(&entries, next.map_or(u64::MAX, |entry| entry.position));
+        self.on_changes(entries.iter().filter(|entry| changes_keys(entry)));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {
             self.unsynced.bytes = 0;

@@ -72,15 +72,23 @@ impl Links {
             Ok(opened) => self.spawn(self.clone().run(opened, None)),
             Err(error) => {
                 tracing::debug!(peer = %connection.remote_id().fmt_short(), ?error, "refused");
-                let is_double = matches!(error, Error::Refused(Reason::Replaced));
-                self.0.stats.connections_refused.add(u64::from(!is_double));
-                close(&connection, Reason::Refused);
+                let reason =
+                    if let Error::Refused(reason) = error { reason } else { Reason::Refused };
+                let is_member = matches!(reason, Reason::Replaced | Reason::NotStoring);
+                self.0.stats.connections_refused.add(u64::from(!is_member));
+                // It has the secret, and needs this node's greeting to say in its own log what is wrong.
+                if reason == Reason::Foreign
+                    && let Ok(_stream) = self.greet(&connection).await
+                {
+                    _ = timeout(GREETING_TIMEOUT, connection.closed()).await;
+                }
+                close(&connection, reason);
             }
         }
     }
 
     async fn greet(&self, connection: &Connection) -> io::Result<SendStream> {
-        let mut greeting = self.state().links.greeting();
+        let mut greeting = self.state().links.greeting(Instant::now());
         greeting.proofs = self.proofs(connection);
         let mut stream = connection.open_uni().await?;
         stream.write_all(&greeting.to_packet()).await?;
@@ -114,6 +122,7 @@ impl Links {
     /// Replaces the secrets, and closes the connections to members that have none of the new ones.
     pub(crate) fn set_secrets(&self, secrets: impl IntoIterator<Item = Secret>) {
         self.0.admission.set_secrets(secrets);
+        self.change(|links, now| links.set_secrets(self.0.admission.fingerprints(), now));
         let state = self.state();
         for wire in state.wires.values().filter(|_| self.0.admission.has_secret()) {
             let name = state.links.members().name_of(wire.peer).unwrap_or_default();
@@ -126,7 +135,7 @@ impl Links {
         }
     }
 
-    /// Makes this the connection to a peer, or closes it if there is a better one.
+    /// Makes this the connection to a peer, unless there is a better one.
     fn register(
         &self,
         greeting: Greeting,
@@ -165,7 +174,9 @@ impl Links {
         self.carry_out(&mut state);
         opened.map_err(|reason| {
             tracing::debug!(%number, ?reason, "refused a connection");
-            close(&connection, reason);
+            if is_dialer {
+                close(&connection, reason);
+            }
             Error::Refused(reason)
         })
     }

@@ -125,6 +125,16 @@ impl Links {
                 Some(Packet::Need(is_needed)) => {
                     self.change(|links, now| links.on_need(from, is_needed, now))
                 }
+                Some(Packet::Identity(identity)) => {
+                    let is_kept = self.change(|links, now| {
+                        links.on_identity(from, identity, now);
+                        links.connection_to(from).is_some()
+                    });
+                    // Its messages may have arrived already.
+                    if !is_kept {
+                        break;
+                    }
+                }
                 Some(Packet::Proofs(proofs)) => {
                     if let Some(wire) = self.state().wires.values_mut().find(|it| it.peer == from) {
                         wire.proofs = proofs;

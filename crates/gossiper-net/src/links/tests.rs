@@ -166,7 +166,7 @@ async fn megabytes_can_be_in_flight_from_a_member() {
     // While it can't announce the new member, the node reads only the greeting.
     let _full = a.links.0.events.reserve_many(a.events.max_capacity()).await.unwrap();
     let connection = b.accept().await.unwrap().await.unwrap();
-    let greeting = start("b", 2, 1).await.links.state().links.greeting();
+    let greeting = start("b", 2, 1).await.links.state().links.greeting(Instant::now());
     let bytes = [&greeting.to_packet()[..], &vec![0; 4_000_000]].concat();
     let mut stream = connection.open_uni().await.unwrap();
     timeout(PATIENCE, stream.write_all(&bytes)).await.unwrap().unwrap();
@@ -179,8 +179,15 @@ async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection
     let connection = endpoint.connect(to, ALPN).await.unwrap();
     let member = Member::new(name.into(), NodeId(9), to_key(&endpoint.id()), Vec::new());
     let mut stream = connection.open_uni().await.unwrap();
-    let greeting =
-        Greeting { incarnation: 1, member, format: 0, known: 0, sparse: None, proofs: Vec::new() };
+    let greeting = Greeting {
+        incarnation: 1,
+        member,
+        format: 0,
+        known: 0,
+        sparse: None,
+        identity: None,
+        proofs: Vec::new(),
+    };
     stream.write_all(&greeting.to_packet()).await.unwrap();
     (endpoint, connection, stream)
 }

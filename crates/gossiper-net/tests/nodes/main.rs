@@ -303,8 +303,7 @@ async fn a_damaged_message_holds_up_no_other() {
         }
     }
     assert_eq!(messages, 79);
-    // When the node repairs the file, it adds a notice at the end. A slow reader gets that one, too.
-    assert!(matches!(notices[..], [2] | [2, 79]), "notices after {notices:?} messages");
+    assert_eq!(notices, [2]);
 
     let b = Node::start("b", builder("b", None), Some(&a)).await;
     b.wait("all others", async |b| b.gossiper.stats().await.unwrap().delivered == 79).await;

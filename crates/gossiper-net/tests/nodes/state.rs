@@ -139,3 +139,19 @@ async fn a_program_sees_members_come_and_go() {
     b.stop().await;
     assert_eq!(next().await, None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_readers_is_limited_and_old_ones_go_on() {
+    let node = Node::start("a", builder("a", None), None).await;
+    let follow = |name: usize| {
+        let reader = node.gossiper.reader(name.to_string());
+        async move { reader.follow(["t"], Since::Start).await.map(drop) }
+    };
+    for name in 0..10_000 {
+        follow(name).await.unwrap();
+    }
+    assert!(matches!(follow(10_000).await, Err(gossiper_net::ReaderError::TooMany)));
+    follow(7).await.unwrap();
+    node.gossiper.reader("7").remove().await.unwrap();
+    follow(10_000).await.unwrap();
+}

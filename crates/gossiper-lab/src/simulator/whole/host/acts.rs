@@ -3,7 +3,7 @@
 use std::mem;
 
 use gossiper_core::RumorId;
-use gossiper_member::log::{Begin, Cursor, Step, Stored, Yield};
+use gossiper_member::log::{Begin, Cursor, Next, Step, Stored, Yield};
 use gossiper_member::meaning::Meaning;
 use gossiper_member::node::{Conflict, Input};
 use gossiper_member::record::Record;
@@ -121,8 +121,8 @@ impl Process {
                 Step::Yield(Yield::Live) => {}
                 Step::Yield(next) => yields.push(next),
                 Step::Load(found) => match log.load_all(found) {
+                    Ok(Next::Repairing(_)) | Err(_) => break,
                     Ok(next) => cursor.loaded(next),
-                    Err(_) => break,
                 },
                 Step::Wait(_) | Step::Closed => break,
             }

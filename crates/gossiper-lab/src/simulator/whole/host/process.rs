@@ -9,7 +9,7 @@ use gossiper_core::{Instant, NodeId, RumorId};
 use gossiper_member::codec::Encoder;
 use gossiper_member::commit::Task;
 use gossiper_member::links::{self, Failure, Links, Reason};
-use gossiper_member::members::{Key, Member, Status};
+use gossiper_member::members::{Fingerprint, Key, Member, Status};
 use gossiper_member::node::{self, Node, Output};
 use gossiper_member::record::Packet;
 use gossiper_member::time::Now;
@@ -94,6 +94,8 @@ impl Process {
             vec![setup.address.clone()],
         );
         let mut links = Links::new(me, past.incarnation, past.members.clone(), setup.seed, now.at);
+        // All machines have the same secret.
+        links.set_cluster(past.cluster(&[Fingerprint(1)], |_, _| true, false, now.at));
         links.resume(&past, now.at);
         let limits = setup.scenario.limits();
         let random = Arc::new(Mutex::new(Stream::new(setup.seed, "system")));
@@ -269,6 +271,14 @@ impl Process {
             match output {
                 Output::Send { to, packet } => self.send(to, packet),
                 Output::Visit(member) => self.links.visit(member, self.now.at),
+                Output::Settle => {
+                    self.links.settle(self.now.at);
+                    self.carry_out_links();
+                }
+                Output::Storing(is_storing) => {
+                    self.links.set_storing(is_storing, self.now.at);
+                    self.has_changes = true;
+                }
                 Output::Require(format) => {
                     self.has_changes |= self.links.require(format, self.now.at)
                 }
@@ -340,9 +350,12 @@ impl Process {
         self.has_changes = true;
         match change {
             Change::Greeted { id, life, from, greeting, dial } => {
-                // Both ends greet before either decides.
+                if dial.is_none() && !self.links.is_storing() {
+                    return self.sockets.refuse(id, from, Some(Reason::NotStoring));
+                }
+                // Otherwise, both ends greet before either decides.
                 if dial.is_none() {
-                    self.sockets.welcome(id, from, self.links.greeting());
+                    self.sockets.welcome(id, from, self.links.greeting(at));
                 }
                 let wire = Wire::new(
                     from,
@@ -364,20 +377,28 @@ impl Process {
         }
     }
 
-    fn tend_links(&mut self) {
+    fn carry_out_links(&mut self) {
         for output in self.links.outputs() {
             match output {
                 links::Output::Dial { key, hosts } => {
                     let id = draw(&self.random) as usize;
-                    self.sockets.dial(id, key, hosts, self.links.greeting(), self.uptime);
+                    let greeting = self.links.greeting(self.now.at);
+                    self.sockets.dial(id, key, hosts, greeting, self.uptime);
                 }
                 links::Output::Close { connection, reason } => {
                     self.sockets.close(connection, reason)
                 }
                 links::Output::Need { to, is_needed } => self.send(to, Packet::Need(is_needed)),
                 links::Output::Tell { to, members } => self.send(to, Packet::Members(members)),
+                links::Output::Identity { to, identity } => {
+                    self.send(to, Packet::Identity(identity))
+                }
             }
         }
+    }
+
+    fn tend_links(&mut self) {
+        self.carry_out_links();
         if !mem::take(&mut self.has_changes) {
             return;
         }
@@ -406,6 +427,7 @@ impl Process {
                     self.has_changes = true;
                 }
                 Packet::Need(is_needed) => self.links.on_need(from, is_needed, self.now.at),
+                Packet::Identity(identity) => self.links.on_identity(from, identity, self.now.at),
                 Packet::Frame { .. } if self.setup.breaks(Guarantee::Delivered) => {}
                 Packet::Ask { query, .. } if self.setup.breaks(Guarantee::Reached) => {
                     self.send(from, Packet::Has { query });

@@ -25,11 +25,11 @@ impl Process {
                     after = messages.last().map_or(after, |(offset, _)| *offset);
                     items.extend(messages.iter().map(|(at, stored)| self.item(*at, stored)));
                 }
-                Ok(Next::Removed(upto)) => {
+                Ok(Next::Removed(upto) | Next::Damaged(upto)) => {
                     after = upto;
                     items.push(Item::Truncated);
                 }
-                Err(_) => return items,
+                Ok(Next::Repairing(_)) | Err(_) => return items,
             }
             *position = Some((starts.number(after), after));
         }
