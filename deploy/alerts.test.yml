@@ -8,6 +8,10 @@ tests:
       - {series: 'gossiper_disk_free_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_disk_size_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_messages_unreadable_total{job="gossiperd"}', values: 1x90}
+      - {series: 'gossiper_damaged_messages{job="gossiperd"}', values: 0x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="values"}', values: 4x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="readers"}', values: 4x90}
+      - {series: 'gossiper_pinned_share_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_member_unreachable_seconds{job="gossiperd"}', values: 1x90}
       - {series: 'gossiper_members{job="gossiperd"}', values: 1x90}
       - {series: 'gossiper_member_behind{job="gossiperd"}', values: 1x90}
@@ -33,6 +37,10 @@ tests:
       - {series: 'gossiper_disk_free_bytes{job="gossiperd"}', values: 1x90}
       - {series: 'gossiper_disk_size_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_messages_unreadable_total{job="gossiperd"}', values: 0+1x90}
+      - {series: 'gossiper_damaged_messages{job="gossiperd"}', values: 1x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="values"}', values: 6x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="readers"}', values: 6x90}
+      - {series: 'gossiper_pinned_share_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_member_unreachable_seconds{job="gossiperd"}', values: 0+60x90}
       - {series: 'gossiper_members{job="gossiperd"}', values: 0x90}
       - {series: 'gossiper_member_behind{job="gossiperd"}', values: 20000x90}
@@ -50,4 +58,4 @@ tests:
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{}', value: 15}]
+        exp_samples: [{labels: '{}', value: 17}]

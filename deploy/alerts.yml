@@ -21,11 +21,23 @@ groups:
         annotations:
           summary: Less than 15% of the volume is free.
       - alert: GossiperDiskErrors
-        expr: increase(gossiper_messages_unreadable_total[1h]) > 0
+        expr: increase(gossiper_messages_unreadable_total[1h]) > 0 or increase(gossiper_messages_repaired_total[1h]) > 0
         for: 0m
         labels: {severity: critical}
         annotations:
-          summary: The disk didn't return a message.
+          summary: The disk has damaged a message, or didn't return one.
+      - alert: GossiperMessagesDamaged
+        expr: gossiper_damaged_messages > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No member has sent a copy of a damaged message.
+      - alert: GossiperPinnedHigh
+        expr: sum without (kind) (gossiper_pinned_bytes) > gossiper_pinned_share_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Values, tombstones, and readers hold over half of the node's space.
       - alert: GossiperMemberUnreachable
         expr: gossiper_member_unreachable_seconds > 300
         for: 0m

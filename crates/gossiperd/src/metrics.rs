@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossiper_net::{Gossiper, Stats, literal};
+use gossiper_net::{Gossiper, Stats, Usage, literal};
 
 use crate::system;
 use crate::tokens::{Right, Rights};
@@ -26,6 +26,8 @@ impl Metrics {
             "1 if the node can store messages.",
             stats.is_storing.into(),
         );
+        let help = "Messages that the disk has damaged, and that have no copy yet.";
+        self.gauge("gossiper_damaged_messages", help, stats.messages_damaged);
         for (name, help, value) in stats.counters() {
             self.figure("counter", &format!("gossiper_{name}_total"), help, value);
         }
@@ -61,6 +63,20 @@ impl Metrics {
         let behind = readers.into_iter().map(|reader| (reader.name, reader.behind as u64));
         let help = "Messages that a reader hasn't acknowledged.";
         self.gauges("gossiper_reader_behind", help, "reader", behind);
+    }
+
+    pub(crate) fn usage(&mut self, usage: &Usage) {
+        let help = "The size of the data that no retention and no limit removes.";
+        let kinds = pinned(usage).map(|(kind, bytes)| (kind.to_owned(), bytes));
+        self.gauges("gossiper_pinned_bytes", help, "kind", kinds);
+        if let Some(share) = usage.share {
+            let help = "Half of --retain-total or of the volume. Pinned data should stay below it.";
+            self.gauge("gossiper_pinned_share_bytes", help, share);
+        }
+        let help = "1 if the node refuses to enlarge the topics with the most pinned data.";
+        self.gauge("gossiper_pinned_refusing", help, usage.is_refusing.into());
+        let help = "The size of earlier acknowledgements of readers, and of hashes of batches.";
+        self.gauge("gossiper_internal_bytes", help, usage.internal_messages);
     }
 
     pub(crate) fn disk(&mut self, data: &Path) {
@@ -136,6 +152,16 @@ fn cpu_seconds() -> Option<f64> {
     let user_and_system = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: Option<f64> = user_and_system.map(|ticks| ticks.parse::<f64>().ok()).sum();
     Some(ticks? / TICKS_PER_SECOND)
+}
+
+/// The bytes of each kind of pinned data.
+pub(crate) fn pinned(usage: &Usage) -> [(&'static str, u64); 4] {
+    [
+        ("values", usage.values),
+        ("tombstones", usage.tombstones),
+        ("removed_topics", usage.removed_topics),
+        ("readers", usage.readers),
+    ]
 }
 
 fn file_bytes(folder: &Path) -> u64 {

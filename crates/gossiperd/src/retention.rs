@@ -31,7 +31,8 @@ pub(crate) struct RetentionArgs {
     /// How many bytes of messages all topics keep together
     ///
     /// Beyond that, the oldest messages of the largest topics are evicted first. Without a limit, a
-    /// node does this only when its volume is nearly full.
+    /// node does this only when its volume is nearly full. Values, tombstones, and readers count,
+    /// but are never evicted, and take at most half of the limit from messages.
     #[arg(long, value_name = "N", value_parser = bytes)]
     retain_total: Option<u64>,
 }

@@ -79,6 +79,7 @@ async fn join(
         .admit(Admission::secrets(secrets))
         .advertise(args.advertise.iter().map(|host| host.trim().to_owned()));
     let builder = args.retention.apply(builder);
+    let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
     let started = start(builder, args.data.clone(), endpoint, http).await;
     let (gossiper, router) =
         started.map_err(|error| match args.data.as_deref().and_then(system::read_only_hint) {

@@ -21,7 +21,8 @@ use super::wakeup::Wakeup;
 use super::{blocking, readers, sse};
 use crate::connections::Exchange;
 
-/// A bookmark of up to this length, which names about four publishers, comes with every message.
+/// A bookmark of up to this length, which names about four publishers, comes with every message. So does
+/// a longer one while the stream leaves out messages that the client has read at another node.
 const ID_MAX: usize = 120;
 /// A burst ends after this many events or bytes. Both are guesses.
 const BURST_EVENTS: usize = 256;
@@ -219,7 +220,7 @@ impl Events {
         let (end, mut is_long) = (chunk.len() + BURST_BYTES, false);
         for count in 1..=BURST_EVENTS {
             let bookmark = (!is_long).then(|| self.follower.bookmark().to_string());
-            let bookmark = bookmark.filter(|bookmark| bookmark.len() <= ID_MAX);
+            let bookmark = bookmark.filter(|it| it.len() <= ID_MAX || self.follower.is_ahead());
             is_long = bookmark.is_none();
             let id = bookmark.unwrap_or_else(|| self.follower.position().to_string());
             if let Some((kind, data)) = self.event(update) {
@@ -251,6 +252,10 @@ impl Events {
             }
             Update::Removed { topic, key } => {
                 (Some("removed"), json!({ "topic": *topic, "key": *key }))
+            }
+            // Every client knows this kind of event.
+            Update::Damaged { topic, key } => {
+                (Some("truncated"), json!({ "topic": *topic, "key": *key }))
             }
             Update::Truncated => (Some("truncated"), json!({})),
             Update::Restarted => (Some("restarted"), json!({})),

@@ -1,15 +1,16 @@
 //! The newest value of each key.
 
 use std::num::NonZeroUsize;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::Gossiper;
+use gossiper_net::{Damaged, Gossiper};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
 use super::extract::{Metered, Nothing, One, Params, Segments, Topics, duration};
 use super::json::{Listing, PAGE_MEMORY, Page};
@@ -18,6 +19,11 @@ use super::refusal::{Refusal, bad, not_found};
 use super::search::Search;
 use super::upload::Payload;
 use super::{PAYLOAD_MAX, building};
+
+/// How long a read waits for the repair of a damaged value, and how often it looks. Clients give up after
+/// ten seconds.
+const REPAIR_MAX: Duration = Duration::from_secs(8);
+const REPAIR_POLL: Duration = Duration::from_millis(200);
 
 #[derive(Deserialize)]
 pub(super) struct Key {
@@ -67,7 +73,13 @@ pub(super) async fn get(
     _: Params<Nothing>,
     exchange: Metered,
 ) -> Result<Response, Refusal> {
-    let entry = building(exchange.0, PAYLOAD_MAX, move || topic.entry(&key)).await??;
+    let read = move || {
+        let entry = topic.entry(&key);
+        let is_repairing =
+            entry.as_ref().err().and_then(Damaged::of).is_some_and(|it| it.is_repairing);
+        (entry, is_repairing)
+    };
+    let entry = repaired(exchange, PAYLOAD_MAX, read).await??;
     let entry = entry.ok_or_else(|| not_found("the key has no value"))?;
     let headers = [
         // A browser must never take a value for a page or a script.
@@ -82,22 +94,52 @@ pub(super) async fn list(
     Params(Listing { after, limit, contains }): Params<Listing>,
     exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
-    building(exchange.0, PAGE_MEMORY, move || {
+    let read = move || {
         let (mut page, mut entries) = (Page::new(limit), topic.entries(&after));
-        let (mut search, mut last) = (Search::new(&contains), None);
+        let (mut search, mut last, mut is_repairing) = (Search::new(&contains), None, false);
         while !page.is_full()
             && !search.is_over()
-            && let Some(entry) = entries.next().transpose()?
+            && let Some(entry) = entries.next()
         {
-            if search.matches(&entry) {
-                page.push(&entry);
-            }
-            last = entry.key;
+            last = match entry {
+                Ok(entry) => {
+                    if search.matches(&entry) {
+                        page.push(&entry);
+                    }
+                    entry.key
+                }
+                Err(error) => {
+                    let Some(damaged) = Damaged::of(&error) else { return (Err(error), false) };
+                    // Left out, the key would look absent. Clients that don't know this fail on it.
+                    let error = damaged.to_string();
+                    page.items
+                        .push(json!({ "key": *damaged.key, "damaged": true, "error": error }));
+                    is_repairing |= damaged.is_repairing;
+                    Some(damaged.key.clone())
+                }
+            };
         }
         let next = last.as_deref().unwrap_or(&after);
         let mut answer = json!({ "next": next, "more": entries.next().is_some() });
         answer["keys"] = page.items.into();
-        Ok(Json(answer))
-    })
-    .await?
+        (Ok(Json(answer)), is_repairing)
+    };
+    Ok(repaired(exchange, PAGE_MEMORY, read).await??)
+}
+
+/// Repeats `read` for as long as it says that the node expects the copy of a damaged value.
+async fn repaired<T: Send + 'static>(
+    exchange: Metered,
+    bytes: usize,
+    read: impl Fn() -> (T, bool) + Clone + Send + 'static,
+) -> Result<T, Refusal> {
+    let start = Instant::now();
+    let (mut answer, mut is_repairing) = building(exchange.0.clone(), bytes, read.clone()).await?;
+    while is_repairing && start.elapsed() < REPAIR_MAX {
+        drop(answer);
+        sleep(REPAIR_POLL).await;
+        // The memory is reserved already.
+        (answer, is_repairing) = building(exchange.0.clone(), 0, read.clone()).await?;
+    }
+    Ok(answer)
 }

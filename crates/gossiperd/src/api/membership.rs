@@ -6,10 +6,9 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use gossiper_net::{Closed, ForgetError, Gossiper};
+use gossiper_net::{ForgetError, Gossiper};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::time::{sleep, timeout};
 
 use super::blocking;
 use super::extract::{Caller, Nothing, Params, Segments};
@@ -17,9 +16,8 @@ use super::refusal::{Refusal, not_found, unavailable};
 use crate::lifecycle::Lifecycle;
 use crate::tokens::{ALL, Right};
 
-/// How long a node waits for a member to get its messages, and how often it asks. Both are guesses.
+/// How long a node waits for members to get its messages. It is a guess.
 const HAND_OVER_MAX: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(100);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -35,10 +33,10 @@ pub(super) async fn leave(
     Params(Leaving { force }): Params<Leaving>,
 ) -> Result<Json<Value>, Refusal> {
     rights.require(Right::Admin, ALL)?;
-    if !force && timeout(HAND_OVER_MAX, hand_over(&gossiper)).await != Ok(Ok(true)) {
-        let reason = "no reachable member has all of this node's messages: \
-                      stop its publishers and try again, or use --force (?force=true)";
-        return Err(Refusal(StatusCode::CONFLICT, reason.into()));
+    if !force && let Err(error) = gossiper.hand_over(HAND_OVER_MAX).await {
+        let advice = "stop this node's publishers, compare the members' --retain limits and free space, and \
+                      try again, or use --force (?force=true)";
+        return Err(Refusal(StatusCode::CONFLICT, format!("{error}: {advice}")));
     }
     // This runs to its end even if the client disconnects.
     let left = tokio::spawn(async move {
@@ -50,23 +48,6 @@ pub(super) async fn leave(
         Ok(Json(json!({ "name": gossiper.name() })))
     });
     left.await.map_err(unavailable)?
-}
-
-/// Waits until another member has all messages. Returns `false` if none is connected.
-async fn hand_over(gossiper: &Gossiper) -> Result<bool, Closed> {
-    loop {
-        // Otherwise, messages that only a member has would make up for those that it lacks.
-        gossiper.caught_up().await?;
-        let (behind, mut peers) = (gossiper.members_behind().await?, gossiper.members());
-        peers.retain(|member| member.is_connected && member.name != gossiper.name());
-        if peers.is_empty() {
-            return Ok(false);
-        }
-        if peers.into_iter().any(|peer| behind.contains(&(peer.name, 0))) {
-            return Ok(true);
-        }
-        sleep(POLL).await;
-    }
 }
 
 pub(super) async fn forget(

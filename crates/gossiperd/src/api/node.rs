@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::stream;
-use gossiper_net::{Gossiper, MemberChange, MemberStatus, MessageId};
+use gossiper_net::{CatchUpError, Gossiper, MemberChange, MemberStatus, MessageId, Silence};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -87,8 +87,17 @@ pub(super) async fn caught_up(
     Params(params): Params<Waiting>,
 ) -> Result<Json<Value>, Refusal> {
     let time = duration("timeout", params.timeout.as_deref())?.unwrap_or(CATCH_UP_TIMEOUT);
-    let members = timeout(time, gossiper.caught_up()).await;
-    let members = members.map_err(|_| unavailable("the node hasn't caught up yet"))?;
+    let mut reason = "the node hasn't caught up yet".to_owned();
+    let attempts = async {
+        loop {
+            match gossiper.catch_up().await {
+                // On a narrow link, the client may want to wait longer.
+                Err(error @ CatchUpError::Silent(_)) => reason = error.to_string(),
+                outcome => return outcome,
+            }
+        }
+    };
+    let members = timeout(time, attempts).await.map_err(|_| unavailable(reason))?;
     Ok(Json(json!({ "with": members.map_err(unavailable)? })))
 }
 
@@ -105,6 +114,15 @@ pub(super) async fn message(
     let hops = if members.iter().all(|it| it.is_direct == it.is_connected) { 1 } else { 4 };
     let reach = gossiper.reach(id, members.len(), hops * HOLDERS_TIMEOUT).await;
     if reach.at.is_empty() {
+        // Only members that have it answer that question, so silence doesn't mean "no".
+        let mut answers =
+            gossiper.holders(id, hops * HOLDERS_TIMEOUT).await.map_err(unavailable)?;
+        answers.retain(|(_, answer)| matches!(answer, Ok(true) | Err(Silence::TimedOut)));
+        if let Some((name, _)) = answers.first() {
+            return Err(unavailable(format!(
+                "{name} may have this message, but didn't confirm it in time"
+            )));
+        }
         let reason = "no reachable member has this message; it may have expired";
         return Err(Refusal(StatusCode::NOT_FOUND, reason.into()));
     }
@@ -134,7 +152,7 @@ pub(super) async fn metrics(
     let mut metrics = Metrics::default();
     metrics.node(&gossiper.stats().await.map_err(unavailable)?);
     metrics.members(&gossiper, gossiper.members_behind().await.map_err(unavailable)?);
-    match timeout(COUNTING_TIMEOUT, topic_metrics(gossiper, rights)).await {
+    match timeout(COUNTING_TIMEOUT, topic_metrics(gossiper.clone(), rights)).await {
         Ok(topics) => metrics.0 += &topics?.0,
         Err(_) if LATE_SCRAPE.is_due() => {
             tracing::warn!(
@@ -144,6 +162,7 @@ pub(super) async fn metrics(
         Err(_) => {}
     }
     blocking(move || {
+        metrics.usage(&gossiper.usage());
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);
         }

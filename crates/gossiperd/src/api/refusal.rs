@@ -48,6 +48,7 @@ impl From<PublishError> for Refusal {
             PublishError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             PublishError::TopicTooLong | PublishError::InvalidKey => StatusCode::BAD_REQUEST,
             PublishError::Outdated(_) => StatusCode::CONFLICT,
+            PublishError::NoSpace { .. } => StatusCode::INSUFFICIENT_STORAGE,
             PublishError::Conflict => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
@@ -63,6 +64,9 @@ impl From<ReaderError> for Refusal {
             ReaderError::OtherTopics(_) => {
                 Self(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
             }
+            // Clients repeat a subscription after any status from 500.
+            ReaderError::TooMany => Self(StatusCode::CONFLICT, error.to_string()),
+            ReaderError::TooLarge => too_large(error),
             ReaderError::UnknownPosition | ReaderError::Pattern(_) => bad(error),
             _ => unavailable(error),
         }

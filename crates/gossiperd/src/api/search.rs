@@ -1,5 +1,6 @@
 //! Searches lists, and reads a topic backwards.
 
+use std::io;
 use std::time::{Duration, Instant};
 
 use axum::Json;
@@ -65,11 +66,19 @@ pub(super) async fn newest(
     let mut next = after.map(|it| position("after", &it)).transpose()?.map(|it| it.position());
     building(exchange.0, PAGE_MEMORY, move || {
         let (mut page, mut search) = (Page::new(limit), Search::new(&contains));
-        let mut messages = topic.newest(next).map_err(bad)?;
+        let (mut messages, mut is_truncated) = (topic.newest(next).map_err(bad)?, false);
         while !page.is_full()
             && !search.is_over()
-            && let Some(message) = messages.next().transpose()?
+            && let Some(message) = messages.next()
         {
+            let message = match message {
+                // A damaged message must not hide the earlier ones.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    is_truncated = true;
+                    continue;
+                }
+                message => message?,
+            };
             next = Some(message.position);
             if search.matches(&message) {
                 page.push(&message);
@@ -77,6 +86,9 @@ pub(super) async fn newest(
         }
         let mut answer = json!({ "more": messages.next().is_some() });
         answer["messages"] = page.items.into();
+        if is_truncated {
+            answer["truncated"] = true.into();
+        }
         if let Some(next) = next {
             answer["next"] = next.to_string().into();
         }

@@ -9,7 +9,8 @@ use super::extract::{Caller, Metered, Nothing, One, Params, Topics};
 use super::json::{LIST_MEMORY, Listing, Page, time_ms};
 use super::search::Search;
 use super::{Refusal, building};
-use crate::tokens::Right;
+use crate::metrics::pinned;
+use crate::tokens::{ALL, Right};
 
 pub(super) async fn list(
     State(gossiper): State<Gossiper>,
@@ -33,11 +34,19 @@ pub(super) async fn list(
                 "name": *topic.name,
                 "messages": topic.messages,
                 "bytes": topic.bytes,
+                "pinned_bytes": topic.pinned_bytes,
                 "keys": topic.keys,
                 "newest_ms": time_ms(topic.newest),
             }));
         }
-        Json(json!({ "topics": page.items, "next": next, "more": topics.next().is_some() }))
+        let mut answer =
+            json!({ "topics": page.items, "next": next, "more": topics.next().is_some() });
+        // This looks at all topics, so only the first page has it.
+        if after.is_empty() && rights.allow(Right::Monitor, ALL) {
+            let kinds = pinned(&gossiper.usage()).map(|(kind, bytes)| (kind, Value::from(bytes)));
+            answer["pinned"] = Value::from_iter(kinds);
+        }
+        Json(answer)
     })
     .await
 }

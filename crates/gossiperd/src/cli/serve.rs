@@ -38,6 +38,13 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "DIR", group = "store")]
     pub(crate) data: Option<PathBuf>,
 
+    /// Connect to nodes whose data belongs to another cluster, and spread the data of both
+    ///
+    /// A data folder remembers its cluster, and members refuse a foreign one although it has their secret.
+    /// Give this to one node for one start.
+    #[arg(long)]
+    pub(crate) merge_clusters: bool,
+
     /// Keep messages in memory only
     #[arg(long, group = "store")]
     pub(crate) in_memory: bool,

@@ -71,7 +71,7 @@ const topicList = new List($("topic-list"), "topics", ({ name, keys, messages })
   const props = { "aria-current": name === topic && "true", onclick: () => openTopic(name) };
   return el("li", { "data-key": name }, el("button", props, el("b", {}, name), counts));
 });
-const valueList = new List($("values"), "keys", (it) => messageRow(it, true));
+const valueList = new List($("values"), "keys", (it) => (it.damaged ? damagedRow(it) : messageRow(it, true)));
 const messageList = new List($("messages"), "messages", (it) => messageRow(it, false));
 
 function messageRow(message, isValue) {
@@ -104,6 +104,11 @@ function messageRow(message, isValue) {
     el("span", { class: "small" }, facts.filter(Boolean).join(" · ")),
     el("span", { class: "buttons" }, buttons),
   );
+}
+
+function damagedRow({ key, error }) {
+  const value = el("pre", {}, el("bdi", { class: "key" }, key), el("i", {}, " is damaged"));
+  return el("li", { class: "item", "data-key": key }, value, el("span", { class: "small" }, error));
 }
 
 function showTopic() {
@@ -154,7 +159,7 @@ async function refreshTopics() {
   // A search of the whole history is too costly to repeat for each new message.
   if (messageList.contains ? messageList.hasFailed : hasChanged) await messageList.load();
   // The values come second, so they are never older than the newest message. Lifetimes end without one.
-  if (hasChanged || valueList.items.some((it) => it.lifetime_ms)) await valueList.load();
+  if (hasChanged || valueList.items.some((it) => it.lifetime_ms || it.damaged)) await valueList.load();
 }
 
 /** An edited value keeps its lifetime. */

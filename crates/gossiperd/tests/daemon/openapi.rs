@@ -16,6 +16,15 @@ impl Description {
     /// This is stricter than JSON Schema: every field must be described.
     fn check(&self, schema: &Value, value: &Value) {
         let schema = self.resolve(schema);
+        if let Some(choices) = schema["oneOf"].as_array() {
+            let fits = |choice: &&Value| {
+                let required = self.resolve(choice)["required"].as_array().unwrap();
+                required.iter().all(|it| value.get(it.as_str().unwrap()).is_some())
+            };
+            let fitting = Vec::from_iter(choices.iter().filter(fits));
+            assert_eq!(fitting.len(), 1, "{value}");
+            return self.check(fitting[0], value);
+        }
         match (schema["type"].as_str(), value) {
             (Some("object"), Value::Object(fields)) => {
                 let Some(required) = schema["required"].as_array() else { return };

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Cluster, payloads, short};
+use crate::support::{Cluster, payloads, short, wait_until};
 
 const BATCH: &str = "POST /v1/topics/t/batch";
 
@@ -59,6 +59,27 @@ fn a_long_position_comes_only_at_the_end_of_a_burst() {
         nodes[1].api.events("t", Some(&long[4..])).unwrap().next().unwrap().payload(),
         "next"
     );
+}
+
+#[test]
+fn a_client_that_has_moved_can_resume_within_a_burst() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(6, &[]);
+    // The first node gets its own messages before the others, and the second one after them.
+    nodes[0].kill();
+    for node in &nodes[1..] {
+        node.api.expect(201, &format!("{BATCH}?reach=5&timeout=100s"), "read\nread");
+    }
+    let elsewhere = nodes[1].api.get("/v1/topics/t/messages")["next"].as_str().unwrap().to_owned();
+    nodes[1..].iter_mut().for_each(|node| node.kill());
+    nodes[0].start();
+    nodes[0].api.expect(201, BATCH, "1\n2\n3");
+    nodes[1].start();
+    wait_until("it has all", || nodes[0].api.payloads("t").len() == 13);
+
+    let first = nodes[0].api.events("t", Some(&elsewhere)).unwrap().next().unwrap();
+    let rest = nodes[0].api.get(&format!("/v1/topics/t/messages?after={}", first.id));
+    assert_eq!((first.payload(), payloads(&rest)), ("1", vec!["2".into(), "3".into()]));
 }
 
 #[test]

@@ -70,12 +70,19 @@ impl Cluster {
         self.node_with(&[program], name, &[&free, arguments].concat())
     }
 
+    /// Starts a node without a data folder.
+    pub(crate) fn node_in_memory(&self, name: &str, arguments: &[&str]) -> Node {
+        let free = ["--in-memory", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+        self.node_with(&[GOSSIPERD], name, &[&free, arguments].concat())
+    }
+
     /// Starts a node that says itself where it listens. `program` may be a command that runs
     /// another one.
     pub(crate) fn node_with(&self, program: &[&str], name: &str, arguments: &[&str]) -> Node {
         let (key, data) = (self.path("cluster.key"), self.path(name));
         let common = ["serve", "--name", name, "--secret-file", &key, "--data", &data];
-        let command = [program, &common, arguments].concat();
+        let common = if arguments.contains(&"--in-memory") { &common[..5] } else { &common };
+        let command = [program, common, arguments].concat();
         let mut node = Node {
             name: name.into(),
             data: self.path(name).into(),

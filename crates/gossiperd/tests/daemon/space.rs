@@ -1,0 +1,69 @@
+//! Whoever fills the space gets the error, and other topics keep their messages.
+
+use crate::support::{Cluster, wait_until};
+
+fn pinned(kind: &str) -> String {
+    format!("gossiper_pinned_bytes{{kind=\"{kind}\"}}")
+}
+
+#[test]
+fn values_beyond_the_total_limit_leave_half_of_it_to_messages() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &["--retain-total", "500000"]);
+    node.api.expect(201, "POST /v1/topics/orders/batch", &"an order\n".repeat(1_000));
+    for key in 0..8 {
+        node.api.expect(200, &format!("PUT /v1/topics/large/keys/{key}"), &"x".repeat(100_000));
+    }
+    node.api.expect(200, "DELETE /v1/topics/large/keys/0", "");
+    node.api.publish("removed", "x");
+    node.api.expect(200, "DELETE /v1/topics/removed", "");
+    node.api.get("/v1/topics/orders/messages?reader=r");
+    // These exceed the other half, so their end shows that the limit was applied.
+    (0..3).for_each(|_| _ = node.api.publish("logs", &"x".repeat(100_000)));
+    wait_until("the limit is applied", || node.api.payloads("logs").len() < 3);
+    assert_eq!(node.api.payloads("orders").len(), 1_000);
+
+    let list = node.api.get("/v1/topics");
+    assert_eq!(list["topics"][0]["pinned_bytes"].as_u64().unwrap() / 100_000, 7, "{list}");
+    for kind in ["values", "tombstones", "removed_topics", "readers"] {
+        let bytes = list["pinned"][kind].as_f64().unwrap();
+        assert!(bytes > 0.0 && bytes == node.api.metric(&pinned(kind)), "{kind}");
+    }
+    assert_eq!(node.api.metric("gossiper_pinned_share_bytes"), 250_000.0);
+}
+
+#[test]
+fn a_node_in_memory_refuses_values_at_its_total_limit_but_takes_those_of_peers() {
+    let cluster = Cluster::new();
+    let other = cluster.node("a", &[]);
+    let node = cluster.node_in_memory("b", &["--retain-total", "500000", "--join", &other.address]);
+    node.api.wait_for_members(2);
+    let value = "x".repeat(100_000);
+    for key in 0..5 {
+        node.api.expect(200, &format!("PUT /v1/topics/large/keys/{key}"), &value);
+    }
+    let error = node.api.expect(507, "PUT /v1/topics/large/keys/5", &value);
+    assert!(error["error"].as_str().unwrap().contains("remove keys"), "{error}");
+    assert_eq!(node.api.metric("gossiper_pinned_refusing"), 1.0);
+    node.api.expect(200, "PUT /v1/topics/large/keys/4", &value);
+    node.api.expect(200, "PUT /v1/topics/flags/keys/new", "on");
+    node.api.publish("large", "a message");
+
+    other.api.expect(200, "PUT /v1/topics/large/keys/6?reach=2&timeout=100s", &value);
+    node.api.expect(200, "GET /v1/topics/large/keys/6", "");
+    for key in 0..4 {
+        node.api.expect(200, &format!("DELETE /v1/topics/large/keys/{key}"), "");
+    }
+    let set = || node.api.call("PUT /v1/topics/large/keys/5", &value).unwrap().0;
+    wait_until("it has space again", || set() == 200);
+}
+
+#[test]
+fn the_patterns_of_a_new_reader_are_limited() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let patterns = String::from_iter((0..9).map(|it| format!("&topic={it}{}", "x".repeat(499))));
+    let error = node.api.expect(413, &format!("GET /v1/events?reader=r{patterns}"), "");
+    assert!(error["error"].as_str().unwrap().contains("4096 bytes"), "{error}");
+    assert_eq!(node.api.get("/v1/readers")["readers"], serde_json::json!([]));
+}
