@@ -60,8 +60,8 @@ pub enum PublishError {
     /// A request of this name was published with another payload.
     #[error("this request was already published with another payload")]
     Conflict,
-    /// [Pinned](crate::Usage) data holds most of the node's space, which is nearly full, and this topic is among
-    /// those that hold most. Keys can still be removed, and set to values that aren't larger.
+    /// [Pinned](crate::Usage) data holds most of the node's space, which is nearly full, and this topic
+    /// is among those that hold most. Keys can still be removed, and set to values that aren't larger.
     #[error(
         "this node is nearly full, mostly with keys and tombstones, and this topic has {pinned_bytes} bytes of \
          them: remove keys or the topic, or give the node more space"

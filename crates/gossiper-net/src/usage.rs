@@ -15,8 +15,8 @@ pub struct Usage {
     pub removed_topics: u64,
     /// The positions and patterns of readers, and the tombstones of removed ones.
     pub readers: u64,
-    /// Half of the [total limit](crate::Builder::retain_total) or of the node's volume, whichever is less. Pinned
-    /// data should stay below it.
+    /// Half of the [total limit](crate::Builder::retain_total) or of the node's volume, whichever is less.
+    /// Pinned data should stay below it.
     pub share: Option<u64>,
     /// Whether the node [refuses](crate::PublishError::NoSpace) to enlarge the topics that hold most.
     pub is_refusing: bool,

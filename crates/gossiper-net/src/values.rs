@@ -102,8 +102,8 @@ impl Topic {
     ///
     /// # Errors
     ///
-    /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or while members of version 0.2 or
-    /// earlier are connected.
+    /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or
+    /// while members of version 0.2 or earlier are connected.
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
         self.change(Meaning::value(check_key(key)?, None), value.into()).await
     }

@@ -110,8 +110,11 @@ fn packet() -> impl Strategy<Value = Packet> {
         }),
         1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Search { query, rumors }),
         1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Audit { query, rumors }),
-        1 => (any::<(u64, u64)>(), vec(digest(), 0..3)).prop_map(|((query, bytes), lacking)| Packet::Audited { query, lacking, bytes }),
-        1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))),
+        1 => (any::<(u64, u64)>(), vec(digest(), 0..3))
+            .prop_map(|((query, bytes), lacking)| Packet::Audited { query, lacking, bytes }),
+        1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
+            Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))
+        }),
         1 => any::<(u64, bool, bool)>().prop_map(|(query, has_any, has_evicted)| {
             Packet::Searched { query, has_any, has_evicted }
         }),

@@ -164,7 +164,7 @@ impl Links {
         self.dials.iter().filter(|(_, dial)| dial.failures > 0).map(|(&key, _)| key).collect()
     }
 
-    /// The nodes that this one has lost or failed to reach, or is connected to. Of the others, it knows nothing.
+    /// The nodes that this one has lost or failed to reach, or is connected to.
     pub(super) fn tried_keys(&self) -> BTreeSet<Key> {
         let tried = self.dials.iter().filter(|(_, dial)| dial.failures > 0 || dial.was_connected);
         tried.map(|(&key, _)| key).collect()

@@ -1,9 +1,9 @@
 //! Which node has published each stream, and by which clock.
 //!
-//! A node says this before it sends messages of a stream on a connection, and again every few seconds. So names
-//! stay with their messages, whatever happens to the member list. And a node can tell the true age
-//! of a message, however wrong its publisher's clock is. A publisher whose clock jumps begins
-//! another stream.
+//! A node says this before it sends messages of a stream on a connection, and again every few
+//! seconds. So names stay with their messages, whatever happens to the member list. And a node can tell
+//! the true age of a message, however wrong its publisher's clock is. A publisher whose clock jumps
+//! begins another stream.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{Api, Cluster, GOSSIPERD, payloads, short};
+use crate::support::{Api, Cluster, GOSSIPERD, payloads, short, wait_until};
 
 /// The folder of a node, and what the API of that version returned for it.
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gossiper-net/tests/data/a87fcab");
@@ -109,6 +109,22 @@ fn a_folder_with_keys_requests_and_readers_keeps_everything() {
     api.expect_with(422, request, key, "other");
     assert_eq!(api.payloads("orders"), ["one", "two", "three"]);
     assert_eq!(payloads(&api.get("/v1/topics/orders/messages?reader=billing")), ["three"]);
+}
+
+#[test]
+fn a_folder_with_an_identity_keeps_everything_and_its_cluster() {
+    let cluster = Cluster::new();
+    let foreign = cluster.node("foreign", &[]);
+    foreign.api.expect(200, "PUT /v1/topics/flags/keys/color", "red");
+    copy_numbered(&cluster, "e1f5270");
+    let node = cluster.node("a", &["--retain-age", "forever", "--join", &foreign.address]);
+    wait_until("it has refused", || node.logged().contains("belong to different clusters"));
+    let api = &node.api;
+    assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/color", ""), "blue");
+    assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/size", ""), 7);
+    assert_eq!(api.payloads("orders"), ["one", "two", "three"]);
+    let after = "/v1/topics/orders/messages?after=325fb527-4.AOiPgfa7IzhmjzQ5Zrm09BgDDZE";
+    assert_eq!(payloads(&api.get(after)), ["three"]);
 }
 
 #[test]
