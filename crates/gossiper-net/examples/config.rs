@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = Gossiper::builder().name(name).store(format!("flags-{name}"));
     let node = node.start("5e".repeat(32).parse()?, listen.parse()?, join).await?;
     let flags = node.topic("flags");
-    node.caught_up().await?;
+    node.catch_up().await?;
     for line in std::io::stdin().lines().map_while(Result::ok) {
         match line.split_once('=') {
             Some((flag, value)) => _ = flags.set(flag, value.to_owned()).await?,

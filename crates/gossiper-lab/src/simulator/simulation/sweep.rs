@@ -197,7 +197,10 @@ mod tests {
                 point.scenario().and_then(|it| it.check()).unwrap();
             }
             let name = path.file_name().unwrap().to_str().unwrap();
-            assert!(docs.contains(&format!("](../plans/{name})")), "no document links to {name}");
+            assert!(
+                docs.contains(&format!("](../../plans/{name})")),
+                "no document links to {name}"
+            );
         }
     }
 }
