@@ -15,19 +15,15 @@ import { Gossiper } from "gossiper";
 
 export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const GOSSIPERD = process.env.GOSSIPERD ?? `${PACKAGE}../../target/debug/gossiperd`;
+// The run against the oldest daemon uses this one to test what that lacks.
+const NEWEST = process.env.GOSSIPERD_NEWEST ?? GOSSIPERD;
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, RUST_LOG: "error" };
 // The system doesn't hand out these ports, so they stay free while a node restarts.
 let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
 
-/** Options for a test that the run against the oldest daemon skips. */
-export const NEW_DAEMON = {
-  skip: GOSSIPERD === process.env.GOSSIPERD_OLDEST && "the oldest daemon lacks this",
-};
-
 /** Gives the test a cluster. The timeout only ends tests that hang. */
-export function test(name, ...rest) {
-  const [body, options] = rest.reverse();
-  nodeTest(name, { timeout: 120_000, ...options }, (context) => {
+export function test(name, body) {
+  nodeTest(name, { timeout: 120_000 }, (context) => {
     const cluster = new Cluster();
     context.after(() => cluster.close());
     return body(cluster);
@@ -104,12 +100,21 @@ class Cluster {
   }
 
   /** Without `--join`, the node is cut off from all others. */
-  async node(...flags) {
+  node(...flags) {
+    return this.#node(GOSSIPERD, flags);
+  }
+
+  newestNode(...flags) {
+    return this.#node(NEWEST, flags);
+  }
+
+  async #node(program, flags) {
     const address = await freeAddress();
     const name = `n${address.split(":")[1]}`;
     flags.push("--name", name, "--listen", address, "--http", address);
-    flags.push("--secret-file", `${this.folder}/secret`, "--data", `${this.folder}/${name}`);
-    return this.#start(address, GOSSIPERD, ["serve", ...flags]);
+    flags.push("--secret-file", `${this.folder}/secret`);
+    if (!flags.includes("--in-memory")) flags.push("--data", `${this.folder}/${name}`);
+    return this.#start(address, program, ["serve", ...flags]);
   }
 
   makeCertificates() {
@@ -119,7 +124,7 @@ class Cluster {
 
   tlsNode() {
     this.makeCertificates();
-    return this.node(
+    return this.newestNode(
       "--tls-cert",
       `${this.folder}/node.pem`,
       "--tls-key",

@@ -1,11 +1,11 @@
 // Nodes and proxies that die, hang, restart, or lose answers.
 
 import assert from "node:assert/strict";
+import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { UnavailableError } from "gossiper";
-import { LatestCursor } from "../src/cursors.js";
 import { WINDOW } from "../src/seen.js";
-import { take, test } from "./cluster.js";
+import { take, test, waitUntil } from "./cluster.js";
 
 const range = (count) => [...Array(count).keys()];
 const all = (nodes) => ({ reach: nodes.length, reachTimeout: 60_000 });
@@ -164,33 +164,39 @@ test("broken streams and long replays repeat nothing", async (cluster) => {
   assert.deepEqual(positions, ["now", "now", "long.1", "long.1"]);
 });
 
-function answering(cluster, status, body) {
-  return cluster.serve((_, response) => {
-    response.writeHead(status, { "content-type": "application/json" }).end(JSON.stringify(body));
-  });
-}
-
-test("a lack of space is not retried at another node", async (cluster) => {
-  const full = await answering(cluster, 507, { error: "no space" });
-  const topic = cluster.client([full, await cluster.node()]).topic("t");
-  const refusal = { name: "RefusedError", status: 507, reason: "no space" };
-  await assert.rejects(topic.set("k", "v"), refusal);
-  await assert.rejects(topic.messages({ reader: "r" }).next(), refusal);
+test("limits are reported, and not retried at another node", async (cluster) => {
+  const full = await cluster.newestNode("--in-memory", "--retain-total=500000");
+  const gossiper = cluster.client([full, await cluster.node()]);
+  await assert.rejects(async () => {
+    for (const key of range(10)) await gossiper.topic("t").set(`${key}`, "x".repeat(100_000));
+  }, /^RefusedError.*remove keys.*\(HTTP 507\)/);
+  const patterns = range(30).map((number) => number + "x".repeat(200));
+  await assert.rejects(gossiper.messages(patterns, { reader: "r" }).next(), /bytes.*HTTP 413/);
 });
 
 test("a damaged key never looks absent", async (cluster) => {
-  const keys = [{ key: "k", damaged: true, error: "bad checksum" }];
-  const [damaged, healthy] = [await answering(cluster, 200, { keys }), await cluster.node()];
-  const entries = (servers) => cluster.client(servers, { retryFor: 0 }).topic("t").entries();
-  await assert.rejects(entries(damaged), /^UnavailableError.*"k" is damaged: bad checksum/);
-  await cluster.client(healthy).topic("t").set("k", "v");
-  assert.equal((await entries([damaged, healthy]))[0].value, "v");
-
+  const [damaged, healthy] = [await cluster.newestNode(), await cluster.node()];
   const warnings = [];
-  const cursor = new LatestCursor(["t"], (warning) => warnings.push(warning));
-  const data = { topic: "t", key: "k" };
-  cursor.handle({ kind: "message", data: { ...data, payload: "v" } });
-  cursor.begin();
-  for (const kind of ["truncated", "live"]) assert.deepEqual(cursor.handle({ kind, data }), []);
-  assert.match(warnings.join(), /"k" of "t" is damaged/);
+  const onWarning = (warning) => warnings.push(warning);
+  const topic = cluster.client(damaged, { retryFor: 0, onWarning }).topic("t");
+  await topic.set("k", "precious");
+  await cluster.client(healthy).topic("t").set("k", "precious");
+  const changes = topic.latest();
+  assert.deepEqual(await take(changes, 1, "value"), ["precious"]);
+  damaged.process.kill();
+  await damaged.ended;
+  const log = `${damaged.flags.at(-1)}/log`;
+  for (const path of readdirSync(log).map((name) => `${log}/${name}`)) {
+    writeFileSync(path, readFileSync(path, "latin1").replace("precious", "Precious"), "latin1");
+  }
+  await damaged.start();
+  for (const call of [() => topic.entries(), () => topic.get("k")]) {
+    await assert.rejects(call, /^UnavailableError.*"k".* is damaged/);
+  }
+  const [entry] = await cluster.client([damaged, healthy]).topic("t").entries();
+  assert.equal(entry.value, "precious");
+  const next = take(changes, 1, "value");
+  await waitUntil(() => /"k" of "t" is damaged/.test(warnings.join()));
+  await topic.set("k", "new");
+  assert.deepEqual(await next, ["new"]);
 });

@@ -5,7 +5,7 @@ import channels from "node:diagnostics_channel";
 import { getEventListeners } from "node:events";
 import { runInNewContext } from "node:vm";
 import { Gossiper, UnavailableError } from "gossiper";
-import { NEW_DAEMON, take, test, waitUntil } from "./cluster.js";
+import { take, test, waitUntil } from "./cluster.js";
 
 const times = (count, call) => Array.from({ length: count }, call);
 
@@ -113,7 +113,7 @@ test("a queue does not wait for a hung node request by request", async (cluster)
   assert.ok(requests < 20);
 });
 
-test("a private CA is trusted on request", NEW_DAEMON, async (cluster) => {
+test("a private CA is trusted on request", async (cluster) => {
   const node = await cluster.tlsNode();
   const { ca } = cluster;
   const gossiper = cluster.client(node, { ca, onWarning: assert.fail });
@@ -134,7 +134,7 @@ test("a private CA is trusted on request", NEW_DAEMON, async (cluster) => {
   assert.deepEqual(await take(changes, 1, "value"), ["v"]);
 });
 
-test("a rejected certificate is not retried", NEW_DAEMON, async (cluster) => {
+test("a rejected certificate is not retried", async (cluster) => {
   const node = await cluster.tlsNode();
   const gossiper = cluster.client(node, { retryFor: Infinity });
   await assert.rejects(gossiper.members(), /^UnavailableError.*pass the option ca/);

@@ -15,12 +15,13 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-import pytest
 
 from gossiper.sync import Gossiper
 
 CLIENTS = Path(__file__).parents[2]
 GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
+# The run against the oldest daemon uses this one to test what that lacks.
+NEWEST = os.environ.get("GOSSIPERD_NEWEST", GOSSIPERD)
 # The system doesn't hand out these ports, so they stay free while a node restarts.
 FIRST_PORT = int(os.environ.get("FIRST_PORT", 12_000))
 PORTS = iter(random.sample(range(FIRST_PORT, FIRST_PORT + 1_000), 1_000))
@@ -43,12 +44,6 @@ def free_address() -> str:
 def wait_until(condition: Callable[[], object]) -> None:
     while not condition():
         time.sleep(0.02)
-
-
-def needs_new_daemon() -> None:
-    """Skips a test in the run against the oldest daemon."""
-    if os.environ.get("GOSSIPERD_OLDEST") == GOSSIPERD:
-        pytest.skip("the oldest daemon lacks this")
 
 
 class Server:
@@ -81,22 +76,23 @@ class Cluster(ExitStack):
         self.folder = folder
         subprocess.run([GOSSIPERD, "secret", folder / "secret"], check=True)
 
-    def node(self, *flags: str, ca: Path | None = None) -> Server:
+    def node(self, *flags: str, program: str = GOSSIPERD, ca: Path | None = None) -> Server:
         """Without `--join`, the node is cut off from all others."""
         address = free_address()
         name = "n" + address.partition(":")[2]
-        command = [GOSSIPERD, "serve", "--name", name, "--listen", address, "--http", address]
-        command += [f"--secret-file={self.folder}/secret", f"--data={self.folder}/{name}", *flags]
+        command = [program, "serve", "--name", name, "--listen", address, "--http", address]
+        command += [f"--secret-file={self.folder}/secret", *flags]
+        if "--in-memory" not in flags:
+            command.append(f"--data={self.folder}/{name}")
         return self._start(address, command, ca)
 
     def make_certificates(self) -> None:
         subprocess.run([CLIENTS / "certificates.sh", self.folder], check=True)
 
     def tls_node(self) -> Server:
-        needs_new_daemon()
         self.make_certificates()
         flags = [f"--tls-cert={self.folder}/node.pem", f"--tls-key={self.folder}/node.key"]
-        return self.node(*flags, ca=self.folder / "ca.pem")
+        return self.node(*flags, program=NEWEST, ca=self.folder / "ca.pem")
 
     def nodes(self, count: int) -> list[Server]:
         nodes: list[Server] = []

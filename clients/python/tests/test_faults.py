@@ -8,10 +8,9 @@ from itertools import islice
 from urllib.parse import parse_qs
 
 import pytest
-from cluster import Cluster
+from cluster import NEWEST, Cluster
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
-from gossiper._cursors import Event, LatestCursor
 from gossiper._seen import WINDOW
 from gossiper.sync import Subscription
 
@@ -186,29 +185,34 @@ def test_a_login_page_is_no_success(cluster: Cluster) -> None:
         cluster.client(cluster.fake(lambda it: it.wfile.write(page))).remove_reader("r")
 
 
-def reply(request, status, body, kind="application/json"):
-    request.rfile.read(int(request.headers.get("content-length", 0)))
-    request.wfile.write(f"HTTP/1.0 {status} -\r\nContent-Type: {kind}\r\n\r\n{body}".encode())
-
-
-def test_a_lack_of_space_is_not_retried_at_another_node(cluster):
-    full = cluster.fake(lambda it: reply(it, 507, '{"error":"no space"}'))
-    topic = cluster.client(full, cluster.node()).topic("t")
-    for call in [lambda: topic.set("k", "v"), lambda: next(topic.messages(reader="r"))]:
-        with pytest.raises(RefusedError, match=r"no space \(HTTP 507\)"):
-            call()
+def test_limits_are_reported_and_not_retried_at_another_node(cluster):
+    full = cluster.node("--in-memory", "--retain-total=500000", program=NEWEST)
+    gossiper = cluster.client(full, cluster.node())
+    with pytest.raises(RefusedError, match=r"remove keys.*\(HTTP 507\)"):
+        for key in range(10):
+            gossiper.topic("t").set(str(key), "x" * 100_000)
+    with pytest.raises(RefusedError, match=r"bytes.*\(HTTP 413\)"):
+        next(gossiper.messages(*(f"{it}{'x' * 200}" for it in range(30)), reader="r"))
 
 
 def test_a_damaged_key_never_looks_absent(cluster, caplog):
-    page = '{"keys":[{"key":"k","damaged":true,"error":"bad checksum"}],"more":false}'
-    damaged, healthy = cluster.fake(lambda it: reply(it, 200, page)), cluster.node()
-    with pytest.raises(UnavailableError, match="'k' is damaged: bad checksum"):
-        cluster.client(damaged, retry_for=0).topic("t").entries()
-    cluster.client(healthy).topic("t").set("k", "v")
-    assert cluster.client(damaged, healthy).topic("t").entries() == [Change("t", "k", b"v")]
-
-    cursor, key = LatestCursor(["t"]), {"topic": "t", "key": "k"}
-    cursor.handle(Event("1", "message", {**key, "payload": "v"}))
-    cursor.begin()
-    assert cursor.handle(Event("2", "truncated", key)) + cursor.handle(Event("3", "live", {})) == []
-    assert "'k' of 't' is damaged" in caplog.text
+    damaged, healthy = cluster.node(program=NEWEST), cluster.node()
+    topic = cluster.client(damaged, retry_for=0).topic("t")
+    topic.set("k", "precious")
+    cluster.client(healthy).topic("t").set("k", "precious")
+    with topic.latest() as changes:
+        assert next(changes).value == "precious"
+        damaged.process.terminate()
+        damaged.process.wait()
+        for path in cluster.folder.glob(f"n{damaged.address.partition(':')[2]}/log/*"):
+            path.write_bytes(path.read_bytes().replace(b"precious", b"Precious"))
+        damaged.start()
+        for call in [topic.entries, lambda: topic.get("k")]:
+            with pytest.raises(UnavailableError, match=r"k.* is damaged"):
+                call()
+        assert cluster.client(damaged, healthy).topic("t").entries()[0].value == "precious"
+        while "'k' of 't' is damaged" not in caplog.text:
+            with pytest.raises(TimeoutError):
+                changes.receive(timeout=0.05)
+        topic.set("k", "new")
+        assert next(changes).value == "new"
