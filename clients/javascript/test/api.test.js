@@ -9,7 +9,7 @@ import { PACKAGE, take, test, waitUntil } from "./cluster.js";
 
 test("the examples in the README run and have correct types", async (cluster) => {
   const run = (program, ...flags) =>
-    promisify(execFile)(program, flags, { cwd: cluster.folder, timeout: 120_000 });
+    promisify(execFile)(program, flags, { cwd: cluster.folder, timeout: 300_000 });
   cluster.write("package.json", '{"type":"module"}');
   const archive = (await run("npm", "pack", PACKAGE)).stdout.trim();
   await run("npm", "install", "--offline", "--no-audit", `./${archive}`);
@@ -22,6 +22,8 @@ test("the examples in the README run and have correct types", async (cluster) =>
     assert.equal(stdout, code.match(/(?<=console.log.* \/\/ ).*\n/g).join(""));
     examples.push(cluster.write(`example${examples.length}.ts`, code));
   }
+  // This is slow, and doesn't depend on the version of Node.
+  if (process.env.SKIP_TYPES) return;
   const flags = ["--strict", "--noEmit", "--skipDefaultLibCheck", "--module", "nodenext"];
   flags.push("--target", "es2022", "--skipLibCheck");
   flags.push("--typeRoots", `${PACKAGE}node_modules/@types`, "--types", "node");

@@ -23,7 +23,7 @@ let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
 
 /** Gives the test a cluster. The timeout only ends tests that hang. */
 export function test(name, body) {
-  nodeTest(name, { timeout: 120_000 }, (context) => {
+  nodeTest(name, { timeout: 300_000 }, (context) => {
     const cluster = new Cluster();
     context.after(() => cluster.close());
     return body(cluster);
