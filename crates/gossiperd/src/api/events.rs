@@ -128,6 +128,8 @@ struct Events {
     wakeup: Arc<Wakeup>,
     /// Where the stream begins, until the first chunk has said so.
     start: Option<String>,
+    /// The follower has nothing until the next wake-up.
+    is_idle: bool,
     has_ended: bool,
 }
 
@@ -139,15 +141,28 @@ impl Events {
         exchange: Arc<Exchange>,
     ) -> Response {
         let (start, wakeup) = (Some(follower.bookmark().to_string()), Arc::default());
-        let events =
-            Self { follower, is_plain, audience, exchange, wakeup, start, has_ended: false };
-        let chunks =
-            stream::unfold(events, |mut events| async { Some((events.chunk().await?, events)) });
-        sse::response(audience, chunks)
+        let events = Self {
+            follower,
+            is_plain,
+            audience,
+            exchange,
+            wakeup,
+            start,
+            is_idle: false,
+            has_ended: false,
+        };
+        sse::response(stream::unfold(events, |mut events| async {
+            Some((sse::or_heartbeat(events.audience, events.chunk()).await?, events))
+        }))
     }
 
+    /// This method is cancel safe.
     async fn chunk(&mut self) -> Option<Bytes> {
         while !self.has_ended {
+            if self.is_idle {
+                self.wakeup.wait().await;
+                self.is_idle = false;
+            }
             let lease = self.exchange.reserve_events(CHUNK_MEMORY).await;
             let mut update = self.ready();
             while update.is_none() && !self.has_ended && self.follower.has_read_ahead() {
@@ -170,10 +185,7 @@ impl Events {
                 chunk.shrink_to_fit();
                 return Some(self.exchange.outgoing(chunk.into(), lease));
             }
-            drop(lease);
-            if !self.has_ended {
-                self.wakeup.wait().await;
-            }
+            self.is_idle = true;
         }
         None
     }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -60,20 +61,25 @@ pub(super) async fn member_events(
     exchange: Metered,
 ) -> Result<Response, Refusal> {
     exchange.try_grow(MEMBER_BYTES * gossiper.members().len())?;
-    let chunks = stream::unfold(gossiper.watch_members(), |mut events| async {
-        let (change, member) = events.next().await?;
-        let (mut chunk, mut data) = (String::new(), member_json(&member));
-        data["change"] = Value::from(match change {
-            MemberChange::Joined => "joined",
-            MemberChange::Up => "up",
-            MemberChange::Down => "down",
-            MemberChange::Left => "left",
-            _ => "changed",
-        });
-        sse::write(&mut chunk, None, None, Some(&data));
-        Some((chunk.into(), events))
+    let audience = sse::Audience::of(&headers);
+    Ok(sse::response(stream::unfold(gossiper.watch_members(), move |mut events| async move {
+        let next =
+            async { events.next().await.map(|(change, member)| member_event(change, &member)) };
+        Some((sse::or_heartbeat(audience, next).await?, events))
+    })))
+}
+
+fn member_event(change: MemberChange, member: &MemberStatus) -> Bytes {
+    let (mut chunk, mut data) = (String::new(), member_json(member));
+    data["change"] = Value::from(match change {
+        MemberChange::Joined => "joined",
+        MemberChange::Up => "up",
+        MemberChange::Down => "down",
+        MemberChange::Left => "left",
+        _ => "changed",
     });
-    Ok(sse::response(sse::Audience::of(&headers), chunks))
+    sse::write(&mut chunk, None, None, Some(&data));
+    chunk.into()
 }
 
 #[derive(Deserialize)]

@@ -8,7 +8,7 @@ use axum::body::{Body, Bytes};
 use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use axum::response::{IntoResponse as _, Response};
-use futures_util::{Stream, StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -73,17 +73,21 @@ pub(super) fn write(
     chunk.push('\n');
 }
 
-pub(super) fn response(
+/// Returns the next chunk, or a heartbeat if that takes too long. `next` must be cancel safe.
+///
+/// After a chunk, hyper only polls a body again when the client has room for more. A future that
+/// outlived the heartbeat would keep its memory, or its turn in a pool's queue, for all that time.
+pub(super) async fn or_heartbeat(
     audience: Audience,
-    chunks: impl Stream<Item = Bytes> + Send + 'static,
-) -> Response {
+    next: impl Future<Output = Option<Bytes>>,
+) -> Option<Bytes> {
     let heartbeat = match audience {
         Audience::Library => "event: heartbeat\n\n",
         Audience::Script => ":\n\n",
     };
-    let chunks = stream::unfold(Box::pin(chunks), move |mut chunks| async move {
-        let chunk = timeout(HEARTBEAT, chunks.next()).await;
-        Some((io::Result::Ok(chunk.unwrap_or_else(|_| Some(heartbeat.into()))?), chunks))
-    });
-    (HEADERS, Body::from_stream(chunks)).into_response()
+    timeout(HEARTBEAT, next).await.unwrap_or_else(|_| Some(heartbeat.into()))
+}
+
+pub(super) fn response(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response {
+    (HEADERS, Body::from_stream(chunks.map(io::Result::Ok))).into_response()
 }

@@ -147,3 +147,35 @@ fn a_wrong_file_is_named() {
         assert!(error.contains(says), "{error}");
     }
 }
+
+#[tokio::test]
+async fn a_stream_that_stalls_while_it_waits_for_memory_holds_up_nobody() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let node = node(&cluster, &["--http-memory", "120000000"]);
+    let (url, client) =
+        (format!("https://{}", node.api.0), trusting(&cluster, "tls").build().unwrap());
+    // While these wait for a second node, streams get no memory.
+    let batches = [(); 2].map(|()| {
+        let batch = client.post(format!("{url}/v1/topics/other/batch?reach=2&timeout=1h"));
+        tokio::spawn(batch.body("\n".repeat(10_000)).send())
+    });
+    let series = r#"gossiper_http_memory_bytes{pool="responses"}"#;
+    let reserved = async { while metric(&client, &url, series).await < 8_000_000 {} };
+    tokio::time::timeout(PATIENCE, reserved).await.expect("the batches have their memory");
+
+    let events = format!("{url}/v1/topics/t/events");
+    let stalling = trusting(&cluster, "tls").http2_initial_stream_window_size(0).build().unwrap();
+    let _stalled = stalling.get(&events).timeout(10 * PATIENCE).send().await.unwrap();
+    let mut stream = client.get(&events).timeout(2 * PATIENCE).send().await.unwrap();
+    assert_eq!(stream.chunk().await.unwrap().unwrap(), ":\n\n");
+    batches.iter().for_each(tokio::task::JoinHandle::abort);
+    let mut chunk = stream.chunk().await.unwrap().unwrap();
+    while chunk == ":\n\n" {
+        chunk = stream.chunk().await.unwrap().unwrap();
+    }
+    assert!(chunk.starts_with(b"id: "), "{chunk:?}");
+}
