@@ -1,6 +1,8 @@
 //! Reads the body of a request, within the limits on size, time, and memory.
 
+use std::error::Error;
 use std::io::{self, ErrorKind, Write};
+use std::iter;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::PAYLOAD_MAX;
 use super::headers::list;
-use super::refusal::{Refusal, bad, too_large};
+use super::refusal::{Refusal, bad, too_large, unavailable};
 use crate::connections::{Exchange, Leased, SILENCE_MAX, SMALL};
 use crate::memory::lock;
 
@@ -104,10 +106,18 @@ impl Chunks {
         let chunk = timeout_at(deadline, self.stream.next()).await.map_err(|_| {
             Refusal(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time".into())
         })?;
-        let chunk =
-            chunk.transpose().map_err(|error| bad(format!("can't read the body: {error}")))?;
+        let chunk = chunk.transpose().map_err(|error| unreadable(&error))?;
         self.received += chunk.as_ref().map_or(0, Bytes::len);
         Ok(chunk)
+    }
+}
+
+/// It isn't the client's mistake if the connection has no memory for its read buffer.
+fn unreadable(error: &(dyn Error + 'static)) -> Refusal {
+    let mut causes = iter::successors(Some(error), |&error| error.source());
+    match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
+        Some(cause) if cause.kind() == ErrorKind::OutOfMemory => unavailable(cause),
+        _ => bad(format!("can't read the body: {error}")),
     }
 }
 

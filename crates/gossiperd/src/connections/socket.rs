@@ -1,6 +1,6 @@
 //! Stands between hyper and a connection's bytes, to learn what hyper doesn't tell.
 
-use std::io::{self, IoSlice};
+use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -39,7 +39,8 @@ impl<'a, S> Socket<'a, S> {
         self.unanswered = self.unanswered.saturating_add(bytes).min(BUFFER_MAX);
         let growth = if self.unanswered < BUFFER_MIN { 0 } else { 2 * self.unanswered };
         if growth > self.charged {
-            self.connection.try_grow(growth - self.charged).map_err(|it| io::Error::other(it.1))?;
+            let grown = self.connection.try_grow(growth - self.charged);
+            grown.map_err(|refusal| io::Error::new(ErrorKind::OutOfMemory, refusal.1))?;
             self.charged = growth;
         }
         Ok(())

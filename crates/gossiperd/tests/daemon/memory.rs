@@ -104,6 +104,24 @@ fn streams_and_long_urls_leave_room_for_other_tokens() {
 }
 
 #[test]
+fn an_upload_without_room_for_its_buffer_may_try_again() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, LEAST);
+    let request = format!("GET /v1/events?{}", format!("topic={}a&", "a.".repeat(100)).repeat(200));
+    let opened = (0..100).map(|_| open(&node.api, &request, ""));
+    let mut kept = Vec::from_iter(opened.take_while(|stream| status(stream) == "200"));
+    let refusal = (0..100).find_map(|_| {
+        let mut upload =
+            open(&node.api, "POST /v1/topics/mine/messages", "Content-Length: 140000\r\n");
+        upload.write_all(&vec![b'x'; 140_000]).unwrap();
+        let status = status(&upload);
+        kept.push(upload);
+        (status != "201").then_some(status)
+    });
+    assert_eq!(refusal.as_deref(), Some("503"));
+}
+
+#[test]
 fn one_token_does_not_get_all_file_descriptors() {
     let cluster = Cluster::new();
     write_tokens(&cluster);
