@@ -44,7 +44,7 @@ fn filter(level: &str, variable: &str) -> String {
     if directives.iter().any(|directive| directive.parse::<LevelFilter>().is_ok()) {
         return directives.join(",");
     }
-    [&[level, "iroh=error", "noq=error"], &directives[..]].concat().join(",")
+    [&[level, "h2=error", "iroh=error", "noq=error"], &directives[..]].concat().join(",")
 }
 
 /// Whether stderr is systemd's journal; see systemd.exec(5). Children inherit the variable.

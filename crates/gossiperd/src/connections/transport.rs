@@ -161,6 +161,8 @@ async fn serve_http2(
     let mut http = http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new())
         .max_concurrent_streams(H2_STREAMS)
+        // By default, h2 ends the connection if its client cancels over 20 new requests at once.
+        .max_pending_accept_reset_streams(H2_STREAMS as usize)
         .max_header_list_size(BUFFER_MAX as u32)
         .initial_stream_window_size(H2_STREAM_WINDOW)
         .initial_connection_window_size(H2_WINDOW)

@@ -1,10 +1,15 @@
 //! The API over TLS, with certificates that openssl makes.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use reqwest::{Certificate, Client, ClientBuilder, Version};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::skip;
 use crate::support::{Cluster, Node, PATIENCE, TOKEN, error_of};
@@ -34,10 +39,13 @@ fn node(cluster: &Cluster, flags: &[&str]) -> Node {
     cluster.node("a", &[&["--tls-cert", &certificate, "--tls-key", &key], flags].concat())
 }
 
+#[expect(deprecated, reason = "the daemon uses it as well")]
+fn provider() -> rustls::crypto::CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
 fn trusting(cluster: &Cluster, name: &str) -> ClientBuilder {
-    #[expect(deprecated, reason = "the daemon uses it as well")]
-    let provider = rustls::crypto::ring::default_provider();
-    _ = provider.install_default();
+    _ = provider().install_default();
     let root = Certificate::from_pem(&fs::read(cluster.path(&format!("{name}.crt"))).unwrap());
     Client::builder().tls_certs_only([root.unwrap()]).no_proxy().timeout(PATIENCE)
 }
@@ -178,4 +186,59 @@ async fn a_stream_that_stalls_while_it_waits_for_memory_holds_up_nobody() {
         chunk = stream.chunk().await.unwrap().unwrap();
     }
     assert!(chunk.starts_with(b"id: "), "{chunk:?}");
+}
+
+/// Cancels `count` requests in the write that sends them, and says whether one more gets a response.
+fn survives_cancelling(cluster: &Cluster, node: &Node, count: u32) -> bool {
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const SETTINGS: u8 = 4;
+    const GOAWAY: u8 = 7;
+    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags], &stream.to_be_bytes()[..], payload].concat()
+    };
+    // This is `GET /healthz` in HPACK, with END_STREAM and END_HEADERS.
+    let request = |stream| frame(HEADERS, 5, stream, b"\x82\x87\x04\x08/healthz");
+    let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    frames.extend(frame(SETTINGS, 0, 0, &[]));
+    let last = 2 * count + 1;
+    for stream in (1..last).step_by(2) {
+        frames.extend([request(stream), frame(RST_STREAM, 0, stream, &[0, 0, 0, 8])].concat());
+    }
+    frames.extend(request(last));
+
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(cluster.path("tls.crt")).unwrap()).unwrap();
+    let config = ClientConfig::builder_with_provider(provider().into())
+        .with_safe_default_protocol_versions();
+    let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![b"h2".into()];
+    let session = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap()).unwrap();
+    let mut stream = StreamOwned::new(session, TcpStream::connect(&node.api.0).unwrap());
+    stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.write_all(&frames).unwrap();
+    loop {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).unwrap();
+        stream.read_exact(&mut vec![0; u16::from_be_bytes([head[1], head[2]]).into()]).unwrap();
+        match head[3] {
+            HEADERS if head[5..] == last.to_be_bytes() => return true,
+            GOAWAY => return false,
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn a_client_may_cancel_all_its_requests_but_not_flood_the_node() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let node = node(&cluster, &[]);
+    assert!(survives_cancelling(&cluster, &node, 250));
+    // These fit into one TLS record, so the node reads them at once.
+    assert!(!survives_cancelling(&cluster, &node, 400));
+    assert!(!node.logged().contains("h2::"), "{}", node.logged());
 }
