@@ -97,7 +97,7 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: The node has refused or disconnected clients for lack of memory.
+          summary: The node has refused or disconnected clients for lack of memory or file descriptors.
       - alert: GossiperCertificateExpiring
         expr: gossiper_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m

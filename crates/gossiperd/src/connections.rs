@@ -12,13 +12,13 @@ mod transport;
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use axum::Router;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -40,6 +40,8 @@ const GRACE: Duration = Duration::from_secs(3);
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
 const RESERVE_TIME: Duration = Duration::from_secs(3);
+/// How long a new connection waits for an evicted one to close. That normally takes no time.
+const CLOSE_MAX: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 const CROWDED: &str =
@@ -155,10 +157,24 @@ fn reserve(files_max: u64) -> u64 {
     RESERVE.min(files_max / 4)
 }
 
+/// A new descriptor has the lowest free number, so all below it are in use.
+fn is_in_reserve(stream: &TcpStream) -> bool {
+    let limit = system::files_max();
+    stream.as_raw_fd() as u64 >= limit - reserve(limit)
+}
+
+/// Moves a connection to the descriptor of the oldest client that hasn't shown a token, if there is one.
+async fn replace_stranger(stream: TcpStream, shared: &Shared) -> TcpStream {
+    let Some(stranger) = shared.memory.connections.evict_oldest() else { return stream };
+    _ = timeout(CLOSE_MAX, stranger.closed.notified()).await;
+    let copy = stream.as_fd().try_clone_to_owned();
+    copy.and_then(|copy| TcpStream::from_std(copy.into())).unwrap_or(stream)
+}
+
 async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
     let (mut in_reserve, warning) = (JoinSet::new(), Warning::default());
     loop {
-        let (stream, peer) = match listener.accept().await {
+        let (mut stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) if error.kind() == ErrorKind::ConnectionAborted => continue,
             Err(error) => {
@@ -169,10 +185,10 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
                 continue;
             }
         };
-        let limit = system::files_max();
-        let reserve = reserve(limit);
-        // A new descriptor has the lowest free number, so all below it are in use.
-        let is_in_reserve = stream.as_raw_fd() as u64 >= limit - reserve;
+        if is_in_reserve(&stream) {
+            stream = replace_stranger(stream, &shared).await;
+        }
+        let is_in_reserve = is_in_reserve(&stream);
         let connection = Connection::open(shared.clone(), peer, is_in_reserve).await;
         let served = transport::serve(stream, connection, stopping.subscribe());
         if !is_in_reserve {
@@ -183,7 +199,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
             tracing::warn!("{CROWDED}");
         }
         in_reserve.spawn(timeout(RESERVE_TIME, served));
-        if in_reserve.len() as u64 >= reserve / 2 {
+        if in_reserve.len() as u64 >= reserve(system::files_max()) / 2 {
             in_reserve.join_next().await;
         }
     }

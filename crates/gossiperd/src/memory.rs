@@ -71,13 +71,16 @@ pub(crate) enum Account {
 /// The part of a connection that a pool needs to evict it.
 pub(crate) struct Holder {
     pub(crate) evicted: Notify,
+    /// The connection has given up its file descriptor.
+    pub(crate) closed: Notify,
     /// When the kernel last took bytes for the client.
     wrote_at: Mutex<Instant>,
 }
 
 impl Holder {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { evicted: Notify::new(), wrote_at: Mutex::new(Instant::now()) })
+        let wrote_at = Mutex::new(Instant::now());
+        Arc::new(Self { evicted: Notify::new(), closed: Notify::new(), wrote_at })
     }
 
     pub(crate) fn has_written(&self) {
@@ -227,6 +230,15 @@ impl Pool {
                 freed += lease.bytes;
             }
         }
+    }
+
+    /// Evicts the holder of the oldest evictable lease, unless that is still new.
+    pub(crate) fn evict_oldest(&self) -> Option<Arc<Holder>> {
+        let mut state = lock(&self.state);
+        let oldest = state.evictable.first_entry();
+        let holder = oldest.filter(|it| it.key().since.elapsed() >= self.patience)?.remove().holder;
+        holder.evicted.notify_one();
+        Some(holder)
     }
 
     /// Changes the state in a way that may free memory.

@@ -61,7 +61,10 @@ impl Connection {
     ) -> Arc<Self> {
         let holder = Holder::new();
         let mut lease = shared.memory.connections.take(Account::Strangers, CONNECTION_BYTES).await;
-        lease.make_evictable(&holder);
+        // Connections in the reserve end soon anyway, and probes must not evict each other.
+        if !is_in_reserve {
+            lease.make_evictable(&holder);
+        }
         shared.counters.connections.fetch_add(1, Ordering::Relaxed);
         let (lease, descriptor, activity) = (Mutex::new(lease), Mutex::default(), Mutex::default());
         Arc::new(Self { shared, holder, is_in_reserve, peer, lease, descriptor, activity })
@@ -80,7 +83,9 @@ impl Connection {
         let mut lease = lock(&self.lease);
         let bytes = lease.bytes() + bytes;
         lease.settle(bytes);
-        lease.make_evictable(&self.holder);
+        if !self.is_in_reserve {
+            lease.make_evictable(&self.holder);
+        }
         Ok(())
     }
 
@@ -110,7 +115,9 @@ impl Connection {
         self.shared.counters.evictions.fetch_add(1, Ordering::Relaxed);
         if self.shared.memory_warning.is_due() {
             let peer = self.peer;
-            tracing::warn!("disconnecting {peer}, which has stalled while others need its memory");
+            tracing::warn!(
+                "disconnecting {peer}, which has stalled while others need its memory or file descriptor"
+            );
         }
     }
 

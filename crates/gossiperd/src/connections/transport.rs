@@ -71,6 +71,8 @@ pub(super) async fn serve(
         () = served => {}
         () = connection.holder.evicted.notified() => connection.note_eviction(),
     }
+    drop(stream);
+    connection.holder.closed.notify_one();
 }
 
 /// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,

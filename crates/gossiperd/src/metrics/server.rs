@@ -37,7 +37,7 @@ impl Metrics {
         let (refusals, evictions) = (&counters.memory_refusals, &counters.evictions);
         let help = "Requests and connections that were refused for lack of memory.";
         self.figure("counter", "gossiper_http_memory_refusals_total", help, refusals.load(Relaxed));
-        let help = "Stalled connections that were closed to free memory.";
+        let help = "Stalled connections that were closed to free memory or file descriptors.";
         self.figure("counter", "gossiper_http_evictions_total", help, evictions.load(Relaxed));
 
         let reloads = lock(&lifecycle.reloads).clone().into_iter();

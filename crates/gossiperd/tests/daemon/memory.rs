@@ -121,20 +121,36 @@ fn an_upload_without_room_for_its_buffer_may_try_again() {
     assert_eq!(refusal.as_deref(), Some("503"));
 }
 
+fn node_with_descriptors(cluster: &Cluster, limit: u32) -> Node {
+    write_tokens(cluster);
+    let limited = ["sh", "-c", &format!(r#"ulimit -n {limit}; exec "$0" "$@""#), GOSSIPERD];
+    let addresses = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    let flags = ["--token-file", &cluster.path("token"), "--http-idle-timeout", "1h"];
+    cluster.node_with(&limited, "a", &[addresses, flags].concat())
+}
+
+#[test]
+fn clients_without_a_token_lose_their_file_descriptors_to_those_with_one() {
+    let cluster = Cluster::new();
+    let node = node_with_descriptors(&cluster, 100);
+    let mut events = node.api.events("t", None).unwrap();
+    let _silent = [(); 70].map(|()| TcpStream::connect(&node.api.0).unwrap());
+    let mut streams = Vec::new();
+    wait_until("clients with a token get in", || {
+        let opened = (streams.len()..20).map(|_| open(&node.api, "GET /v1/topics/t/events", ""));
+        streams.extend(opened.take_while(|stream| status(stream) == "200"));
+        streams.len() == 20
+    });
+    wait_until("a client publishes", || {
+        matches!(node.api.call("POST /v1/topics/t/messages", "still works"), Ok((201, _)))
+    });
+    assert_eq!(events.next().unwrap().payload(), "still works");
+}
+
 #[test]
 fn one_token_does_not_get_all_file_descriptors() {
     let cluster = Cluster::new();
-    write_tokens(&cluster);
-    let limited = ["sh", "-c", r#"ulimit -n 300; exec "$0" "$@""#, GOSSIPERD];
-    let flags = [
-        "--listen",
-        "127.0.0.1:0",
-        "--http",
-        "127.0.0.1:0",
-        "--token-file",
-        &cluster.path("token"),
-    ];
-    let node = cluster.node_with(&limited, "a", &flags);
+    let node = node_with_descriptors(&cluster, 300);
     let opened = (0..300).map(|_| open(&node.api, "GET /v1/topics/t/events", ""));
     let streams = Vec::from_iter(opened.take_while(|stream| status(stream) == "200"));
     assert!((150..200).contains(&streams.len()), "{}", streams.len());
