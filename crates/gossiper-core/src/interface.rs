@@ -44,7 +44,7 @@ pub enum Input {
     /// The host can't read a payload that it [kept](Payload::kept). This is the payload's place in
     /// the order of arrival. Peers get the rumor from other nodes.
     Unreadable(usize),
-    /// The host gives a new topology. It replaces the previous one.
+    /// The host gives a new topology. It replaces the previous one, unless it leaves this node out.
     Topology(Topology),
     /// Settings change while the node runs. `None` keeps a setting.
     Configure {

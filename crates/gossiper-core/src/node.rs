@@ -217,6 +217,7 @@ impl Node {
             Input::Unreachable(peer) => self.on_unreachable(peer),
             Input::Forget(places) => self.forget(&places),
             Input::Unreadable(place) => _ = self.unreadable.insert(ValueIx(place as u64)),
+            Input::Topology(topology) if !topology.names_me() => {}
             Input::Topology(topology) => self.set_topology(Some(topology)),
             Input::Configure { fanout, gossip_interval } => {
                 let config = &mut self.config;
@@ -428,10 +429,8 @@ impl Node {
         }
     }
 
-    /// Chooses the overlay. A topology with cycles isn't a tree, and one that leaves this node out
-    /// says nothing about it.
+    /// Chooses the overlay. A topology with cycles isn't a tree.
     fn set_topology(&mut self, given: Option<Topology>) {
-        let given = given.filter(Topology::names_me);
         let computed = |members: &Roster| Overlay::Computed(Computed::new(members.clone()));
         self.overlay = match (self.config.strategy, given) {
             (Strategy::Gossip, _) | (Strategy::Flood | Strategy::Hybrid, None) => Overlay::Random,

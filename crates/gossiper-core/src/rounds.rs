@@ -45,13 +45,16 @@ impl Node {
     }
 
     /// Starts a round if one is due. Rounds that the node missed, for example because its process
-    /// was paused, are left out.
+    /// was paused, are left out. Only a node with a tree skips rounds.
     pub(crate) fn on_round_timer(&mut self) {
         if self.next_round().is_none_or(|at| at > self.now) {
             return;
         }
         self.last_round = self.now;
         self.known_at_rounds = (self.known_at_rounds.1, self.store.len());
+        if !self.overlay.is_tree() {
+            return self.begin_round(true);
+        }
         let interval = self.round_interval();
         let calm = interval.saturating_mul(CALM_ROUNDS).as_nanos();
         let quiet = ((self.now - self.learned_at).as_nanos() / calm) as u64;
@@ -64,16 +67,17 @@ impl Node {
             () if is_well => quiet.max(WELL_ROUNDS.min(self.members.peer_count() as u64)),
             () => quiet.min(WELL_ROUNDS),
         };
-        let takes_place = self.rng.below(one_in.max(1) as usize) == 0;
-        if takes_place && !is_well {
+        let is_skipped = self.rng.below(one_in.max(1) as usize) != 0;
+        if is_skipped {
+            return;
+        }
+        if !is_well {
             return self.begin_round(true);
         }
+        // All neighbors answer and agree, so a full round would find nothing. An occasional one
+        // with a single peer finds out if a neighbor is wrong.
         self.stats.rounds += 1;
-        if takes_place {
-            // All neighbors answer and agree, so a round would find nothing. An occasional check
-            // finds out if one of them is wrong.
-            self.draw_peers(1, None).into_iter().for_each(|peer| self.ask(peer));
-        }
+        self.draw_peers(1, None).into_iter().for_each(|peer| self.ask(peer));
     }
 
     /// Whether the tree has had time to deliver everything. If a comparison finds a difference now,
@@ -100,13 +104,12 @@ impl Node {
         let is_new = matches!(self.overlay, Overlay::Computed(_))
             && self.place.uplink.is_some()
             && self.now - self.started_at < self.round_interval().saturating_mul(2);
-        !matches!(self.overlay, Overlay::Random)
-            && (is_new
-                || self.place.neighbors.iter().all(|&peer| self.peers.speaks_frames(peer))
-                    && match &self.place.uplink {
-                        Some(uplink) => has_told(uplink),
-                        None => self.place.neighbors.iter().any(has_told),
-                    })
+        is_new
+            || self.place.neighbors.iter().all(|&peer| self.peers.speaks_frames(peer))
+                && match &self.place.uplink {
+                    Some(uplink) => has_told(uplink),
+                    None => self.place.neighbors.iter().any(has_told),
+                }
     }
 
     /// Draws `fanout` peers and brings them up to date. The node compares with those that

@@ -17,7 +17,7 @@ pub struct Stats {
     pub direct_deliveries: u64,
     /// Messages from and to peers that [`Input::Partition`](crate::Input::Partition) blocks.
     pub partition_drops: u64,
-    /// Gossip rounds.
+    /// Gossip rounds that have taken place. Skipped ones don't count.
     pub rounds: u64,
     /// The round in which the node last learned a payload; 0 if there was none.
     pub last_learning_round: u64,

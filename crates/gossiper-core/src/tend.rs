@@ -16,7 +16,8 @@ use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Shape, St
 const BURST: u32 = 4;
 
 /// How long after the start the first digest may go out, unless a link is in doubt. Programs that
-/// compare a node's first messages don't expect one.
+/// compare a node's first messages don't expect one. A node with rounds also waits for one gossip
+/// interval, before which the protocol allows no timed traffic.
 const FIRST_DIGEST: Duration = Duration::from_secs(1);
 
 /// The links and peers, as the overlay sees them.
@@ -148,6 +149,11 @@ impl Node {
     /// Gathers what links need to know to decide when they need attention.
     fn surroundings(&mut self) -> Surroundings {
         let mut rates = Rates::of(&self.config);
+        let plain_timeout = matches!(self.overlay, Overlay::Given(_)).then_some(rates.timeout);
+        let first_digest = match self.config.strategy {
+            Strategy::Hybrid => FIRST_DIGEST.max(self.config.gossip_interval),
+            Strategy::Flood | Strategy::Tree | Strategy::Gossip => FIRST_DIGEST,
+        };
         if self.usual_rtt.is_none() {
             // No neighbor has ever answered in time. Perhaps the network is slow (RFC 6298, 5.5).
             rates.back_off(self.unmeasured_suspects);
@@ -162,9 +168,10 @@ impl Node {
             values_at,
             acks_from: if has_passed_on { Instant::START } else { values_at },
             usual_rtt: self.usual_rtt,
+            plain_timeout,
             summary: self.summary(),
             learned_at: self.learned_at,
-            digests_from: self.started_at + FIRST_DIGEST,
+            digests_from: self.started_at + first_digest,
             jitter: self.config.ack_timeout / 512 * share,
         }
     }

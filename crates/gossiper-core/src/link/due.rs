@@ -33,7 +33,7 @@ pub(crate) struct Rates {
     /// How much later than its successor a frame may arrive before it counts as lost.
     pub(super) reorder: Duration,
     /// The shortest time-out for an answer.
-    timeout: Duration,
+    pub(crate) timeout: Duration,
     /// How much longer than usual a round trip may take before the link keeps less in flight.
     pub(super) queueing: Duration,
     /// How many bytes of payload a frame has at most. A neighbor forwards only whole frames, so on narrow
@@ -72,6 +72,9 @@ pub(crate) struct Surroundings {
     pub(crate) acks_from: Instant,
     /// The round trip of the node's other links, for links that haven't measured their own yet.
     pub(crate) usual_rtt: Option<Rtt>,
+    /// The time-out of plain messages, if round trips don't extend it. The protocol fixes it on a
+    /// given tree.
+    pub(crate) plain_timeout: Option<Duration>,
     pub(crate) summary: Summary,
     /// When the node last learned a value.
     pub(crate) learned_at: Instant,
@@ -130,8 +133,14 @@ impl Link {
             }
             since.min(first.at + rates.ack_delay_max).max(self.health.struck.unwrap_or_default())
         });
-        let since = framed.into_iter().chain(self.plain.oldest()).min()?;
-        Some(since + self.patience(around))
+        let framed = framed.map(|since| since + self.patience(around));
+        framed.into_iter().chain(self.plain_overdue_at(around)).min()
+    }
+
+    /// When the acknowledgement of the oldest plain message is overdue.
+    pub(super) fn plain_overdue_at(&self, around: &Surroundings) -> Option<Instant> {
+        let sent = self.plain.oldest()?;
+        Some(sent + around.plain_timeout.unwrap_or_else(|| self.patience(around)))
     }
 
     fn ack_at(&self, around: &Surroundings) -> Option<Instant> {

@@ -352,7 +352,7 @@ impl Link {
         now: Instant,
         around: &Surroundings,
     ) -> Option<ValueIx> {
-        let is_overdue = self.plain.oldest()? + self.patience(around) <= now;
+        let is_overdue = self.plain_overdue_at(around)? <= now;
         if is_overdue { self.plain.give_up() } else { None }
     }
 

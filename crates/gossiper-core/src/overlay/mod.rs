@@ -64,6 +64,15 @@ impl Overlay {
         }
     }
 
+    /// Whether a tree brings the node values. A given one that links it to no other node doesn't.
+    pub(crate) fn is_tree(&self) -> bool {
+        match self {
+            Self::Random => false,
+            Self::Given(topology) => !topology.neighbors().is_empty(),
+            Self::Computed(_) => true,
+        }
+    }
+
     /// Whether pushes between this node and a peer are direct deliveries. On a given tree, these
     /// are the pushes between nodes that aren't neighbors.
     pub(crate) fn is_direct(&self, peer: NodeId) -> bool {

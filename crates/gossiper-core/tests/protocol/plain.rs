@@ -340,3 +340,67 @@ fn a_plain_neighbor_gets_all_of_a_burst_however_long() {
     }
     assert_eq!((got.len(), bench.node.awaited().forwards), (12_000, 0));
 }
+
+/// The rounds that a node counts in 300 quiet intervals, and the syncs that it sends.
+fn quiet_rounds(mut bench: Bench) -> (u64, usize) {
+    bench.broadcast("7");
+    let sent = messages(bench.run_for(Duration::from_secs(300)));
+    let syncs = sent.iter().filter(|(_, message)| matches!(message, Message::Sync { .. }));
+    (bench.node.stats().rounds, syncs.count())
+}
+
+#[test]
+fn without_a_tree_every_round_takes_place() {
+    let with_links = |strategy, links: &[(u64, u64)]| {
+        let mut bench = Bench::new(0, 5, Config { strategy, ..Config::default() });
+        bench.give_links(links);
+        bench
+    };
+    for bench in [
+        with_links(Strategy::Hybrid, &[]),
+        with_links(Strategy::Hybrid, &[(0, 0), (1, 2)]),
+        with_links(Strategy::Gossip, &[]),
+        with_links(Strategy::Gossip, &[(0, 1), (1, 2)]),
+    ] {
+        assert_eq!(quiet_rounds(bench), (300, 600));
+    }
+}
+
+#[test]
+fn skipped_rounds_are_not_counted() {
+    let mut bench = Bench::new(0, 3, Config::default());
+    bench.give_links(&[(0, 1), (1, 2)]);
+    let (rounds, syncs) = quiet_rounds(bench);
+    assert!((1..100).contains(&rounds), "{rounds}");
+    assert_eq!(syncs as u64, 2 * rounds);
+}
+
+#[test]
+fn a_topology_that_leaves_the_node_out_keeps_the_previous_one() {
+    let mut bench = Bench::new(0, 3, Config::default());
+    bench.give_links(&[(0, 1), (1, 2)]);
+    bench.give_links(&[(1, 2)]);
+    assert_eq!(messages(bench.broadcast("7")), [(1, push("7", None))]);
+}
+
+#[test]
+fn a_slow_acknowledgement_does_not_extend_the_time_out_on_a_given_tree() {
+    let mut bench = Bench::new(0, 3, Config { strategy: Strategy::Tree, ..Config::default() });
+    bench.give_links(&[(0, 1), (1, 2)]);
+    bench.broadcast("7");
+    bench.after(400, Input::Wakeup);
+    bench.receive_plainly(1, 0, ack(0));
+    bench.broadcast("8");
+    assert_eq!(bench.after(499, Input::CheckAcks), []);
+    assert_eq!(messages(bench.after(1, Input::CheckAcks)), [(2, push("8", Some(0)))]);
+}
+
+#[test]
+fn no_timed_traffic_comes_before_a_long_interval_has_passed() {
+    for me in 0..3 {
+        let gossip_interval = Duration::from_secs(60);
+        let mut bench = Bench::new(me, 3, Config { gossip_interval, ..Config::default() });
+        bench.give_links(&[(0, 1), (1, 2), (2, 0)]);
+        assert_eq!(bench.run_for(Duration::from_millis(59_999)), []);
+    }
+}
