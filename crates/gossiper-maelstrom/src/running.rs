@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use gossiper_core::{Input, Instant, Message, MessageId, Node, NodeId, Outbox, Output};
+use gossiper_core::{Input, Instant, Message, MessageId, Node, NodeId, Outbox, Output, Refusal};
 use gossiper_wire::{Body, BodyError, Envelope, encode};
 use log::{debug, info, warn};
 
@@ -135,6 +135,11 @@ impl Running {
         let in_reply_to = envelope.in_reply_to.map(message_id);
         match translate::to_core(body, in_reply_to, &mut self.desk.names) {
             Ok(Some(message)) => {
+                // The core counts such a value, and doesn't acknowledge it.
+                let refusal = match &message {
+                    Message::Broadcast { payload, .. } => self.desk.node.refusal(payload),
+                    _ => None,
+                };
                 let input = Input::Received {
                     from: sender.id.unwrap_or(NodeId::GUEST),
                     id: sender.asks.map(message_id),
@@ -143,6 +148,9 @@ impl Running {
                 };
                 self.desk.node.handle(now, input, &mut self.outbox);
                 self.carry_out(sender.name, out);
+                if let Some(refusal @ Refusal::TooLarge { .. }) = refusal {
+                    self.refuse(sender, &BodyError::Malformed(refusal.to_string()), out);
+                }
             }
             Ok(None) => debug!("{} sends a stray answer", shortened(sender.name)),
             Err(error) => self.refuse(sender, &error, out),

@@ -100,7 +100,7 @@ bodies! {
     Gossip {
         /// The value.
         message: Value<'a>,
-        /// How far the value has travelled.
+        /// How far the value has travelled; 0 if the field is absent.
         hops: u32,
         /// As in `broadcast`.
         id: Option<RumorId<'a>>,
