@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::de::IgnoredAny;
 
 use crate::lines::flaw;
-use crate::process::{Guard, check_line_endings};
+use crate::process::{Guard, check_script};
 
 /// Printed lines that wait in the queue, before the node has to wait. A correct node never gets
 /// there.
@@ -104,7 +104,7 @@ impl Process {
         let (program, own_args) = command
             .split_first()
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "no program is named"))?;
-        check_line_endings(program)?;
+        check_script(program)?;
         let mut guard = Guard::start()?;
         let mut child = Command::new(program)
             .args(own_args)

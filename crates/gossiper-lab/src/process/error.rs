@@ -1,12 +1,8 @@
 //! Why a run can't take place.
 
 use std::fmt;
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Read as _};
+use std::io;
 use std::path::Path;
-
-/// Linux reads this many bytes of a script's first line.
-const FIRST_LINE_BYTES_MAX: u64 = 256;
 
 /// Why a run can't take place.
 #[derive(Debug)]
@@ -76,22 +72,6 @@ impl std::error::Error for HostError {
             Self::Start { error, .. } | Self::System { error, .. } => Some(error),
             Self::TooManyNodes { .. } => None,
         }
-    }
-}
-
-/// Refuses a script with Windows line endings. The system would look for an interpreter whose name
-/// ends with a carriage return, and only report that there is no such file.
-pub(crate) fn check_line_endings(program: &str) -> io::Result<()> {
-    let mut first_line = Vec::new();
-    // If the file can't be read, the start will show why.
-    if let Ok(file) = File::open(program) {
-        let _ = BufReader::new(file).take(FIRST_LINE_BYTES_MAX).read_until(b'\n', &mut first_line);
-    }
-    match first_line.starts_with(b"#!") && first_line.ends_with(b"\r\n") {
-        true => Err(io::Error::other(format!(
-            "it has Windows line endings. Convert them with: sed -i 's/\\r$//' {program}"
-        ))),
-        false => Ok(()),
     }
 }
 

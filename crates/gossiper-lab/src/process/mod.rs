@@ -16,6 +16,7 @@ mod lateness;
 mod limits;
 mod log;
 mod node;
+mod script;
 mod strays;
 
 use std::collections::BTreeSet;
@@ -31,12 +32,12 @@ use mio::{Events, Poll, Token};
 
 pub use self::cluster::Cluster;
 pub use self::error::HostError;
-pub(crate) use self::error::check_line_endings;
 use self::error::system;
 pub use self::event::{ClusterConfig, Event};
 pub(crate) use self::guard::Guard;
 use self::lateness::Lateness;
 use self::node::{Node, Pipe, Printed};
+pub(crate) use self::script::check_script;
 use self::strays::Strays;
 use crate::run::{Order, Phase, Run};
 

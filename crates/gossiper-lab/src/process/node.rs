@@ -13,8 +13,8 @@ use mio::unix::pipe::{Receiver, Sender};
 use mio::{Interest, Registry, Token};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use super::error::check_line_endings;
 use super::log::Log;
+use super::script::check_script;
 
 /// Bytes that are read at a time; as many as a pipe holds on Linux.
 pub(super) const READ_BYTES_MAX: usize = 64 << 10;
@@ -88,7 +88,7 @@ impl Node {
         log: &Path,
         registry: &Registry,
     ) -> io::Result<Self> {
-        check_line_endings(&command[0])?;
+        check_script(&command[0])?;
         let log = Log::open(log)?;
         let mut child = Command::new(&command[0])
             .args(&command[1..])

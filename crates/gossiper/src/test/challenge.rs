@@ -52,11 +52,15 @@ impl FromStr for ChallengeArg {
 
     fn from_str(name: &str) -> Result<Self, String> {
         match name {
+            "1" => {
+                Err("challenge 1 is the echo workload, and has no limits: use -w echo instead, as \
+                        in: gossiper test -w echo ./node.py"
+                    .into())
+            }
             "2" => Ok(Self::UniqueIds),
-            _ => name
-                .parse()
-                .map(Self::Broadcast)
-                .map_err(|error: String| format!("{error}; challenge 2 is about unique ids")),
+            _ => name.parse().map(Self::Broadcast).map_err(|error: String| {
+                format!("{error}; challenge 2 is about unique ids, and challenge 1 is -w echo")
+            }),
         }
     }
 }

@@ -1,0 +1,123 @@
+//! Refuses scripts whose first line looks right in an editor, but not to the system.
+//!
+//! The system only reports that the format is wrong, or that there is no such file.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+/// Linux reads this many bytes of a script's first line.
+const HEAD_BYTES: u64 = 256;
+
+/// Refuses a script that the system can't start because of the way it was saved.
+pub(crate) fn check_script(program: &str) -> io::Result<()> {
+    let mut head = Vec::new();
+    // If the file can't be read, the start will show why. Opening a pipe would block.
+    if Path::new(program).is_file()
+        && let Ok(file) = File::open(program)
+    {
+        let _ = file.take(HEAD_BYTES).read_to_end(&mut head);
+    }
+    match flaw(&head, &quoted(program)) {
+        Some(flaw) => Err(io::Error::other(flaw)),
+        None => Ok(()),
+    }
+}
+
+/// What is wrong with a file that begins with `head`, and how to repair it.
+fn flaw(head: &[u8], file: &str) -> Option<String> {
+    if let Some(encoding) = wide_encoding(head) {
+        return Some(format!(
+            "it is saved as {encoding}. Save it as UTF-8 without a byte order mark"
+        ));
+    }
+    let unmarked = head.strip_prefix(b"\xef\xbb\xbf");
+    let text = unmarked.unwrap_or(head);
+    let script = text.trim_ascii_start();
+    if !script.starts_with(b"#!") {
+        return None;
+    }
+    let mut flaws = Vec::new();
+    if unmarked.is_some() {
+        flaws.push(
+            "it starts with a byte order mark, which is invisible and hides the #! from the system. \
+             Save it as UTF-8 without one"
+                .to_owned(),
+        );
+    }
+    if script.len() < text.len() {
+        flaws.push("it has white space before the #!, which must come first. Remove it".to_owned());
+    }
+    let line_end = script.iter().position(|byte| matches!(byte, b'\r' | b'\n'));
+    let (line, rest) = script.split_at(line_end.unwrap_or(script.len()));
+    if rest.starts_with(b"\r\n") {
+        flaws.push(format!(
+            "it has Windows line endings. Convert them with: sed -i 's/\\r$//' {file}"
+        ));
+    } else if rest.starts_with(b"\r") {
+        flaws.push("its lines end with carriage returns. Save it with line feeds (LF)".to_owned());
+    }
+    if String::from_utf8_lossy(line).contains('\u{a0}') {
+        flaws.push("its first line has a no-break space. Type the line again".to_owned());
+    }
+    (!flaws.is_empty()).then(|| flaws.join(". Also, "))
+}
+
+/// The encoding of a text with several bytes per letter: by its byte order mark, or by its `#!`.
+fn wide_encoding(head: &[u8]) -> Option<&'static str> {
+    let begins = |starts: [&[u8]; 4]| starts.iter().any(|start| head.starts_with(start));
+    if begins([b"\xff\xfe\0\0", b"\0\0\xfe\xff", b"#\0\0\0!", b"\0\0\0#"]) {
+        Some("UTF-32")
+    } else if begins([b"\xff\xfe", b"\xfe\xff", b"#\0!\0", b"\0#\0!"]) {
+        Some("UTF-16")
+    } else {
+        None
+    }
+}
+
+/// A path as one word of a shell command.
+fn quoted(path: &str) -> String {
+    match path.chars().all(|char| char.is_alphanumeric() || "/._-".contains(char)) {
+        true => path.to_owned(),
+        false => format!("'{}'", path.replace('\'', r"'\''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_way_to_save_a_script_wrongly_is_named() {
+        for (head, says) in [
+            (&b"\xef\xbb\xbf#!/bin/sh\n"[..], "it starts with a byte order mark"),
+            (b"\xef\xbb\xbf#!/bin/sh\r\n", "without one. Also, it has Windows line endings"),
+            (b"#!/bin/sh\r\necho\r\n", r"sed -i 's/\r$//' a"),
+            (b"#!/bin/sh\recho\r", "carriage returns"),
+            (b"\n#!/bin/sh\n", "white space before the #!"),
+            (b"  #!/bin/sh\n", "white space before the #!"),
+            (b"#!/usr/bin/env\xc2\xa0python3\n", "no-break space"),
+            (b"\xff\xfe#\0!\0", "UTF-16"),
+            (b"\xfe\xff\0#\0!", "UTF-16"),
+            (b"#\0!\0/\0", "UTF-16"),
+            (b"\0#\0!\0/", "UTF-16"),
+            (b"\xff\xfe\0\0#\0\0\0", "UTF-32"),
+        ] {
+            let flaw = flaw(head, "a").unwrap_or_default();
+            assert!(flaw.contains(says), "{head:?}: {flaw}");
+        }
+    }
+
+    #[test]
+    fn programs_and_other_scripts_are_left_to_the_system() {
+        for head in [&b""[..], b"\x7fELF\x02\r\n", b"#!/bin/sh\necho '\r'\r\n", b"import sys\r\n"] {
+            assert_eq!(flaw(head, "a"), None, "{head:?}");
+        }
+    }
+
+    #[test]
+    fn a_path_stays_one_word_in_the_remedy() {
+        assert_eq!(quoted("./node.py"), "./node.py");
+        assert_eq!(quoted("./Ann's node.py"), r"'./Ann'\''s node.py'");
+    }
+}
