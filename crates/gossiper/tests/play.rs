@@ -60,6 +60,15 @@ fn a_dead_node_is_bypassed_and_catches_up_when_it_is_back() {
 }
 
 #[test]
+fn a_new_strategy_begins_without_the_faults_of_the_last_one() {
+    let script = "loss 100%\ncut n1 n2\nstrategy flood\nn1 broadcast 42\nwait 42\n";
+    let output = play(&["--nodes", "2"], script);
+    let lines = lines(&output);
+    assert!(lines.contains(&"all links work again"), "{lines:#?}");
+    assert_eq!(lines.last(), Some(&"every running node has 42"), "{lines:#?}");
+}
+
+#[test]
 fn values_of_other_programs_are_seen_in_messages_of_any_type() {
     let bin = format!("{} hub --window 10", fixture_path::fixture_path().display());
     let output = play(&["--bin", &bin, "--nodes", "2"], "n1 broadcast 42\nwait 42\n");

@@ -19,7 +19,7 @@ kill n2, start n2    crash a node; start it again, empty
 cut n1 n2            cut the link between two nodes
 loss 20%             lose one in five messages between nodes
 heal                 repair all links, and stop losing messages
-strategy tree        restart all nodes with flood, tree, gossip, or hybrid
+strategy tree        heal, and restart all nodes with flood, tree, gossip, or hybrid
 wait 42, wait        wait until every running node has 42, or every value
 sleep 2s             wait for two seconds
 quit                 stop all nodes and leave, like Ctrl-D

@@ -57,6 +57,8 @@ pub(super) struct Session<'a> {
     is_script: bool,
     /// Whether a node has ended by itself.
     has_crash: bool,
+    /// Whether links are cut, or lose messages.
+    has_faults: bool,
 }
 
 impl<'a> Session<'a> {
@@ -72,6 +74,7 @@ impl<'a> Session<'a> {
             print,
             is_script,
             has_crash: false,
+            has_faults: false,
         };
         session.aim(Goal::Ready, READY_MAX);
         session
@@ -165,18 +168,28 @@ impl<'a> Session<'a> {
                 self.looks.clear();
                 self.story = Story::new(self.cluster.config(), Some(strategy));
                 (0..self.nodes()).try_for_each(|node| self.start(node))?;
-                "all nodes start again, empty".into()
+                // Faults of the previous experiment would spoil the next one.
+                self.cluster.heal();
+                let healed = if std::mem::take(&mut self.has_faults) {
+                    "\nall links work again"
+                } else {
+                    ""
+                };
+                format!("all nodes start again, empty{healed}")
             }
             Command::Cut(one, other) => {
                 self.cluster.cut(one, other);
+                self.has_faults = true;
                 format!("no message passes between {} and {}", self.name(one), self.name(other))
             }
             Command::Loss(share) => {
                 self.cluster.set_loss(share);
+                self.has_faults = true;
                 format!("messages between nodes are lost with a probability of {share}")
             }
             Command::Heal => {
                 self.cluster.heal();
+                self.has_faults = false;
                 "all links work again".into()
             }
             Command::Wait(value) => {
