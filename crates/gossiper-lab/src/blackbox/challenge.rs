@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::advice::Concern;
 use crate::figures::Figures;
-use crate::run::QUIET;
+use crate::run::{Measured, QUIET};
 use crate::verdict::Verdict;
 
 /// A challenge.
@@ -77,13 +78,6 @@ impl Parameters {
     }
 }
 
-/// How to get below a limit on messages.
-const FEWER_MESSAGES: &str =
-    "To save messages, send each node a value only once, and several values in one message.";
-/// How to get below a limit on latency.
-const LOWER_LATENCY: &str = "To be faster, let values take fewer hops: instead of the neighbors from `topology`, a node can \
-                             choose its own.";
-
 /// A figure that has a limit.
 #[derive(Clone, Copy, Debug)]
 struct Limit {
@@ -92,7 +86,7 @@ struct Limit {
     what: &'static str,
     unit: &'static str,
     limit: f64,
-    advice: &'static str,
+    concern: Concern,
     measure: fn(&Figures) -> Option<f64>,
 }
 
@@ -108,7 +102,8 @@ pub struct Outcome {
     /// The run's parameters that differ from the challenge's, such as `2 nodes`. If there are any,
     /// the limits are only a comparison.
     pub deviations: Vec<String>,
-    /// How to get below the limits that a valid run of this challenge has missed.
+    /// How to get below the limits that a valid run of this challenge has missed, as far as its
+    /// messages show.
     pub advice: Vec<&'static str>,
 }
 
@@ -190,16 +185,12 @@ impl Challenge {
         run.deviations_from(&self.parameters())
     }
 
-    /// Compares the figures of a run with the limits.
+    /// Compares the figures of a run with the limits. Figures don't show why a limit was missed,
+    /// so only the outcome in a run's [`Results`](crate::run::Results) has advice.
     pub fn outcome(self, figures: &Figures, deviations: Vec<String>) -> Outcome {
-        let mut advice = Vec::new();
         let limits = self.limits().into_iter().map(|limit| {
             let measured = (limit.measure)(figures);
             let passed = measured.is_some_and(|measured| measured < limit.limit);
-            let is_helpful = figures.valid == Verdict::Valid && deviations.is_empty();
-            if !passed && is_helpful && !advice.contains(&limit.advice) {
-                advice.push(limit.advice);
-            }
             LimitOutcome {
                 figure: limit.figure.into(),
                 what: limit.what.into(),
@@ -210,7 +201,29 @@ impl Challenge {
             }
         });
         let limits = limits.collect();
-        Outcome { name: self.name().into(), title: self.title().into(), limits, deviations, advice }
+        Outcome {
+            name: self.name().into(),
+            title: self.title().into(),
+            limits,
+            deviations,
+            advice: Vec::new(),
+        }
+    }
+
+    /// Adds advice on each limit that a run has missed. Returns the measurements that it rests on.
+    pub(crate) fn advise(self, outcome: &mut Outcome, measured: &Measured) -> Vec<String> {
+        let mut evidence = Vec::new();
+        for (limit, result) in
+            self.limits().iter().zip(&outcome.limits).filter(|(_, it)| !it.passed)
+        {
+            evidence.push(limit.concern.evidence(measured));
+            for advice in limit.concern.advice(result, measured) {
+                if !outcome.advice.contains(&advice) {
+                    outcome.advice.push(advice);
+                }
+            }
+        }
+        evidence
     }
 
     fn limits(self) -> Vec<Limit> {
@@ -225,7 +238,7 @@ impl Challenge {
                 what: "messages per operation",
                 unit: "",
                 limit: messages,
-                advice: FEWER_MESSAGES,
+                concern: Concern::Messages,
                 measure: |figures| figures.net.servers.msgs_per_op,
             },
             Limit {
@@ -233,7 +246,7 @@ impl Challenge {
                 what: "median latency",
                 unit: "ms",
                 limit: median_ms,
-                advice: LOWER_LATENCY,
+                concern: Concern::MedianLatency,
                 measure: |figures| figures.stable_latency_ms.map(|all| all.median as f64),
             },
             Limit {
@@ -241,7 +254,7 @@ impl Challenge {
                 what: "maximum latency",
                 unit: "ms",
                 limit: max_ms,
-                advice: LOWER_LATENCY,
+                concern: Concern::MaximumLatency,
                 measure: |figures| figures.stable_latency_ms.map(|all| all.max as f64),
             },
         ]
@@ -299,18 +312,6 @@ mod tests {
         assert_eq!(passed(Challenge::EfficientI, &figures(3_000, 400, 600)), [false; 3]);
         assert_eq!(passed(Challenge::EfficientII, &figures(1_999, 999, 1_999)), [true; 3]);
         assert_eq!(passed(Challenge::EfficientII, &figures(2_000, 1_000, 2_000)), [false; 3]);
-    }
-
-    #[test]
-    fn each_missed_limit_of_a_valid_run_gets_its_advice() {
-        let advice = |figures: &Figures, deviations| {
-            Challenge::EfficientI.outcome(figures, deviations).advice
-        };
-        assert!(advice(&figures(2_999, 399, 599), Vec::new()).is_empty());
-        let slow = figures(3_000, 400, 600);
-        assert_eq!(advice(&slow, Vec::new()), [FEWER_MESSAGES, LOWER_LATENCY]);
-        assert!(advice(&slow, vec!["2 nodes".into()]).is_empty());
-        assert!(advice(&Figures { valid: Verdict::Invalid, ..slow }, Vec::new()).is_empty());
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! `gossiper test`: a cluster under load and faults, which is judged by its messages alone.
 
+mod advice;
 pub(crate) mod bag;
 pub mod challenge;
 pub mod figures;

@@ -6,6 +6,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod flaw;
+mod integers;
 
 use std::borrow::Cow;
 use std::fmt::{Display, Write as _};
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+pub(crate) use self::integers::{carried, integers};
 use crate::topology::Topology;
 use crate::verdict::What;
 

@@ -27,6 +27,10 @@ pub(super) type Cause = (String, Option<u32>);
 impl Run {
     /// The causes, the most important one first.
     pub(super) fn causes(&self, evidence: &Evidence<'_>) -> Vec<Cause> {
+        if self.circling.is_proven() {
+            // The run has ended for it, with a sentence of its own.
+            return Vec::new();
+        }
         if self.is_flooded(evidence.spreads) {
             let value = self.repeats.worst().map(|repeat| repeat.value);
             return vec![(self.flood_text(evidence.spreads.len()), value)];
@@ -55,9 +59,7 @@ impl Run {
             return vec![(text.into(), None)];
         }
         let gaps = evidence.gaps;
-        let missing = gaps
-            .missing
-            .and_then(|(values, value, _)| Some((values, (self.missing_text(gaps)?, Some(value)))));
+        let missing = gaps.missing.map(|(values, ..)| values).zip(self.missing_cause(evidence));
         let gone =
             gaps.gone.map(|(values, gone)| (values, (self.gone_text(gone), Some(gone.value))));
         let mut causes: Vec<(u64, Cause)> = missing.into_iter().chain(gone).collect();
@@ -84,20 +86,15 @@ impl Run {
             );
         }
         let Some(repeat) = self.repeats.worst() else {
-            return format!("{flood}. Forward a value only when it is new to the node.");
+            return format!("{flood}.");
         };
         let Repeat { from, to, value, times, is_forwarding, is_answered } = repeat;
         let [from, to] = [from, to].map(|node| &self.config.nodes[node]);
         // The number may mean something else.
         let example = format!("{from} sent {to} at least {times} messages that contain {value}");
         match (is_forwarding, is_answered) {
-            (true, false) => format!(
-                "{flood}. For example, {example}. Forward a value only when it is new to the node."
-            ),
-            (true, true) => format!(
-                "{flood}. For example, {example}. Forward a value only when it is new to the \
-                 node, and don't send it again once it is acknowledged."
-            ),
+            // Only a trial can tell whether copies or a timer make a node send.
+            (true, _) => format!("{flood}. For example, {example}."),
             (false, true) => format!(
                 "{flood}. For example, {example}, although {to} acknowledges them. Wait a second for \
                  the acknowledgement before you send a value again, and stop when it arrives."
@@ -167,33 +164,7 @@ impl Run {
     }
 
     /// The number of messages between nodes that faults kept from arriving.
-    fn messages_dropped(&self) -> u64 {
+    pub(super) fn messages_dropped(&self) -> u64 {
         self.journal.dropped.iter().flatten().sum()
-    }
-
-    /// Explains why nodes lack values that others have. `None` if they may be too slow, or stuck.
-    fn missing_text(&self, gaps: &Gaps) -> Option<String> {
-        let (_, value, node) = gaps.missing?;
-        let node = &self.config.nodes[node];
-        if gaps.is_after_kills {
-            return Some(format!(
-                "Killed nodes restart empty, and yours didn't get all values back: for example, \
-                 {node} lacks value {value}. When a node starts, let it ask its neighbors for the \
-                 values they have."
-            ));
-        }
-        match self.messages_dropped() {
-            0 if self.unanswered.iter().any(|&count| count > 0) => None,
-            0 => Some(format!(
-                "Your nodes send each other messages, but some values get lost on the way: for \
-                 example, {node} lacks value {value}. Let a node store values from other nodes, \
-                 too, and forward them to all neighbors except the sender."
-            )),
-            dropped => Some(format!(
-                "Faults kept {dropped} messages between nodes from arriving, and your nodes didn't \
-                 make up for all of them: for example, {node} lacks value {value}. Send a value \
-                 again until the neighbor acknowledges it."
-            )),
-        }
     }
 }

@@ -1,11 +1,13 @@
 //! The end of a run: it is judged, and its figures are computed.
 
+use std::time::Duration;
+
 use gossiper_core::Instant;
 
 use super::cause::Evidence;
 use super::gaps::Gaps;
 use super::journal::{Fate, Volume};
-use super::remarks::{DRIVEN, STRICTER};
+use super::remarks::{CIRCLING, DRIVEN, STRICTER};
 use super::results::{
     About, Dropped, Files, HostFigures, NodeFigures, PhasesMs, Plan, Results, TypeFigures,
     ValueLine,
@@ -24,6 +26,7 @@ const FORMAT: u32 = 1;
 impl Run {
     /// Ends the run and judges it. Completes `net.jsonl`.
     pub fn finish(mut self, about: About) -> (Results, Files) {
+        self.abandon_trial();
         self.move_messages();
         let start = self.phases.main.unwrap_or(self.now);
         for envelope in self.network.drain() {
@@ -66,8 +69,11 @@ impl Run {
             judgement.verdict = Verdict::Invalid;
         }
         // In a flood, nodes always contact each other.
-        let is_driven = self.probes.is_stopped() && !is_flooded;
+        let is_driven = self.probes.is_stopped() && !is_flooded && !self.circling.is_proven();
         judgement.reasons.extend(is_driven.then(|| DRIVEN.to_owned()));
+        if self.circling.is_proven() {
+            judgement.reasons.insert(0, CIRCLING.to_owned());
+        }
         self.tell_cut(&mut judgement);
         if let Some(error) = self.journal.finish() {
             judgement.reasons.push(format!("net.jsonl is not complete: {error}."));
@@ -77,13 +83,24 @@ impl Run {
         }
         let figures = self.figures(&judgement, &spreads, &gaps);
         let plan = self.plan(&about);
+        let lateness_ms = Quantiles::of_sorted(&about.lateness_ms);
+        let lag = lateness_ms.and_then(|late| Duration::try_from_secs_f64(late.p99 / 1000.0).ok());
+        let lag = lag.unwrap_or_default();
+        let challenge = about.challenge.map(|(challenge, deviations)| {
+            let mut outcome = challenge.outcome(&figures, deviations);
+            if figures.valid == Verdict::Valid
+                && outcome.deviations.is_empty()
+                && let Some(measured) = self.flow.measured(lag)
+            {
+                judgement.reasons.extend(challenge.advise(&mut outcome, &measured));
+            }
+            outcome
+        });
         let results = Results {
             format: FORMAT,
             reasons: judgement.reasons.clone(),
             incomplete,
-            challenge: about
-                .challenge
-                .map(|(challenge, deviations)| challenge.outcome(&figures, deviations)),
+            challenge,
             figures,
             plan,
             phases_ms: self.phases_ms(),
@@ -93,7 +110,7 @@ impl Run {
             host: HostFigures {
                 started: about.started,
                 boot_ms: self.phases.main.map(|start| ms(start.0)),
-                lateness_ms: Quantiles::of_sorted(&about.lateness_ms),
+                lateness_ms,
                 probes: self.probes.asked(),
             },
             is_crash: matches!(self.cut, Some(Cut::Crashed(_))),

@@ -60,6 +60,8 @@ pub(super) struct Message {
     /// The position of the body in the line.
     pub(super) body: Range<usize>,
     pub(super) kind: Kind,
+    /// Whether it has an `in_reply_to`.
+    pub(super) is_reply: bool,
     /// The value, if this is a client's `broadcast`.
     pub(super) broadcast: Option<u32>,
 }
@@ -112,50 +114,9 @@ pub(super) fn request_of(ask: Ask) -> (&'static str, String) {
     }
 }
 
-/// The integers in a line, except message numbers.
-///
-/// Nodes may encode messages in any way, so any integer may be a value.
-pub(super) fn integers(line: &[u8]) -> impl Iterator<Item = i64> {
-    let mut rest = 0;
-    std::iter::from_fn(move || {
-        while rest < line.len() {
-            let start = rest + line[rest..].iter().position(u8::is_ascii_digit)?;
-            let length = line[start..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-            let end = start + length;
-            rest = end;
-            let is_minus = start.checked_sub(1).is_some_and(|before| line[before] == b'-');
-            let first = start - usize::from(is_minus);
-            let is_part = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'.' || byte == b'_';
-            let before = first.checked_sub(1).map(|place| line[place]);
-            let after = line.get(end).copied();
-            if before.is_some_and(is_part) || after.is_some_and(is_part) {
-                continue;
-            }
-            let before = line[..first].trim_ascii_end();
-            let key = before.strip_suffix(b":").map(<[u8]>::trim_ascii_end);
-            if key.is_some_and(|key| {
-                key.ends_with(br#""msg_id""#) || key.ends_with(br#""in_reply_to""#)
-            }) {
-                continue;
-            }
-            let digits = str::from_utf8(&line[first..end]).ok().and_then(|text| text.parse().ok());
-            if let Some(integer) = digits {
-                return Some(integer);
-            }
-        }
-        None
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_integers_by_themselves_are_found_and_no_message_numbers() {
-        let line = br#"{"src":"n1","dest":"n22","body":{"msg_id": 9,"in_reply_to":8,"message":17,"a":[-3,4.5,"x6","7",1e5,99999999999999999999]}}"#;
-        assert_eq!(integers(line).collect::<Vec<_>>(), [17, -3, 7]);
-    }
 
     #[test]
     fn types_beyond_the_bound_are_counted_together() {

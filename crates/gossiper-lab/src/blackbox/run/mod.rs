@@ -14,17 +14,21 @@
 //! # What ends a run early
 //!
 //! A run ends early if a node ends by itself, doesn't answer `init` or `topology`, or floods the
-//! network, or if the host is interrupted. The results until then are kept.
+//! network, if values keep circling, or if the host is interrupted. The results until then are
+//! kept.
 
 mod cause;
+mod circling;
 mod clients;
 mod config;
 mod faults;
 mod finish;
+mod flow;
 mod gaps;
 mod id;
 mod journal;
 mod message;
+mod missing;
 mod operations;
 mod phases;
 mod probes;
@@ -45,8 +49,11 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
+use self::circling::Circling;
 use self::clients::{Asked, Clients};
 pub use self::config::RunConfig;
+use self::flow::Flow;
+pub(crate) use self::flow::{Measured, Path, Usage};
 use self::journal::Journal;
 use self::message::{Kinds, Message};
 pub use self::phases::Phase;
@@ -145,6 +152,10 @@ pub struct Run {
     unanswered: Vec<u32>,
     silences: Silences,
     repeats: Repeats,
+    flow: Flow,
+    circling: Circling,
+    /// The bytes of messages that were searched for values.
+    searched_bytes: usize,
     errors: ErrorReplies,
     /// The bytes that each node has printed since its last line break.
     unfinished: Vec<Vec<u8>>,
@@ -201,6 +212,9 @@ impl Run {
             unanswered: vec![0; nodes],
             silences: Silences::new(nodes),
             repeats: Repeats::default(),
+            flow: Flow::new(nodes),
+            circling: Circling::default(),
+            searched_bytes: 0,
             errors: ErrorReplies::default(),
             unfinished: vec![Vec::new(); nodes],
             under_way_bytes: 0,
@@ -290,6 +304,7 @@ impl Run {
             self.next_fault(),
             self.clients.next_deadline(),
             self.probes.next_due(),
+            self.circling.next_due(),
             self.next_phase(),
         ];
         next.into_iter().flatten().min().filter(|_| self.phase != Phase::Over)
@@ -383,6 +398,9 @@ impl Run {
         }
         if self.next_fault().is_some_and(|at| at <= self.now) {
             self.apply_faults();
+        }
+        if self.circling.next_due().is_some_and(|at| at <= self.now) {
+            self.on_trial_due();
         }
         self.move_messages();
         while let Some(request) = self.clients.expire(self.now) {

@@ -57,7 +57,7 @@ impl Run {
             Phase::Drain if !self.phases.is_healed => Some(self.now),
             // These are the last phases of their runs.
             Phase::Drain | Phase::Final => Some(self.silences.certain_at(self.now)),
-            Phase::Quiet if self.has_recovered => Some(self.now),
+            Phase::Quiet if self.has_recovered && !self.circling.is_trying() => Some(self.now),
             Phase::Quiet => {
                 self.phases.quiet.map(|start| start + self.config.quiet.unwrap_or(QUIET))
             }

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::message::integers;
+use crate::lines::integers;
 
 /// The time from a message to the probe, so that a node with several threads has handled the
 /// message. This doesn't affect any figure, because a value counts from the message's arrival.

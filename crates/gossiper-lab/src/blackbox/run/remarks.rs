@@ -18,6 +18,10 @@ const ERROR_CHARS_MAX: usize = 200;
 /// Follows the reasons that Maelstrom doesn't know.
 pub(super) const STRICTER: &str = "Maelstrom would accept this run.";
 
+/// Follows the reason that values circle.
+pub(super) const CIRCLING: &str =
+    "Maelstrom may accept such nodes, because it only checks that values arrive.";
+
 /// Explains why probes stopped. On a slow machine, the nodes' messages may have had other reasons.
 pub(super) const DRIVEN: &str = "The nodes seem to contact each other when they are asked to `read`. To keep its own questions \
      out of the figures, gossiper stopped asking them, so propagation is less exact.";

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use super::message::integers;
+use crate::lines::integers;
 
 /// Only the first messages are searched for values, up to this size in all.
 const BYTES_MAX: usize = 2 << 20;

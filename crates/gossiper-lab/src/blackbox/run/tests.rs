@@ -1,5 +1,6 @@
 //! Runs of nodes in memory, in virtual time: every figure counted by hand.
 
+mod advice;
 mod unique_ids;
 mod verdicts;
 

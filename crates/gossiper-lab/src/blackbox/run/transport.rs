@@ -5,6 +5,7 @@ use std::sync::Arc;
 use gossiper_core::Instant;
 
 use super::clients::Asked;
+use super::flow::Passage;
 use super::journal::{Fate, Name};
 use super::message::Message;
 use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
@@ -14,6 +15,8 @@ use crate::verdict::What;
 
 /// An unfinished line is kept up to this length, which is enough for most answers.
 const UNFINISHED_BYTES_MAX: usize = 4096;
+/// Only this many bytes of messages are searched for values, so that a long run stays fast.
+const SEARCHED_BYTES_MAX: usize = 64 << 20;
 
 impl Run {
     /// A node has printed a line. `line` has no line end.
@@ -36,7 +39,8 @@ impl Run {
         let kind = if parsed.kind.is_empty() { "(no type)" } else { &*parsed.kind };
         let (from, kind) = (Address::Node(node), self.kinds.of(kind));
         let body = parsed.body_start..parsed.body_start + parsed.body.len();
-        let message = Message { line: line.into(), body, kind, broadcast: None };
+        let is_reply = parsed.in_reply_to.is_some();
+        let message = Message { line: line.into(), body, kind, is_reply, broadcast: None };
         match to {
             Address::Client(client) if client == self.clients.prober() => {
                 self.on_answer(node, client, &parsed);
@@ -47,9 +51,12 @@ impl Run {
             }
             Address::Node(dest) => {
                 self.probes.on_contact(node, now);
-                let (is_answer, values) = (parsed.in_reply_to.is_some(), self.history.broadcasts());
-                self.repeats.on_sent(node, dest, line, is_answer, values);
-                self.send(from, to, message);
+                self.repeats.on_sent(node, dest, line, is_reply, self.history.broadcasts());
+                if self.circling.is_trying() {
+                    self.send_on_trial((node, dest), message);
+                } else {
+                    self.send(from, to, message);
+                }
             }
         }
     }
@@ -73,7 +80,10 @@ impl Run {
             };
             self.journal.on_fate(&envelope, fate, start, &self.kinds);
             let Address::Node(node) = envelope.to else { continue };
-            if matches!(envelope.from, Address::Node(_)) && !envelope.is_copy {
+            if let Address::Node(from) = envelope.from
+                && !envelope.is_copy
+            {
+                self.observe(from, node, &envelope, dropped.is_none().then_some(at));
                 let bytes = envelope.payload.line.len();
                 self.under_way_bytes = self.under_way_bytes.saturating_sub(bytes);
             }
@@ -86,11 +96,42 @@ impl Run {
         self.outcomes = outcomes;
     }
 
+    /// Collects evidence from a message between nodes.
+    fn observe(
+        &mut self,
+        from: usize,
+        to: usize,
+        envelope: &Envelope<Message>,
+        arrived: Option<Instant>,
+    ) {
+        let Envelope { sent, payload: message, .. } = envelope;
+        self.searched_bytes += message.body.len();
+        if self.searched_bytes > SEARCHED_BYTES_MAX && !self.circling.is_trying() {
+            return self.flow.on_left_out();
+        }
+        let values = &self.values_in(message);
+        let passage =
+            Passage { from, to, sent: *sent, arrived, is_reply: message.is_reply, values };
+        self.flow.on_passage(&passage);
+        self.circling.on_passage(&passage, message.kind);
+    }
+
+    /// The numbers in a message that clients have broadcast.
+    pub(super) fn values_in(&self, message: &Message) -> Vec<u32> {
+        let values = self.history.broadcasts();
+        if values == 0 {
+            return Vec::new();
+        }
+        let numbers = lines::carried(&message.line[message.body.clone()]).into_iter();
+        numbers.filter_map(|number| u32::try_from(number).ok()).filter(|&it| it < values).collect()
+    }
+
     fn hand_over(&mut self, node: usize, at: Instant, envelope: &Envelope<Message>) {
         let Envelope { id, from, payload: message, .. } = envelope;
         self.probes.on_given(node, at);
         if let Some(value) = message.broadcast {
             self.probes.on_broadcast(value, at);
+            self.flow.on_broadcast(value, node, at);
             self.propagation.broadcast(value, node as u32, self.since_start(at));
         }
         let line = self.line(*id, *from, node, message);
@@ -165,6 +206,6 @@ impl Run {
         let id = self.clients.ask(client, node, asked, self.now + timeout);
         let name = &self.config.nodes[node];
         let (line, body) = lines::request(&format!("c{client}"), name, kind, fields, id);
-        Message { line, body, kind: self.kinds.of(kind), broadcast: None }
+        Message { line, body, kind: self.kinds.of(kind), is_reply: false, broadcast: None }
     }
 }

@@ -97,13 +97,9 @@ fn nodes_that_pass_values_on_without_end_are_named_for_it() {
     cluster.play_until(Instant(u64::MAX));
     let (results, _) = cluster.run.finish(About { lateness_ms: vec![30.0], ..About::default() });
     assert!(results.host.lateness_ms.is_some());
-    let first = &results.reasons[0];
-    for part in
-        ["Your nodes flood the network: ", "messages that contain 0. ", "only when it is new to"]
-    {
-        assert!(first.contains(part), "{part}: {first}");
-    }
-    assert_eq!(results.reasons.len(), 1, "{:#?}", results.reasons);
+    expect_first(&results, &["Values keep circling", "only when it is new to"]);
+    assert!(results.reasons[1].starts_with("Maelstrom may accept"), "{:#?}", results.reasons);
+    assert_eq!(results.reasons.len(), 2, "{:#?}", results.reasons);
 }
 
 #[test]
@@ -200,7 +196,10 @@ fn a_value_that_any_live_node_lacks_at_the_end_makes_the_run_invalid() {
             true => Vec::new(),
             false => straight(memory, src, body),
         });
-    expect_stricter(&results, &["some values get lost on the way", "n0 lacks value "]);
+    expect_stricter(
+        &results,
+        &["some values get lost on the way", "n0 lacks value ", "although n1 sent it"],
+    );
     assert!(results.incomplete > 0);
 
     // A restarted node stays empty.
