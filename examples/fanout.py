@@ -1,0 +1,55 @@
+#!/usr/bin/env python3
+"""Task 1, fanout: push each new value to K random peers."""
+
+import json
+import random
+import sys
+from typing import Any
+
+Body = dict[str, Any]
+K = 2
+
+name = ""
+peers: list[str] = []
+values: list[Any] = []
+
+
+def send(dest: str, body: Body) -> None:
+    print(json.dumps({"src": name, "dest": dest, "body": body}), flush=True)
+
+
+def reply(request: Body, **fields: Any) -> None:
+    kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
+    if msg_id is not None:
+        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+
+
+def gossip(value: Any, source: str, hops: int) -> None:
+    candidates = [peer for peer in peers if peer != source]
+    for peer in random.sample(candidates, min(K, len(candidates))):
+        send(peer, {"type": "gossip", "message": value, "hops": hops})
+
+
+def learn(value: Any, source: str, hops: int) -> None:
+    # Without this test, a value would circle forever.
+    if value not in values:
+        values.append(value)
+        gossip(value, source, hops)
+
+
+for line in sys.stdin:
+    message = json.loads(line)
+    src, body = message["src"], message["body"]
+    if body["type"] == "init":
+        name = body["node_id"]
+        peers = [node for node in body["node_ids"] if node != name]
+        reply(message)
+    elif body["type"] == "topology":
+        reply(message)  # This task needs none, but `gossiper test` and `play` send one.
+    elif body["type"] == "read":
+        reply(message, messages=values)
+    elif body["type"] == "broadcast":
+        reply(message)
+        learn(body["message"], src, hops=0)
+    elif body["type"] == "gossip":
+        learn(body["message"], src, hops=body.get("hops", 0) + 1)

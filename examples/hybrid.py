@@ -1,0 +1,76 @@
+#!/usr/bin/env python3
+"""Task 4, hybrid: forward along a tree at once, and let gossip rounds repair what it misses."""
+
+import json
+import random
+import sys
+import threading
+import time
+from typing import Any
+
+Body = dict[str, Any]
+K = 2
+INTERVAL = 1.0  # seconds
+
+name = ""
+peers: list[str] = []
+neighbors: list[str] = []
+arrivals: dict[int, tuple[str, int]] = {}  # for each value: its path, and its hops
+lock = threading.Lock()
+
+
+def send(dest: str, body: Body) -> None:
+    print(json.dumps({"src": name, "dest": dest, "body": body}), flush=True)
+
+
+def reply(request: Body, **fields: Any) -> None:
+    kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
+    if msg_id is not None:
+        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+
+
+def learn(value: int, source: str, path: str, hops: int) -> None:
+    if value not in arrivals:
+        arrivals[value] = (path, hops)
+        for neighbor in neighbors:
+            if neighbor != source:
+                send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
+
+
+def timer() -> None:
+    while True:
+        time.sleep(INTERVAL)
+        with lock:
+            for peer in random.sample(peers, min(K, len(peers))):
+                send(peer, {"type": "gossip_sync", "messages": list(arrivals)})
+
+
+threading.Thread(target=timer, daemon=True).start()
+for line in sys.stdin:
+    message = json.loads(line)
+    src, body = message["src"], message["body"]
+    with lock:
+        if body["type"] == "init":
+            name = body["node_id"]
+            peers = [node for node in body["node_ids"] if node != name]
+            reply(message)
+        elif body["type"] == "topology":
+            neighbors = body["topology"].get(name, [])
+            reply(message)
+        elif body["type"] == "read":
+            reply(message, messages=list(arrivals))
+        elif body["type"] == "broadcast":
+            reply(message)
+            learn(body["message"], src, "tree", body.get("hops", 0) + 1 if src in peers else 0)
+        elif body["type"] == "gossip_sync":
+            reply(message, new_count=len(set(body["messages"]) - set(arrivals)))
+            for value in body["messages"]:
+                learn(value, src, "gossip", hops=1)
+        elif body["type"] == "delivery_info" and body["value"] in arrivals:
+            path, hops = arrivals[body["value"]]
+            reply(message, value=body["value"], delivered_via=path, hops=hops)
+        elif body["type"] == "delivery_info":
+            reply(message, type="error", code=20, text="this node doesn't know the value")
+        elif body["type"] == "hybrid_stats":
+            tree, total = sum(path == "tree" for path, _ in arrivals.values()), len(arrivals)
+            reply(message, tree_deliveries=tree, gossip_deliveries=total - tree, total=total)

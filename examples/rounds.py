@@ -1,0 +1,70 @@
+#!/usr/bin/env python3
+"""Task 2, rounds: in every interval, send all known values to K random peers."""
+
+import json
+import random
+import sys
+import threading
+import time
+from typing import Any
+
+Body = dict[str, Any]
+K = 2
+INTERVAL = float(sys.argv[1]) if len(sys.argv) > 1 else 1.0  # seconds
+
+name = ""
+peers: list[str] = []
+values: list[Any] = []
+lock = threading.Lock()
+
+
+def send(dest: str, body: Body) -> None:
+    print(json.dumps({"src": name, "dest": dest, "body": body}), flush=True)
+
+
+def reply(request: Body, **fields: Any) -> None:
+    kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
+    if msg_id is not None:
+        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+
+
+def merge(offered: list[Any]) -> int:
+    new = [value for value in offered if value not in values]
+    values.extend(new)
+    return len(new)
+
+
+def gossip_round() -> None:
+    if values:
+        for peer in random.sample(peers, min(K, len(peers))):
+            send(peer, {"type": "gossip_sync", "messages": values})
+
+
+def timer() -> None:
+    while True:
+        time.sleep(INTERVAL)
+        with lock:
+            gossip_round()
+
+
+threading.Thread(target=timer, daemon=True).start()
+for line in sys.stdin:
+    message = json.loads(line)
+    body = message["body"]
+    with lock:
+        if body["type"] == "init":
+            name = body["node_id"]
+            peers = [node for node in body["node_ids"] if node != name]
+            reply(message)
+        elif body["type"] == "topology":
+            reply(message)  # This task needs none, but `gossiper test` and `play` send one.
+        elif body["type"] == "read":
+            reply(message, messages=values)
+        elif body["type"] == "broadcast":
+            merge([body["message"]])
+            reply(message)
+        elif body["type"] == "gossip_sync":
+            reply(message, new_count=merge(body["messages"]))
+        elif body["type"] == "gossip_round":
+            reply(message, peers_contacted=min(K, len(peers)), messages_sent=len(values))
+            gossip_round()
