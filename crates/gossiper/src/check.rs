@@ -1,11 +1,11 @@
-//! `gossiper check`: plays cases to a node program.
+//! `gossiper check`: plays cases to a node program, and checks the rules of the tasks.
 
 use std::io;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::ValueEnum;
-use gossiper_lab::check::{self, CaseFile, Options, Program, Verdict};
+use gossiper_lab::check::{self, CaseFile, Options, Program, Scope, Task, Verdict};
 
 use crate::cli::CheckArgs;
 use crate::exit::{self, Failure, bad, crash};
@@ -20,7 +20,7 @@ const ANY_NODE: (&str, &str) = ("Every broadcast node", include_str!("../cases/a
 
 /// A task of the course on gossip protocols.
 #[derive(ValueEnum, Clone, Copy, Debug)]
-pub(crate) enum Task {
+pub(crate) enum TaskArg {
     /// Push new values to random peers
     Fanout,
     /// Gossip in periodic rounds
@@ -31,9 +31,14 @@ pub(crate) enum Task {
     Hybrid,
 }
 
-impl Task {
-    fn name(self) -> String {
-        self.to_possible_value().expect("no task is hidden").get_name().to_owned()
+impl From<TaskArg> for Task {
+    fn from(arg: TaskArg) -> Self {
+        match arg {
+            TaskArg::Fanout => Self::Fanout,
+            TaskArg::Rounds => Self::Rounds,
+            TaskArg::Failure => Self::Failure,
+            TaskArg::Hybrid => Self::Hybrid,
+        }
     }
 }
 
@@ -62,10 +67,16 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         filter: args.filter.clone(),
         quick: paths.is_empty(),
     };
-    // Without a task, the program may be anywhere in the course.
-    let is_course = paths.is_empty() && args.task.is_none() && !program.takes_flags && !args.bytes;
-    let play = if is_course { check::run_course } else { check::run_files };
-    let summary = play(&files, &program, &options, &mut io::stdout().lock()).map_err(crash)?;
+    let out = &mut io::stdout().lock();
+    let summary = if paths.is_empty() {
+        let mut scope = Scope::default();
+        scope.task = args.task.map(Task::from);
+        scope.samples_only = args.samples || wants_published(args, &program) && args.task.is_none();
+        check::run_tasks(&files, &program, &options, scope, out)
+    } else {
+        check::run_files(&files, &program, &options, out)
+    };
+    let summary = summary.map_err(crash)?;
     Ok(match summary.verdict() {
         Verdict::Pass => 0,
         Verdict::Fail => exit::FAILED,
@@ -73,28 +84,27 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
     })
 }
 
-/// The cases for a program. The published ones only suit gossiper itself, or a comparison byte for
-/// byte.
+/// The published cases only suit gossiper itself, or a comparison byte for byte.
+fn wants_published(args: &CheckArgs, program: &Program) -> bool {
+    program.takes_flags || args.bytes
+}
+
+/// The cases for a program.
 fn built_in(args: &CheckArgs, program: &Program) -> Result<Vec<CaseFile>, check::LoadError> {
-    let sources = match (program.takes_flags || args.bytes, args.task) {
-        (true, _) => &[PUBLISHED][..],
-        (false, Some(_)) => &[COURSE],
-        (false, None) => &[ANY_NODE, COURSE],
-    };
+    let sources =
+        if wants_published(args, program) { &[PUBLISHED][..] } else { &[ANY_NODE, COURSE] };
     let load = |&(title, text): &(&str, &str)| {
         let mut file = CaseFile::parse(Path::new(title), text)?;
         for case in &mut file.cases {
             // The published cases have the course's numbers.
-            case.task = match case.task.as_str() {
-                "3-2-1" => Task::Fanout.name(),
-                "3-2-3" => Task::Rounds.name(),
-                "3-3-2" => Task::Failure.name(),
-                "3-3-3" => Task::Hybrid.name(),
+            let task = match case.task.as_str() {
+                "3-2-1" => Task::Fanout,
+                "3-2-3" => Task::Rounds,
+                "3-3-2" => Task::Failure,
+                "3-3-3" => Task::Hybrid,
                 _ => continue,
             };
-        }
-        if let Some(task) = args.task {
-            file.cases.retain(|case| case.task == task.name());
+            case.task = task.name().to_owned();
         }
         Ok(file)
     };

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossiper_maelstrom::Strategy;
 use log::LevelFilter;
 
-use crate::check::Task;
+use crate::check::TaskArg;
 use crate::exit;
 use crate::play::PlayArgs;
 use crate::program;
@@ -168,21 +168,24 @@ pub(crate) struct NodeArgs {
     pub(crate) without: Vec<String>,
 }
 
-/// Play written dialogues to a node and compare its answers
+/// Check a node against the course's four tasks, or your own cases
 ///
-///   gossiper check                            checks gossiper's own node
-///   gossiper check ./node.py                  checks yours
-///   gossiper check ./node.py --task rounds    plays the cases of one task
+///   gossiper check                            plays the samples to gossiper's node
+///   gossiper check ./node.py                  checks the tasks that yours has started
+///   gossiper check ./node.py --task rounds    checks one task
 ///   gossiper check my-cases.json ./node.py    plays your own cases
 ///
-/// Each case runs on a fresh process. If one fails, you see the difference, the
-/// dialogue, and the last lines of stderr. The rules for answers are those of
-/// `gossiper test`; your own cases need "strict": true for that.
+/// First come written dialogues, the samples. Each runs on a fresh process. If one
+/// fails, you see the difference, the dialogue, and the last lines of stderr.
 ///
-/// A task of the course is skipped if your node doesn't know its requests yet, and
-/// goes on working. With --task, it fails.
+/// If the samples of a task pass, a few copies of your program run, and the check
+/// watches what they send. A failure names the rule, and shows the messages that
+/// break it.
 ///
-/// cases/README.md describes how to write cases.
+/// A task is skipped if your node doesn't know its requests yet. With --task, the
+/// exit code is then 2.
+///
+/// docs/learn/check.md has the rules, and cases/README.md the format of cases.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, after_long_help = exit::CODES)]
 pub(crate) struct CheckArgs {
@@ -193,15 +196,21 @@ pub(crate) struct CheckArgs {
     #[arg(value_name = "PROGRAM|CASES.json", value_parser = program::word)]
     pub(crate) program: Vec<String>,
 
-    /// Play only the cases of one of the course's tasks
+    /// Check only one of the course's tasks
     #[arg(long, value_enum, value_name = "TASK")]
-    pub(crate) task: Option<Task>,
+    pub(crate) task: Option<TaskArg>,
+
+    /// Play the samples alone, without watching what copies of the program send each other
+    #[arg(long)]
+    pub(crate) samples: bool,
 
     /// Play only cases whose task or name contains this
     #[arg(long, value_name = "TEXT")]
     pub(crate) filter: Option<String>,
 
     /// How long a case may take, such as 5, 5s, or 2m, unless it has a limit of its own
+    ///
+    /// The check also waits this long for a node's next timed round.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     pub(crate) time_limit: Duration,
 

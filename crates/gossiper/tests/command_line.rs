@@ -63,6 +63,7 @@ fn bad_arguments_are_explained_and_end_with_254() {
         (&["check", "--time-limit", "0"], "a time from 1ms to 24h, such as 20, 20s, or 2m"),
         (&["check", "--task", "luck"], "possible values: fanout, rounds, failure, hybrid"),
         (&["check", &cases("seed.json"), "--task", "fanout"], "for files use --filter"),
+        (&["test", "--challenge", "1"], "use -w echo instead"),
         (&["launch"], "unrecognized subcommand"),
     ] {
         let output = gossiper(args);
@@ -135,7 +136,7 @@ fn check_alone_plays_the_published_cases() {
     assert_eq!(all.status.code(), Some(0), "{}", text(&all.stdout));
     assert!(text(&all.stdout).contains("8 passed, 0 failed"), "{}", text(&all.stdout));
     let one = text(&gossiper(&["check", "--task", "rounds"]).stdout);
-    assert!(one.contains("  pass  rounds: ") && one.contains("2 passed, 0 failed"), "{one}");
+    assert!(one.contains("  pass  rounds: ") && one.contains("7 passed, 0 failed"), "{one}");
 }
 
 #[test]
@@ -148,10 +149,11 @@ fn the_example_passes_the_cases_for_every_node() {
 #[test]
 fn check_plays_the_basics_and_the_tasks_to_a_program_named_alone() {
     let node = format!("'{}' node", env!("CARGO_BIN_EXE_gossiper"));
-    let all = text(&gossiper(&["check", env!("CARGO_BIN_EXE_gossiper"), "node"]).stdout);
+    let all =
+        text(&gossiper(&["check", "--samples", env!("CARGO_BIN_EXE_gossiper"), "node"]).stdout);
     assert!(all.contains("14 passed, 0 failed"), "{all}");
-    let one = text(&gossiper(&["check", &node, "--task", "hybrid"]).stdout);
-    assert!(one.contains("2 passed, 0 failed"), "{one}");
+    let one = text(&gossiper(&["check", &node, "--task", "hybrid", "--samples"]).stdout);
+    assert!(one.contains("2 passed, 0 failed") && one.contains("samples alone"), "{one}");
     let file = text(&gossiper(&["check", &cases("seed.json"), &node]).stdout);
     assert!(file.contains("8 passed, 0 failed"), "{file}");
 }

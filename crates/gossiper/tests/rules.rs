@@ -6,8 +6,18 @@
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
+
+/// The real interpreter. Some systems have a slow script in front of it.
+fn python() -> &'static str {
+    static PATH: LazyLock<String> = LazyLock::new(|| {
+        let print = ["-c", "import sys; print(sys.executable, end='')"];
+        String::from_utf8(Command::new("python3").args(print).output().unwrap().stdout).unwrap()
+    });
+    &PATH
+}
 
 /// A variant of the example in a folder of its own.
 struct Node(PathBuf);
@@ -33,7 +43,7 @@ impl Node {
     /// Runs a command with this node. Returns the exit code and everything that was printed.
     fn run(&self, command: &str, args: &[&str], script: &str) -> (Option<i32>, String) {
         let mut child = Command::new(env!("CARGO_BIN_EXE_gossiper"))
-            .args([command, "python3 node.py"])
+            .args([command, &format!("'{}' -S node.py", python())])
             .args(args)
             .current_dir(&self.0)
             .stdin(Stdio::piped())
@@ -137,33 +147,49 @@ fn play_says_what_another_program_did() {
 }
 
 #[test]
-fn a_task_that_is_not_started_is_skipped_unless_it_is_named() {
+fn a_task_that_is_not_started_is_skipped() {
     let unknown = r#"print(f"unknown type: {kind}", file=sys.stderr)
         continue"#;
     let ignores = Node::new(&[]);
     let refuses = Node::new(&[(unknown, r#"reply.update(type="error", code=10, text="what?")"#)]);
     let confirms = Node::new(&[(unknown, "pass")]);
+    let crashes = Node::new(&[(unknown, "raise KeyError(kind)")]);
     let (code, text) = ignores.check(&[]);
     assert_eq!(code, Some(0), "{text}");
     for says in [
         "rounds: not started; the node doesn't know `gossip_round` and `gossip_sync`\n",
         "failure: not started; the node doesn't know `failure_stats`\n",
         "hybrid: not started; the node doesn't know `delivery_info` and `hybrid_stats`\n",
-        "9 passed, 0 failed, 5 skipped",
+        "fanout: not started; the node doesn't choose peers",
+        "8 passed, 0 failed, 7 skipped",
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }
-    for node in [refuses, confirms] {
+    for node in [refuses, confirms, crashes] {
         // This selects the tasks "fanout" and "failure".
         let (code, text) = node.check(&["--filter", "fa"]);
         assert_eq!(code, Some(0), "{text}");
-        assert!(text.contains("3 passed, 0 failed, 1 skipped"), "{text}");
+        assert!(text.contains("2 passed, 0 failed, 3 skipped"), "{text}");
     }
     // The node has started none of the tasks that are asked for.
-    for args in [["--task", "rounds"], ["--filter", "rounds"]] {
+    for args in [["--task", "failure"], ["--filter", "rounds"]] {
         let (code, text) = ignores.check(&args);
-        assert_eq!(code, Some(1), "{text}");
-        assert!(text.contains("0 passed, 2 failed"), "{text}");
+        assert_eq!(code, Some(2), "{text}");
+        assert!(text.contains("0 passed, 0 failed, 2 skipped"), "{text}");
+    }
+}
+
+#[test]
+fn a_node_without_a_topology_handler_fails_nothing() {
+    let node = Node::new(&[(r#"kind == "topology""#, "False")]);
+    let (code, text) = node.check(&[]);
+    assert_eq!(code, Some(0), "{text}");
+    for says in [
+        "A topology is acknowledged: the node doesn't know `topology`\n",
+        "failure: not started; the node doesn't know `topology` and `failure_stats`\n",
+        "7 passed, 0 failed, 8 skipped",
+    ] {
+        assert!(text.contains(says), "{says}: {text}");
     }
 }
 
@@ -177,16 +203,16 @@ fn a_task_that_is_started_can_fail() {
     for (task, kind, code, says) in [
         (
             "rounds",
-            "gossip_sync",
-            "send(sender, dict(reply, new_count=2))",
-            "doesn't answer `gossip_round`",
+            "gossip_round",
+            "send(sender, dict(reply, messages_sent=0))",
+            "doesn't answer `gossip_sync`",
         ),
-        ("rounds", "gossip_sync", "send(sender, reply)", "answer to `gossip_sync` is wrong"),
+        ("rounds", "gossip_round", "send(sender, reply)", "answer to `gossip_round` is wrong"),
         ("failure", "failure_stats", "sys.exit(1)", "ends instead of answering `failure_stats`"),
         (
             "failure",
             "failure_stats",
-            "reply.update(type=\"error\", code=13, text=\"KeyError\")",
+            "send(sender, dict(reply, type=\"error\", code=13, text=\"KeyError\"))",
             "`failure_stats`",
         ),
         ("hybrid", "hybrid_stats", "sys.stdin.read()", "doesn't answer `hybrid_stats`"),

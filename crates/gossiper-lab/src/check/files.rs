@@ -2,16 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use super::case::{Case, CaseFile, Outgoing, Step};
-use super::json::Json;
-use super::pattern::Pattern;
+use super::case::{Case, CaseFile};
 use super::report::{Outcome, Summary};
 use super::{Options, Program, run};
 use crate::process::HostError;
-use crate::text;
 
 /// Plays all cases of all files, and writes the outcomes and a summary to `out`.
 pub fn run_files(
@@ -20,147 +17,131 @@ pub fn run_files(
     options: &Options,
     out: &mut dyn Write,
 ) -> Result<Summary, HostError> {
-    play(files, program, options, false, out)
-}
-
-/// Like [`run_files`], for a program that grows task by task.
-///
-/// A task counts as not started, and its cases as skipped, if the node ignores or refuses the
-/// requests that only this task has, and goes on working. If the node has started none of the tasks
-/// that were played, the cases fail.
-pub fn run_course(
-    files: &[CaseFile],
-    program: &Program,
-    options: &Options,
-    out: &mut dyn Write,
-) -> Result<Summary, HostError> {
-    play(files, program, options, true, out)
-}
-
-fn play(
-    files: &[CaseFile],
-    program: &Program,
-    options: &Options,
-    is_course: bool,
-    out: &mut dyn Write,
-) -> Result<Summary, HostError> {
-    let filter = options.filter.as_ref().map(|text| text.to_lowercase());
-    let is_chosen = |case: &&Case| match &filter {
-        Some(text) => [&case.name, &case.task].iter().any(|s| s.to_lowercase().contains(text)),
-        None => true,
-    };
-    let started = Instant::now();
-    let mut log = Log { out, summary: Summary::default(), causes: BTreeSet::new() };
-    let mut answers_init = true;
-    let mut started_tasks = BTreeSet::new();
-    let mut unknown = Vec::new();
+    let mut log = Log::new(out);
     for file in files {
-        let chosen: Vec<&Case> = file.cases.iter().filter(is_chosen).collect();
-        log.summary.left_out += file.cases.len() - chosen.len();
-        if chosen.is_empty() {
-            continue;
-        }
-        if !answers_init {
-            log.summary.skipped += chosen.len();
-            continue;
-        }
-        for (index, case) in chosen.iter().enumerate() {
-            let own = if is_course { own_requests(files, &case.task) } else { BTreeSet::new() };
-            let outcome = run::play(case, program, options, &own)?;
-            if index == 0 {
-                writeln!(log.out, "{}", file.path.display()).map_err(cannot_write)?;
-            }
-            let sends_own = || own.is_empty() || sent_types(case).any(|kind| own.contains(kind));
-            let knows_own = match &outcome {
-                Outcome::Pass { .. } => sends_own().then_some(true),
-                Outcome::Fail(failure) => failure.knows_own,
-                Outcome::Skip(_) => None,
-            };
-            if knows_own == Some(false) {
-                unknown.push((&file.path, *case, outcome));
+        for case in log.choose(&file.cases, options) {
+            if log.needs_init() {
+                log.skip(1);
                 continue;
             }
-            if knows_own == Some(true) {
-                started_tasks.insert(&case.task);
-            }
-            log.add(&file.path, case, &outcome).map_err(cannot_write)?;
-            if options.quick && outcome.is_failure_of("init") {
-                answers_init = false;
-                log.summary.skipped += chosen.len() - index - 1;
-                break;
-            }
+            let outcome = run::run(case, program, options)?;
+            log.on_played(&outcome, options);
+            log.add(&file.path, &case.task, &case.name, &outcome)?;
         }
     }
-    let mut open: Vec<(&str, Vec<String>)> = Vec::new();
-    for (path, case, outcome) in unknown {
-        if started_tasks.is_empty() || started_tasks.contains(&case.task) {
-            log.add(path, case, &outcome).map_err(cannot_write)?;
-        } else {
-            log.summary.skipped += 1;
-            match open.last_mut().filter(|(task, _)| *task == case.task) {
-                Some((_, requests)) => requests.extend(outcome.request()),
-                None => open.push((&case.task, outcome.request().into_iter().collect())),
-            }
-        }
-    }
-    log.summary.took = started.elapsed();
-    log.finish(&open, answers_init).map_err(cannot_write)?;
-    Ok(log.summary)
+    log.finish()
+}
+
+/// Whether the filter selects one of these labels.
+pub(super) fn is_chosen(labels: &[&String], options: &Options) -> bool {
+    options.filter.as_ref().is_none_or(|filter| {
+        labels.iter().any(|label| label.to_lowercase().contains(&filter.to_lowercase()))
+    })
 }
 
 /// The output of a run.
-struct Log<'a> {
+pub(super) struct Log<'a> {
     out: &'a mut dyn Write,
     summary: Summary,
+    started: Instant,
+    /// The file that the last outcome belongs to.
+    heading: Option<PathBuf>,
     /// The causes that were described.
     causes: BTreeSet<[String; 3]>,
+    /// Whether the node has failed at `init`, so that no further case is played.
+    needs_init: bool,
+    /// A sentence for the end.
+    note: Option<&'static str>,
 }
 
-impl Log<'_> {
-    fn add(&mut self, path: &Path, case: &Case, outcome: &Outcome) -> io::Result<()> {
-        self.summary.add(path, case, outcome);
+impl<'a> Log<'a> {
+    pub(super) fn new(out: &'a mut dyn Write) -> Self {
+        Self {
+            out,
+            summary: Summary::default(),
+            started: Instant::now(),
+            heading: None,
+            causes: BTreeSet::new(),
+            needs_init: false,
+            note: None,
+        }
+    }
+
+    /// Returns the cases that the filter selects, and counts the others.
+    pub(super) fn choose<'c>(&mut self, cases: &'c [Case], options: &Options) -> Vec<&'c Case> {
+        let chosen: Vec<&Case> =
+            cases.iter().filter(|case| is_chosen(&[&case.name, &case.task], options)).collect();
+        self.summary.left_out += cases.len() - chosen.len();
+        chosen
+    }
+
+    pub(super) fn on_played(&mut self, outcome: &Outcome, options: &Options) {
+        self.needs_init |= options.quick && outcome.is_failure_of("init");
+    }
+
+    pub(super) fn needs_init(&self) -> bool {
+        self.needs_init
+    }
+
+    /// Counts cases that aren't played.
+    pub(super) fn skip(&mut self, cases: usize) {
+        self.summary.skipped += cases;
+    }
+
+    pub(super) fn note(&mut self, note: &'static str) {
+        self.note = Some(note);
+    }
+
+    /// Counts and writes the outcome of a case or a rule.
+    pub(super) fn add(
+        &mut self,
+        path: &Path,
+        task: &str,
+        name: &str,
+        outcome: &Outcome,
+    ) -> Result<(), HostError> {
+        self.summary.add(path, name, outcome);
         let is_known = outcome.cause().is_some_and(|cause| !self.causes.insert(cause));
-        outcome.write(case, is_known, self.out)?;
-        self.out.flush()
+        self.write(path, |out| outcome.write(task, name, is_known, out))
     }
 
-    /// `open` has the tasks that aren't started, each with the requests that the node doesn't know.
-    fn finish(&mut self, open: &[(&str, Vec<String>)], answers_init: bool) -> io::Result<()> {
-        for (task, requests) in open {
-            let requests: Vec<String> = requests.iter().map(|kind| format!("`{kind}`")).collect();
-            let requests: Vec<&str> = requests.iter().map(String::as_str).collect();
-            let requests = text::names(&requests);
-            writeln!(self.out, "  skip  {task}: not started; the node doesn't know {requests}")?;
-        }
-        if !answers_init && self.summary.skipped > 0 {
-            writeln!(
-                self.out,
-                "\nThe other cases were skipped, because all of them start with `init`."
-            )?;
-        }
-        write!(self.out, "\n{}", self.summary)?;
-        self.out.flush()
+    /// Skips a task with this many cases in one line.
+    pub(super) fn skip_task(
+        &mut self,
+        path: &Path,
+        task: &str,
+        reason: &str,
+        cases: usize,
+    ) -> Result<(), HostError> {
+        self.skip(cases);
+        self.write(path, |out| writeln!(out, "  skip  {task}: {reason}"))
     }
-}
 
-/// The types of the requests that only this task has.
-fn own_requests(files: &[CaseFile], task: &str) -> BTreeSet<String> {
-    let cases = || files.iter().flat_map(|file| &file.cases);
-    let others: BTreeSet<&str> =
-        cases().filter(|case| case.task != task).flat_map(sent_types).collect();
-    let own = cases().filter(|case| case.task == task).flat_map(sent_types);
-    own.filter(|kind| !others.contains(kind)).map(str::to_owned).collect()
-}
+    fn write(
+        &mut self,
+        path: &Path,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<(), HostError> {
+        if self.heading.replace(path.to_owned()).is_none_or(|last| last != path) {
+            writeln!(self.out, "{}", path.display()).map_err(cannot_write)?;
+        }
+        write(self.out).and_then(|()| self.out.flush()).map_err(cannot_write)
+    }
 
-/// The types of the messages that a case sends as objects.
-fn sent_types(case: &Case) -> impl Iterator<Item = &str> {
-    case.steps.iter().filter_map(|step| match step {
-        Step::Send(Outgoing::Template(message)) => match message.field("body")?.field("type")? {
-            Pattern::Scalar(Json::Text(kind)) => Some(kind.plain.as_str()),
-            _ => None,
-        },
-        _ => None,
-    })
+    /// Writes the summary.
+    pub(super) fn finish(mut self) -> Result<Summary, HostError> {
+        self.summary.took = self.started.elapsed();
+        if self.needs_init && self.summary.skipped > 0 {
+            self.note("The other cases were skipped, because all of them start with `init`.");
+        }
+        if let Some(note) = self.note {
+            writeln!(self.out, "\n{note}").map_err(cannot_write)?;
+        }
+        write!(self.out, "\n{}", self.summary)
+            .and_then(|()| self.out.flush())
+            .map_err(cannot_write)?;
+        Ok(self.summary)
+    }
 }
 
 fn cannot_write(error: io::Error) -> HostError {

@@ -4,7 +4,7 @@
 //! which may be any node in any language, and returns an [`Outcome`]. [`run_files`] plays whole
 //! files, prints the outcomes, and returns a [`Summary`]. It compares lines by JSON value, or byte
 //! for byte with [`Options::bytes`]. [`run_course`] does the same for a program that grows task by
-//! task.
+//! task. [`run_tasks`] then also runs copies of the program, and checks the rules of each [`Task`].
 //!
 //! `cases/README.md` describes the format of cases.
 //!
@@ -13,6 +13,7 @@
 
 mod case;
 mod compare;
+mod course;
 mod difference;
 mod files;
 mod json;
@@ -22,15 +23,18 @@ mod report;
 mod request;
 mod run;
 mod strict;
+mod tasks;
 mod twin;
 mod unknown;
 
 use std::time::Duration;
 
 pub use case::{Case, CaseFile, LoadError};
-pub use files::{run_course, run_files};
+pub use course::{Scope, run_course, run_tasks};
+pub use files::run_files;
 pub use report::{Failure, Outcome, Summary, Verdict};
 pub use run::run;
+pub use tasks::Task;
 
 /// The node program.
 #[derive(Clone, Debug)]

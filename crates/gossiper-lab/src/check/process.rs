@@ -95,6 +95,8 @@ struct Stderr {
 #[derive(Debug, Default)]
 struct StderrState {
     lines: VecDeque<String>,
+    /// The number of all lines, with those that are no longer kept.
+    count: u64,
     is_closed: bool,
 }
 
@@ -248,6 +250,11 @@ impl Process {
         }
     }
 
+    /// How many lines it has written to stderr.
+    pub(super) fn stderr_lines(&self) -> u64 {
+        self.stderr.lock().count
+    }
+
     /// The last `count` lines of stderr.
     pub(super) fn stderr_tail(&mut self, count: usize) -> Vec<String> {
         let deadline = Instant::now() + PIPES_GRACE;
@@ -337,6 +344,7 @@ impl Stderr {
             line.truncate(STDERR_LINE_BYTES_MAX);
             let text = String::from_utf8_lossy(&line).trim_end().to_owned();
             let mut state = self.lock();
+            state.count += 1;
             if state.lines.len() == STDERR_LINES_MAX {
                 state.lines.pop_front();
             }

@@ -5,8 +5,6 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use super::case::Case;
-
 /// Only this many last lines of a dialogue are shown.
 const TRANSCRIPT_LINES_SHOWN: usize = 20;
 
@@ -48,10 +46,9 @@ pub(super) struct Complaint {
 pub struct Failure {
     pub(super) name: String,
     pub(super) complaint: Option<Complaint>,
-    /// Whether the node knows the requests that only the case's task has. `None` if it wasn't sent
-    /// any, or it wasn't asked.
-    pub(super) knows_own: Option<bool>,
-    /// The number of the step, and of all steps.
+    /// Whether the complaint is about an optional request that the node doesn't know at all.
+    pub(super) is_unknown: bool,
+    /// The number of the step, and of all steps; or how a rule was broken.
     pub(super) step: String,
     pub(super) problem: Vec<String>,
     pub(super) transcript: Vec<String>,
@@ -97,6 +94,11 @@ impl Outcome {
         failure.complaint.as_ref().map(|complaint| complaint.request.clone())
     }
 
+    /// The type of the optional request that the node doesn't know, if the case failed for that.
+    pub(super) fn unknown_request(&self) -> Option<String> {
+        self.request().filter(|_| matches!(self, Outcome::Fail(failure) if failure.is_unknown))
+    }
+
     /// Whether the case failed at the answer to a request of this type.
     pub(super) fn is_failure_of(&self, request: &str) -> bool {
         self.request().is_some_and(|failed| failed == request)
@@ -112,9 +114,15 @@ impl Outcome {
     }
 
     /// Writes the outcome. A failure is described below it, briefly if its cause `is_known`.
-    pub(super) fn write(&self, case: &Case, is_known: bool, out: &mut dyn Write) -> io::Result<()> {
-        let separator = if case.task.is_empty() { "" } else { ": " };
-        let title = format!("{}{separator}{}", case.task, case.name);
+    pub(super) fn write(
+        &self,
+        task: &str,
+        name: &str,
+        is_known: bool,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        let separator = if task.is_empty() { "" } else { ": " };
+        let title = format!("{task}{separator}{name}");
         match self {
             Outcome::Pass { took } => writeln!(out, "  pass  {title} ({} ms)", took.as_millis()),
             Outcome::Skip(reason) => writeln!(out, "  skip  {title}: {reason}"),
@@ -143,6 +151,26 @@ impl fmt::Display for Outcome {
 }
 
 impl Failure {
+    /// A broken rule of a task, with the messages that show it.
+    pub(super) fn of_rule(
+        rule: &str,
+        text: String,
+        messages: Vec<String>,
+        stderr: Vec<String>,
+    ) -> Self {
+        Self {
+            name: rule.to_owned(),
+            complaint: None,
+            is_unknown: false,
+            step: text,
+            problem: messages,
+            transcript: Vec::new(),
+            unread: Vec::new(),
+            stderr,
+            ended: None,
+        }
+    }
+
     /// The description of a failure.
     fn lines(&self) -> Vec<String> {
         let complaint = self.complaint.as_ref().map(|complaint| &complaint.text);
@@ -182,7 +210,7 @@ impl Summary {
         }
     }
 
-    pub(super) fn add(&mut self, path: &Path, case: &Case, outcome: &Outcome) {
+    pub(super) fn add(&mut self, path: &Path, name: &str, outcome: &Outcome) {
         match outcome {
             Outcome::Pass { .. } => self.passed += 1,
             Outcome::Skip(_) => self.skipped += 1,
@@ -191,7 +219,7 @@ impl Summary {
                 let why =
                     failure.complaint.as_ref().map(|complaint| format!(" ({})", complaint.text));
                 let why = why.unwrap_or_default();
-                self.failures.push(format!("{}: {}{why}", path.display(), case.name));
+                self.failures.push(format!("{}: {name}{why}", path.display()));
             }
         }
     }

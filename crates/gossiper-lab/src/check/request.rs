@@ -4,6 +4,9 @@ use super::case::Expected;
 use super::json::Json;
 use super::pattern::Pattern;
 
+/// A type or a name from the node is quoted up to this many characters.
+const NAME_CHARS_MAX: usize = 60;
+
 /// A request that expects a reply.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -52,6 +55,25 @@ impl Request {
             Json::Text(text) => Some(text.plain.as_str()),
             _ => None,
         };
+        let end = |key| match line.as_ref()?.field(key)? {
+            Json::Text(name) => Some(name.plain.as_str()),
+            _ => None,
+        };
+        let is_reply =
+            line.as_ref().and_then(|it| it.field("body")?.field("in_reply_to")).is_some();
+        if let Some(dest) = end("dest").filter(|&dest| dest != self.src && !is_reply) {
+            let kind = crate::text::cut(text("type").unwrap_or("message"), NAME_CHARS_MAX);
+            return match end("src") == Some(dest) {
+                true => format!(
+                    "the node sends a `{kind}` to itself; leave its own name out of its peers"
+                ),
+                false => format!(
+                    "the node sends a `{kind}` to {} where its answer to `{}` is expected",
+                    crate::text::cut(dest, NAME_CHARS_MAX),
+                    self.kind
+                ),
+            };
+        }
         match (text("type"), text("text")) {
             (Some("error"), Some(why)) => {
                 format!("the node answers `{}` with an error: {why}", self.kind)

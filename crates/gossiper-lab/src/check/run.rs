@@ -28,12 +28,13 @@ pub fn run(case: &Case, program: &Program, options: &Options) -> Result<Outcome,
     play(case, program, options, &BTreeSet::new())
 }
 
-/// Plays a case. If it fails, this also finds out whether the node knows the requests `own`.
+/// Plays a case. If it fails at one of the `optional` requests, this also finds out whether the node
+/// knows that.
 pub(super) fn play(
     case: &Case,
     program: &Program,
     options: &Options,
-    own: &BTreeSet<String>,
+    optional: &BTreeSet<String>,
 ) -> Result<Outcome, HostError> {
     if !case.args.is_empty() && !program.takes_flags {
         return Ok(Outcome::Skip(format!(
@@ -60,13 +61,10 @@ pub(super) fn play(
         transcript: Vec::new(),
     };
     for (index, step) in case.steps.iter().enumerate() {
-        if let Err(mut problem) = session.play(step) {
+        if let Err(problem) = session.play(step) {
             let place = format!("step {} of {}, {}", index + 1, case.steps.len(), step.describe());
-            let knows_own = session.knows(own);
-            if knows_own == Some(true) && session.process.ended().is_some() {
-                problem.push("let it ignore or refuse requests that it doesn't know".into());
-            }
-            let failure = Failure { knows_own, ..session.fail(place, problem) };
+            let is_unknown = session.has_failed_at_unknown(optional);
+            let failure = Failure { is_unknown, ..session.fail(place, problem) };
             return Ok(Outcome::Fail(Box::new(failure)));
         }
     }
@@ -256,19 +254,14 @@ impl Session<'_> {
         Err(report)
     }
 
-    /// After a failure, whether the node knows the requests `own`. `None` if it wasn't sent any.
-    fn knows(&mut self, own: &BTreeSet<String>) -> Option<bool> {
-        let mut sent = self.sent.iter().filter_map(|line| Request::parse(line));
-        if !sent.any(|request| own.contains(&request.kind)) {
-            return None;
-        }
-        let complaint =
-            self.complaint.as_ref().filter(|complaint| own.contains(&complaint.request));
-        let Some(complaint) = complaint else { return Some(true) };
+    /// Whether the case has failed at one of the `optional` requests, which the node doesn't know.
+    fn has_failed_at_unknown(&mut self, optional: &BTreeSet<String>) -> bool {
+        let complaint = self.complaint.as_ref().filter(|it| optional.contains(&it.request));
+        let Some(complaint) = complaint else { return false };
         let start = || Process::start(&self.program.command, &self.case.args);
         let (process, sent) = (&mut self.process, &mut self.sent);
         let mut inquiry = Inquiry { process, sent, start, limit: self.limit };
-        Some(!inquiry.is_unknown(complaint.answer.as_ref()))
+        inquiry.is_unknown(complaint.answer.as_ref())
     }
 
     fn expect_any_order(&mut self, expected: &[Expected]) -> Result<(), Problem> {
@@ -395,7 +388,7 @@ impl Session<'_> {
         Failure {
             name: self.case.name.clone(),
             complaint: self.complaint,
-            knows_own: None,
+            is_unknown: false,
             step,
             problem,
             transcript: self.transcript,

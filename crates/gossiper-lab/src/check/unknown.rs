@@ -27,8 +27,8 @@ pub(super) struct Inquiry<'a, S> {
 }
 
 impl<S: Fn() -> io::Result<Process>> Inquiry<'_, S> {
-    /// Whether the node ignored the request, or answered it like one that doesn't exist, and goes on
-    /// working.
+    /// Whether the node treated the request like one that doesn't exist: it ignored or refused it
+    /// and goes on working, or it ends at any such request.
     pub(super) fn is_unknown(&mut self, answer: Option<&Answer>) -> bool {
         let is_unknown = match answer {
             None | Some(Answer { code: Some(NOT_SUPPORTED), .. }) => true,
@@ -37,7 +37,26 @@ impl<S: Fn() -> io::Result<Process>> Inquiry<'_, S> {
                 _ => other.kind == format!("{UNHEARD_OF}_ok"),
             }),
         };
-        is_unknown && self.ask("read").is_some_and(|answer| answer.kind == "read_ok")
+        if !is_unknown {
+            return false;
+        }
+        match self.ask("read") {
+            Some(answer) => answer.kind == "read_ok",
+            None => self.process.ended().is_some() && self.ends_at_unheard_of(),
+        }
+    }
+
+    /// Whether a fresh process answers a `read`, and then ends at a request that doesn't exist.
+    fn ends_at_unheard_of(&self) -> bool {
+        let (Ok(mut process), Some(init)) = ((self.start)(), self.sent.first()) else {
+            return false;
+        };
+        process.send(init.clone());
+        let (process, sent) = (&mut process, &mut vec![init.clone()]);
+        let mut fresh = Inquiry { process, sent, start: &self.start, limit: self.limit };
+        fresh.ask("read").is_some()
+            && fresh.ask(UNHEARD_OF).is_none()
+            && fresh.process.ended().is_some()
     }
 
     /// Sends a request, and returns the answer.

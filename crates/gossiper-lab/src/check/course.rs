@@ -1,0 +1,174 @@
+//! Checks a program that grows task by task: first the samples of a task, then its rules.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::Path;
+
+use super::case::{Case, CaseFile, Outgoing, Step};
+use super::files::{Log, is_chosen};
+use super::json::Json;
+use super::pattern::Pattern;
+use super::report::{Outcome, Summary};
+use super::request::Request;
+use super::tasks::{self, Task};
+use super::{Options, Program, run};
+use crate::process::HostError;
+use crate::text;
+
+/// Requests that two tasks need. A node that knows one has started neither for certain, and a node
+/// that doesn't know it can still pass the other tasks.
+const SHARED: [&str; 2] = ["topology", "gossip_sync"];
+
+/// The heading of the rules.
+const RULES: &str = "The rules of the tasks";
+
+/// The part of the course to check.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Scope {
+    /// The only task; `None` means all that the program has started.
+    pub task: Option<Task>,
+    /// Whether to play the samples alone, without watching copies of the program.
+    pub samples_only: bool,
+}
+
+/// Like [`run_files`](super::run_files), for a program that grows task by task.
+///
+/// A task counts as not started, and its cases as skipped, if the node treats the requests that only
+/// this task has like any request that it doesn't know.
+pub fn run_course(
+    files: &[CaseFile],
+    program: &Program,
+    options: &Options,
+    out: &mut dyn Write,
+) -> Result<Summary, HostError> {
+    run_tasks(files, program, options, Scope { task: None, samples_only: true }, out)
+}
+
+/// Like [`run_course`]. For each [`Task`] whose samples in `files` pass, it then runs a few copies of
+/// the program, and checks what they send. Each rule of the task counts like a case.
+pub fn run_tasks(
+    files: &[CaseFile],
+    program: &Program,
+    options: &Options,
+    scope: Scope,
+    out: &mut dyn Write,
+) -> Result<Summary, HostError> {
+    let mut log = Log::new(out);
+    let mut passed = Vec::new();
+    for file in files {
+        for cases in file.cases.chunk_by(|one, next| one.task == next.task) {
+            let name = &cases[0].task;
+            if scope.task.is_some_and(|task| task.name() != name) {
+                continue;
+            }
+            let chosen = log.choose(cases, options);
+            let own = own_requests(files, name);
+            let has_passed = play_samples(&file.path, &chosen, &own, program, options, &mut log)?;
+            let task = Task::ALL.into_iter().find(|task| task.name() == name);
+            passed.extend(task.filter(|_| has_passed && is_chosen(&[name], options)));
+        }
+    }
+    if scope.samples_only && !passed.is_empty() {
+        log.note("These were samples alone. They don't show what a node sends to its peers.");
+    } else {
+        for task in passed {
+            watch(task, scope, program, options, &mut log)?;
+        }
+    }
+    log.finish()
+}
+
+/// Plays the samples of one task. Returns whether all of them passed.
+fn play_samples(
+    path: &Path,
+    cases: &[&Case],
+    own: &BTreeSet<String>,
+    program: &Program,
+    options: &Options,
+    log: &mut Log<'_>,
+) -> Result<bool, HostError> {
+    let optional = own.iter().cloned().chain(SHARED.map(String::from)).collect();
+    let mut outcomes = Vec::new();
+    for &case in cases {
+        if log.needs_init() {
+            log.skip(1);
+            continue;
+        }
+        let outcome = run::play(case, program, options, &optional)?;
+        log.on_played(&outcome, options);
+        outcomes.push((case, outcome));
+    }
+    let shows_start = |(case, outcome): &(&Case, Outcome)| match outcome {
+        Outcome::Pass { .. } => sent_types(case).any(|kind| own.contains(&kind)),
+        _ => {
+            outcome.unknown_request().is_none()
+                && outcome.request().is_some_and(|it| own.contains(&it))
+        }
+    };
+    let is_started = outcomes.iter().any(shows_start);
+    let mut unknown: Vec<String> =
+        outcomes.iter().filter_map(|(_, it)| it.unknown_request()).collect();
+    unknown.dedup();
+    if !is_started && !own.is_empty() && !unknown.is_empty() && !log.needs_init() {
+        let reason = format!("not started; {}", does_not_know(&unknown));
+        log.skip_task(path, &cases[0].task, &reason, outcomes.len())?;
+        return Ok(false);
+    }
+    let mut has_passed = !cases.is_empty() && outcomes.len() == cases.len();
+    for (case, outcome) in outcomes {
+        let outcome = match outcome.unknown_request() {
+            Some(request) if !is_started => Outcome::Skip(does_not_know(&[request])),
+            _ => outcome,
+        };
+        has_passed &= matches!(outcome, Outcome::Pass { .. });
+        log.add(path, &case.task, &case.name, &outcome)?;
+    }
+    Ok(has_passed)
+}
+
+fn watch(
+    task: Task,
+    scope: Scope,
+    program: &Program,
+    options: &Options,
+    log: &mut Log<'_>,
+) -> Result<(), HostError> {
+    let heading = Path::new(RULES);
+    if task == Task::Fanout && scope.task.is_none() && !tasks::has_started_fanout(program, options)
+    {
+        let reason = "not started; the node doesn't choose peers. --task fanout says more";
+        return log.skip_task(heading, task.name(), reason, 1);
+    }
+    for (rule, outcome) in task.watch(program, options) {
+        log.add(heading, task.name(), rule, &outcome)?;
+    }
+    Ok(())
+}
+
+fn does_not_know(requests: &[String]) -> String {
+    let requests: Vec<String> = requests.iter().map(|kind| format!("`{kind}`")).collect();
+    let requests: Vec<&str> = requests.iter().map(String::as_str).collect();
+    format!("the node doesn't know {}", text::names(&requests))
+}
+
+/// The types of the requests that only this task has.
+fn own_requests(files: &[CaseFile], task: &str) -> BTreeSet<String> {
+    let cases = || files.iter().flat_map(|file| &file.cases);
+    let others = cases().filter(|case| case.task != task).flat_map(sent_types);
+    let others: BTreeSet<String> = others.chain(SHARED.map(String::from)).collect();
+    let own = cases().filter(|case| case.task == task).flat_map(sent_types);
+    own.filter(|kind| !others.contains(kind)).collect()
+}
+
+/// The types of the requests that a case sends.
+fn sent_types(case: &Case) -> impl Iterator<Item = String> {
+    case.steps.iter().filter_map(|step| match step {
+        Step::Send(Outgoing::Template(message)) => match message.field("body")?.field("type")? {
+            Pattern::Scalar(Json::Text(kind)) => Some(kind.plain.clone()),
+            _ => None,
+        },
+        Step::Send(Outgoing::Bytes(line)) => Request::parse(line).map(|request| request.kind),
+        _ => None,
+    })
+}
