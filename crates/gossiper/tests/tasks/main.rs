@@ -1,0 +1,94 @@
+//! The four tasks: `gossiper check` passes sound solutions and names typical mistakes, and the
+//! examples and their page work.
+//!
+//! The nodes are variants of the examples. They mostly wait, so several are checked at a time.
+
+mod mistakes;
+mod page;
+#[path = "../skip/mod.rs"]
+mod skip;
+mod solutions;
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::{fs, thread};
+
+const GOSSIPER: &str = env!("CARGO_BIN_EXE_gossiper");
+
+/// Replacements in a program's text.
+type Changes<'a> = &'a [(&'a str, &'a str)];
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}
+
+/// The real interpreter. Some systems have a slow script in front of it.
+fn python() -> Option<String> {
+    let print = ["-c", "import sys; print(sys.executable)"];
+    let output = Command::new(skip::find_program(&["python3"])?).args(print).output().unwrap();
+    Some(String::from_utf8(output.stdout).unwrap().trim_end().to_owned())
+}
+
+/// Runs `gossiper` in the repository. Returns the exit code and everything that was printed.
+fn gossiper(args: &[&str], script: &str) -> (Option<i32>, String) {
+    let mut child = Command::new(GOSSIPER)
+        .args(args)
+        .current_dir(root())
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // Only `play` reads it.
+    let _ = child.stdin.take().unwrap().write_all(script.as_bytes());
+    let output = child.wait_with_output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+/// A temporary folder.
+struct Folder(PathBuf);
+
+impl Folder {
+    fn new() -> Self {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let number = COUNT.fetch_add(1, Ordering::Relaxed);
+        let name = format!("gossiper-tasks-{}-{number}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        fs::create_dir_all(&path).unwrap();
+        Self(path)
+    }
+}
+
+impl Drop for Folder {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+/// Checks a variant of a program in the repository.
+fn check(python: &str, file: &str, changes: Changes<'_>, args: &[&str]) -> (Option<i32>, String) {
+    let mut text = fs::read_to_string(root().join(file)).unwrap();
+    for (old, new) in changes {
+        assert_eq!(text.matches(old).count(), 1, "{old} in {file}");
+        text = text.replace(old, new);
+    }
+    let folder = Folder::new();
+    let node = folder.0.join("node.py");
+    fs::write(&node, text).unwrap();
+    let program = format!("'{python}' -S '{}'", node.display());
+    gossiper(&[&["check", &program], args].concat(), "")
+}
+
+/// Tests all items, four at a time.
+fn each<T: Sync>(items: &[T], test: impl Fn(&T) + Sync) {
+    let queue = Mutex::new(items.iter());
+    let next = || queue.lock().unwrap().next();
+    thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| std::iter::from_fn(next).for_each(&test));
+        }
+    });
+}

@@ -1,0 +1,80 @@
+//! Plays the sessions of the pages, and compares what they print.
+
+use std::fs;
+
+use super::{each, gossiper, python, root};
+
+/// The page's blocks that begin with a command of the shell.
+fn sessions(page: &str) -> Vec<String> {
+    let page = fs::read_to_string(root().join(page)).unwrap();
+    let blocks =
+        page.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap().1);
+    blocks.filter_map(|block| block.strip_prefix("$ gossiper ")).map(str::to_owned).collect()
+}
+
+/// Whether chance and speed have no say in a line. They decide how a value reaches a node.
+fn is_certain(line: &&str) -> bool {
+    !line.is_empty() && !line.contains(" reached ") && !line.contains(" didn't ")
+}
+
+/// A line of `gossiper check` without its times.
+fn timeless(line: &str) -> &str {
+    let line = line.trim_start();
+    let line = line.split_once(" ms  ").map_or(line, |(_, message)| message);
+    line.rsplit_once(" (").filter(|(_, time)| time.ends_with("s)")).map_or(line, |(text, _)| text)
+}
+
+fn play(python: &str, session: &str) {
+    let (command, shown) = session.split_once('\n').unwrap();
+    let word = |word: &str| match word.ends_with(".py") {
+        true => format!("'{python}' -S {word}"),
+        false => word.to_owned(),
+    };
+    let args: Vec<String> = command.split(' ').map(word).collect();
+    let script: Vec<&str> = shown.lines().filter_map(|line| line.strip_prefix("> ")).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let (_, printed) = gossiper(&args, &(script.join("\n") + "\n"));
+    let [shown, certain] = [shown, &printed]
+        .map(|text| text.lines().filter(is_certain).map(timeless).collect::<Vec<_>>());
+    assert_eq!(shown, certain, "gossiper {command}\n{printed}");
+}
+
+#[test]
+fn the_page_on_the_four_tasks_shows_what_its_experiments_print() {
+    let Some(python) = python() else { return };
+    let sessions = sessions("docs/learn/four-tasks.md");
+    for task in ["fanout", "rounds", "failure", "hybrid"] {
+        assert!(sessions.iter().any(|it| it.starts_with(&format!("play examples/{task}.py"))));
+    }
+    each(&sessions, |session| play(&python, session));
+}
+
+#[test]
+fn the_page_on_the_check_shows_what_it_prints() {
+    let Some(python) = python() else { return };
+    let sessions = sessions("docs/learn/check.md");
+    assert!(!sessions.is_empty());
+    each(&sessions, |session| play(&python, session));
+}
+
+#[test]
+fn the_experiments_of_the_page_on_play_work_one_after_the_other() {
+    let page = fs::read_to_string(root().join("docs/learn/play.md")).unwrap();
+    let rows = page.lines().filter(|line| line.starts_with("| **"));
+    let commands =
+        rows.flat_map(|row| row.split('|').nth(2).unwrap().split('`').skip(1).step_by(2));
+    let script: String = commands.map(|command| format!("{command}\n")).collect();
+    let (code, text) = gossiper(&["play"], &script);
+    assert_eq!((code, text.matches("every running node has").count()), (Some(0), 4), "{text}");
+    let (_, after_loss) = text.split_once("> strategy tree").unwrap();
+    assert!(!after_loss.contains("was lost"), "{text}");
+}
+
+#[test]
+fn the_first_example_of_the_protocol_prints_what_it_shows() {
+    let page = fs::read_to_string(root().join("PROTOCOL.md")).unwrap();
+    let between = |start, end| page.split_once(start).unwrap().1.split_once(end).unwrap().0;
+    // No timed round may come in between.
+    let args = ["node", "--log-level", "off", "--gossip-interval", "1h", "--ack-timeout", "1h"];
+    assert_eq!(gossiper(&args, between("<<'END'\n", "END")).1, between("```json\n", "```"));
+}

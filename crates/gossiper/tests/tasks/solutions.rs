@@ -1,0 +1,149 @@
+//! Sound solutions of any shape pass, and the examples work beside gossiper's own node.
+
+use std::fs;
+
+use super::{Changes, Folder, GOSSIPER, check, each, gossiper, python, root};
+
+const TASKS: [&str; 4] = ["fanout", "rounds", "failure", "hybrid"];
+
+fn expect_pass(task: &str, (code, text): (Option<i32>, String)) {
+    assert_eq!(code, Some(0), "{text}");
+    let (_, rules) =
+        text.split_once("The rules of the tasks\n").unwrap_or_else(|| panic!("{text}"));
+    assert!(rules.contains(&format!("  pass  {task}: ")), "{task}: {text}");
+}
+
+#[test]
+fn each_example_passes_its_task_and_fails_no_other() {
+    let Some(python) = python() else { return };
+    each(&TASKS, |task| {
+        expect_pass(task, check(&python, &format!("examples/{task}.py"), &[], &[]))
+    });
+}
+
+#[test]
+fn gossipers_own_node_passes_every_task() {
+    each(&TASKS, |task| expect_pass(task, gossiper(&["check", "--task", task], "")));
+}
+
+#[test]
+fn one_program_with_threads_and_messages_of_its_own_passes_every_task() {
+    let Some(python) = python() else { return };
+    let file = "crates/gossiper/tests/tasks/threads.py";
+    each(&TASKS, |task| expect_pass(task, check(&python, file, &[], &["--task", task])));
+}
+
+#[test]
+fn every_choice_that_a_task_leaves_passes() {
+    let Some(python) = python() else { return };
+    let no_timer = ("threading.Thread(target=timer, daemon=True).start()", "");
+    let slow = (
+        "    message = json.loads(line)\n",
+        "    message = json.loads(line)\n    time.sleep(0.15)\n",
+    );
+    let push = r#"merge([body["message"]])"#;
+    let push_at_once = format!("{push}\n            gossip_round()");
+    let variants: [(&str, Changes<'_>); 10] = [
+        ("failure", &[slow]),
+        ("fanout", &[("K = 2", "K = 1")]),
+        (
+            "fanout",
+            &[
+                ("K = 2", "K = 9"),
+                (r#"{"type": "gossip","#, r#"{"type": "broadcast", "msg_id": 1,"#),
+            ],
+        ),
+        ("rounds", &[("K = 2", "K = 1"), ("else 1.0", "else 0.01")]),
+        ("rounds", &[("K = 2", "K = 3"), (push, &push_at_once), ("else 1.0", "else 0.3")]),
+        ("failure", &[no_timer]),
+        ("failure", &[("in behind(neighbor, name):", "in set(tree) - {name, neighbor}:")]),
+        ("hybrid", &[("K = 2", "K = 1"), ("INTERVAL = 1.0", "INTERVAL = 0.02")]),
+        (
+            "hybrid",
+            &[
+                (r#"{"type": "gossip_sync","#, r#"{"type": "state","#),
+                (r#"== "gossip_sync""#, r#"== "state""#),
+            ],
+        ),
+        (
+            "hybrid",
+            &[
+                (r#"{"type": "broadcast","#, r#"{"type": "push","#),
+                (r#"== "broadcast""#, r#"in ("broadcast", "push")"#),
+            ],
+        ),
+    ];
+    each(&variants, |(task, changes)| {
+        expect_pass(
+            task,
+            check(&python, &format!("examples/{task}.py"), changes, &["--task", task]),
+        );
+    });
+}
+
+#[test]
+fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
+    let Some(python) = python() else { return };
+    let (code, text) = check(&python, "examples/starter.py", &[], &[]);
+    assert_eq!((code, text.matches("not started").count()), (Some(0), 4), "{text}");
+    let (code, text) = check(&python, "examples/starter.py", &[], &["--task", "fanout"]);
+    assert_eq!(code, Some(1), "{text}");
+    assert!(text.contains("send it in a `gossip` to K of the other `node_ids`"), "{text}");
+    let (code, text) =
+        check(&python, "examples/starter.py", &[], &["--task", "fanout", "--samples"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("These were samples alone"), "{text}");
+}
+
+/// Runs the example as the nodes that its first argument lists, and gossiper's own node as the others.
+const MIXED: &str = r#"
+read -r init
+case $init in
+  *'"node_id":"n'[$1]'"'*) : > "$0.example"; set -- "$2" -S "$3" ;;
+  *) : > "$0.own"; set -- "$4" node --strategy "$5" ;;
+esac
+{ printf '%s\n' "$init"; exec cat; } | "$@"
+"#;
+
+#[test]
+fn each_example_works_in_one_cluster_with_gossipers_own_node() {
+    let Some(python) = python() else { return };
+    let everywhere = "n1 broadcast 1\nn2 broadcast 2\nn3 broadcast 3\nwait 1\nwait 2\nwait 3\n";
+    let runs = [
+        // With three nodes, a fanout of two leaves nothing to chance.
+        ("fanout", "gossip", "3", "2", ""),
+        ("rounds", "gossip", "5", "24", ""),
+        // Each kind of node has to bypass n2.
+        ("failure", "tree", "5", "15", "kill n2\nn1 broadcast 4\nwait 4\nn4 broadcast 5\nwait 5\n"),
+        (
+            "hybrid",
+            "hybrid",
+            "5",
+            "13",
+            "cut n1 n2\nn1 broadcast 4\nwait 4\nn4 broadcast 5\nwait 5\n",
+        ),
+    ];
+    each(&runs, |(task, strategy, nodes, examples, faults)| {
+        let folder = Folder::new();
+        let mixed = folder.0.join("mixed.sh");
+        fs::write(&mixed, MIXED).unwrap();
+        let example = root().join(format!("examples/{task}.py"));
+        let program = [
+            "sh",
+            mixed.to_str().unwrap(),
+            examples,
+            &python,
+            example.to_str().unwrap(),
+            GOSSIPER,
+            strategy,
+        ];
+        let script = format!("{everywhere}{faults}");
+        let (code, text) = gossiper(&[&["play", "--nodes", nodes], &program[..]].concat(), &script);
+        assert_eq!(code, Some(0), "{task}: {text}");
+        assert!(
+            ["example", "own"]
+                .iter()
+                .all(|kind| folder.0.join(format!("mixed.sh.{kind}")).exists())
+        );
+    });
+}
