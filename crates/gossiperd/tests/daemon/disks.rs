@@ -9,7 +9,7 @@ use crate::support::{Cluster, Node, wait_until};
 const KEY: &str = "/v1/topics/flags/keys/k";
 
 /// Flips a bit of the value, which the node must not have in memory.
-fn damage(node: &Node, value: &str) {
+pub(crate) fn damage(node: &Node, value: &str) {
     let mut files = fs::read_dir(node.data.join("log")).unwrap().map(|file| file.unwrap().path());
     let is_found = files.any(|path| {
         let mut bytes = fs::read(&path).unwrap();

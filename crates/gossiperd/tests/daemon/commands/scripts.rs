@@ -223,3 +223,25 @@ fn members_prints_json() {
     let members = members.map(|it| format!("{} {} {}", it["name"], it["connected"], it["me"]));
     assert!(members.eq([r#""a" true false"#, r#""b" true true"#]), "{lines:?}");
 }
+
+#[test]
+fn a_damaged_value_never_looks_absent_or_empty() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &[]);
+    node.api.expect(200, "PUT /v1/topics/t/keys/k", "precious");
+    node.api.expect(200, "PUT /v1/topics/t/keys/other", "fine");
+    node.stop();
+    crate::disks::damage(&node, "precious");
+    node.start();
+    let url = node.api.url();
+    assert_eq!(run(&["get", "t", "k", "--url", &url], "").status.code(), Some(3));
+    let keys = run(&["keys", "t", "--url", &url], "");
+    assert_eq!((keys.status.code(), &keys.stdout[..]), (Some(1), &b"other=fine\n"[..]));
+    assert!(stderr(&keys).starts_with(r#"can't read the key "k""#), "{keys:?}");
+
+    let mut command = Command::new(GOSSIPERD);
+    let command = command.args(["watch", "t", "--url", &url]).stdout(Stdio::null());
+    let mut watch = Process(command.stderr(Stdio::piped()).spawn().unwrap());
+    let note = BufReader::new(watch.0.stderr.take().unwrap()).lines().next().unwrap().unwrap();
+    assert!(note.starts_with(r#"the key "k" of "t" is damaged"#), "{note}");
+}

@@ -31,6 +31,8 @@ fn a_terminal_gets_no_escape_sequences_and_no_ambiguous_lines() {
         ("keys t --json", r"\u009b2J"),
         ("subscribe t --history --json", r"\u009b2J"),
         ("topics", r#""\u{1b}c" "#),
+        ("topics", " pinned  "),
+        ("topics", " in values, 0 in tombstones, 0 in removed topics, "),
         ("subscribe t --reader r", r"error: the reader follows \u{1b}c"),
         ("subscribe t --from-start --count 1", "waiting for messages\nc\n"),
     ] {
