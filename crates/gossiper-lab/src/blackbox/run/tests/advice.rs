@@ -247,7 +247,7 @@ fn nodes_that_do_not_relay_are_told_so() {
 
 #[test]
 fn a_star_that_batches_is_told_to_wait_less() {
-    let results = results(busy_grid(), Design { interval_ms: 500, ..design(Push::Star) });
+    let results = results(busy_grid(), Design { interval_ms: 800, ..design(Push::Star) });
     let advice = advice(&results);
     assert!(advice.contains("wait less") && !advice.contains("hops"), "{advice}");
     assert!(results.reasons.concat().contains("takes 2 hops"), "{:#?}", results.reasons);
