@@ -10,6 +10,7 @@ mod json;
 mod keys;
 mod membership;
 mod node;
+mod outage;
 mod publish;
 mod readers;
 mod refusal;
@@ -30,6 +31,7 @@ use tokio::task;
 
 pub(crate) use self::headers::check as check_headers;
 pub(crate) use self::node::READY_TIMEOUT;
+use self::outage::Outage;
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::sse::HEADERS as STREAM_HEADERS;
 pub(crate) use self::upload::Upload;
@@ -50,8 +52,10 @@ pub(crate) async fn serve(
     lifecycle: Arc<Lifecycle>,
     stop: impl Future<Output = ()>,
 ) {
-    server.route(router(gossiper.clone(), guard, lifecycle.clone()));
+    let outage = Arc::new(Outage::new(gossiper.clone()));
+    server.route(router(gossiper.clone(), guard, lifecycle.clone(), outage.clone()));
     tokio::select! {
+        () = outage.watch() => {}
         () = stop => {}
         _ = lifecycle.left.wait() => {}
     }
@@ -59,9 +63,15 @@ pub(crate) async fn serve(
     gossiper.shutdown().await;
 }
 
-fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router {
+fn router(
+    gossiper: Gossiper,
+    guard: Guard,
+    lifecycle: Arc<Lifecycle>,
+    outage: Arc<Outage>,
+) -> Router {
     // A layer costs each request time, so only the routes that need this one get it.
     let lifecycle = Extension(lifecycle);
+    let outage = Extension(outage);
     let surveys = Extension(Arc::<cluster::Surveys>::default());
     let questions = Extension(Arc::<way::Questions>::default());
     Router::new()
@@ -71,10 +81,10 @@ fn router(gossiper: Gossiper, guard: Guard, lifecycle: Arc<Lifecycle>) -> Router
         .route("/v1/topics/{topic}/messages", post(publish::publish).get(history::page))
         .route("/v1/topics/{topic}/batch", post(batch::publish))
         .route("/v1/topics/{topic}/newest", get(search::newest))
-        .route("/v1/topics/{topic}/events", get(events::of_topic))
+        .route("/v1/topics/{topic}/events", get(events::of_topic).layer(outage.clone()))
         .route("/v1/topics/{topic}/keys", get(keys::list))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
-        .route("/v1/events", get(events::of_patterns))
+        .route("/v1/events", get(events::of_patterns).layer(outage))
         .route("/v1/readers", get(readers::list))
         .route("/v1/readers/{name}", post(readers::confirm).delete(readers::remove))
         .route("/v1/members", get(node::members))

@@ -1,9 +1,11 @@
 //! Streams messages. The id of an event is its position, which clients send back as `Last-Event-ID`
 //! when they connect again.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method};
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::extract::{Caller, Metered, One, Params, Patterns, Topics, position};
 use super::json::message_json;
+use super::outage::Outage;
 use super::refusal::{Refusal, bad};
 use super::sse::Audience;
 use super::wakeup::Wakeup;
@@ -45,8 +48,7 @@ impl Beginning {
     }
 
     fn begin(&self, headers: &HeaderMap) -> Result<Begin, Refusal> {
-        let last = headers.get("last-event-id").map(|it| String::from_utf8_lossy(it.as_bytes()));
-        Ok(match (last.as_deref().filter(|last| !last.is_empty()), self.from.as_deref()) {
+        Ok(match (last_event_id(headers).as_deref(), self.from.as_deref()) {
             (Some(_), Some("latest")) => Begin::LATEST_AGAIN,
             (Some(last), _) => position("Last-Event-ID", last)?.into(),
             (None, Some("latest")) => Begin::LATEST,
@@ -78,6 +80,11 @@ impl Beginning {
     }
 }
 
+fn last_event_id(headers: &HeaderMap) -> Option<Cow<'_, str>> {
+    let last = headers.get("last-event-id").filter(|last| !last.is_empty())?;
+    Some(String::from_utf8_lossy(last.as_bytes()))
+}
+
 pub(super) async fn of_topic(
     State(gossiper): State<Gossiper>,
     Topics(One { name, .. }): Topics<One>,
@@ -85,11 +92,11 @@ pub(super) async fn of_topic(
     method: Method,
     headers: HeaderMap,
     rights: Caller,
-    exchange: Metered,
+    (exchange, outage): (Metered, Extension<Arc<Outage>>),
 ) -> Result<Response, Refusal> {
     let follower = params.follow(gossiper, vec![literal(&name)], &method, &headers, rights).await?;
     let is_plain = params.reader.is_none() && !params.is_latest();
-    Ok(Events::response(follower, is_plain, Audience::of(&headers), exchange.0))
+    Ok(Events::response(follower, is_plain, &params, &headers, exchange.0, outage.0))
 }
 
 pub(super) async fn of_patterns(
@@ -99,7 +106,7 @@ pub(super) async fn of_patterns(
     method: Method,
     headers: HeaderMap,
     rights: Caller,
-    exchange: Metered,
+    (exchange, outage): (Metered, Extension<Arc<Outage>>),
 ) -> Result<Response, Refusal> {
     // serde's structs refuse a parameter that is repeated, as `topic` is.
     let mut params = Beginning::default();
@@ -112,7 +119,7 @@ pub(super) async fn of_patterns(
         }
     }
     let follower = params.follow(gossiper, patterns, &method, &headers, rights).await?;
-    Ok(Events::response(follower, false, Audience::of(&headers), exchange.0))
+    Ok(Events::response(follower, false, &params, &headers, exchange.0, outage.0))
 }
 
 /// Turns a follower's updates into chunks of events.
@@ -123,8 +130,12 @@ struct Events {
     follower: Follower,
     /// The client may be written for version 0.2, and take a new kind of event for a message.
     is_plain: bool,
+    is_latest: bool,
     audience: Audience,
     exchange: Arc<Exchange>,
+    outage: Arc<Outage>,
+    /// Why the stream has left out an event. It ends when it has nothing else to send.
+    doubt: Option<String>,
     wakeup: Arc<Wakeup>,
     /// Where the stream begins, until the first chunk has said so.
     start: Option<String>,
@@ -137,15 +148,27 @@ impl Events {
     fn response(
         mut follower: Follower,
         is_plain: bool,
-        audience: Audience,
+        params: &Beginning,
+        headers: &HeaderMap,
         exchange: Arc<Exchange>,
+        outage: Arc<Outage>,
     ) -> Response {
+        // The client may have newer values than this node, and would get the old ones at each attempt.
+        if params.is_latest()
+            && last_event_id(headers).is_some()
+            && let Some(reason) = outage.lasting_failure()
+        {
+            return sse::response(stream::iter([sse::farewell(&reason)]));
+        }
         let (start, wakeup) = (Some(follower.bookmark().to_string()), Arc::default());
         let events = Self {
             follower,
             is_plain,
-            audience,
+            is_latest: params.is_latest(),
+            audience: Audience::of(headers),
             exchange,
+            outage,
+            doubt: None,
             wakeup,
             start,
             is_idle: false,
@@ -160,7 +183,10 @@ impl Events {
     async fn chunk(&mut self) -> Option<Bytes> {
         while !self.has_ended {
             if self.is_idle {
-                self.wakeup.wait().await;
+                if let Some(reason) = self.wait().await {
+                    self.has_ended = true;
+                    return Some(sse::farewell(&reason));
+                }
                 self.is_idle = false;
             }
             let lease = self.exchange.reserve_events(CHUNK_MEMORY).await;
@@ -190,11 +216,32 @@ impl Events {
         None
     }
 
+    /// Waits until the follower may have more, or returns why the client should try another node.
+    async fn wait(&mut self) -> Option<String> {
+        let doubt = self.doubt.clone();
+        tokio::select! {
+            biased;
+            () = self.wakeup.wait() => None,
+            Some(reason) = async { doubt } => Some(reason),
+            reason = self.outage.wait() => Some(reason),
+        }
+    }
+
+    /// Whether the update says that keys are gone, while the node may have missed their renewals.
+    fn doubts(&mut self, update: &Update) -> bool {
+        if !self.is_latest || !matches!(update, Update::Live | Update::Removed { .. }) {
+            return false;
+        }
+        self.doubt = self.doubt.take().or_else(|| self.outage.failure());
+        self.doubt.is_some()
+    }
+
     /// An error ends the stream, and the client connects again.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Update>> {
         while !self.has_ended {
             match ready!(self.follower.poll_next_unpin(context)) {
                 Some(Ok(Update::Live)) if self.is_plain => {}
+                Some(Ok(update)) if self.doubts(&update) => {}
                 Some(Ok(update)) => return Poll::Ready(Some(update)),
                 Some(Err(error)) => {
                     tracing::error!("can't read a message: {error}");
@@ -235,7 +282,11 @@ impl Events {
             let bookmark = bookmark.filter(|it| it.len() <= ID_MAX || self.follower.is_ahead());
             is_long = bookmark.is_none();
             let id = bookmark.unwrap_or_else(|| self.follower.position().to_string());
-            if let Some((kind, data)) = self.event(update) {
+            if update == Update::Live && self.outage.lasting_failure().is_some() {
+                // Clients take an event with an id for a recovery, and would stop backing off.
+                self.position(chunk, &id);
+                sse::write(chunk, None, Some("live"), Some(&json!({})));
+            } else if let Some((kind, data)) = self.event(update) {
                 sse::write(chunk, Some(&id), kind, Some(&data));
             }
             if count == BURST_EVENTS || chunk.len() >= end {

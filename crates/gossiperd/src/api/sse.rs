@@ -73,6 +73,12 @@ pub(super) fn write(
     chunk.push('\n');
 }
 
+/// A comment that says why a stream ends. Clients connect again after that, but many give up after
+/// an error status.
+pub(super) fn farewell(reason: &str) -> Bytes {
+    format!(": {}\n\n", reason.replace(char::is_control, " ")).into()
+}
+
 /// Returns the next chunk, or a heartbeat if that takes too long. `next` must be cancel safe.
 ///
 /// After a chunk, hyper only polls a body again when the client has room for more. A future that

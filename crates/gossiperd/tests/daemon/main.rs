@@ -19,6 +19,7 @@ mod network;
 mod once;
 mod openapi;
 mod origins;
+mod outage;
 mod page;
 mod positions;
 mod proxy;
