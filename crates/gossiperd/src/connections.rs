@@ -2,10 +2,11 @@
 //!
 //! A request passes `transport.rs` (TCP, TLS, and the HTTP version), `socket.rs` (what hyper reads and
 //! writes), and `dispatch.rs`, which hands it to the current routes. `exchange.rs` accounts for what
-//! it holds meanwhile.
+//! it holds meanwhile, and `intake.rs` limits the unread frames of HTTP/2.
 
 mod dispatch;
 mod exchange;
+mod intake;
 mod socket;
 mod transport;
 

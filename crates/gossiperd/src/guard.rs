@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::{Arc, LazyLock};
 
 use axum::body::{Body, HttpBody as _};
@@ -12,6 +13,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
+use futures_util::future::poll_immediate;
 use tokio::sync::watch;
 
 use crate::Failure;
@@ -123,7 +125,7 @@ impl Caller {
         let checked = check_headers(&request);
         let responded = async {
             let response = match checked {
-                Ok(()) => next.run(request).await,
+                Ok(()) => handle(request, upload.as_ref(), next).await,
                 Err(refusal) => refusal.into_response(),
             };
             if let Some(upload) = &upload {
@@ -145,6 +147,20 @@ impl Caller {
         }
         response.map(|body| Body::from_stream(body.into_data_stream().take_until(changed)))
     }
+}
+
+/// Runs the handler. One that takes a body asks for it before it waits for anything. With HTTP/2, any
+/// other body must go, or it would hold up its connection.
+async fn handle(request: Request, upload: Option<&Upload>, next: Next) -> Response {
+    let upload = upload.filter(|_| Exchange::of(&request).is_http2);
+    let mut response = pin!(next.run(request));
+    if let Some(upload) = upload {
+        if let Some(response) = poll_immediate(&mut response).await {
+            return response;
+        }
+        upload.discard_if_unread();
+    }
+    response.await
 }
 
 /// A status below 500 promises that the request has changed nothing.

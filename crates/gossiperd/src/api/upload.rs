@@ -39,6 +39,8 @@ enum Stage {
     Reading,
     /// The handler has the body, and may have acted on it.
     Complete,
+    /// The handler didn't ask for the body before it began to wait.
+    Discarded,
 }
 
 impl Upload {
@@ -62,6 +64,14 @@ impl Upload {
                 *stage = other;
                 None
             }
+        }
+    }
+
+    /// Drops the body unless the handler has begun to read it.
+    pub(crate) fn discard_if_unread(&self) {
+        let mut stage = lock(&self.0);
+        if matches!(*stage, Stage::Unread(_)) {
+            *stage = Stage::Discarded;
         }
     }
 
@@ -131,9 +141,9 @@ impl<const MAX: usize> FromRequest<Gossiper> for Payload<MAX> {
         let is_gzip = is_gzip(request.headers())?;
         let (exchange, upload) =
             (Exchange::of(&request), request.extensions().get::<Upload>().cloned());
-        let Some((mut chunks, upload)) = upload.and_then(|it| Some((it.take()?, it))) else {
-            return Ok(Self(Bytes::new()));
-        };
+        let Some(upload) = upload else { return Ok(Self(Bytes::new())) };
+        let mut chunks =
+            upload.take().expect("no extractor before this one waits or reads the body");
         let body = match is_gzip {
             true => read_gzip(&mut chunks, MAX, &exchange).await,
             false => read(&mut chunks, MAX, &exchange).await,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::body::HttpBody as _;
 use axum::extract::Request;
 use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderValue, StatusCode, Version};
+use axum::http::{HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse as _, Response};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
@@ -76,7 +76,8 @@ async fn respond(
 
 /// While the node starts, a request first waits a moment for it.
 async fn route(shared: &Shared, request: Request) -> Response {
-    if shared.routes.borrow().is_none() {
+    // No route takes CONNECT, and hyper would keep its frames meanwhile, unseen by the intake.
+    if shared.routes.borrow().is_none() && request.method() != Method::CONNECT {
         let mut routes = shared.routes.subscribe();
         _ = timeout(starting::hold(request.uri().path()), routes.wait_for(Option::is_some)).await;
     }

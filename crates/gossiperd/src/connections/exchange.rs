@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::Request;
-use axum::http::StatusCode;
+use axum::http::{StatusCode, Version};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
@@ -161,6 +161,8 @@ impl Drop for Connection {
 /// so its memory stays accounted for if the client leaves.
 pub(crate) struct Exchange {
     connection: Arc<Connection>,
+    /// An unread body holds up the whole connection; see `intake.rs`.
+    pub(crate) is_http2: bool,
     state: Mutex<State>,
 }
 
@@ -188,7 +190,8 @@ impl Exchange {
         let lease = lease.ok_or_else(|| connection.out_of_memory("connections"))?;
         connection.change(|activity| activity.open += 1);
         let state = Mutex::new(State { lease, response: None, is_stream: false });
-        Ok(Arc::new(Self { connection: connection.clone(), state }))
+        let is_http2 = request.version() == Version::HTTP_2;
+        Ok(Arc::new(Self { connection: connection.clone(), is_http2, state }))
     }
 
     pub(crate) fn of(request: &Request) -> Arc<Self> {
@@ -237,6 +240,10 @@ impl Exchange {
 
     pub(crate) async fn reserve_upload(&self, bytes: usize) -> Result<Lease, Refusal> {
         let pool = &self.server().memory.uploads;
+        if self.is_http2 {
+            let lease = pool.try_take(self.account(), bytes);
+            return lease.ok_or_else(|| self.connection.out_of_memory("uploads"));
+        }
         self.connection.wait_for(pool, self.account(), bytes, "uploads").await
     }
 

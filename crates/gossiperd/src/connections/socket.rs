@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use super::exchange::Connection;
+use super::intake::Intake;
 
 /// hyper's read buffer for HTTP/1 begins with the first size, and doubles whenever it is full. The
 /// second size is also the limit for a request's head, half of which a URL may take.
@@ -21,8 +22,8 @@ const HALF_CLOSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct Socket<'a, S> {
     stream: S,
     connection: &'a Connection,
-    /// HTTP/2 has fixed buffers, and no use for a half-closed connection.
-    is_http1: bool,
+    /// Only for HTTP/2, which has fixed buffers, and no use for a half-closed connection.
+    intake: Option<&'a Intake>,
     /// The bytes that were read since the last write.
     unanswered: usize,
     /// The bytes that are leased for the growth of the read buffer, which never shrinks.
@@ -31,8 +32,8 @@ pub(super) struct Socket<'a, S> {
 }
 
 impl<'a, S> Socket<'a, S> {
-    pub(super) fn new(stream: S, connection: &'a Connection, is_http1: bool) -> Self {
-        Self { stream, connection, is_http1, unanswered: 0, charged: 0, half_closed: None }
+    pub(super) fn new(stream: S, connection: &'a Connection, intake: Option<&'a Intake>) -> Self {
+        Self { stream, connection, intake, unanswered: 0, charged: 0, half_closed: None }
     }
 
     fn has_read(&mut self, bytes: usize) -> io::Result<()> {
@@ -68,10 +69,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for Socket<'_, S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if let Some(intake) = self.intake {
+            return intake.poll_read(Pin::new(&mut self.stream), context, buffer);
+        }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         match buffer.filled().len() - before {
-            _ if !self.is_http1 => Poll::Ready(Ok(())),
             0 => self.poll_end(context).map(Ok),
             bytes => Poll::Ready(self.has_read(bytes)),
         }

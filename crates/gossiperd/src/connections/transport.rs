@@ -19,6 +19,7 @@ use tokio_rustls::server::TlsStream;
 use super::SILENCE_MAX;
 use super::dispatch::dispatch;
 use super::exchange::Connection;
+use super::intake::Intake;
 use super::socket::{BUFFER_MAX, Socket};
 use crate::tls::{H2, Tls};
 
@@ -45,7 +46,7 @@ const H2_BYTES: usize = 2 * BUFFER_MAX;
 const H2_STREAMS: u32 = 250;
 /// How much of a body may arrive before the node reads it. Its request pays for that.
 const H2_STREAM_WINDOW: u32 = 256 << 10;
-/// With less, uploads that wait for memory could use it up, and block those that have memory.
+/// Leaves each stream its whole window.
 const H2_WINDOW: u32 = H2_STREAMS * H2_STREAM_WINDOW;
 /// h2 takes another chunk of a response only while it has less than this. So a stalled stream holds two.
 const H2_UNSENT: usize = 16 << 10;
@@ -131,7 +132,7 @@ async fn serve_http1(
     http.timer(TokioTimer::new())
         .header_read_timeout(connection.shared.settings.idle_timeout)
         .max_buf_size(BUFFER_MAX);
-    let socket = TokioIo::new(Socket::new(stream, connection, true));
+    let socket = TokioIo::new(Socket::new(stream, connection, None));
     let mut served = pin!(http.serve_connection(socket, service));
     tokio::select! {
         biased;
@@ -156,9 +157,11 @@ async fn serve_http2(
     if connection.grow(H2_BYTES).await.is_err() {
         return;
     }
+    let intake = Intake::new();
     let service = service_fn(|request: hyper::Request<Incoming>| {
         let length = request.body().size_hint().upper().unwrap_or(u64::MAX);
-        dispatch(connection, request.map(Body::new), length.min(H2_STREAM_WINDOW.into()) as usize)
+        let request = request.map(|body| Body::new(intake.watch(body)));
+        dispatch(connection, request, length.min(H2_STREAM_WINDOW.into()) as usize)
     });
     let mut http = http2::Builder::new(TokioExecutor::new());
     http.timer(TokioTimer::new())
@@ -169,18 +172,18 @@ async fn serve_http2(
         .initial_stream_window_size(H2_STREAM_WINDOW)
         .initial_connection_window_size(H2_WINDOW)
         .max_send_buf_size(H2_UNSENT);
-    let socket = TokioIo::new(Socket::new(stream, connection, false));
+    let socket = TokioIo::new(Socket::new(stream, connection, Some(&intake)));
     let mut served = pin!(http.serve_connection(socket, service));
     tokio::select! {
         _ = stopping.changed() => {}
         () = idle(connection, connection.shared.settings.idle_timeout) => {}
-        _ = &mut served => return,
+        _ = intake.pace(served.as_mut()) => return,
     }
     served.as_mut().graceful_shutdown();
     // hyper would wait without end for a client that doesn't acknowledge the shutdown.
     tokio::select! {
         () = idle(connection, 5 * LAST_CALL) => {}
-        _ = served => {}
+        _ = intake.pace(served) => {}
     }
 }
 

@@ -188,45 +188,74 @@ async fn a_stream_that_stalls_while_it_waits_for_memory_holds_up_nobody() {
     assert!(chunk.starts_with(b"id: "), "{chunk:?}");
 }
 
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
+const SETTINGS: u8 = 4;
+const GOAWAY: u8 = 7;
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = (payload.len() as u32).to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}
+
+/// The head of a request, in HPACK.
+fn head(stream: u32, method: &str, path: &str, flags: u8) -> Vec<u8> {
+    let (method, path) = (method.as_bytes(), path.as_bytes());
+    let fields = [&[2, method.len() as u8], method, &[0x87, 4, path.len() as u8], path].concat();
+    frame(HEADERS, END_HEADERS | flags, stream, &fields)
+}
+
+/// A client that writes its own frames.
+struct Http2(StreamOwned<ClientConnection, TcpStream>);
+
+impl Http2 {
+    fn connect(cluster: &Cluster, node: &Node) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(cluster.path("tls.crt")).unwrap()).unwrap();
+        let config = ClientConfig::builder_with_provider(provider().into())
+            .with_safe_default_protocol_versions();
+        let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
+        config.alpn_protocols = vec![b"h2".into()];
+        let session = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap());
+        let mut stream =
+            StreamOwned::new(session.unwrap(), TcpStream::connect(&node.api.0).unwrap());
+        stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.sock.set_write_timeout(Some(PATIENCE)).unwrap();
+        let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])];
+        stream.write_all(&preface.concat()).unwrap();
+        Self(stream)
+    }
+
+    /// Sends the frames at once, and returns the head of a stream's response, unless the node ends the
+    /// connection.
+    fn exchange(&mut self, frames: &[u8], stream: u32) -> Option<Vec<u8>> {
+        self.0.write_all(frames).unwrap();
+        loop {
+            let mut head = [0; 9];
+            self.0.read_exact(&mut head).unwrap();
+            let mut payload = vec![0; u16::from_be_bytes([head[1], head[2]]).into()];
+            self.0.read_exact(&mut payload).unwrap();
+            match head[3] {
+                HEADERS if head[5..] == stream.to_be_bytes() => return Some(payload),
+                GOAWAY => return None,
+                _ => {}
+            }
+        }
+    }
+}
+
 /// Cancels `count` requests in the write that sends them, and says whether one more gets a response.
 fn survives_cancelling(cluster: &Cluster, node: &Node, count: u32) -> bool {
-    const HEADERS: u8 = 1;
-    const RST_STREAM: u8 = 3;
-    const SETTINGS: u8 = 4;
-    const GOAWAY: u8 = 7;
-    let frame = |kind: u8, flags: u8, stream: u32, payload: &[u8]| {
-        [&[0, 0, payload.len() as u8, kind, flags], &stream.to_be_bytes()[..], payload].concat()
-    };
-    // This is `GET /healthz` in HPACK, with END_STREAM and END_HEADERS.
-    let request = |stream| frame(HEADERS, 5, stream, b"\x82\x87\x04\x08/healthz");
-    let mut frames = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-    frames.extend(frame(SETTINGS, 0, 0, &[]));
-    let last = 2 * count + 1;
+    let request = |stream| head(stream, "GET", "/healthz", END_STREAM);
+    let (mut frames, last) = (Vec::new(), 2 * count + 1);
     for stream in (1..last).step_by(2) {
         frames.extend([request(stream), frame(RST_STREAM, 0, stream, &[0, 0, 0, 8])].concat());
     }
     frames.extend(request(last));
-
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(cluster.path("tls.crt")).unwrap()).unwrap();
-    let config = ClientConfig::builder_with_provider(provider().into())
-        .with_safe_default_protocol_versions();
-    let mut config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
-    config.alpn_protocols = vec![b"h2".into()];
-    let session = ClientConnection::new(config.into(), "127.0.0.1".try_into().unwrap()).unwrap();
-    let mut stream = StreamOwned::new(session, TcpStream::connect(&node.api.0).unwrap());
-    stream.sock.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.write_all(&frames).unwrap();
-    loop {
-        let mut head = [0; 9];
-        stream.read_exact(&mut head).unwrap();
-        stream.read_exact(&mut vec![0; u16::from_be_bytes([head[1], head[2]]).into()]).unwrap();
-        match head[3] {
-            HEADERS if head[5..] == last.to_be_bytes() => return true,
-            GOAWAY => return false,
-            _ => {}
-        }
-    }
+    Http2::connect(cluster, node).exchange(&frames, last).is_some()
 }
 
 #[test]
@@ -241,4 +270,63 @@ fn a_client_may_cancel_all_its_requests_but_not_flood_the_node() {
     // These fit into one TLS record, so the node reads them at once.
     assert!(!survives_cancelling(&cluster, &node, 400));
     assert!(!node.logged().contains("h2::"), "{}", node.logged());
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn small_frames_do_not_pile_up_whether_or_not_the_route_reads_them() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let node = node(&cluster, &[]);
+    let (url, client) =
+        (format!("https://{}", node.api.0), trusting(&cluster, "tls").build().unwrap());
+    let resident = || metric(&client, &url, "process_resident_memory_bytes");
+    let before = resident().await;
+    // h2 would keep 200 bytes for each of the first frames, and a buffer for each of the others.
+    let byte = frame(DATA, 0, 1, b"x");
+    let spaced = [byte.clone(), frame(99, 0, 0, &[0; 16_000])].concat();
+    let body = [byte.repeat(60_000), spaced.repeat(1_500)].concat();
+    let mut connections = Vec::new();
+    for method in ["DELETE", "PUT"] {
+        let request = head(1, method, "/v1/topics/t/keys/k?reach=2&timeout=1h", 0);
+        let frames = [request, body.clone(), head(3, "GET", "/healthz", END_STREAM)].concat();
+        let mut connection = Http2::connect(&cluster, &node);
+        assert!(connection.exchange(&frames, 3).is_some());
+        connections.push(connection);
+    }
+    let after = resident().await;
+    assert!(after < before + (16 << 20), "from {before} to {after} bytes");
+}
+
+#[tokio::test]
+async fn an_upload_without_memory_is_refused_and_its_connection_goes_on() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    certify(&cluster, "tls", "ed25519", 1);
+    let node = node(&cluster, &["--http-memory", "120000000"]);
+    // Without a length, a batch takes 16 MiB, so only one fits.
+    let begin = |stream| {
+        let part = frame(DATA, 0, stream, &[b'x'; 10_000]);
+        [head(stream, "POST", "/v1/topics/t/batch", 0), part.repeat(2)].concat()
+    };
+    let mut connection = Http2::connect(&cluster, &node);
+    connection.0.write_all(&begin(1)).unwrap();
+    let (url, client) =
+        (format!("https://{}", node.api.0), trusting(&cluster, "tls").build().unwrap());
+    let series = r#"gossiper_http_memory_bytes{pool="uploads"}"#;
+    let reserved = async { while metric(&client, &url, series).await == 0 {} };
+    tokio::time::timeout(PATIENCE, reserved).await.expect("the batch has its memory");
+    let end = |stream| frame(DATA, END_STREAM, stream, b"\n");
+    // If the second one waited, it would get the memory of the first.
+    let frames = [begin(3), frame(99, 0, 0, &[0; 16_000]).repeat(5), end(1)].concat();
+    assert!(connection.exchange(&frames, 1).is_some());
+    assert!(connection.exchange(&end(3), 3).is_some());
+    assert_eq!(metric(&client, &url, "gossiper_http_memory_refusals_total").await, 1);
+    let page = client.get(format!("{url}/v1/topics/t/messages")).send().await.unwrap();
+    assert_eq!(page.text().await.unwrap().matches(r#""payload""#).count(), 1);
 }
