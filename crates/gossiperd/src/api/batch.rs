@@ -26,6 +26,8 @@ const LINE_BYTES: usize = 400;
 const BATCHES: &str = "\0batches";
 /// How many messages the node asks other members about at a time. It is a guess.
 const QUESTIONS_MAX: usize = 256;
+/// The memory of one such question. It is a guess.
+const QUESTION_BYTES: usize = 512;
 /// How long to wait for room in the node's queue, and at least for its answer. It is a guess.
 const PAUSE: Duration = Duration::from_millis(10);
 
@@ -44,6 +46,11 @@ pub(super) async fn publish(
     // With `reach`, the response also names the members.
     let members = wait.map_or(0, |_| gossiper.members().len());
     exchange.reserve_response((count + members) * LINE_BYTES).await?;
+    if wait.is_some() {
+        // This is all that the batch holds while it waits.
+        exchange
+            .try_grow(count * size_of::<MessageId>() + count.min(QUESTIONS_MAX) * QUESTION_BYTES)?;
+    }
     let lines = lines(&body)?;
     if let (Some(key), None) = (&key, offset) {
         // Another batch under the same key fails here, before any of its lines is published.
@@ -54,11 +61,13 @@ pub(super) async fn publish(
     // Waiting for other nodes must not keep the body in memory.
     drop(body);
     let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
+    let reached = match wait {
+        Some(wait) => exchange.lend_response(reach(&gossiper, &ids, wait)).await,
+        None => None,
+    };
     let mut answer = json!({ "ids": Vec::from_iter(ids.iter().map(ToString::to_string)) });
     let mut status = StatusCode::CREATED;
-    if let Some(wait) = wait
-        && let Some(Reach { at, lacking }) = reach(&gossiper, ids, wait).await
-    {
+    if let Some((wait, Reach { at, lacking })) = wait.zip(reached) {
         if at.len() < wait.count {
             status = StatusCode::ACCEPTED;
         }
@@ -121,11 +130,12 @@ async fn store(
 
 /// Returns the reach of the first message that too few nodes have, or else of the last one. Messages
 /// can overtake each other on the way, so it asks about each.
-async fn reach(gossiper: &Gossiper, ids: Vec<MessageId>, wait: Wait) -> Option<Reach> {
+async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<Reach> {
     let start = Instant::now();
     let ask =
         |id| gossiper.reach(id, wait.count, wait.time.saturating_sub(start.elapsed()).max(PAUSE));
-    let (mut answers, mut last) = (stream::iter(ids).map(ask).buffered(QUESTIONS_MAX), None);
+    let (mut answers, mut last) =
+        (stream::iter(ids.iter().copied()).map(ask).buffered(QUESTIONS_MAX), None);
     while let Some(reach) = answers.next().await {
         if last.insert(reach).at.len() < wait.count {
             break;

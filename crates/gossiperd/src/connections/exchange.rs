@@ -258,6 +258,18 @@ impl Exchange {
         Ok(())
     }
 
+    /// Lets others use the response's memory during a long wait, and then reserves it again. That can't
+    /// fail, because the request may have taken effect. It ends, because slow clients are evicted.
+    pub(crate) async fn lend_response<T>(&self, wait: impl Future<Output = T>) -> T {
+        let bytes = lock(&self.state).response.take().map(|lease| lease.bytes());
+        let result = wait.await;
+        if let Some(bytes) = bytes {
+            let lease = self.server().memory.responses.take(self.account(), bytes).await;
+            lock(&self.state).response = Some(lease);
+        }
+        result
+    }
+
     /// Reserves memory for the next events of a stream, however long that takes.
     pub(crate) async fn reserve_events(&self, bytes: usize) -> Lease {
         self.server().memory.responses.take(self.account(), bytes).await

@@ -189,3 +189,23 @@ fn an_abandoned_request_frees_what_it_holds() {
     drop(request);
     wait_until_all_is_freed(&node.api);
 }
+
+#[test]
+fn batches_that_wait_for_other_nodes_leave_their_memory_to_streams() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", LEAST);
+    // Only four of their responses fit at a time.
+    let waiting = [(); 5].map(|()| {
+        let request = "POST /v1/topics/t/batch?reach=2&timeout=1h";
+        let mut batch = open(&node.api, request, "Content-Length: 10000\r\n");
+        batch.write_all(&[b'\n'; 10_000]).unwrap();
+        wait_until("it waits", || held(&node.api, "responses") == 0);
+        batch
+    });
+    assert_eq!(node.api.events("t", None).unwrap().take(50_000).count(), 50_000);
+    let request = "POST /v1/topics/t/batch?reach=2&timeout=10ms";
+    let answer = node.api.expect(202, request, &"\n".repeat(10_000));
+    assert_eq!(answer["ids"].as_array().unwrap().len(), 10_000);
+    drop(waiting);
+    wait_until_all_is_freed(&node.api);
+}

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use reqwest::{Certificate, Client, ClientBuilder, Version};
 use rustls::pki_types::CertificateDer;
@@ -166,22 +166,29 @@ async fn a_stream_that_stalls_while_it_waits_for_memory_holds_up_nobody() {
     let node = node(&cluster, &["--http-memory", "120000000"]);
     let (url, client) =
         (format!("https://{}", node.api.0), trusting(&cluster, "tls").build().unwrap());
-    // While these wait for a second node, streams get no memory.
-    let batches = [(); 2].map(|()| {
-        let batch = client.post(format!("{url}/v1/topics/other/batch?reach=2&timeout=1h"));
-        tokio::spawn(batch.body("\n".repeat(10_000)).send())
-    });
+    // In JSON, this has 6 MiB. While two streams hold it, others get no memory.
+    let large =
+        client.post(format!("{url}/v1/topics/other/messages")).body("\u{1}".repeat(1 << 20));
+    assert_eq!(large.send().await.unwrap().status(), 201);
+    let holding = trusting(&cluster, "tls").http2_initial_stream_window_size(0);
+    // Its pings keep it from being evicted.
+    let holding = holding.http2_keep_alive_interval(Duration::from_millis(200)).build().unwrap();
+    let mut holders = Vec::new();
+    for _ in 0..2 {
+        let request = holding.get(format!("{url}/v1/topics/other/events?from=start"));
+        holders.push(request.send().await.unwrap());
+    }
     let series = r#"gossiper_http_memory_bytes{pool="responses"}"#;
-    let reserved = async { while metric(&client, &url, series).await < 8_000_000 {} };
-    tokio::time::timeout(PATIENCE, reserved).await.expect("the batches have their memory");
+    let held = async { while metric(&client, &url, series).await >> 20 != 12 {} };
+    tokio::time::timeout(PATIENCE, held).await.expect("the streams have their memory");
 
     let events = format!("{url}/v1/topics/t/events");
     let stalling = trusting(&cluster, "tls").http2_initial_stream_window_size(0).build().unwrap();
     let _stalled = stalling.get(&events).timeout(10 * PATIENCE).send().await.unwrap();
     let mut stream = client.get(&events).timeout(2 * PATIENCE).send().await.unwrap();
-    assert_eq!(stream.chunk().await.unwrap().unwrap(), ":\n\n");
-    batches.iter().for_each(tokio::task::JoinHandle::abort);
+    // This is a heartbeat, unless the machine is so slow that the holders were evicted.
     let mut chunk = stream.chunk().await.unwrap().unwrap();
+    drop(holders);
     while chunk == ":\n\n" {
         chunk = stream.chunk().await.unwrap().unwrap();
     }
