@@ -18,6 +18,8 @@ const CAUGHT_UP = {
 class Connection {
   #decoder = new TextDecoder();
   #rest = "";
+  /** The last block, if it is a comment. That is how a node says why it ends a stream. */
+  #comment = "";
 
   /** @param {string} url @param {ReadableStreamDefaultReader<Uint8Array>} body */
   constructor(url, body) {
@@ -27,9 +29,10 @@ class Connection {
 
   async read() {
     const { done, value } = await this.body.read();
-    if (done) throw new UnavailableError("the stream has ended");
+    if (done) throw new UnavailableError(this.#comment || "the stream has ended");
     const blocks = (this.#rest + this.#decoder.decode(value, { stream: true })).split("\n\n");
     this.#rest = blocks.pop() ?? "";
+    for (const block of blocks) this.#comment = block.startsWith(": ") ? block.slice(2) : "";
     return blocks.flatMap(parse);
   }
 }

@@ -159,7 +159,10 @@ test("broken streams and long replays repeat nothing", async (cluster) => {
     const [status, body] = answers.shift();
     response.writeHead(status, { "content-type": "text/event-stream" }).end(body);
   });
-  const received = await take(cluster.client(server).messages("t"), last + 3);
+  const warnings = [];
+  const onWarning = (warning) => warnings.push(warning);
+  const received = await take(cluster.client(server, { onWarning }).messages("t"), last + 3);
+  assert.match(warnings[0], /the node is starting; reconnecting/);
   assert.deepEqual(received.map(Number), [...range(last), last + 1, last, last + 2]);
   assert.deepEqual(positions, ["now", "now", "long.1", "long.1"]);
 });

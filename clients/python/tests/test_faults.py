@@ -154,6 +154,14 @@ def test_broken_streams_and_long_replays_repeat_nothing(cluster: Cluster) -> Non
     assert positions == ["now", "now", "long.1", "long.1"]
 
 
+def test_a_stream_that_ends_says_why(cluster: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+    answer = b"HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n: the disk is full\n\n"
+    sick, healthy = cluster.fake(lambda it: it.wfile.write(answer)), cluster.node()
+    cluster.client(healthy).topic("t").publish("x")
+    assert take(cluster.client(sick, healthy).messages("t", since="start"), 1) == ["x"]
+    assert "the disk is full; reconnecting" in caplog.text
+
+
 def test_latest_does_not_wait_long_for_a_crashed_node(cluster: Cluster) -> None:
     nodes = cluster.nodes(3)
     topic = cluster.client(*nodes).topic("t")

@@ -19,6 +19,8 @@ class Parser:
     """Parses events as a node writes them: each has an id, and at most one line of data."""
 
     def __init__(self) -> None:
+        self.comment = ""
+        """The last block, if it is a comment. That is how a node says why it ends a stream."""
         self._rest = b""
 
     def feed(self, chunk: bytes) -> list[Event]:
@@ -26,6 +28,7 @@ class Parser:
         events = []
         for block in blocks:
             fields = dict(line.partition(": ")[::2] for line in block.decode().split("\n"))
+            self.comment = fields.get("", "")
             if "id" in fields:
                 kind = fields.get("event", "message" if "data" in fields else "position")
                 events.append(Event(fields["id"], kind, json.loads(fields.get("data", "null"))))
@@ -41,7 +44,7 @@ class Connection:
     async def read(self) -> list[Event]:
         chunk = await anext(self._chunks, None)
         if chunk is None:
-            raise UnavailableError("the stream has ended")
+            raise UnavailableError(self._parser.comment or "the stream has ended")
         return self._parser.feed(chunk)
 
 
