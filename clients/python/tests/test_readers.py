@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from multiprocessing.pool import ThreadPool
 
 import pytest
 from cluster import wait_until
@@ -76,6 +77,20 @@ def test_a_pool_of_workers_loses_no_message(topic, caplog):
     assert seen.is_set()
     assert resumes_at(topic) == "0"
     assert "auto_confirm=False" in caplog.text
+
+
+@pytest.mark.parametrize("new_pool", [ThreadPoolExecutor, ThreadPool])
+def test_a_worker_that_takes_one_message_does_not_read_ahead(topic, caplog, new_pool):
+    with topic.messages(reader="r") as messages, new_pool(1) as pool:
+        iterator = iter(messages)
+        for _ in range(3):
+            if new_pool is ThreadPool:
+                pool.apply(next, [iterator])
+            else:
+                # This is what `asyncio.to_thread(next, iterator)` does.
+                pool.submit(next, iterator).result()
+    assert resumes_at(topic) == "2"
+    assert "auto_confirm" not in caplog.text
 
 
 @pytest.mark.parametrize(("auto_confirm", "first"), [(None, "0"), (True, "2")])

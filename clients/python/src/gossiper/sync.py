@@ -18,6 +18,8 @@ T = TypeVar("T")
 
 # Their `map` functions take items faster than their workers handle them.
 _WORKER_POOLS = ("concurrent.futures.", "multiprocessing.pool", "gevent.pool")
+# There, these functions only make a call for the application, as in `to_thread(next, iterator)`.
+_WORKERS = ("run", "worker", "apply")
 
 
 class Subscription(Generic[T]):
@@ -36,8 +38,9 @@ class Subscription(Generic[T]):
     def __iter__(self) -> Iterator[T]:
         caller = sys._getframe().f_back
         module = caller.f_globals.get("__name__", "") if caller else ""
+        function = caller.f_code.co_name if caller else ""
         del caller
-        if self._inner._reader and module.startswith(_WORKER_POOLS):
+        if self._inner._reader and module.startswith(_WORKER_POOLS) and function not in _WORKERS:
             self._inner._reader.on_read_ahead("a pool of workers reads ahead")
         try:
             while (item := next(self, None)) is not None:
