@@ -27,9 +27,10 @@ def resumes_at(topic):
 def test_a_reader_resumes_at_its_first_unacknowledged_message(topic):
     with topic.messages(reader="r", auto_confirm=False) as messages:
         batch = [next(messages) for _ in range(4)]
-        messages.confirm(batch[3], batch[1])
+        messages.confirm([batch[3], batch[1]])
+        messages.confirm([])
         assert resumes_at(topic) == "0"
-        messages.confirm(batch[0], batch[0])
+        messages.confirm(batch[0] for _ in range(2))
         assert resumes_at(topic) == "2"
     assert resumes_at(topic) == "2"
     # Workers may finish after the subscription has closed.
@@ -40,8 +41,9 @@ def test_a_reader_resumes_at_its_first_unacknowledged_message(topic):
 def test_confirm_without_arguments_covers_what_was_delivered(topic):
     with topic.messages(reader="r", auto_confirm=False) as messages:
         batch = [next(messages) for _ in range(3)]
-        with pytest.raises(TypeError, match=r"\*batch"):
-            messages.confirm(batch)
+        for wrong in (None, batch[0].id):
+            with pytest.raises(TypeError, match="takes a message"):
+                messages.confirm(wrong)
         messages.confirm()
     assert resumes_at(topic) == "3"
     with pytest.raises(ValueError, match="needs a reader"):
@@ -123,7 +125,7 @@ def test_an_interrupted_call_does_not_swallow_its_message(topic, monkeypatch):
 def test_messages_beyond_the_limit_are_not_skipped(topic, monkeypatch, caplog):
     monkeypatch.setattr(_reader, "UNHANDLED_MAX", 2)
     with topic.messages(reader="r", auto_confirm=False) as messages:
-        messages.confirm(*[next(messages) for _ in range(4)])
+        messages.confirm([next(messages) for _ in range(4)])
         assert resumes_at(topic) == "2"
         messages.confirm()
         assert resumes_at(topic) == "4"

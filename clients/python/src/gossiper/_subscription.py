@@ -3,7 +3,8 @@
 import asyncio
 import math
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
+from types import EllipsisType
 from typing import Any, Generic, Self, TypeVar
 
 from ._cursors import Cursor, Event
@@ -78,17 +79,15 @@ class Subscription(Generic[T]):
                 raise GossiperError("the subscription has ended")
             return item
 
-    async def confirm(self, *messages: Message) -> None:
+    async def confirm(self, messages: Message | Iterable[Message] | EllipsisType = ...) -> None:
         """Acknowledges these messages of a reader, or without arguments all that it has delivered.
 
         The order doesn't matter. The reader resumes at its first unacknowledged message.
         """
         if self._reader is None:
             raise GossiperError("only a subscription with a reader can confirm")
-        if not all(isinstance(it, Message) for it in messages):
-            raise TypeError("pass messages as separate arguments, as in confirm(*batch)")
         self._check_home()
-        ids = {it.id for it in messages} or self._reader.unhandled - self._undelivered()
+        ids = self._reader.unhandled - self._undelivered() if messages is ... else _ids(messages)
         self._reader.mark_handled(ids)
         await self._reader.confirm()
 
@@ -174,3 +173,10 @@ class Subscription(Generic[T]):
         finally:
             if self._pool:
                 self._pool.subscriptions.discard(self)
+
+
+def _ids(messages: Message | Iterable[Message]) -> set[str]:
+    batch = list(messages) if isinstance(messages, Iterable) else [messages]
+    if not all(isinstance(it, Message) for it in batch):
+        raise TypeError("confirm() takes a message of this subscription, or a list of them")
+    return {it.id for it in batch}

@@ -5,6 +5,7 @@ import ssl
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import update_wrapper
+from types import EllipsisType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import _client, _subscription
@@ -60,12 +61,14 @@ class Subscription(Generic[T]):
         """Returns the next item, or raises `TimeoutError`. A timeout loses nothing."""
         return self._loop.run(lambda: self._inner.receive(timeout), undo=self._inner._put_back)
 
-    def confirm(self, *messages: Message) -> None:
+    def confirm(self, messages: Message | Iterable[Message] | EllipsisType = ...) -> None:
         """Acknowledges these messages of a reader, or without arguments all that it has delivered.
 
         The order doesn't matter. The reader resumes at its first unacknowledged message.
         """
-        self._loop.run(lambda: self._inner.confirm(*messages))
+        # A generator is the application's code, so it must not run on the client's thread.
+        given = list(messages) if isinstance(messages, Iterable) else messages
+        self._loop.run(lambda: self._inner.confirm(given))
 
     def close(self) -> None:
         """Ends the subscription, also if another thread is waiting for it."""
