@@ -31,6 +31,8 @@ export class Reader {
   #cursor;
   /** `undefined` means yes, unless the application turns out to read ahead. */
   #autoConfirm;
+  /** Whether the application itself has turned automatic acknowledgements off. */
+  isManualByChoice;
   /**
    * The progress before each message, by id, in the order of delivery.
    * @type {Map<string, MessageCursor["progress"]>}
@@ -53,6 +55,7 @@ export class Reader {
     this.#path = `/v1/readers/${segment(name)}`;
     this.#cursor = cursor;
     this.#autoConfirm = autoConfirm;
+    this.isManualByChoice = autoConfirm === false;
     this.#beforeEvent = cursor.progress;
   }
 

@@ -76,8 +76,8 @@ export class Subscription {
     const areMessages = messages.every((message) => message?.id && message.position);
     if (given.length > 0 && areMessages) {
       reader.markHandled(messages);
-    } else if (given.length === 0 || reader.isAutomatic) {
-      // As a callback, this gets arbitrary arguments. They mean the only unhandled message.
+    } else if (given.length === 0 || !reader.isManualByChoice) {
+      // As a callback, this gets arbitrary arguments. They mean all delivered messages.
       reader.markAllHandled();
     } else {
       throw new TypeError("confirm() takes a message of this subscription, or an array of them");

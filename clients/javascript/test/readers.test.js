@@ -127,6 +127,13 @@ test("a loop at the end of a pipeline, and autoConfirm, still acknowledge", asyn
   assert.deepEqual(warnings, []);
 });
 
+test("confirm stays usable as a callback after reading ahead", async (cluster) => {
+  const { topic, resumesAt } = await setUp(cluster);
+  const messages = topic.messages({ reader: "r" });
+  await Promise.all([messages.next(), messages.next()]).then(messages.confirm.bind(messages));
+  assert.equal(await resumesAt(), "2");
+});
+
 test("messages beyond the limit are not skipped", async () => {
   const [stored, warnings] = [[], []];
   const nodes = {
