@@ -44,7 +44,7 @@ export class Subscription {
   }
 
   [Symbol.asyncIterator]() {
-    if (isCalledByStream()) this.#reader?.onReadAhead("a stream reads ahead");
+    if (this.#reader && isCalledByStream()) this.#reader.onReadAhead("a stream reads ahead");
     return this;
   }
 
@@ -158,6 +158,16 @@ export class Subscription {
 /** A stream iterates just like a loop, so only the stack tells them apart. */
 function isCalledByStream() {
   // This leaves room for one generator in between. Deeper frames may be an unrelated stream's.
-  const frames = new Error().stack?.split("\n").slice(3, 7) ?? [];
+  const frames = plainStack().split("\n").slice(4, 8);
   return frames.some((frame) => NODE_STREAMS.test(frame));
+}
+
+/** Programs can shorten stacks, or turn them into objects. `Reflect` tolerates a frozen `Error`. */
+function plainStack() {
+  const settings = { stackTraceLimit: 10, prepareStackTrace: undefined };
+  const before = Object.keys(settings).map((name) => [name, Reflect.get(Error, name)]);
+  for (const [name, value] of Object.entries(settings)) Reflect.set(Error, name, value);
+  const { stack } = new Error();
+  for (const [name, value] of before) Reflect.set(Error, name, value);
+  return String(stack);
 }

@@ -134,6 +134,26 @@ test("confirm stays usable as a callback after reading ahead", async (cluster) =
   assert.equal(await resumesAt(), "2");
 });
 
+test("streams are noticed however the program formats its stacks", async (cluster) => {
+  const { topic, warnings, resumesAt } = await setUp(cluster, 50);
+  const settings = { short: ["stackTraceLimit", 0], raw: ["prepareStackTrace", (_, all) => all] };
+  for (const [reader, [name, value]] of Object.entries(settings)) {
+    const [messages, before] = [topic.messages({ reader }), Error[name]];
+    Error[name] = value;
+    let stream;
+    try {
+      stream = Readable.from(messages);
+      assert.equal(Error[name], value);
+    } finally {
+      Error[name] = before;
+    }
+    await assert.rejects(pipeline(stream, failing()), /down/);
+    await messages.close();
+    assert.equal(await resumesAt(reader), "0", reader);
+    assert.equal(warnings.splice(0).length, 1, reader);
+  }
+});
+
 test("messages beyond the limit are not skipped", async () => {
   const [stored, warnings] = [[], []];
   const nodes = {
