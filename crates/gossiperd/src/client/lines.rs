@@ -1,6 +1,6 @@
 //! Divides stdin into messages, also if a program on Windows has saved it.
 
-use std::io::{self, BufRead as _, BufReader, Chain, Cursor, Read};
+use std::io::{self, BufRead as _, BufReader, Chain, Cursor, Read, Take};
 
 use crate::api::PAYLOAD_MAX;
 use crate::{Failure, note};
@@ -33,7 +33,7 @@ pub(super) fn byte_order_mark(bytes: &[u8]) -> Option<(&'static [u8], Encoding)>
 
 /// Reading blocks the thread. The command has nothing else to do meanwhile.
 pub(super) struct Lines<R> {
-    input: BufReader<Chain<Cursor<Vec<u8>>, R>>,
+    input: BufReader<Chain<Cursor<Vec<u8>>, Take<R>>>,
     encoding: Encoding,
     /// There is one warning about lines that aren't text.
     may_warn: bool,
@@ -46,11 +46,15 @@ impl<R: Read> Lines<R> {
     /// With `is_raw`, a byte order mark is a part of the first message.
     pub(super) fn new(mut input: R, is_raw: bool) -> Result<Self, Failure> {
         // A short first line must not wait for the second, so this reads no further than it has to.
-        let mut head = Vec::new();
+        let (mut head, mut has_ended) = (Vec::new(), false);
         while !is_raw
+            && !has_ended
             && MARKS.iter().any(|(mark, _)| mark.len() > head.len() && mark.starts_with(&head))
-            && input.by_ref().take(1).read_to_end(&mut head).map_err(unreadable)? > 0
-        {}
+        {
+            has_ended = input.by_ref().take(1).read_to_end(&mut head).map_err(unreadable)? == 0;
+        }
+        // A terminal reports the end only once for each Ctrl+D.
+        let input = input.take(if has_ended { 0 } else { u64::MAX });
         let (mark, encoding) = byte_order_mark(&head).unwrap_or((b"", Encoding::Utf8));
         if encoding == Encoding::Utf32 {
             return Err("stdin is UTF-32: save it as UTF-8, or publish its bytes with --raw".into());

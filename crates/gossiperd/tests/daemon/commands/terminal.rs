@@ -1,9 +1,10 @@
 //! What a terminal gets. `script` of util-linux provides one.
 
+use std::io::Write as _;
 use std::process::{Command, Stdio};
 
 use crate::skip;
-use crate::support::{Cluster, GOSSIPERD};
+use crate::support::{Cluster, GOSSIPERD, Process, wait_until};
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
@@ -39,4 +40,19 @@ fn a_terminal_gets_no_escape_sequences_and_no_ambiguous_lines() {
         let screen = screen(arguments);
         assert!(screen.contains(shown), "{arguments}: {screen}");
     }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs util-linux")]
+fn one_ctrl_d_ends_a_publish_without_lines() {
+    let Some(script) = skip::find_program(&["script"]) else { return };
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let mut command = Command::new(script);
+    command.args(["-qec", &format!("'{GOSSIPERD}' publish t"), "/dev/null"]);
+    command.env("GOSSIPERD_URL", node.api.url()).stdin(Stdio::piped()).stdout(Stdio::null());
+    let mut process = Process(command.spawn().unwrap());
+    process.0.stdin.as_mut().unwrap().write_all(b"\x04").unwrap();
+    wait_until("it has ended", || process.0.try_wait().unwrap().is_some());
+    assert!(process.0.wait().unwrap().success());
 }
