@@ -10,7 +10,7 @@ use std::time::Duration;
 use humantime::format_duration;
 use reqwest::header::{AUTHORIZATION, LOCATION};
 use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -24,6 +24,9 @@ use crate::{Failure, note, output};
 const IDLE_MAX: Duration = Duration::from_secs(1);
 /// When a person learns what the command waits for.
 const STATUS_AFTER: Duration = Duration::from_secs(2);
+/// A request gets `--timeout` once more for each part of this size. The progress of an upload hides
+/// in buffers. With the default, this allows for the slowest link that a node does: 14 kbit/s.
+const BYTES_PER_TIMEOUT: usize = 32 << 10;
 
 /// Keeps its connection for the next request.
 pub(crate) struct Remote {
@@ -134,7 +137,9 @@ impl Remote {
         let (url, is_write) = (request.url().clone(), request.method() != Method::GET);
         // After a connection is made, a node may have got the request.
         let doubt = if is_write { ". The request may still take effect" } else { "" };
-        let limit = self.timeout + self.allowance;
+        let bytes = request.body().and_then(Body::as_bytes).map_or(0, <[u8]>::len);
+        let parts = u32::try_from(bytes / BYTES_PER_TIMEOUT)?;
+        let limit = self.timeout * (1 + parts) + self.allowance;
         let answer = async {
             let mut answer = pin!(self.client.execute(request));
             if let Ok(answer) = timeout(STATUS_AFTER, &mut answer).await {

@@ -5,6 +5,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
@@ -75,6 +76,22 @@ fn an_answer_that_stops_in_the_middle_is_an_error() {
     let output = run(&["get", "t", "k", "--timeout", "1s", "--url", &url], "");
     assert_eq!((output.status.code(), &output.stdout[..]), (Some(3), &b""[..]));
     assert!(stderr(&output).contains("has sent nothing for 1s"), "{output:?}");
+}
+
+#[test]
+fn a_large_value_may_take_longer_than_the_timeout() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (url, value) = (node.api.url(), "x".repeat(1 << 20));
+    // To the command, a frozen node looks like a slow link.
+    signal(&node, Signal::STOP);
+    let output = thread::scope(|scope| {
+        let set = scope.spawn(|| run(&["set", "t", "k", "--timeout", "1s", "--url", &url], &value));
+        thread::sleep(Duration::from_secs(2));
+        signal(&node, Signal::CONT);
+        set.join().unwrap()
+    });
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]
