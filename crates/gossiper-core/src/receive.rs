@@ -83,18 +83,7 @@ impl Node {
             self.send(from, Message::Ack { of }, false);
         }
         if let Learned::New(value) = learned {
-            if hops.is_some() {
-                self.note_bypass(from, value);
-            }
             self.push_later(value, Some(from));
-        }
-    }
-
-    /// Notes a direct delivery. Its sender delivers to all nodes behind the silent neighbor, so
-    /// this node must not bypass the same neighbor again.
-    fn note_bypass(&mut self, from: NodeId, value: ValueIx) {
-        if self.overlay.is_direct(from) {
-            self.store.set_bypassed(value);
         }
     }
 
@@ -122,9 +111,7 @@ impl Node {
             new.extend(self.learn(from, payload, *id, delivery).if_new());
             id.iter().for_each(|id| self.note_speaker(id.origin));
         }
-        if is_on_link {
-            new.iter().for_each(|&value| self.note_bypass(from, value));
-        } else if is_quiet && !new.is_empty() {
+        if !is_on_link && is_quiet && !new.is_empty() {
             self.trouble_at = Some(self.now);
         }
         for gone in &frame.forgotten {

@@ -72,8 +72,6 @@ struct Entry {
 }
 
 const GOSSIP_BIT: u16 = 1 << 15;
-/// See [`Store::set_bypassed`].
-const BYPASSED_BIT: u16 = 1 << 14;
 /// The host keeps the bytes.
 const KEPT_BIT: u16 = 1 << 13;
 const HOPS_MAX: u32 = (KEPT_BIT - 1) as u32;
@@ -233,17 +231,6 @@ impl Store {
             via: if packed & GOSSIP_BIT == 0 { Via::Tree } else { Via::Gossip },
             hops: u32::from(packed) & HOPS_MAX,
         }
-    }
-
-    /// Notes that a payload came from a node that bypassed a silent neighbor.
-    pub(crate) fn set_bypassed(&mut self, value: ValueIx) {
-        if let Some(entry) = self.entries.get_mut(value.0) {
-            entry.delivery |= BYPASSED_BIT;
-        }
-    }
-
-    pub(crate) fn is_bypassed(&self, value: ValueIx) -> bool {
-        self.entry(value).delivery & BYPASSED_BIT != 0
     }
 
     pub(crate) fn name(&self, value: ValueIx) -> Option<Name> {

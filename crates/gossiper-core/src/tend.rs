@@ -290,9 +290,7 @@ impl Node {
     /// Delivers a value directly to the nodes behind a neighbor that hasn't acknowledged it.
     fn bypass(&mut self, neighbor: NodeId, value: ValueIx) {
         let mut behind = match &self.overlay {
-            Overlay::Given(topology) if !self.store.is_bypassed(value) => {
-                topology.behind(neighbor, &self.members)
-            }
+            Overlay::Given(topology) => topology.behind(neighbor, &self.members),
             _ => Vec::new(),
         };
         behind.retain(|&to| self.note_holder(value, to));
@@ -324,11 +322,9 @@ impl Node {
                 || was_uplink && self.place.uplink == Some(heir)
         };
         let heirs: Vec<NodeId> = self.place.neighbors.iter().copied().filter(is_heir).collect();
-        let is_given = matches!(self.overlay, Overlay::Given(_));
         for value in undelivered {
-            let is_served = is_given && self.store.is_bypassed(value);
             let own_tree = self.own_tree_hops(value, peer);
-            let heirs = if is_served { &[][..] } else { own_tree.as_ref().unwrap_or(&heirs) };
+            let heirs = own_tree.as_ref().unwrap_or(&heirs);
             heirs.iter().for_each(|&heir| self.link(heir).owe(value));
             self.report_undelivered(peer, value, heirs.len());
         }

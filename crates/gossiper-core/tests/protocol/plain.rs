@@ -115,13 +115,22 @@ fn a_part_of_a_tree_sends_a_bypassing_value_to_everyone_not_known_to_have_it() {
 }
 
 #[test]
-fn a_direct_delivery_does_not_bypass_the_same_neighbor_again() {
+fn a_value_that_came_directly_bypasses_a_silent_neighbor_too() {
     let mut bench = on_a_line(5);
-    // 3 isn't a neighbor, so 1 must be silent, and 3 delivers to all nodes behind it.
+    // 3 isn't a neighbor. It may be another program, which delivers to only some of the nodes.
     let forwarded = messages(bench.receive_plainly(3, 5, push("7", Some(0))));
     assert_eq!(forwarded, [(3, ack(5)), (1, push("7", Some(1)))]);
-    assert_eq!(messages(bench.after(500, Input::Wakeup)), []);
+    assert_eq!(receivers(bench.after(500, Input::Wakeup)), [2, 4]);
     assert_eq!(bench.node.stats().failures, 1);
+}
+
+#[test]
+fn a_value_that_has_bypassed_one_dead_node_bypasses_the_next() {
+    let mut bench = bench(5, Strategy::Tree);
+    bench.give_links(&[(1, 2), (2, 0), (0, 3), (3, 4)]);
+    // 2 and 3 are dead. 1 delivers only to the next node behind 2.
+    bench.receive_plainly(1, 5, push("7", Some(0)));
+    assert_eq!(messages(bench.after(500, Input::Wakeup)), [(4, push("7", Some(1)))]);
 }
 
 #[test]
