@@ -8,6 +8,8 @@ use crate::text::counted;
 
 const SEND_ONCE: &str =
     "To save messages, send each node a value only once: let values follow a tree.";
+const SEND_ONCE_IN_BATCHES: &str =
+    "To save messages, send each node a value only once, and several values in one message.";
 const SEND_LESS_OFTEN: &str = "To save messages, send them less often, or to fewer nodes.";
 const BATCH: &str = "To save messages, send several values in one message.";
 const FEWER_REPLIES: &str =
@@ -33,6 +35,14 @@ pub(crate) enum Concern {
 }
 
 impl Concern {
+    /// The usual way to get below this limit, for callers that have only a run's figures.
+    pub(crate) fn general_advice(self) -> &'static str {
+        match self {
+            Self::Messages => SEND_ONCE_IN_BATCHES,
+            Self::MedianLatency | Self::MaximumLatency => FEWER_HOPS,
+        }
+    }
+
     /// How to get below this limit, which the run has missed.
     pub(crate) fn advice(self, limit: &LimitOutcome, measured: &Measured) -> Vec<&'static str> {
         let limit = Duration::from_secs_f64(limit.limit / 1000.0);

@@ -108,6 +108,11 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Limits only matter for a valid run with the challenge's own parameters.
+    pub(crate) fn wants_advice(&self, figures: &Figures) -> bool {
+        figures.valid == Verdict::Valid && self.deviations.is_empty()
+    }
+
     /// Whether a run with this verdict passes the challenge: it must be valid, and every figure
     /// below its limit. `None` if the run had other parameters than the challenge.
     pub fn verdict(&self, run: Verdict) -> Option<Verdict> {
@@ -185,9 +190,20 @@ impl Challenge {
         run.deviations_from(&self.parameters())
     }
 
-    /// Compares the figures of a run with the limits. Figures don't show why a limit was missed,
-    /// so only the outcome in a run's [`Results`](crate::run::Results) has advice.
+    /// Compares the figures of a run with the limits. Figures don't show why a limit was missed, so
+    /// the advice is general. That in a run's [`Results`](crate::run::Results) rests on its messages.
     pub fn outcome(self, figures: &Figures, deviations: Vec<String>) -> Outcome {
+        let mut outcome = self.compare(figures, deviations);
+        if outcome.wants_advice(figures) {
+            let missed = self.missed(&outcome.limits);
+            outcome.advice = missed.map(|(concern, _)| concern.general_advice()).collect();
+            outcome.advice.dedup();
+        }
+        outcome
+    }
+
+    /// Like [`outcome`](Self::outcome), without advice.
+    pub(crate) fn compare(self, figures: &Figures, deviations: Vec<String>) -> Outcome {
         let limits = self.limits().into_iter().map(|limit| {
             let measured = (limit.measure)(figures);
             let passed = measured.is_some_and(|measured| measured < limit.limit);
@@ -213,17 +229,21 @@ impl Challenge {
     /// Adds advice on each limit that a run has missed. Returns the measurements that it rests on.
     pub(crate) fn advise(self, outcome: &mut Outcome, measured: &Measured) -> Vec<String> {
         let mut evidence = Vec::new();
-        for (limit, result) in
-            self.limits().iter().zip(&outcome.limits).filter(|(_, it)| !it.passed)
-        {
-            evidence.push(limit.concern.evidence(measured));
-            for advice in limit.concern.advice(result, measured) {
+        for (concern, result) in self.missed(&outcome.limits) {
+            evidence.push(concern.evidence(measured));
+            for advice in concern.advice(result, measured) {
                 if !outcome.advice.contains(&advice) {
                     outcome.advice.push(advice);
                 }
             }
         }
         evidence
+    }
+
+    /// The results that have missed their limits, and what each is about.
+    fn missed(self, results: &[LimitOutcome]) -> impl Iterator<Item = (Concern, &LimitOutcome)> {
+        let concerns = self.limits().into_iter().map(|limit| limit.concern);
+        concerns.zip(results).filter(|(_, result)| !result.passed)
     }
 
     fn limits(self) -> Vec<Limit> {
@@ -312,6 +332,20 @@ mod tests {
         assert_eq!(passed(Challenge::EfficientI, &figures(3_000, 400, 600)), [false; 3]);
         assert_eq!(passed(Challenge::EfficientII, &figures(1_999, 999, 1_999)), [true; 3]);
         assert_eq!(passed(Challenge::EfficientII, &figures(2_000, 1_000, 2_000)), [false; 3]);
+    }
+
+    #[test]
+    fn figures_alone_get_general_advice_on_each_missed_limit() {
+        let advice = |figures: &Figures, deviations| {
+            Challenge::EfficientI.outcome(figures, deviations).advice
+        };
+        assert!(advice(&figures(2_999, 399, 599), Vec::new()).is_empty());
+        let slow = figures(3_000, 400, 600);
+        let [messages, latency] = advice(&slow, Vec::new())[..] else { panic!("two pieces") };
+        assert!(messages.starts_with("To save messages") && latency.starts_with("To be faster"));
+        assert!(Challenge::EfficientI.compare(&slow, Vec::new()).advice.is_empty());
+        assert!(advice(&slow, vec!["2 nodes".into()]).is_empty());
+        assert!(advice(&Figures { valid: Verdict::Invalid, ..slow }, Vec::new()).is_empty());
     }
 
     #[test]

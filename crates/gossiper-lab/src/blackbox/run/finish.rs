@@ -87,9 +87,8 @@ impl Run {
         let lag = lateness_ms.and_then(|late| Duration::try_from_secs_f64(late.p99 / 1000.0).ok());
         let lag = lag.unwrap_or_default();
         let challenge = about.challenge.map(|(challenge, deviations)| {
-            let mut outcome = challenge.outcome(&figures, deviations);
-            if figures.valid == Verdict::Valid
-                && outcome.deviations.is_empty()
+            let mut outcome = challenge.compare(&figures, deviations);
+            if outcome.wants_advice(&figures)
                 && let Some(measured) = self.flow.measured(lag)
             {
                 judgement.reasons.extend(challenge.advise(&mut outcome, &measured));
