@@ -39,9 +39,10 @@ def forward(value: Any, source: str, hops: int) -> None:
             send(neighbor, {**push, "msg_id": msg_id})
 
 
-def behind(node: str, parent: str) -> list[str]:
-    children = [child for child in tree.get(node, []) if child != parent]
-    return children + [far for child in children for far in behind(child, node)]
+def behind(node: str, seen: set[str]) -> list[str]:
+    children = [child for child in tree.get(node, []) if child not in seen]
+    seen.update(children)  # A topology can have cycles, such as the grid of `gossiper play`.
+    return children + [far for child in children for far in behind(child, seen)]
 
 
 def bypass_overdue() -> None:
@@ -50,7 +51,7 @@ def bypass_overdue() -> None:
             del pending[msg_id]
             print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)
             total["failures"] += 1
-            for node in behind(neighbor, name):
+            for node in behind(neighbor, {name, neighbor}):
                 total["direct"] += 1
                 send(node, push)
 

@@ -15,7 +15,8 @@ INTERVAL = 1.0  # seconds
 name = ""
 peers: list[str] = []
 neighbors: list[str] = []
-arrivals: dict[int, tuple[str, int]] = {}  # for each value: its path, and its hops
+values: list[Any] = []
+arrivals: list[tuple[str, int]] = []  # for each of the values: its path, and its hops
 lock = threading.Lock()
 
 
@@ -29,9 +30,10 @@ def reply(request: Body, **fields: Any) -> None:
         send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
 
 
-def learn(value: int, source: str, path: str, hops: int) -> None:
-    if value not in arrivals:
-        arrivals[value] = (path, hops)
+def learn(value: Any, source: str, path: str, hops: int) -> None:
+    if value not in values:
+        values.append(value)
+        arrivals.append((path, hops))
         for neighbor in neighbors:
             if neighbor != source:
                 send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
@@ -42,7 +44,7 @@ def timer() -> None:
         time.sleep(INTERVAL)
         with lock:
             for peer in random.sample(peers, min(K, len(peers))):
-                send(peer, {"type": "gossip_sync", "messages": list(arrivals)})
+                send(peer, {"type": "gossip_sync", "messages": values})
 
 
 threading.Thread(target=timer, daemon=True).start()
@@ -58,19 +60,19 @@ for line in sys.stdin:
             neighbors = body["topology"].get(name, [])
             reply(message)
         elif body["type"] == "read":
-            reply(message, messages=list(arrivals))
+            reply(message, messages=values)
         elif body["type"] == "broadcast":
             reply(message)
             learn(body["message"], src, "tree", body.get("hops", 0) + 1 if src in peers else 0)
         elif body["type"] == "gossip_sync":
-            reply(message, new_count=len(set(body["messages"]) - set(arrivals)))
+            reply(message, new_count=sum(value not in values for value in body["messages"]))
             for value in body["messages"]:
                 learn(value, src, "gossip", hops=1)
-        elif body["type"] == "delivery_info" and body["value"] in arrivals:
-            path, hops = arrivals[body["value"]]
+        elif body["type"] == "delivery_info" and body["value"] in values:
+            path, hops = arrivals[values.index(body["value"])]
             reply(message, value=body["value"], delivered_via=path, hops=hops)
         elif body["type"] == "delivery_info":
             reply(message, type="error", code=20, text="this node doesn't know the value")
         elif body["type"] == "hybrid_stats":
-            tree, total = sum(path == "tree" for path, _ in arrivals.values()), len(arrivals)
+            tree, total = sum(path == "tree" for path, _ in arrivals), len(arrivals)
             reply(message, tree_deliveries=tree, gossip_deliveries=total - tree, total=total)

@@ -29,9 +29,11 @@ def reply(request: Body, **fields: Any) -> None:
 
 
 def merge(offered: list[Any]) -> int:
-    new = [value for value in offered if value not in values]
-    values.extend(new)
-    return len(new)
+    known = len(values)
+    for value in offered:
+        if value not in values:
+            values.append(value)
+    return len(values) - known
 
 
 def gossip_round() -> None:

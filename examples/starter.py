@@ -35,7 +35,8 @@ def handle(src: str, body: Body) -> None:
     global name, peers, topology
 
     def reply(**fields: Any) -> None:
-        send(src, {"type": body["type"] + "_ok", **fields, "in_reply_to": body.get("msg_id")})
+        if "msg_id" in body:  # Without one, the sender expects no reply.
+            send(src, {"type": body["type"] + "_ok", **fields, "in_reply_to": body["msg_id"]})
 
     if body["type"] == "init":
         name = body["node_id"]

@@ -3,6 +3,7 @@
 //!
 //! The nodes are variants of the examples. They mostly wait, so several are checked at a time.
 
+mod examples;
 mod mistakes;
 mod page;
 #[path = "../skip/mod.rs"]
@@ -17,6 +18,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::{fs, thread};
 
 const GOSSIPER: &str = env!("CARGO_BIN_EXE_gossiper");
+
+const TASKS: [&str; 4] = ["fanout", "rounds", "failure", "hybrid"];
 
 /// Replacements in a program's text.
 type Changes<'a> = &'a [(&'a str, &'a str)];

@@ -77,8 +77,8 @@ fn rounds() {
                 &[(draw, "random.choices(peers, k=K) if peers else []"), ("K = 2", "K = 4")],
                 "the same peer twice",
             ),
-            (&[("return len(new)", "return len(values) - 1")], "but its `new_count` is 3"),
-            (&[("return len(new)", "return len(offered)")], "expected 2, got 3"),
+            (&[("len(values) - known", "len(values) - 1")], "but its `new_count` is 3"),
+            (&[("len(values) - known", "len(offered)")], "expected 2, got 3"),
             (&[(peers, r#"body["node_ids"]"#)], "to itself; leave its own name out"),
             (
                 &[
@@ -110,7 +110,10 @@ fn failure() {
             (&[(ack, "pending.clear()")], "but `pending` is 0"),
             (&[("if time.monotonic() >= deadline:", "if True:"), no_timer], "too early"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 500")], "even `check_acks` doesn't bypass it"),
-            (&[("in behind(neighbor, name):", "in [neighbor]:")], "never reaches n4, n5, and n6"),
+            (
+                &[("in behind(neighbor, {name, neighbor}):", "in [neighbor]:")],
+                "never reaches n4, n5, and n6",
+            ),
             (&[(log, "pass")], "without a word"),
             (&[(r#"total["direct"] += 1"#, "pass")], "`direct_deliveries` is 0"),
             (&[("del pending[msg_id]", "pass"), no_timer], "the same time-out again"),
@@ -126,9 +129,8 @@ fn hybrid() {
                 line = json.dumps({"src": name, "dest": neighbor, "body": push}) + "\n"
                 delay = 1 if name == "n1" and hops == 0 else 0
                 threading.Timer(delay, __import__("os").write, [1, line.encode()]).start()"#;
-    let new = "    if value not in arrivals:\n        arrivals[value] = (path, hops)\n";
-    let last =
-        "    is_new = value not in arrivals\n    arrivals[value] = (path, hops)\n    if is_new:\n";
+    let new = "    if value not in values:\n";
+    let last = "    if value in values:\n        arrivals[values.index(value)] = (path, hops)\n    else:\n";
     let fast = ("INTERVAL = 1.0", "INTERVAL = 0.1");
     expect_failures(
         "hybrid",
@@ -149,7 +151,7 @@ fn hybrid() {
                 "but `read` doesn't list it",
             ),
             (
-                &[(r#""messages": list(arrivals)}"#, r#""messages": list(arrivals)[:1]}"#), fast],
+                &[(r#""messages": values}"#, r#""messages": values[:1]}"#), fast],
                 "no gossip brings it there",
             ),
             (&[(new, last), fast], "for good"),

@@ -2,9 +2,7 @@
 
 use std::fs;
 
-use super::{Changes, Folder, GOSSIPER, check, each, gossiper, python, root};
-
-const TASKS: [&str; 4] = ["fanout", "rounds", "failure", "hybrid"];
+use super::{Changes, Folder, GOSSIPER, TASKS, check, each, gossiper, python, root};
 
 fn expect_pass(task: &str, (code, text): (Option<i32>, String)) {
     assert_eq!(code, Some(0), "{text}");
@@ -56,7 +54,10 @@ fn every_choice_that_a_task_leaves_passes() {
         ("rounds", &[("K = 2", "K = 1"), ("else 1.0", "else 0.01")]),
         ("rounds", &[("K = 2", "K = 3"), (push, &push_at_once), ("else 1.0", "else 0.3")]),
         ("failure", &[no_timer]),
-        ("failure", &[("in behind(neighbor, name):", "in set(tree) - {name, neighbor}:")]),
+        (
+            "failure",
+            &[("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:")],
+        ),
         ("hybrid", &[("K = 2", "K = 1"), ("INTERVAL = 1.0", "INTERVAL = 0.02")]),
         (
             "hybrid",

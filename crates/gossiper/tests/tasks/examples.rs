@@ -1,0 +1,65 @@
+//! The examples cope with input that the tasks don't mention.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use super::{TASKS, gossiper, python, root};
+
+/// Gives an example `init` and these messages of a client. Returns the bodies of its replies to them.
+fn replies(python: &str, example: &str, bodies: &[Value]) -> Vec<Value> {
+    let mut child = Command::new(python)
+        .arg("-S")
+        .arg(root().join(format!("examples/{example}.py")))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let init = json!({"type": "init", "msg_id": 0, "node_id": "n1", "node_ids": ["n1"]});
+    for body in [&init].into_iter().chain(bodies) {
+        let message = json!({"src": "c1", "dest": "n1", "body": body});
+        writeln!(child.stdin.as_mut().unwrap(), "{message}").unwrap();
+    }
+    let output = child.wait_with_output().unwrap();
+    assert!(output.status.success(), "{example}");
+    let body = |line| serde_json::from_str::<Value>(line).unwrap()["body"].take();
+    String::from_utf8(output.stdout).unwrap().lines().skip(1).map(body).collect()
+}
+
+#[test]
+fn values_can_be_lists_and_objects_and_a_request_without_an_id_gets_no_reply() {
+    let Some(python) = python() else { return };
+    let values = [json!([1, 2]), json!({"a": [3]}), json!("text")];
+    let broadcast = |value| json!({"type": "broadcast", "message": value});
+    let mut bodies: Vec<Value> = values.iter().chain(&values).map(broadcast).collect();
+    bodies.push(json!({"type": "read", "msg_id": 1}));
+    for example in TASKS.into_iter().chain(["starter"]) {
+        let replies = replies(&python, example, &bodies);
+        assert_eq!(replies.len(), 1, "{example}: {replies:?}");
+        assert_eq!(replies[0]["messages"], json!(values), "{example}");
+    }
+}
+
+#[test]
+fn a_sync_stores_each_value_once() {
+    let Some(python) = python() else { return };
+    let bodies = [
+        json!({"type": "gossip_sync", "messages": [[1], {"a": 2}, [1]]}),
+        json!({"type": "read", "msg_id": 1}),
+    ];
+    for example in ["rounds", "hybrid"] {
+        let read = &replies(&python, example, &bodies)[0];
+        assert_eq!(read["messages"], json!([[1], {"a": 2}]), "{example}");
+    }
+}
+
+#[test]
+fn the_failure_example_bypasses_a_node_in_a_topology_with_cycles() {
+    let Some(python) = python() else { return };
+    let args = ["play", "--nodes", "4", "--topology", "total", &python, "examples/failure.py"];
+    let script = "kill n2\nn1 broadcast 1\nwait 1\nsleep 1s\nn1 check_acks\n";
+    let (code, text) = gossiper(&args, script);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("n1: check_acks_ok") && !text.contains("direct_sent=0"), "{text}");
+}
