@@ -135,12 +135,19 @@ fn watch(
     log: &mut Log<'_>,
 ) -> Result<(), HostError> {
     let heading = Path::new(RULES);
-    if task == Task::Fanout && scope.task.is_none() && !tasks::has_started_fanout(program, options)
-    {
+    // Fanout has no request of its own, and a node may have other reasons to draw peers.
+    let is_guess = task == Task::Fanout && scope.task.is_none();
+    if is_guess && !tasks::has_started_fanout(program, options) {
         let reason = "not started; the node doesn't choose peers. --task fanout says more";
         return log.skip_task(heading, task.name(), reason, 1);
     }
-    for (rule, outcome) in task.watch(program, options) {
+    let outcomes = task.watch(program, options);
+    if is_guess && outcomes.iter().any(|(_, outcome)| matches!(outcome, Outcome::Fail(_))) {
+        let reason = "not solved; the node chooses peers, but not by this task's rules. \
+                      --task fanout says more";
+        return log.skip_task(heading, task.name(), reason, 1);
+    }
+    for (rule, outcome) in outcomes {
         log.add(heading, task.name(), rule, &outcome)?;
     }
     Ok(())

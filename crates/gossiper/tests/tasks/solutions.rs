@@ -83,6 +83,18 @@ fn every_choice_that_a_task_leaves_passes() {
 }
 
 #[test]
+fn a_node_that_draws_peers_for_its_own_reasons_fails_fanout_only_if_it_is_named() {
+    let Some(python) = python() else { return };
+    // It sends each value twice, to make up for losses.
+    let twice = [("len(candidates))):", "len(candidates))) * 2:")];
+    let (code, text) = check(&python, "examples/fanout.py", &twice, &["--filter", "fanout"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.contains("skip  fanout: not solved") && !text.contains("FAIL"), "{text}");
+    let (code, text) = check(&python, "examples/fanout.py", &twice, &["--task", "fanout"]);
+    assert_eq!(code, Some(1), "{text}");
+}
+
+#[test]
 fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
     let Some(python) = python() else { return };
     let (code, text) = check(&python, "examples/starter.py", &[], &[]);
