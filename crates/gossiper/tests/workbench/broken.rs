@@ -22,6 +22,17 @@ fn expect_lost(run: &Finished, lost: &BTreeSet<u64>) {
     run.expect_reason(&[&format!("{} {word} lost: {}", lost.len(), lost.first().unwrap())]);
 }
 
+/// The values of other nodes that no `broadcast` has carried to n4.
+fn never_sent_to_n4(run: &Finished) -> BTreeSet<u64> {
+    let sent = run.messages("broadcast");
+    let is_to_n4 =
+        |value: &u64| sent.iter().any(|m| m["dest"] == "n4" && m["body"]["message"] == *value);
+    let mut values = run.lines("values.jsonl");
+    values.retain(|value| value["node"] != "n4");
+    let values = values.iter().map(|value| value["value"].as_u64().unwrap());
+    values.filter(|value| !is_to_n4(value)).collect()
+}
+
 fn values_that_were_known_and_are_missing_are_lost() -> Check {
     let [deaf, leaky, forgetful] = ["deaf", "leaky", "forgetful"]
         .map(|kind| Running::small(kind, &["--rate", "60", "--quiet", "10"]));
@@ -35,20 +46,15 @@ fn values_that_were_known_and_are_missing_are_lost() -> Check {
         expect_lost(&deaf, &elsewhere);
         assert_eq!(deaf.count("net/servers/messages"), 0);
 
-        let leaky = leaky.finish();
+        let leaky = leaky.finish_with(|run| !never_sent_to_n4(run).is_empty());
+        expect_lost(&leaky, &never_sent_to_n4(&leaky));
         let sent = leaky.messages("broadcast");
-        let is_to_n4 =
-            |value: &u64| sent.iter().any(|m| m["dest"] == "n4" && m["body"]["message"] == *value);
-        let mut values = leaky.lines("values.jsonl");
-        values.retain(|value| value["node"] != "n4");
-        let values = values.iter().map(|value| value["value"].as_u64().unwrap());
-        expect_lost(&leaky, &values.filter(|value| !is_to_n4(value)).collect());
         let attempted = leaky.count("set/attempted") as usize;
         assert!(sent.len() < 4 * attempted && 3 * attempted < sent.len(), "{leaky}");
 
         // It forgets a value per second, beginning with the oldest, and the run takes more than ten
         // seconds.
-        let forgetful = forgetful.finish();
+        let forgetful = forgetful.finish_with(|run| run.count("set/attempted") > 30);
         let lost = forgetful.values_with_fate("lost");
         assert!(lost.len() >= 8, "{forgetful}");
         expect_lost(&forgetful, &lost);
@@ -212,7 +218,11 @@ fn a_node_that_hangs_is_named_and_costs_availability() {
 
     let all = all.finish();
     all.expect(1, false);
-    assert!(all.reasons()[0].starts_with("n0, n1, n2, n3, and n4 hang: "), "{all}");
+    // Nodes that stop in the same way share a sentence. That depends on their last request.
+    let reasons = all.reasons();
+    let hanging = reasons.iter().map_while(|reason| Some(reason.split_once(" hang")?.0));
+    let hanging: String = hanging.collect();
+    assert!(["n0", "n1", "n2", "n3", "n4"].iter().all(|node| hanging.contains(node)), "{all}");
     all.expect_reason(&["operations succeeded", "requires 0.9"]);
     assert!(all.count("ops/failed") + all.count("ops/unknown") >= 5, "{all}");
 }

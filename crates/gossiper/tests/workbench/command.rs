@@ -115,6 +115,21 @@ impl Running {
         self.finished(code)
     }
 
+    /// Like [`finish`](Self::finish), for a test that needs a certain amount of work. A slow machine
+    /// gets less done, so the run is repeated with twice the time until it `is_enough`.
+    pub(crate) fn finish_with(self, is_enough: impl Fn(&Finished) -> bool) -> Finished {
+        let mut args = self.args.clone();
+        let limit = 1 + args.iter().position(|arg| arg == "--time-limit").unwrap();
+        let mut run = self.finish();
+        while !is_enough(&run) {
+            let seconds: u32 = args[limit].parse().unwrap();
+            assert!(seconds < 60, "too little happens: {run}");
+            args[limit] = (2 * seconds).to_string();
+            run = Self::start(&args.iter().map(String::as_str).collect::<Vec<_>>()).finish();
+        }
+        run
+    }
+
     fn finished(&mut self, code: Option<i32>) -> Finished {
         let scratch = std::mem::replace(&mut self.scratch, Scratch(PathBuf::new()));
         let printed = |name| fs::read_to_string(scratch.path().join(name)).unwrap();
@@ -214,10 +229,18 @@ impl Finished {
         }
     }
 
+    /// Whether the machine was too slow to keep the run's schedule.
+    pub(crate) fn was_late(&self) -> bool {
+        self.stdout.contains("This machine was too slow for this run")
+    }
+
     /// Checks that the run is valid and has no reasons.
     pub(crate) fn expect_valid(&self) {
         self.expect(0, true);
-        assert_eq!(self.reasons(), [""; 0], "{self}");
+        let mut reasons = self.reasons();
+        // A node that is late sends its messages during a probe, as if the probe had caused them.
+        reasons.retain(|it| !(self.was_late() && it.starts_with("The nodes seem to contact each")));
+        assert_eq!(reasons, [""; 0], "{self}");
         let set = &self.results()["set"];
         assert_eq!(set["stable"], set["attempted"], "{self}");
         for nothing in ["lost", "never_read", "duplicated", "orphaned"] {

@@ -61,6 +61,12 @@ fn one_plan_has_the_same_verdict_and_figures_in_both_hosts() {
         // Processes are late, and delays are never caught up.
         let (real, played) = (operations(real), operations(played));
         assert!(!real.is_empty() && played.starts_with(&real));
+        // Figures measure time, and the run says so if they are off. Fewer operations also share
+        // the same periodic messages.
+        if runs[0].was_late() || 10 * real.len() < 9 * played.len() {
+            eprintln!("skipped the figures: the machine didn't keep the schedule");
+            continue;
+        }
         expect_near(&runs, "/net/servers/msgs_per_op", 0.0);
         expect_near(&runs, "/net/servers/bytes_per_op", 0.0);
         expect_near(&runs, "/stable_latency_ms/0.5", 50.0);

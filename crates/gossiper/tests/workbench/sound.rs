@@ -43,10 +43,9 @@ fn sound_nodes_send_the_messages_that_follow_from_what_they_do() -> Check {
     });
     Box::new(move || {
         for (run, messages, hops) in runs {
-            let run = run.finish();
+            let run = run.finish_with(|run| run.count("set/attempted") > 20);
             run.expect_valid();
             let broadcasts = run.count("set/attempted");
-            assert!(broadcasts > 20, "{run}");
             assert_eq!(run.count("net/servers/messages"), messages * broadcasts, "{run}");
             let (results, ops) = (run.results(), run.count("ops/invoked"));
             assert_eq!(results["ops"]["ok"], ops, "{run}");
