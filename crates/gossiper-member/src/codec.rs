@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 
-use crate::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number, put_with};
-use crate::log::{Log, Source};
+use crate::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_list, put_number, put_with};
+use crate::log::{Log, Size, Source};
 use crate::members::{self, Identity};
 use crate::ranges::{StreamId, stream_of};
 use crate::record::{Packet, Record};
@@ -25,8 +25,8 @@ use crate::survey::{Question, Report};
 mod parts;
 
 use parts::{
-    put_digest, put_numbers, put_question, put_ranges, put_relayed, take_digest, take_numbers,
-    take_question, take_ranges, take_relayed,
+    put_digest, put_numbers, put_question, put_ranges, put_relayed, take_digest, take_each,
+    take_numbers, take_question, take_ranges, take_relayed,
 };
 
 /// The name and version of the protocol. An endpoint accepts it next to other protocols.
@@ -77,6 +77,7 @@ const REPORT: u64 = 15;
 const IDENTITY: u64 = 16;
 const AUDIT: u64 = 17;
 const AUDITED: u64 = 18;
+const CLOCK: u64 = 19;
 /// The kinds that can be within another packet.
 const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT];
 
@@ -175,7 +176,9 @@ impl Encoder {
             if self.introduced.insert(stream)
                 && let Some(source) = log.sources().tell(stream, now)
             {
-                self.encode(&Packet::Source(source), out);
+                let is_known = self.said.streams.iter().any(|it| stream_of(it.id) == stream);
+                let packet = if is_known { Packet::Clock } else { Packet::Source };
+                self.encode(&packet(source), out);
             }
         }
     }
@@ -232,6 +235,10 @@ impl Encoder {
                 put_number(out, SOURCE);
                 source.put(out);
             }
+            Packet::Clock(source) => {
+                put_number(out, CLOCK);
+                source.put(out);
+            }
             Packet::Search { query, rumors } => put_question(out, SEARCH, *query, rumors),
             &Packet::Searched { query, has_any, has_evicted } => {
                 put_numbers(out, SEARCHED, [query, has_any.into(), has_evicted.into()]);
@@ -255,10 +262,13 @@ impl Encoder {
                 put_number(out, IDENTITY);
                 identity.put(out);
             }
-            Packet::Audit { query, rumors } => put_question(out, AUDIT, *query, rumors),
-            Packet::Audited { query, lacking, bytes } => {
+            Packet::Audit { query, rumors, topics } => {
+                put_question(out, AUDIT, *query, rumors);
+                topics.iter().for_each(|it| put_with(out, 3, |out| out.extend(it.bytes())));
+            }
+            Packet::Audited { query, lacking, sizes } => {
                 put_question(out, AUDITED, *query, lacking);
-                put(out, 3, *bytes);
+                sizes.iter().for_each(|size| put_list(out, 3, [size.count, size.bytes]));
             }
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
             Packet::Flood { origin, number, question } => {
@@ -399,6 +409,7 @@ impl Decoder {
             COUNT => take_numbers(reader)
                 .map(|[count, asks]| Packet::Count { count, asks: asks != 0 })?,
             SOURCE => Packet::Source(Source::take(reader)?),
+            CLOCK => Packet::Clock(Source::take(reader)?),
             SEARCH => {
                 take_question(reader).map(|(query, rumors)| Packet::Search { query, rumors })?
             }
@@ -411,12 +422,13 @@ impl Decoder {
             REPEAT => Packet::Repeat(take_question(reader)?.1),
             IDENTITY => Packet::Identity(Identity::take(reader)?),
             AUDIT => {
-                take_question(reader).map(|(query, rumors)| Packet::Audit { query, rumors })?
+                let (query, rumors) = take_question(reader.clone())?;
+                Packet::Audit { query, rumors, topics: take_each(reader, 3, Reader::text)? }
             }
             AUDITED => {
-                let [_, _, bytes] = take_numbers(reader.clone())?;
-                let (query, lacking) = take_question(reader)?;
-                Packet::Audited { query, lacking, bytes }
+                let (query, lacking) = take_question(reader.clone())?;
+                let size = |mut it: Reader| Ok(Size { count: it.number()?, bytes: it.number()? });
+                Packet::Audited { query, lacking, sizes: take_each(reader, 3, size)? }
             }
             NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,
             FLOOD => {

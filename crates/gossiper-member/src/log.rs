@@ -37,6 +37,7 @@ mod values;
 pub use cursor::{Begin, Cursor, Step, Yield};
 pub use damage::Damage;
 pub use entry::{Entry, Head};
+pub use holdings::Size;
 pub use load::{Expiry, Loader};
 use messages::Messages;
 pub use messages::{Found, Removed, Stored};

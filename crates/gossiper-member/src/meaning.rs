@@ -50,6 +50,13 @@ impl Meaning {
         Self::Request { name: name.into(), hash: hash(payload) }
     }
 
+    /// How many bytes the version and the times of a value take. Two values of the same size differ in that.
+    pub fn number_bytes(&self) -> u32 {
+        let Self::Value { version, lifetime_ms, guards_ms, .. } = *self else { return 0 };
+        let field = |number: u64| 2 + number.checked_ilog2().unwrap_or(0) / 7;
+        field(version) + lifetime_ms.map_or(0, |ms| field(ms) + field(guards_ms))
+    }
+
     pub fn encode(&self) -> Vec<u8> {
         let mut fields = Vec::new();
         let out = &mut fields;

@@ -217,7 +217,7 @@ impl Node {
             }
             Input::Lags(answer) => self.ask_counts(answer),
             Input::CatchUp(waiter) => self.catch_ups.push(catch_up::CatchUp::new(waiter, now.at)),
-            Input::Audit { peer, ids, answer } => self.audit(peer, &ids, answer),
+            Input::Audit { peer, ids, topics, answer } => self.audit(peer, &ids, topics, answer),
             Input::Ask { id, count, holders } => self.ask(id, count, holders),
             Input::Survey { question, answers } => self.survey(question, answers),
             Input::Arrivals { since, counts } => {
@@ -414,8 +414,9 @@ impl Node {
                 self.on_searched(from, query, has_any, has_evicted);
             }
             Packet::Repeat(streams) => self.send_copies(from, &streams),
-            Packet::Audit { query, rumors } => self.on_audit(from, query, &rumors),
-            Packet::Audited { query, lacking, bytes } => self.on_audited(query, &lacking, bytes),
+            Packet::Clock(source) => self.log.sources().adjust(&source, self.now.at),
+            Packet::Audit { query, rumors, topics } => self.on_audit(from, query, &rumors, &topics),
+            Packet::Audited { query, lacking, sizes } => self.on_audited(query, &lacking, sizes),
             Packet::Count { count, asks } => self.on_count(from, count, asks),
             Packet::Flood { origin, number, question } => {
                 self.on_flood(from, origin, number, question)

@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
 use crate::fields::{Malformed, Reader};
-use crate::log::Source;
+use crate::log::{Size, Source};
 use crate::meaning::{MEANINGS, Meaning};
 use crate::members::{Identity, Member};
 use crate::survey::{Question, Report};
@@ -281,10 +281,13 @@ pub enum Packet {
     Report(Report),
     /// The sender knows more of its cluster than in its greeting. This doesn't get past the links.
     Identity(Identity),
-    /// The sender wants to know which of these messages the receiver doesn't have on its disk now.
-    Audit { query: u64, rumors: Vec<StreamDigest> },
-    /// The answer, and how many bytes of messages the sender keeps.
-    Audited { query: u64, lacking: Vec<StreamDigest>, bytes: u64 },
+    /// The sender wants to know which of these messages the receiver doesn't have on its disk now, and how
+    /// much it keeps of these topics.
+    Audit { query: u64, rumors: Vec<StreamDigest>, topics: Vec<String> },
+    /// The answer.
+    Audited { query: u64, lacking: Vec<StreamDigest>, sizes: Vec<Size> },
+    /// A new reading of the clock of a [source](Self::Source) that the sender has already told.
+    Clock(Source),
 }
 
 impl Packet {

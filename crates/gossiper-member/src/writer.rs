@@ -245,6 +245,9 @@ impl Writer {
         let reason = if self.has_backup() {
             "the volume is full, and removing messages would free nothing, because a backup on it \
              shares the log's files: move the backup to another volume"
+        } else if self.log.usage().quota.topic_max.is_some() {
+            "the volume is full, mostly with keys, which are never evicted: free some space on it, or \
+             remove keys at another node and restart this one"
         } else {
             "the volume is full: free some space or inodes on it, or keep fewer messages"
         };

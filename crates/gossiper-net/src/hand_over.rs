@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use gossiper_core::{NodeId, RumorId};
+use gossiper_core::RumorId;
 use gossiper_member::node::{AUDITED_MAX, Audited, Input};
 use gossiper_member::record::AUDITS;
 use tokio::sync::oneshot;
@@ -16,6 +16,10 @@ use crate::{Closed, Gossiper, MemberStatus, MessageId};
 /// How long a peer may take to answer, and how long the node pauses before it asks again.
 const ANSWERS_IN: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
+/// A node applies its limits once a second. What it has just stored may go then.
+const SETTLES_IN: Duration = Duration::from_millis(2_500);
+/// How many topics a question names.
+const TOPICS_MAX: usize = 1_000;
 /// How many messages the node asks members of an earlier version about at a time.
 const QUESTIONS_MAX: usize = 256;
 
@@ -42,8 +46,6 @@ pub enum HandOverError {
 struct Audit {
     open: Vec<(u64, RumorId)>,
     upto: u64,
-    /// How many bytes the peer keeps that keeps most.
-    most_bytes: u64,
 }
 
 impl Gossiper {
@@ -51,33 +53,40 @@ impl Gossiper {
     /// Stop the node's publishers first, and then [`leave`](Self::leave).
     ///
     /// Nodes cut a full topic at slightly different messages. So its oldest few seconds don't count if a
-    /// member keeps as many bytes as this node. A member of version 0.4 or earlier is only asked whether it
-    /// has had as many messages, and still has the oldest one of each topic.
+    /// member keeps as much of that topic. A member of version 0.4 or earlier is only asked whether it has
+    /// had as many messages, and still has one of the oldest of each topic.
     ///
     /// # Errors
     ///
     /// If some messages may be only here, or the node has shut down.
     pub async fn hand_over(&self, time: Duration) -> Result<(), HandOverError> {
-        let (mut audit, mut outcome) = (Audit::default(), HandOverError::Unconfirmed);
-        let rounds = async {
-            loop {
-                let (mut new, old) = self.peers_by_version().await?;
-                let has_new = !new.is_empty();
-                if has_new && self.audit(&mut audit, &mut new).await? {
-                    return Ok(());
-                }
-                // A peer that hasn't answered may have them.
-                if has_new && old.is_empty() && !new.is_empty() {
-                    outcome = HandOverError::Missing(audit.open.len());
-                }
-                if !old.is_empty() && self.is_held_by_old(&old).await? {
-                    return Ok(());
-                }
-                sleep(PAUSE).await;
-            }
+        let mut outcome = HandOverError::Unconfirmed;
+        let twice = async {
+            self.wait_for_copies(&mut outcome).await?;
+            sleep(SETTLES_IN).await;
+            self.wait_for_copies(&mut outcome).await
         };
-        let result = timeout(time, rounds).await;
+        let result = timeout(time, twice).await;
         result.unwrap_or(Err(outcome))
+    }
+
+    /// Waits until members have confirmed each message. Meanwhile, `outcome` says why they haven't.
+    async fn wait_for_copies(&self, outcome: &mut HandOverError) -> Result<(), HandOverError> {
+        let mut audit = Audit::default();
+        loop {
+            let (mut new, old) = self.peers_by_version().await?;
+            if !new.is_empty() && self.audit(&mut audit, &mut new).await?
+                || !old.is_empty() && self.is_held_by_old(&old).await?
+            {
+                *outcome = HandOverError::Unconfirmed;
+                return Ok(());
+            }
+            // A peer that hasn't answered may have them.
+            if old.is_empty() && !new.is_empty() {
+                *outcome = HandOverError::Missing(audit.open.len());
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     /// The peers that answer audits, and the others.
@@ -123,32 +132,53 @@ impl Gossiper {
             };
             let mut at = 0;
             while let Some(peer) = peers.get(at).filter(|_| !part.is_empty()) {
-                let Some(Audited { lacking, bytes }) = self.ask_peer(peer.number, &part).await?
+                let ids = part.iter().map(|&(_, id)| id).collect();
+                let Some(Audited { lacking, .. }) = self.ask_peer(peer, ids, Vec::new()).await?
                 else {
                     peers.remove(at);
                     continue;
                 };
                 part.retain(|(_, id)| lacking.binary_search(id).is_ok());
-                audit.most_bytes = audit.most_bytes.max(bytes);
                 at += 1;
             }
             audit.open.extend(part);
         }
-        let own_bytes = log.bytes();
-        let keeps_as_much = audit.most_bytes >= own_bytes - own_bytes / 100;
-        let edge =
-            if keeps_as_much && !audit.open.is_empty() { log.edge().0 } else { BTreeSet::new() };
-        Ok(audit.open.iter().all(|(_, id)| edge.contains(id)))
+        Ok(audit.open.is_empty() || self.are_surplus(&audit.open, peers).await?)
+    }
+
+    /// Whether these messages are all at the edge of full topics of which a peer keeps as much.
+    async fn are_surplus(
+        &self,
+        open: &[(u64, RumorId)],
+        peers: &[MemberStatus],
+    ) -> Result<bool, Closed> {
+        let edge = self.0.log.edge();
+        let topics = open.iter().map(|(_, id)| edge.get(id)).collect::<Option<BTreeSet<_>>>();
+        let Some(topics) = topics else { return Ok(false) };
+        for part in Vec::from_iter(topics).chunks(TOPICS_MAX) {
+            let mut larger = Vec::from_iter(part.iter().map(|topic| topic.to_string()));
+            for peer in peers {
+                let answer = self.ask_peer(peer, Vec::new(), larger.clone()).await?;
+                let mut sizes = answer.into_iter().flat_map(|answer| answer.sizes);
+                larger.retain(|topic| {
+                    !sizes.next().is_some_and(|it| it.matches(self.0.log.size(topic)))
+                });
+            }
+            if !larger.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     async fn ask_peer(
         &self,
-        peer: NodeId,
-        part: &[(u64, RumorId)],
+        peer: &MemberStatus,
+        ids: Vec<RumorId>,
+        topics: Vec<String>,
     ) -> Result<Option<Audited>, Closed> {
-        let (ids, (answer, audited)) =
-            (part.iter().map(|&(_, id)| id).collect(), oneshot::channel());
-        self.command(Command::Input(Input::Audit { peer, ids, answer }, None))?;
+        let (peer, (answer, audited)) = (peer.number, oneshot::channel());
+        self.command(Command::Input(Input::Audit { peer, ids, topics, answer }, None))?;
         Ok(timeout(ANSWERS_IN, audited).await.ok().and_then(Result::ok))
     }
 
@@ -164,7 +194,7 @@ impl Gossiper {
             reach.at.iter().any(|name| name != self.name())
         };
         let answers =
-            stream::iter(self.0.log.edge().1).map(has_copy).buffer_unordered(QUESTIONS_MAX);
+            stream::iter(self.0.log.samples()).map(has_copy).buffer_unordered(QUESTIONS_MAX);
         Ok(answers.all(|has_copy| async move { has_copy }).await)
     }
 }

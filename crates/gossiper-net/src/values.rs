@@ -142,15 +142,22 @@ impl Topic {
     ///
     /// Like [`set`](Self::set).
     pub async fn clear(&self) -> Result<bool, PublishError> {
-        let parts = self.gossiper.0.log.clearing(&self.name, now().time_ms());
-        // They keep their order, and share their syncs.
-        for some in parts.chunks(CHANGES_AT_ONCE) {
+        let (log, time_ms) = (&self.gossiper.0.log, now().time_ms());
+        self.change_all(&log.removals_ahead(&self.name, time_ms)).await?;
+        let parts = log.clearing(&self.name, time_ms);
+        self.change_all(&parts).await?;
+        Ok(!parts.is_empty())
+    }
+
+    /// Publishes changes without a payload. They share their syncs.
+    async fn change_all(&self, changes: &[Meaning]) -> Result<(), PublishError> {
+        for some in changes.chunks(CHANGES_AT_ONCE) {
             let send = |part: &Meaning| self.enqueue(self.record(&[]), Some(part.clone()), None);
             for receipt in some.iter().map(send).collect::<Result<Vec<_>, _>>()? {
                 self.shown(receipt.await?).await;
             }
         }
-        Ok(!parts.is_empty())
+        Ok(())
     }
 
     /// Publishes a change, and waits until it shows here.

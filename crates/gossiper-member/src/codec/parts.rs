@@ -44,6 +44,22 @@ pub(super) fn take_question(mut reader: Reader) -> Result<(u64, Vec<StreamDigest
     Ok((query, rumors))
 }
 
+/// Reads all fields with a tag.
+pub(super) fn take_each<T>(
+    mut reader: Reader,
+    tag: u64,
+    take: impl Fn(Reader) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let mut all = Vec::new();
+    while !reader.is_empty() {
+        match reader.field()? {
+            Field::Bytes(found, field) if found == tag => all.push(take(field)?),
+            _ => {}
+        }
+    }
+    Ok(all)
+}
+
 /// Writes a packet of numbers, whose tags count up from 1.
 pub(super) fn put_numbers<const N: usize>(out: &mut Vec<u8>, kind: u64, numbers: [u64; N]) {
     put_number(out, kind);

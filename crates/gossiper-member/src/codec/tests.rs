@@ -109,9 +109,11 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Source(Source { stream: stream_of(id), name: name.into(), clock_ms, previous: clock_ms.map(|_| Default::default()) })
         }),
         1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Search { query, rumors }),
-        1 => (any::<u64>(), vec(digest(), 0..3)).prop_map(|(query, rumors)| Packet::Audit { query, rumors }),
-        1 => (any::<(u64, u64)>(), vec(digest(), 0..3))
-            .prop_map(|((query, bytes), lacking)| Packet::Audited { query, lacking, bytes }),
+        1 => (any::<u64>(), vec(digest(), 0..3), vec(".{1,9}", 0..3))
+            .prop_map(|(query, rumors, topics)| Packet::Audit { query, rumors, topics }),
+        1 => (any::<[u64; 3]>(), vec(digest(), 0..3)).prop_map(|([query, count, bytes], lacking)| {
+            Packet::Audited { query, lacking, sizes: vec![Size { count, bytes }] }
+        }),
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))
         }),
@@ -318,8 +320,9 @@ fn a_huge_message_is_repeated_only_after_a_while() {
     assert_eq!(is_sent, [true, false, true, false]);
 }
 
-#[test]
-fn a_new_message_seems_new_although_its_publishers_clock_is_slow() {
+/// How old each message of a connection seems when it arrives. `times` are milliseconds: when it is sent by
+/// the publisher's clock, and when it arrives by the receiver's.
+fn seeming_ages(times: impl Iterator<Item = (u64, u64)>) -> Vec<i64> {
     let (start, id) = (now(), RumorId { origin: NodeId(1), incarnation: 1, sequence: 1 });
     let (publisher, receiver) = (Log::in_memory(start), Log::in_memory(start));
     let source =
@@ -331,21 +334,38 @@ fn a_new_message_seems_new_although_its_publishers_clock_is_slow() {
         records: vec![Some(record(1))],
     };
     let (mut encoder, mut decoder) = (Encoder::default(), Decoder::default());
-    for second in 0..600 {
-        // It loses 1 %, so its time is this.
-        let (theirs, ours) = (Duration::from_millis(990 * second), Duration::from_secs(second));
+    let age = |(sent_ms, arrives_ms)| {
+        let [sent, arrives] = [sent_ms, arrives_ms].map(|ms| start.at + Duration::from_millis(ms));
         let mut out = Vec::new();
-        encoder.introduce(&packet, &publisher, start.at + theirs, &mut out);
-        if let Some(source) = out.get(3..) {
-            let Ok(Some(Packet::Source(source))) = decoder.decode(source.to_vec().into()) else {
-                panic!()
-            };
-            receiver.sources().learn(source, start.at + ours);
+        encoder.introduce(&packet, &publisher, sent, &mut out);
+        let mut sources = receiver.sources();
+        match out.get(3..).map(|bytes| decoder.decode(bytes.to_vec().into()).unwrap().unwrap()) {
+            Some(Packet::Source(source)) => sources.learn(source, arrives),
+            Some(Packet::Clock(source)) => sources.adjust(&source, arrives),
+            other => assert_eq!(other, None),
         }
         encoder.encode(&packet, &mut out);
-        let sources = receiver.sources();
-        let published_ms = theirs.as_millis() as i64 - sources.ahead_ms(stream_of(id)).unwrap();
-        let age_ms = sources.clock.ms(start.at + ours) - published_ms;
-        assert!(age_ms < 300, "after {second} s, a new message seems {age_ms} ms old");
+        sources.clock.ms(arrives) - (sent_ms as i64 - sources.ahead_ms(stream_of(id)).unwrap())
+    };
+    times.map(age).collect()
+}
+
+#[test]
+fn a_new_message_seems_new_although_its_publishers_clock_is_slow() {
+    // It loses 1 %.
+    let ages = seeming_ages((0..600).map(|second| (990 * second, 1_000 * second)));
+    assert!(ages.iter().all(|&ms| ms < 300), "{ages:?}");
+    // It loses 100 ppm, and publishes once a day.
+    let ages = seeming_ages((0..9).map(|day| (86_391_360 * day, 86_400_000 * day)));
+    assert!(ages.iter().all(|&ms| ms < 300), "{ages:?}");
+}
+
+#[test]
+fn messages_that_were_held_up_seem_as_old_as_they_are() {
+    let times = (0..30).map(|second| {
+        (1_000 * second, 1_000 * if (9..16).contains(&second) { 16 } else { second })
+    });
+    for ((sent_ms, arrives_ms), age_ms) in times.clone().zip(seeming_ages(times)) {
+        assert!((age_ms - (arrives_ms - sent_ms) as i64).abs() < 20, "{sent_ms}: {age_ms}");
     }
 }

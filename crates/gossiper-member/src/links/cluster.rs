@@ -45,8 +45,9 @@ impl Links {
         if met.is_err() && self.refused.insert(name.to_owned()) {
             tracing::error!(
                 "refusing {name}: it has the same secret, but its data and this node's belong to \
-                 different clusters. Start the node that was moved with an empty data folder, or once \
-                 with --merge-clusters to spread its messages and keys to all members"
+                 different clusters. If a node comes from another cluster, give it a new data folder. If \
+                 a new node took writes before it met this cluster under a changed secret, or if you \
+                 want the data of both, start one of the two once with --merge-clusters"
             );
         }
         met.map_err(|Foreign| Reason::Foreign)

@@ -232,13 +232,13 @@ impl Cursor {
         }
     }
 
-    /// An owed value that can be read again. Those that others have replaced are no longer owed.
+    /// An owed value that can be read again. Those that are replaced or have ended are no longer owed.
     fn next_repaired(&mut self) -> Option<(u64, Found)> {
         if self.owed.is_empty() {
             return None;
         }
         let index = self.log.lock();
-        self.owed.retain(|&position| index.key_at(position).is_some());
+        self.owed.retain(|&position| index.is_alive(position));
         let position = self.owed.extract_if(.., |position| !index.lacks_copy(*position)).next()?;
         Some((position, index.messages.find_visible(position)?))
     }

@@ -86,6 +86,12 @@ impl Index {
         topics.find_map(|name| Some((name.clone(), self.state(name)?.key_at(position)?.clone())))
     }
 
+    /// Whether a position has the newest value of a key, and its TTL hasn't ended.
+    pub(super) fn is_alive(&self, position: u64) -> bool {
+        let value = self.key_at(position).and_then(|it| self.state(&it.0)?.value_at(position));
+        value.is_some_and(|value| value.ends_ms > 0)
+    }
+
     /// Whether the message at this position is damaged, and has no copy.
     pub(super) fn lacks_copy(&self, position: u64) -> bool {
         let repair = self.messages.damaged.get(&self.messages.offset_at(position));

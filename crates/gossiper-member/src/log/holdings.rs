@@ -1,10 +1,26 @@
 //! What a node must see at other members before it leaves.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
 use super::Log;
+use super::topics::Topic;
+
+/// How much a node keeps of a topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Size {
+    pub count: u64,
+    pub bytes: u64,
+}
+
+impl Size {
+    /// Whether a topic of this size can be full under the same limit as the other one.
+    pub fn matches(self, other: Self) -> bool {
+        self.count >= other.count || self.bytes >= other.bytes - other.bytes / 100
+    }
+}
 
 impl Log {
     /// The next `max` messages after an offset, including hidden ones, with their offsets.
@@ -14,17 +30,27 @@ impl Log {
         offsets.filter_map(|offset| Some((offset, messages.id_of(offset)?))).collect()
     }
 
-    /// The messages at the edge of the retention, and each topic's oldest message besides those.
+    pub fn size(&self, topic: &str) -> Size {
+        let size = |it: &Topic| Size { count: it.len() as u64, bytes: it.bytes() };
+        self.lock().topics.get(topic).map(size).unwrap_or_default()
+    }
+
+    /// The messages at the edge of the retention, each with its topic.
     ///
     /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
-    pub fn edge(&self) -> (BTreeSet<RumorId>, Vec<RumorId>) {
+    pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
         let index = self.lock();
-        let (mut edge, mut oldest) = (BTreeSet::new(), Vec::new());
-        for topic in index.topics.values() {
-            let (at_edge, next) = topic.edge();
-            edge.extend(at_edge.into_iter().filter_map(|position| index.messages.id(position)));
-            oldest.extend(next.and_then(|position| index.messages.id(position)));
+        let mut edge = BTreeMap::new();
+        for (name, topic) in &index.topics {
+            let ids = topic.edge().into_iter().filter_map(|position| index.messages.id(position));
+            edge.extend(ids.map(|id| (id, name.clone())));
         }
-        (edge, oldest)
+        edge
+    }
+
+    /// One of the oldest messages of each topic. A node that has it has most of the topic.
+    pub fn samples(&self) -> Vec<RumorId> {
+        let index = self.lock();
+        index.topics.values().filter_map(|topic| index.messages.id(topic.sample()?)).collect()
     }
 }

@@ -1,7 +1,7 @@
 //! Which node has published each stream, and by which clock.
 //!
-//! A node says this before it sends messages of a stream on a connection, and again every few
-//! seconds. So names stay with their messages, whatever happens to the member list. And a node can tell
+//! A node says this before it sends messages of a stream on a connection, and repeats the clock every
+//! few seconds. So names stay with their messages, whatever happens to the member list. And a node can tell
 //! the true age of a message, however wrong its publisher's clock is. A publisher whose clock jumps
 //! begins another stream.
 
@@ -26,9 +26,12 @@ const SOURCE: &str = "source ";
 /// The note with the log's clock.
 const CLOCK: &str = "clock";
 
-/// A publisher's clock that seems to have fallen behind by more than this has. Less can be the time that a
-/// packet took. It is also how much of a TTL a slow clock can cost per hop.
-const DRIFT_MS: i64 = 200;
+/// A publisher's clock that seems to lag by less than this may not: packets take time.
+const LAG_MS: i64 = 200;
+/// Clocks in good order drift apart by less than one part in so many.
+const DRIFT_PARTS: i64 = 1_000;
+/// Readings that arrive within this time may have been held up together.
+const READINGS_APART_MS: i64 = 2_000;
 
 /// The publisher of a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,6 +89,14 @@ pub struct Sources {
     pub now: Now,
     known: BTreeMap<StreamId, Source>,
     unstored: BTreeSet<StreamId>,
+    readings: BTreeMap<StreamId, Reading>,
+}
+
+/// When a publisher's clock was last told, and how far it still seemed to lag after the correction.
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    at_ms: i64,
+    lag_ms: i64,
 }
 
 impl Sources {
@@ -95,7 +106,7 @@ impl Sources {
         let known = notes.filter_map(|(_, note)| Source::take(Reader(note.clone())).ok());
         let known = known.map(|source| (source.stream, source)).collect();
         let clock = Clock::start(store.and_then(|store| store.note(CLOCK).cloned()), now);
-        Self { clock, now, known, unstored: BTreeSet::new() }
+        Self { clock, now, known, unstored: BTreeSet::new(), readings: BTreeMap::new() }
     }
 
     /// The notes that may have changed since the last call.
@@ -166,21 +177,44 @@ impl Sources {
     /// Takes in a source from a packet. If two nodes disagree about its clock, the one counts by
     /// which the messages are younger.
     pub fn learn(&mut self, source: Source, at: Instant) {
-        let source = source.shifted(-self.clock.ms(at));
+        let learned = source.clone().shifted(-self.clock.ms(at));
         match self.known.get_mut(&source.stream) {
-            None => _ = self.known.insert(source.stream, source.clone()),
+            None => _ = self.known.insert(source.stream, learned),
             Some(known) => {
                 let limit = known.clock_ms.unwrap_or(i64::MAX);
-                if source.clock_ms.is_none_or(|ms| ms + DRIFT_MS >= limit) {
-                    return;
+                if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {
+                    return self.adjust(&source, at);
                 }
-                *known = Source { previous: source.previous.or(known.previous), ..source.clone() };
+                *known = Source { previous: learned.previous.or(known.previous), ..learned };
             }
         }
+        let reading = Reading { at_ms: self.clock.ms(at), lag_ms: 0 };
+        self.readings.insert(source.stream, reading);
         self.unstored.insert(source.stream);
     }
 
+    /// Follows a publisher's clock that runs slow. A packet that was held up shows a lag, too, so only as
+    /// much counts as the previous reading has also shown, or as clocks can have drifted since.
+    pub fn adjust(&mut self, source: &Source, at: Instant) {
+        let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
+        let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
+        let at_ms = self.clock.ms(at);
+        let mut lag_ms = (*ahead_ms - (told_ms - at_ms)).max(0);
+        let last = self.readings.entry(source.stream).or_insert(Reading { at_ms, lag_ms });
+        if at_ms - last.at_ms < READINGS_APART_MS {
+            last.lag_ms = last.lag_ms.min(lag_ms);
+            return;
+        }
+        if lag_ms > LAG_MS {
+            let drift_ms = lag_ms.min(last.lag_ms + (at_ms - last.at_ms) / DRIFT_PARTS);
+            (*ahead_ms, lag_ms) = (*ahead_ms - drift_ms, lag_ms - drift_ms);
+            self.unstored.insert(source.stream);
+        }
+        *last = Reading { at_ms, lag_ms };
+    }
+
     pub fn remove(&mut self, stream: StreamId) {
+        self.readings.remove(&stream);
         self.unstored.extend(self.known.remove(&stream).map(|source| source.stream));
     }
 

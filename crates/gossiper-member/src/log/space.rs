@@ -9,6 +9,8 @@ use std::ops::AddAssign;
 
 use super::topics::Topic;
 use super::{Index, Log, Removed};
+use crate::meaning::Meaning;
+use crate::record::Record;
 use crate::selection::INTERNAL;
 
 /// The bytes of the messages that no limit removes, because keys depend on them.
@@ -101,25 +103,29 @@ impl Log {
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
     }
 
-    /// Checks whether the quota lets a key have a message of this size.
+    /// Checks whether the quota allows this change of a key.
     ///
     /// # Errors
     ///
-    /// If that enlarges a topic beyond the quota, with the pinned bytes that the topic has.
-    pub fn check_quota(&self, topic: &str, key: &str, bytes: u64) -> Result<(), u64> {
-        /// The fields of a value vary by this many bytes, although its payload has the same size.
-        const FIELDS_VARY: u64 = 8;
+    /// If it enlarges a topic beyond the quota, with the pinned bytes that the topic has.
+    pub fn check_quota(&self, record: &Record) -> Result<(), u64> {
         let index = self.lock();
         let Some(max) = index.quota.topic_max else { return Ok(()) };
-        let state = index.state(topic);
+        let Some(meaning @ Meaning::Value { key, lifetime_ms, .. }) = &record.meaning() else {
+            return Ok(());
+        };
+        let state = index.state(record.topic());
         let held = state.map_or(0, |state| state.size.bytes());
         let old = state.and_then(|state| state.keys.get(key));
         // A reader must always be able to acknowledge, and its position has a small limit.
-        if topic.starts_with(INTERNAL) && old.is_some_and(|old| old.ends_ms > 0) {
+        if record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.ends_ms > 0)
+            || *lifetime_ms == Some(0) && old.is_some()
+        {
             return Ok(());
         }
-        let growth = bytes.saturating_sub(old.map_or(0, |old| old.bytes.into()));
-        if growth <= FIELDS_VARY || held + growth <= max { Ok(()) } else { Err(held) }
+        let net_bytes = record.as_bytes().len() as u32 - meaning.number_bytes();
+        let growth = net_bytes.saturating_sub(old.map_or(0, |old| old.net_bytes));
+        if growth == 0 || held + u64::from(growth) <= max { Ok(()) } else { Err(held) }
     }
 
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.

@@ -53,6 +53,8 @@ pub(super) struct Value {
     pub(super) position: u64,
     /// The size of its message.
     pub(super) bytes: u32,
+    /// The same without its [numbers](Meaning::number_bytes).
+    pub(super) net_bytes: u32,
     /// When its lifetime ends. It is 0 once subscribers know that.
     pub(super) ends_ms: i64,
     /// Until then, a start could find an older value on disk, or a peer could bring one.
@@ -90,6 +92,7 @@ impl State {
     ) {
         let (position, (time_ms, now_ms)) = (item.position, times);
         let bytes = item.bytes() as u32;
+        let net_bytes = bytes.saturating_sub(meaning.number_bytes());
         let after = |ms: u64| time_ms.saturating_add_unsigned(ms);
         match meaning {
             Meaning::Value { key, version, lifetime_ms, guards_ms } => {
@@ -97,8 +100,10 @@ impl State {
                     lifetime_ms.map_or(i64::MAX, |ms| if ms == 0 { 0 } else { after(ms) });
                 let needed_ms = ends_ms.saturating_add(HOUR_MS).max(after(guards_ms));
                 item.set(Item::IS_VALUE);
-                let wins =
-                    self.set(key, Value { version, id, position, bytes, ends_ms, needed_ms });
+                let wins = self.set(
+                    key,
+                    Value { version, id, position, bytes, net_bytes, ends_ms, needed_ms },
+                );
                 if wins && !(1..=now_ms).contains(&ends_ms) {
                     item.set(Item::IS_CHANGE);
                 }
@@ -142,7 +147,15 @@ impl State {
                 }
                 // It stays like the removal of a key that no client can set.
                 item.set(Item::IS_SILENT | Item::IS_VALUE);
-                let value = Value { version: u64::MAX, id, position, bytes, ends_ms: 0, needed_ms };
+                let value = Value {
+                    version: u64::MAX,
+                    id,
+                    position,
+                    bytes,
+                    net_bytes,
+                    ends_ms: 0,
+                    needed_ms,
+                };
                 self.set(format!("{INTERNAL}{position}").into(), value);
             }
         }
@@ -203,6 +216,23 @@ impl State {
     /// Whether a removal of the topic covers a message, unless that is a value.
     pub(super) fn is_cleared(&self, id: RumorId) -> bool {
         self.cleared.get(&id.origin).is_some_and(|last| id <= *last)
+    }
+
+    /// Whether a position has a tombstone that a removal of the topic covers, although its version is higher.
+    pub(super) fn is_spent(&self, position: u64) -> bool {
+        self.value_at(position).is_some_and(|it| it.ends_ms == 0 && self.is_cleared(it.id))
+    }
+
+    /// Hides the [spent](Self::is_spent) tombstones from subscribers. They still keep older values from
+    /// coming back. Returns how many were visible.
+    pub(super) fn silence_spent(&mut self) -> usize {
+        let shown = self.pinned.values().filter(|item| !item.has(Item::IS_SILENT));
+        let spent = Vec::from_iter(shown.map(|it| it.position).filter(|&it| self.is_spent(it)));
+        for position in &spent {
+            self.pinned.entry(*position).and_modify(|item| item.set(Item::IS_SILENT));
+            self.ended.extend(self.key_at(*position).cloned());
+        }
+        spent.len()
     }
 
     /// Retention has passed a message. Returns whether it stays, as the newest value of a key.

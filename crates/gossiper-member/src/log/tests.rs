@@ -302,13 +302,13 @@ fn a_removal_of_a_topic_covers_no_later_write_although_a_version_is_ahead() {
     let mut writer = open(&disk(), 10, 1, now());
     change(&mut writer, id(1, 1), &value(1, TIME_MS - 1, None));
     change(&mut writer, id(1, 2), &value(2, TIME_MS + 60_000, None));
-    let [Meaning::Value { key, lifetime_ms: Some(0), .. }, removal] =
-        &writer.log().clearing("t", now().time_ms())[..]
-    else {
-        panic!("the key from the future needs a tombstone");
-    };
-    assert_eq!(&**key, "2");
-    change(&mut writer, id(1, 3), removal);
+    assert_eq!(writer.log().removals_ahead("t", now().time_ms()), [Meaning::value("2", Some(0))]);
+    change(&mut writer, id(1, 3), &value(2, TIME_MS + 60_001, Some(0)));
+    let removal = writer.log().clearing("t", now().time_ms()).remove(0);
+    change(&mut writer, id(1, 4), &removal);
+    assert!(writer.log().next_topic(None, now().at).is_none(), "the tombstone doesn't show");
+    change(&mut writer, id(3, 1), &value(2, TIME_MS + 59_000, None));
+    assert_eq!(get(&writer, 2, now()), None);
     change(&mut writer, id(2, 1), &value(3, TIME_MS + 3_000, None));
     assert_eq!([1, 3].map(|key| get(&writer, key, now())), [None, Some(id(2, 1))]);
 }

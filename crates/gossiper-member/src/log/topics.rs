@@ -193,7 +193,9 @@ impl Topic {
         for run in &mut self.runs {
             run.retain(|item| {
                 let is_cleared = match item.has(Item::IS_VALUE) {
-                    true => state.value_at(item.position).is_none(),
+                    true => {
+                        state.value_at(item.position).is_none() || state.is_spent(item.position)
+                    }
                     false => messages.id(item.position).is_some_and(|id| state.is_cleared(id)),
                 };
                 cleared.extend(is_cleared.then_some(*item));
@@ -205,6 +207,7 @@ impl Topic {
             self.bytes -= item.bytes();
             self.pass(item, messages);
         }
+        self.len -= self.state.get_or_insert_default().silence_spent();
         self.forget_requests(messages, |_| true);
     }
 
@@ -249,19 +252,26 @@ impl Topic {
         self.runs_after(after).map(|run| run.size_hint().1.unwrap_or_else(|| run.count())).sum()
     }
 
-    /// The positions of the messages that another node with the same retention may have removed, and of the
-    /// oldest other one.
-    pub(super) fn edge(&self) -> (Vec<u64>, Option<u64>) {
+    /// The messages of each run that another node with the same retention may have removed, as a count.
+    fn edge_of_runs(&self) -> impl Iterator<Item = (&VecDeque<Item>, usize)> {
         let first = self.runs.iter().map(|run| run[0].time).min().unwrap_or(0);
         let end = if self.removed.last > 0 { first + EDGE_S } else { 0 };
-        let split = |run: &VecDeque<Item>| run.iter().take_while(|item| item.time < end).count();
+        self.runs.iter().map(move |run| (run, run.iter().take_while(|it| it.time < end).count()))
+    }
+
+    /// The positions of the messages that another node with the same retention may have removed.
+    pub(super) fn edge(&self) -> Vec<u64> {
         let lingering = self.state.iter().flat_map(|state| &state.lingering);
-        let edge = self.runs.iter().flat_map(|run| run.range(..split(run))).chain(lingering);
+        let edge = self.edge_of_runs().flat_map(|(run, len)| run.range(..len)).chain(lingering);
         let is_pinned =
             |position| self.state.as_ref().is_some_and(|it| it.value_at(position).is_some());
-        let edge = edge.map(|item| item.position).filter(|&position| !is_pinned(position));
-        let next = self.runs.iter().filter_map(|run| run.get(split(run)));
-        (edge.collect(), next.min_by_key(|item| item.age_order()).map(|item| item.position))
+        edge.map(|item| item.position).filter(|&position| !is_pinned(position)).collect()
+    }
+
+    /// The position of the oldest message behind the edge, but within the oldest tenth.
+    pub(super) fn sample(&self) -> Option<u64> {
+        let firsts = self.edge_of_runs().map(|(run, len)| run[len.min(run.len() / 10)]);
+        firsts.min_by_key(Item::age_order).map(|item| item.position)
     }
 
     /// Passes the oldest messages while there is a reason.

@@ -91,27 +91,29 @@ impl Log {
         index.is_closed || origins.any(|it| it.last.1.origin == id.origin && it.last.1 >= id)
     }
 
-    /// The messages that remove all that a topic has now, in order.
+    /// The tombstones that must come before the [removal](Self::clearing) of a topic.
+    pub fn removals_ahead(&self, name: &str, time_ms: i64) -> Vec<Meaning> {
+        let index = self.lock();
+        let keys = index.state(name).into_iter().flat_map(|state| &state.keys);
+        let ahead = keys.filter(|(_, it)| it.ends_ms > 0 && is_ahead(it.version, time_ms));
+        ahead.map(|(key, _)| Meaning::value(key, Some(0))).collect()
+    }
+
+    /// The messages that remove all that a topic has now.
     ///
     /// A removal covers all values up to its version, also those that this node hasn't seen. So its version
-    /// stays near `time_ms`, the time of day, and keys with later ones get tombstones of their own.
+    /// stays near `time_ms`, the time of day, and keys with later ones need tombstones of their own.
     pub fn clearing(&self, name: &str, time_ms: i64) -> Vec<Meaning> {
         let index = self.lock();
         let Some(topic) = index.topics.get(name).filter(|it| it.len() > 0) else {
             return Vec::new();
         };
-        let (mut version, mut parts) = (0, Vec::new());
-        for (key, value) in index.state(name).into_iter().flat_map(|state| &state.keys) {
-            if value.version <= (time_ms + TOLERANCE_MS) as u64 {
-                version = value.version.max(version);
-            } else if value.ends_ms > 0 {
-                parts.push(Meaning::value(key, Some(0)));
-            }
-        }
+        let values = index.state(name).into_iter().flat_map(|state| state.keys.values());
+        let versions = values.map(|value| value.version).filter(|&it| !is_ahead(it, time_ms));
+        let version = versions.max().unwrap_or(0);
         let ids = Vec::from_iter(topic.origins.0.iter().map(|origin| origin.last.1));
         let clear = |ids: &[RumorId]| Meaning::Clear { upto: ids.to_vec(), version };
-        parts.extend(ids.chunks(CLEARED_MAX).map(clear));
-        parts
+        ids.chunks(CLEARED_MAX).map(clear).collect()
     }
 
     /// The first topic with messages after this one.
@@ -131,4 +133,8 @@ impl Log {
             age: Duration::from_millis((now_ms - topic.newest_ms).max(0) as u64),
         })
     }
+}
+
+fn is_ahead(version: u64, time_ms: i64) -> bool {
+    version > (time_ms + TOLERANCE_MS) as u64
 }

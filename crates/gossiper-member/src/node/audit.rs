@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{Node, Output};
 use crate::commit::Task;
+use crate::log::Size;
 use crate::ranges::{digests_of, ids_of};
 use crate::record::Packet;
 
@@ -19,8 +20,8 @@ pub const AUDITED_MAX: usize = 32_768;
 pub struct Audited {
     /// The messages that it doesn't have, in the order of their ids.
     pub lacking: Vec<RumorId>,
-    /// How many bytes of messages it keeps, without pinned ones.
-    pub bytes: u64,
+    /// How much it keeps of each topic in the question.
+    pub sizes: Vec<Size>,
 }
 
 /// This node's own questions, by number. The application decides how long it waits.
@@ -28,30 +29,41 @@ pub struct Audited {
 pub(super) struct Audits(BTreeMap<u64, oneshot::Sender<Audited>>);
 
 impl Node {
-    pub(super) fn audit(&mut self, to: NodeId, ids: &[RumorId], answer: oneshot::Sender<Audited>) {
+    pub(super) fn audit(
+        &mut self,
+        to: NodeId,
+        ids: &[RumorId],
+        topics: Vec<String>,
+        answer: oneshot::Sender<Audited>,
+    ) {
         debug_assert!(ids.len() <= AUDITED_MAX);
         let query = self.next_query();
         self.audits.0.retain(|_, answer| !answer.is_closed());
         self.audits.0.insert(query, answer);
-        let packet = Packet::Audit { query, rumors: digests_of(ids.iter().copied()) };
+        let packet = Packet::Audit { query, rumors: digests_of(ids.iter().copied()), topics };
         self.outputs.push(Output::Send { to, packet });
     }
 
     /// The answer waits until everything is synced.
-    pub(super) fn on_audit(&mut self, from: NodeId, query: u64, rumors: &[StreamDigest]) {
+    pub(super) fn on_audit(
+        &mut self,
+        from: NodeId,
+        query: u64,
+        rumors: &[StreamDigest],
+        topics: &[String],
+    ) {
         let damaged = self.log.damaged_ids();
         let asked = ids_of(rumors).take(AUDITED_MAX);
         let lacking = digests_of(asked.filter(|id| !self.core.holds(*id) || damaged.contains(id)));
         self.batch.tasks.push(Task::StoreHidden);
-        self.batch
-            .packets
-            .push((from, Packet::Audited { query, lacking, bytes: self.log.bytes() }));
+        let sizes = topics.iter().take(AUDITED_MAX).map(|topic| self.log.size(topic)).collect();
+        self.batch.packets.push((from, Packet::Audited { query, lacking, sizes }));
     }
 
-    pub(super) fn on_audited(&mut self, query: u64, lacking: &[StreamDigest], bytes: u64) {
+    pub(super) fn on_audited(&mut self, query: u64, lacking: &[StreamDigest], sizes: Vec<Size>) {
         if let Some(answer) = self.audits.0.remove(&query) {
             _ = answer
-                .send(Audited { lacking: ids_of(lacking).take(AUDITED_MAX).collect(), bytes });
+                .send(Audited { lacking: ids_of(lacking).take(AUDITED_MAX).collect(), sizes });
         }
     }
 }

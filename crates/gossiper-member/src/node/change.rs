@@ -63,12 +63,8 @@ impl Node {
                 *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
                 let gains = *version > self.changes.time_ms.max(seen.version);
                 let until = if gains { self.now.at + VERSION_STEP } else { self.now.at };
-                let key = key.clone();
                 let record = record.with_fields(MEANINGS, &meaning.encode());
-                if !is_removal
-                    && let bytes = record.as_bytes().len() as u64
-                    && let Err(pinned_bytes) = self.log.check_quota(topic, &key, bytes)
-                {
+                if let Err(pinned_bytes) = self.log.check_quota(&record) {
                     _ = publisher.send(Err(Arc::new(io::Error::other(OverQuota { pinned_bytes }))));
                     return;
                 }

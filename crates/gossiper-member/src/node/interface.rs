@@ -59,7 +59,7 @@ pub enum Input {
     /// It needs `count` answers.
     Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
     /// The application wants to know which of these messages a peer doesn't have on its disk.
-    Audit { peer: NodeId, ids: Vec<RumorId>, answer: oneshot::Sender<Audited> },
+    Audit { peer: NodeId, ids: Vec<RumorId>, topics: Vec<String>, answer: oneshot::Sender<Audited> },
     /// The application asks members how they are, or how they got a message. The node numbers the question.
     Survey { question: Question, answers: mpsc::UnboundedSender<Answer> },
     /// The application wants to know how many messages have arrived since each of these times.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use gossiper_net::{ForgetError, Gossiper};
+use gossiper_net::{ForgetError, Gossiper, HandOverError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -34,9 +34,14 @@ pub(super) async fn leave(
 ) -> Result<Json<Value>, Refusal> {
     rights.require(Right::Admin, ALL)?;
     if !force && let Err(error) = gossiper.hand_over(HAND_OVER_MAX).await {
-        let advice = "stop this node's publishers, compare the members' --retain limits and free space, and \
-                      try again, or use --force (?force=true)";
-        return Err(Refusal(StatusCode::CONFLICT, format!("{error}: {advice}")));
+        let advice = match error {
+            HandOverError::Alone => "start another member",
+            _ => {
+                "stop this node's publishers, compare the members' --retain limits and free space,"
+            }
+        };
+        let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");
+        return Err(Refusal(StatusCode::CONFLICT, reason));
     }
     // This runs to its end even if the client disconnects.
     let left = tokio::spawn(async move {

@@ -76,9 +76,9 @@ fn a_node_leaves_only_if_others_still_hold_its_messages() {
     let small = cluster.node("b", &["--retain-total", "10000", "--join", &node.address]);
     let lines = format!("{}\n", "x".repeat(100)).repeat(1_000);
     node.api.expect(201, "POST /v1/topics/orders/batch", &lines);
-    wait_until("it has evicted most", || small.api.payloads("orders").len() == 88);
-    wait_until("it has had all", || small.api.metric("gossiper_delivered_total") == 1_000.0);
+    // The other node may not have evicted any yet.
     let error = node.api.expect(409, "POST /v1/leave", "");
+    assert_eq!(small.api.payloads("orders").len(), 88);
     assert!(
         error["error"].as_str().unwrap().contains("has 912 of this node's messages"),
         "{error}"
@@ -101,4 +101,20 @@ fn a_node_may_leave_although_a_full_topic_begins_with_other_messages_elsewhere()
     let a = cluster.node("a", &[&limit[..], &["--join", &b.address]].concat());
     wait_until("both are full", || [&a, &b].iter().all(|it| it.api.payloads("t").len() == 150));
     a.api.expect(200, "POST /v1/leave", "");
+}
+
+#[test]
+fn a_node_stays_if_its_peer_keeps_less_of_a_full_topic() {
+    let cluster = Cluster::new();
+    let a = cluster.node("a", &["--retain-topic", "orders:count=1000"]);
+    let b = cluster.node("b", &["--retain-topic", "orders:count=88", "--join", &a.address]);
+    a.api.expect(
+        201,
+        "POST /v1/topics/logs/batch",
+        &format!("{}\n", "x".repeat(9_999)).repeat(500),
+    );
+    a.api.expect(201, "POST /v1/topics/orders/batch", &"x\n".repeat(1_001));
+    let counts = || [&a, &b].map(|node| node.api.payloads("orders").len());
+    wait_until("both are full", || counts() == [1_000, 88]);
+    a.api.expect(409, "POST /v1/leave", "");
 }

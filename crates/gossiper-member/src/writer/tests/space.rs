@@ -129,20 +129,26 @@ fn the_topic_that_fills_a_node_with_values_is_refused_before_messages_go() {
         assert!(store(&mut writer, change("flags", 0, None, 10)));
         let log = writer.log().clone();
         let mut keys = 0;
-        while log.check_quota("large", &keys.to_string(), 4_020).is_ok() {
+        let check = |topic, key, lifetime_ms, bytes| {
+            log.check_quota(&change(topic, key, lifetime_ms, bytes))
+        };
+        while check("large", keys, None, 4_000).is_ok() {
             assert!(store(&mut writer, change("large", keys, None, 4_000)));
             keys += 1;
         }
         writer.tick(now());
         assert!(keys * 4_000 > u64::from(bytes) / 2, "only {keys} keys");
         assert_eq!(read_all(&log, "t", 0).0.len(), 1_000);
-        assert_eq!(log.check_quota("large", "0", 4_020), Ok(()), "it doesn't grow");
-        assert_eq!(log.check_quota("flags", "1", 4_020), Ok(()));
-        assert_eq!(log.check_quota("new", "1", 4_020), Ok(()));
+        assert_eq!(check("large", 0, Some(60_000), 4_000), Ok(()), "it doesn't grow");
+        assert!(check("large", 0, None, 4_001).is_err());
+        assert_eq!(check("large", 0, Some(0), 0), Ok(()));
+        assert!(check("large", keys, Some(0), 0).is_err(), "only its tombstone would be new");
+        assert_eq!(check("flags", 1, None, 4_000), Ok(()));
+        assert_eq!(check("new", 1, None, 4_000), Ok(()));
 
         (0..keys / 2).for_each(|key| assert!(store(&mut writer, change("large", key, Some(0), 0))));
         writer.tick(now());
-        assert_eq!(log.check_quota("large", "new", 4_020), Ok(()));
+        assert_eq!(check("large", keys, None, 4_000), Ok(()));
     }
 }
 
