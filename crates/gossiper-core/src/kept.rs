@@ -79,6 +79,13 @@ impl Node {
     /// [unreadable](crate::Input::Unreadable).
     pub fn offer_again(&mut self, place: usize) {
         self.unreadable.remove(&ValueIx(place as u64));
+        self.lost.remove(&ValueIx(place as u64));
+    }
+
+    /// The host has no copy of an [unreadable](crate::Input::Unreadable) payload in sight. Until it
+    /// [offers it again](Self::offer_again), the node tells peers that it has forgotten the rumor.
+    pub fn report_lost(&mut self, place: usize) {
+        self.lost.extend(self.unreadable.get(&ValueIx(place as u64)));
     }
 
     /// Returns those of these rumors that the node has never held, if there are any.
@@ -148,6 +155,7 @@ impl Node {
         for &place in places {
             let value = ValueIx(place as u64);
             self.unreadable.remove(&value);
+            self.lost.remove(&value);
             if let Some(name) = self.store.name(value).filter(|_| self.store.is_kept(value)) {
                 self.streams.forget(name);
                 self.store.forget(value);

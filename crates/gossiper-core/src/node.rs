@@ -73,6 +73,8 @@ pub struct Node {
     holders: BTreeSet<(ValueIx, NodeId)>,
     /// Payloads that the host can't read.
     pub(crate) unreadable: BTreeSet<ValueIx>,
+    /// Those of them that peers shouldn't wait for.
+    pub(crate) lost: BTreeSet<ValueIx>,
     /// New values that the node still has to push, and the peers that they came from.
     pub(crate) backlog: VecDeque<(ValueIx, Option<NodeId>)>,
 
@@ -149,6 +151,7 @@ impl Node {
             paced_until: now,
             holders: BTreeSet::new(),
             unreadable: BTreeSet::new(),
+            lost: BTreeSet::new(),
             backlog: VecDeque::new(),
             links_due: None,
             last_round: now,

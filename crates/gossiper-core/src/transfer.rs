@@ -206,7 +206,7 @@ impl Node {
         let mut postponed = BTreeSet::new();
         while let Some(&Lacking { id, last, value }) = lacking.peek() {
             let stream = (id.origin, id.incarnation);
-            match value {
+            match value.filter(|value| !self.lost.contains(value)) {
                 // Only the first rumor of a stream makes the receiver wait for the stream before it.
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),

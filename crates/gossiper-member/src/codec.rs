@@ -240,8 +240,12 @@ impl Encoder {
                 source.put(out);
             }
             Packet::Search { query, rumors } => put_question(out, SEARCH, *query, rumors),
-            &Packet::Searched { query, has_any, has_evicted } => {
-                put_numbers(out, SEARCHED, [query, has_any.into(), has_evicted.into()]);
+            &Packet::Searched { query, has_any, has_evicted, has_damaged } => {
+                put_numbers(
+                    out,
+                    SEARCHED,
+                    [query, has_any.into(), has_evicted.into(), has_damaged.into()],
+                );
             }
             Packet::Survey(question) => {
                 put_number(out, SURVEY);
@@ -414,8 +418,9 @@ impl Decoder {
                 take_question(reader).map(|(query, rumors)| Packet::Search { query, rumors })?
             }
             SEARCHED => {
-                let [query, has_any, has_evicted] = take_numbers(reader)?;
-                Packet::Searched { query, has_any: has_any != 0, has_evicted: has_evicted != 0 }
+                let [query, flags @ ..] = take_numbers::<4>(reader)?;
+                let [has_any, has_evicted, has_damaged] = flags.map(|flag| flag != 0);
+                Packet::Searched { query, has_any, has_evicted, has_damaged }
             }
             SURVEY => Packet::Survey(Question::take(reader)?),
             REPORT => Packet::Report(Report::take(reader)?),

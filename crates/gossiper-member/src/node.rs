@@ -410,8 +410,8 @@ impl Node {
             Packet::Has { query } => self.on_holder(query, from),
             Packet::Source(source) => self.log.sources().learn(source, self.now.at),
             Packet::Search { query, rumors } => self.on_search(from, query, &rumors),
-            Packet::Searched { query, has_any, has_evicted } => {
-                self.on_searched(from, query, has_any, has_evicted);
+            Packet::Searched { query, has_any, has_evicted, has_damaged } => {
+                self.on_searched(from, query, has_any, has_evicted, has_damaged);
             }
             Packet::Repeat(streams) => self.send_copies(from, &streams),
             Packet::Clock(source) => self.log.sources().adjust(&source, self.now.at),

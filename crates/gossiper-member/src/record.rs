@@ -264,8 +264,9 @@ pub enum Packet {
     Source(Source),
     /// The sender lacks these messages, and wants to know whether the receiver has any.
     Search { query: u64, rumors: Vec<StreamDigest> },
-    /// The answer, and whether the sender has recently removed messages for lack of room.
-    Searched { query: u64, has_any: bool, has_evicted: bool },
+    /// The answer, whether the sender has recently removed messages for lack of room, and whether one of
+    /// these is damaged there.
+    Searched { query: u64, has_any: bool, has_evicted: bool, has_damaged: bool },
     /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
     /// replace a damaged one. An empty list says that such copies follow.
     Repeat(Vec<StreamDigest>),

@@ -143,6 +143,9 @@ impl Gossiper {
             }
             audit.open.extend(part);
         }
+        // Staying wouldn't save these.
+        let damaged = log.damaged_ids();
+        audit.open.retain(|(_, id)| !damaged.contains(id));
         Ok(audit.open.is_empty() || self.are_surplus(&audit.open, peers).await?)
     }
 

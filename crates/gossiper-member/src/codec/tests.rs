@@ -117,8 +117,8 @@ fn packet() -> impl Strategy<Value = Packet> {
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))
         }),
-        1 => any::<(u64, bool, bool)>().prop_map(|(query, has_any, has_evicted)| {
-            Packet::Searched { query, has_any, has_evicted }
+        1 => any::<(u64, [bool; 3])>().prop_map(|(query, [has_any, has_evicted, has_damaged])| {
+            Packet::Searched { query, has_any, has_evicted, has_damaged }
         }),
         1 => vec(digest(), 0..3).prop_map(Packet::Repeat),
         1 => (option::of(name()), vec(any::<u64>().prop_map(NodeId), 0..3))

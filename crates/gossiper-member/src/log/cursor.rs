@@ -3,6 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use tokio::sync::futures::OwnedNotified;
@@ -17,6 +18,8 @@ use crate::starts::Starts;
 
 /// After this many positions, a cursor asks the log again which publishers still have messages.
 const FRONTIER_LASTS: u64 = 4_096;
+/// How many keys it looks at in one go.
+const KEYS_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
 
 /// Where a subscription begins.
 #[derive(Clone, Debug)]
@@ -69,6 +72,8 @@ pub struct Cursor {
     history_end: Option<u64>,
     /// How many keys had ended when it last looked.
     ended: u64,
+    /// While it lists the removed keys: the topic and the key that it has last looked at.
+    tombstones: Option<(Arc<str>, Arc<str>)>,
     /// The positions of the damaged values that it still owes the subscriber.
     owed: Vec<u64>,
     /// The bookmark of another node at which it began, until it has yielded something.
@@ -93,6 +98,7 @@ impl Cursor {
             ready,
             history_end,
             ended,
+            tombstones: None,
             owed,
             foreign,
             frontier,
@@ -112,14 +118,7 @@ impl Cursor {
             Begin::LatestAgain => {
                 cursor.view.wants = Wants::Newest(newest);
                 cursor.ready.push_back(Yield::Restarted);
-                for (topic, it) in cursor.log.lock().selected(&cursor.view.selection, 0) {
-                    let keys = it.state.iter().flat_map(|state| &state.keys);
-                    let keys =
-                        keys.filter(|(key, it)| it.ends_ms == 0 && !key.starts_with(INTERNAL));
-                    let ended =
-                        keys.map(|it| Yield::Ended { topic: topic.clone(), key: it.0.clone() });
-                    cursor.ready.extend(ended);
-                }
+                cursor.tombstones = Some(Default::default());
             }
         }
         cursor
@@ -167,6 +166,10 @@ impl Cursor {
             }
             if let Some(next) = self.ready.pop_front() {
                 return Step::Yield(self.pass(next));
+            }
+            if self.tombstones.is_some() {
+                self.take_tombstones();
+                continue;
             }
             // A subscriber that is always a little behind must learn of these, too.
             if self.view.wants == Wants::Changes && self.take_ended(self.after) {
@@ -229,6 +232,29 @@ impl Cursor {
                 }
             }
             Next::Repairing(_) => {}
+        }
+    }
+
+    /// Looks at the next keys for removed ones. A stalled subscriber must not hold them all.
+    fn take_tombstones(&mut self) {
+        let Some((last_topic, last_key)) = self.tombstones.take() else { return };
+        let (index, selection) = (self.log.lock(), &self.view.selection);
+        let topics = match selection {
+            Selection::Topic(name) => (Included(&**name), Included(&**name)),
+            _ => (Included(&*last_topic), Unbounded),
+        };
+        let topics = index.topics.range::<str, _>(topics).filter(|(name, _)| selection.has(name));
+        let keys = topics.flat_map(|(topic, it)| {
+            let after = if *topic == last_topic { Excluded(&*last_key) } else { Unbounded };
+            let keys =
+                it.state.iter().flat_map(move |it| it.keys.range::<str, _>((after, Unbounded)));
+            keys.map(move |(key, value)| (topic, key, value))
+        });
+        for (topic, key, value) in keys.take(KEYS_AT_ONCE) {
+            self.tombstones = Some((topic.clone(), key.clone()));
+            if value.ends_ms == 0 && !key.starts_with(INTERNAL) {
+                self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
+            }
         }
     }
 

@@ -144,6 +144,13 @@ impl Log {
         matches!(repair, Some(Repair::Wanted | Repair::Overdue))
     }
 
+    /// Whether subscribers no longer wait for the damaged message at this place in the core.
+    pub fn is_overdue(&self, place: usize) -> bool {
+        let index = self.lock();
+        let repair = index.messages.offset(place).and_then(|it| index.messages.damaged.get(&it));
+        matches!(repair, Some(Repair::Overdue))
+    }
+
     /// The next copies to ask for, with their offsets: those that subscribers wait for, and the overdue ones
     /// after an offset. There are none while too many copies wait for the disk.
     pub fn wanted_copies(&self, overdue_after: u64) -> BTreeMap<RumorId, u64> {

@@ -312,3 +312,20 @@ fn a_removal_of_a_topic_covers_no_later_write_although_a_version_is_ahead() {
     change(&mut writer, id(2, 1), &value(3, TIME_MS + 3_000, None));
     assert_eq!([1, 3].map(|key| get(&writer, key, now())), [None, Some(id(2, 1))]);
 }
+
+#[test]
+fn a_returning_watcher_gets_each_removed_key_once() {
+    let mut writer = open(&disk(), 100, 1, now());
+    let lifetime = |key| (key % 3 > 0).then_some(0);
+    (1..=9_u32)
+        .for_each(|key| change(&mut writer, id(1, key.into()), &value(key, 1, lifetime(key))));
+    let mut cursor =
+        Cursor::new(writer.log().clone(), Selection::Topic("t".into()), Begin::LatestAgain);
+    let mut removed = Vec::new();
+    while let Step::Yield(next) = cursor.step() {
+        if let Yield::Ended { key, .. } = next {
+            removed.push(key.to_string());
+        }
+    }
+    assert_eq!(removed, ["1", "2", "4", "5", "7", "8"]);
+}

@@ -47,6 +47,8 @@ impl Node {
             let is_unreadable = now - *since < ASKS_AGAIN_AFTER || self.log.is_damaged(place);
             if !is_unreadable {
                 self.core.offer_again(place);
+            } else if self.log.is_overdue(place) {
+                self.core.report_lost(place);
             }
             is_unreadable
         });

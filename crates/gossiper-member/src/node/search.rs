@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use gossiper_core::{NodeId, StreamDigest};
+use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::{Node, Output, TICK};
 use crate::commit::Task;
@@ -58,6 +58,8 @@ struct Round {
     asked: BTreeMap<NodeId, Instant>,
     answered: BTreeSet<NodeId>,
     has_evicted: bool,
+    /// Whether a member has one of them damaged, and may still get a copy.
+    has_damaged: bool,
     /// When it went to the members that aren't peers.
     flooded: Option<Instant>,
 }
@@ -110,6 +112,7 @@ impl Node {
             self.search.round = Some(round);
             return;
         }
+        is_complete &= !round.has_damaged;
         // If a member that hasn't answered may have them, only later messages stop waiting.
         let gaps: usize = round.rumors.iter().map(|rumors| rumors.beyond.len()).sum();
         for rumors in &round.rumors {
@@ -157,12 +160,32 @@ impl Node {
         let rumors = Some(Vec::from_iter(rumors)).filter(|rumors| !rumors.is_empty())?;
         let (query, since, (asked, answered)) =
             (self.next_query(), self.now.at, Default::default());
-        Some(Round { query, since, rumors, asked, answered, has_evicted: false, flooded: None })
+        Some(Round {
+            query,
+            since,
+            rumors,
+            asked,
+            answered,
+            has_evicted: false,
+            has_damaged: false,
+            flooded: None,
+        })
     }
 
     pub(super) fn on_search(&mut self, to: NodeId, query: u64, rumors: &[StreamDigest]) {
         let has_any = rumors.iter().any(|rumors| self.core.offers_any(rumors));
-        let packet = Packet::Searched { query, has_any, has_evicted: self.has_evicted() };
+        let damaged = self.log.damaged_ids();
+        let has_damaged = rumors.iter().any(|rumors| {
+            let id = |sequence| RumorId {
+                origin: rumors.origin,
+                incarnation: rumors.incarnation,
+                sequence,
+            };
+            let mut ranges = rumors.beyond.iter().filter(|(first, last)| first <= last);
+            ranges.any(|&(first, last)| damaged.range(id(first)..=id(last)).next().is_some())
+        });
+        let packet =
+            Packet::Searched { query, has_any, has_evicted: self.has_evicted(), has_damaged };
         if has_any || self.is_connected(to) {
             self.answer(to, packet);
         }
@@ -174,6 +197,7 @@ impl Node {
         query: u64,
         has_any: bool,
         has_evicted: bool,
+        has_damaged: bool,
     ) {
         let Some(mut round) = self.search.round.take_if(|round| round.query == query) else {
             return;
@@ -190,6 +214,7 @@ impl Node {
         }
         round.answered.insert(from);
         round.has_evicted |= has_evicted;
+        round.has_damaged |= has_damaged;
         self.search.round = Some(round);
         self.go_on_searching();
     }

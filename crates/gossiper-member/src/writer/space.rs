@@ -93,7 +93,11 @@ impl Writer {
         let mut evicted = Vec::new();
         let file_bytes = self.store.as_ref().map_or(0, |store| u64::from(store.file_bytes()));
         let evicted_max = EVICTED_FILES_MAX * file_bytes;
-        if self.evicted_bytes >= evicted_max || self.has_backup() {
+        // Among values, a few messages free no file.
+        let are_few = self.log.usage().quota.topic_max.is_some()
+            && self.log.bytes() < file_bytes / 8
+            && self.order.hidden().next().is_none();
+        if self.evicted_bytes >= evicted_max || self.has_backup() || are_few {
             return Gone::default();
         }
         while let Some(store) = &self.store

@@ -110,10 +110,9 @@ pub(super) async fn list(
                 }
                 Err(error) => {
                     let Some(damaged) = Damaged::of(&error) else { return (Err(error), false) };
-                    // Left out, the key would look absent. Clients that don't know this fail on it.
-                    let error = damaged.to_string();
-                    page.items
-                        .push(json!({ "key": *damaged.key, "damaged": true, "error": error }));
+                    // Left out, the key would look absent. Clients of version 0.4 fail on this payload.
+                    let (key, error) = (&*damaged.key, damaged.to_string());
+                    page.items.push(json!({ "key": key, "damaged": true, "error": error, "payload_base64": "damaged!" }));
                     is_repairing |= damaged.is_repairing;
                     Some(damaged.key.clone())
                 }

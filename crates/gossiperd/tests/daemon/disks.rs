@@ -84,6 +84,36 @@ fn without_a_copy_only_the_damaged_key_fails_and_it_is_named() {
     assert_eq!(events.next().unwrap().kind, "live");
 }
 
+#[test]
+fn a_damaged_message_without_a_copy_keeps_no_node_from_catching_up_or_leaving() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &[]);
+    set_keys(&node, 1);
+    node.stop();
+    damage(&node, "precious");
+    node.start();
+    let new = cluster.node("b", &["--join", &node.address]);
+    new.api.wait_for_members(2);
+    wait_until("it has caught up", || new.api.call("GET /v1/caught-up", "").unwrap().0 == 200);
+    wait_until("it has the later key", || new.api.payloads("flags") == ["older", "fine"]);
+    node.api.expect(200, "POST /v1/leave", "");
+}
+
+#[test]
+fn a_watcher_stops_waiting_for_a_damaged_value_when_its_ttl_ends() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &[]);
+    node.api.expect(200, &format!("PUT {KEY}?lifetime=12s"), "precious");
+    node.api.publish("t", "later");
+    node.stop();
+    damage(&node, "precious");
+    node.start();
+    let events = node.api.events_from("/v1/events?topic=flags&from=latest", "").unwrap();
+    let kinds = Vec::from_iter(events.map(|event| event.kind).take_while(|kind| kind != "live"));
+    assert!(kinds.iter().all(|kind| kind == "truncated" || kind == "removed"), "{kinds:?}");
+    node.api.expect(404, &format!("GET {KEY}"), "");
+}
+
 #[cfg(target_os = "linux")]
 #[test]
 fn a_node_that_cannot_store_is_down_for_the_others_and_can_be_read() {

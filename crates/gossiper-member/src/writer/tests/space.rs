@@ -168,3 +168,13 @@ fn acknowledgements_of_readers_expire_although_messages_stay_forever() {
     assert_eq!(writer.log().key_count("\0readers"), 1);
     assert_eq!(read_all(writer.log(), "t", 0).0.len(), 10);
 }
+
+#[test]
+fn values_from_peers_that_fill_a_volume_evict_no_messages_in_vain() {
+    let mut writer = open(&Faulty::new(1, 20 * FILE_BYTES as usize)).0;
+    (0..10).for_each(|number| assert!(store(&mut writer, record("t", number))));
+    assert!((0..10_000).any(|key| !store(&mut writer, change("large", key, None, 4_000))));
+    assert_eq!(read_all(writer.log(), "t", 0).0.len(), 10);
+    let error = writer.commit().unwrap_err().to_string();
+    assert!(error.contains("remove keys at another node"), "{error}");
+}
