@@ -50,7 +50,7 @@ const LARGE: usize = 1024;
 const HUGE: (usize, usize) = (16 << 10, 64);
 /// How often it forgets them, because a peer that has retired their stream needs them again.
 const HUGE_KEPT_FOR: Duration = Duration::from_secs(300);
-/// How often a stream with new messages tells its publisher's clock again. Clocks run at different rates,
+/// How often a stream with new messages repeats its publisher's clock. Clocks run at different rates,
 /// so a new message would otherwise seem older and older.
 const CLOCK_TOLD_EVERY: Duration = Duration::from_secs(5);
 /// The most bytes that a rumor takes next to its record.

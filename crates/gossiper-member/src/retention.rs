@@ -41,7 +41,7 @@ pub struct Retentions {
 }
 
 impl Retentions {
-    /// The node's own topics have acknowledgements and hashes, which nobody wants to keep forever. So they
+    /// The node's own topics have acknowledgements and hashes, which aren't worth keeping forever. So they
     /// never exceed the built-in default.
     pub fn of(&self, topic: &str) -> Retention {
         let (own, most) = (self.default, Retention::default());

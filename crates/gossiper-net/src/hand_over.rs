@@ -16,7 +16,7 @@ use crate::{Closed, Gossiper, MemberStatus, MessageId};
 /// How long a peer may take to answer, and how long the node pauses before it asks again.
 const ANSWERS_IN: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(200);
-/// A node applies its limits once a second. What it has just stored may go then.
+/// A node applies its limits once per second, and may then evict messages that it has just confirmed.
 const SETTLES_IN: Duration = Duration::from_millis(2_500);
 /// How many topics a question names.
 const TOPICS_MAX: usize = 1_000;

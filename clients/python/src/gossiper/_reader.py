@@ -100,7 +100,7 @@ class Reader:
         """Each acknowledgement is a write to the cluster, so concurrent calls share one."""
         if self._next_round is None:
             self._next_round = asyncio.create_task(self._send_round())
-            # All callers may be cancelled, and then nobody else looks at the error.
+            # All callers may be cancelled, and then no task retrieves the error.
             self._next_round.add_done_callback(lambda it: it.cancelled() or it.exception())
         await asyncio.shield(self._next_round)
 

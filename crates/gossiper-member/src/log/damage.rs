@@ -100,7 +100,7 @@ impl Index {
 }
 
 impl Log {
-    /// What a subscriber does about the damaged message at this position.
+    /// A subscriber's next step at the damaged message at this position.
     pub(super) fn next_after_damage(&self, position: u64) -> Next {
         let index = self.lock();
         match index.messages.damaged.get(&index.messages.offset_at(position)) {

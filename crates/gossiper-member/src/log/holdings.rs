@@ -1,4 +1,4 @@
-//! What a node must see at other members before it leaves.
+//! The messages that a node must find at other members before it leaves.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

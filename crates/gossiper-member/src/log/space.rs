@@ -49,7 +49,7 @@ impl Sum for Pinned {
     }
 }
 
-/// What the lists of topics don't show.
+/// The space in use that the lists of topics don't show.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
     /// In the topics of applications, and in the node's own.

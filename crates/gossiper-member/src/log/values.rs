@@ -62,7 +62,7 @@ impl Log {
         keys.find(|(_, value)| value.ends_ms > 0).map(|(key, _)| key.clone())
     }
 
-    /// What a change of a key must beat.
+    /// The version that a change of a key must beat.
     pub fn seen(&self, topic: &str, key: &str, now_ms: i64) -> Seen {
         let index = self.lock();
         let Some(state) = index.state(topic) else { return Seen::default() };

@@ -34,7 +34,7 @@ const TAG: u64 = 3;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Fingerprint(pub u64);
 
-/// What a node knows of its cluster's past.
+/// The history of a cluster, as one node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     secrets: BTreeMap<Fingerprint, Use>,

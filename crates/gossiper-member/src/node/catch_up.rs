@@ -21,7 +21,7 @@ pub struct Waiter {
     pub stored: Publisher,
 }
 
-/// The node has waited for these members in vain. They may have messages that it lacks.
+/// These members haven't answered in time. They may have messages that it lacks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Silent(pub Vec<NodeId>);
 

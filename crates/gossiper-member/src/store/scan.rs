@@ -99,7 +99,7 @@ impl Scan<'_> {
         Ok(Extent { end, is_complete: false, damage })
     }
 
-    /// Hands over an entry that was synced and isn't whole, if its head is. Whoever reads its body then finds
+    /// Hands over an entry that was synced and isn't whole, if its head is. A read of its body then finds
     /// the damage. Returns where it ends.
     fn take_damaged(&mut self, start: u32, synced: &[u8]) -> Option<u32> {
         let content = synced.get((start + ENTRY_HEADER - INDEX_HEADER) as usize..)?;

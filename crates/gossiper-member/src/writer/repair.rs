@@ -8,7 +8,7 @@ use crate::order::Early;
 /// How many bytes of messages a tick verifies.
 const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 /// After each pass over the log, the scrub rests for this many times as long as that took, but at least for
-/// a minute. So it reads about 100 kB a second.
+/// a minute. So it reads about 100 kB per second.
 const REST_FACTOR: u32 = 9;
 const REST_MIN: Duration = Duration::from_secs(60);
 

@@ -1,4 +1,4 @@
-//! What a node does when space runs out.
+//! Eviction and quotas, for when space runs out.
 //!
 //! It evicts messages, but never [pinned](Pinned) data. So that this data doesn't push out all messages,
 //! it has a share of one half. Above that, it no longer counts toward the total limit, and its clients are

@@ -67,7 +67,7 @@ impl Upload {
         }
     }
 
-    /// Drops the body unless the handler has begun to read it.
+    /// Drops the body unless the handler has started reading it.
     pub(crate) fn discard_if_unread(&self) {
         let mut stage = lock(&self.0);
         if matches!(*stage, Stage::Unread(_)) {

@@ -1,4 +1,4 @@
-//! What clients can make a node hold, and that one token leaves room for the others.
+//! The memory that clients can make a node hold. One token leaves room for the others.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

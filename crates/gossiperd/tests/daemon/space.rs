@@ -1,4 +1,4 @@
-//! Whoever fills the space gets the error, and other topics keep their messages.
+//! The client that fills the space gets the error, and other topics keep their messages.
 
 use crate::support::{Cluster, wait_until};
 

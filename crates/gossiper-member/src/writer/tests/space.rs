@@ -1,4 +1,4 @@
-//! What limits and full volumes remove, and what they refuse.
+//! Evictions and refusals under limits and on full volumes.
 
 use super::*;
 use crate::meaning::{MEANINGS, Meaning};

@@ -1,4 +1,4 @@
-//! What a terminal gets. `script` of util-linux provides one.
+//! Output on a terminal. `script` of util-linux provides one.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

@@ -1,4 +1,4 @@
-//! What scripts and monitoring have used in a release is still there.
+//! The flags, output, and metrics of each release are still there.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};

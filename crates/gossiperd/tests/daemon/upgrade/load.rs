@@ -12,7 +12,7 @@ use crate::support::{Api, Node, PATIENCE, wait_until};
 /// The payload of each publisher's last message ends with this.
 const END: &str = "end";
 
-/// What a publisher does with a message that has failed.
+/// How a publisher handles a message that has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Retries {
     None,

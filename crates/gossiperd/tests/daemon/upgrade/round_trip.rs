@@ -14,7 +14,7 @@ use crate::support::{Api, Cluster, GOSSIPERD, Node, payloads, short, wait_until}
 /// The answer to a write comes when all nodes have it. So all have the writes in the same order.
 const EVERYWHERE: &str = "reach=3&timeout=100s";
 
-/// What clients were told, and so expect.
+/// The state that nodes have acknowledged to clients.
 #[derive(Default)]
 struct Model {
     /// The values of the topic `config`, with their TTLs in ms.
