@@ -8,7 +8,8 @@
 //! - A node that forwards copies falls silent, and resumes when the copies are released. If that
 //!   happens twice in a row, the values circle.
 //!
-//! Nodes that send their whole state never get a trial, because they don't return to an old state.
+//! Nodes that send their whole state don't return to an old one, so they get a trial only if they
+//! repeat it hundreds of times a second.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -24,6 +25,10 @@ use crate::network::Address;
 /// A trial starts when this many contents have each returned to a link this often, after others.
 const SUSPECTS: u32 = 3;
 const RETURNS: u32 = 8;
+/// It also starts when a link has carried one content this often, at most this far apart on average.
+/// Copies that multiply crowd out later values, and soon leave a backlog that outlasts any trial.
+const SURGE: u32 = 256;
+const SURGE_INTERVAL: Duration = Duration::from_millis(5);
 /// A node has fallen silent after this many of its usual intervals, within these bounds. A slower
 /// repetition gets no trial, because holding messages for longer could fail a sound node.
 const SILENT_INTERVALS: u32 = 4;
@@ -152,8 +157,10 @@ impl Circling {
             seen.returns += 1;
             state.suspects += u32::from(seen.returns == RETURNS);
         }
-        let silence = SILENCE_MIN.max((at - seen.first) / seen.count * SILENT_INTERVALS);
-        let is_suspect = seen.returns >= RETURNS && state.suspects >= SUSPECTS;
+        let interval = (at - seen.first) / seen.count;
+        let silence = SILENCE_MIN.max(interval * SILENT_INTERVALS);
+        let is_surge = seen.count >= SURGE && interval <= SURGE_INTERVAL;
+        let is_suspect = is_surge || seen.returns >= RETURNS && state.suspects >= SUSPECTS;
         if matches!(self.state, State::Watching) && is_suspect && silence <= SILENCE_MAX {
             self.trials += 1;
             let (value, deliveries) = (passage.values[0], seen.count);

@@ -16,6 +16,8 @@ enum Push {
     Flood,
     /// The same, also if it isn't new.
     EveryCopy,
+    /// The same, and also back to the sender.
+    EveryCopyAndBack,
     /// If it is from a client, sends it to all neighbors.
     OwnOnly,
     /// If it is new, sends it to two random nodes; with `true`, possibly to itself.
@@ -72,7 +74,7 @@ impl Node {
     fn learn(&mut self, value: i64, src: &str, out: &mut Vec<u8>) {
         let is_new = self.values.insert(value);
         let mut targets = match self.design.push {
-            Push::EveryCopy => self.neighbors.clone(),
+            Push::EveryCopy | Push::EveryCopyAndBack => self.neighbors.clone(),
             _ if !is_new => Vec::new(),
             Push::Flood => self.neighbors.clone(),
             Push::OwnOnly if src.starts_with('c') => self.neighbors.clone(),
@@ -86,7 +88,7 @@ impl Node {
             Push::Star => vec!["n0".to_owned()],
             Push::Never | Push::OwnOnly => Vec::new(),
         };
-        targets.retain(|target| target != src);
+        targets.retain(|target| target != src || self.design.push == Push::EveryCopyAndBack);
         targets.iter().for_each(|target| self.share(target, &[value], out));
     }
 }
@@ -191,6 +193,15 @@ fn values_that_circle_end_the_run_and_fail_it() {
         assert!(reasons[0].contains("Values keep circling"), "{reasons:#?}");
         assert!(reasons[1].starts_with("Maelstrom may accept"), "{reasons:#?}");
         assert!(results.phases_ms.end.unwrap() < within_ms, "{nodes}: {:?}", results.phases_ms);
+    }
+}
+
+#[test]
+fn copies_that_multiply_are_named_before_they_bury_the_nodes() {
+    for latency_ms in [1, 100] {
+        let results = results(grid(5, latency_ms), design(Push::EveryCopyAndBack));
+        assert!(results.reasons[0].contains("Values keep circling"), "{:#?}", results.reasons);
+        assert!(results.figures.net.servers.messages < 100_000, "{:?}", results.figures.net);
     }
 }
 
