@@ -55,6 +55,8 @@ pub struct Failure {
     /// Lines that came after the wrong one.
     pub(super) unread: Vec<String>,
     pub(super) stderr: Vec<String>,
+    /// Whose stderr it is, if several copies ran.
+    pub(super) stderr_of: Option<String>,
     /// How the process ended, if it did so by itself.
     pub(super) ended: Option<String>,
 }
@@ -151,13 +153,14 @@ impl fmt::Display for Outcome {
 }
 
 impl Failure {
-    /// A broken rule of a task, with the messages that show it.
+    /// A broken rule of a task, with the messages that show it, and a node's name and stderr.
     pub(super) fn of_rule(
         rule: &str,
         text: String,
         messages: Vec<String>,
-        stderr: Vec<String>,
+        stderr: Option<(String, Vec<String>)>,
     ) -> Self {
+        let (stderr_of, stderr) = stderr.unzip();
         Self {
             name: rule.to_owned(),
             complaint: None,
@@ -166,7 +169,8 @@ impl Failure {
             problem: messages,
             transcript: Vec::new(),
             unread: Vec::new(),
-            stderr,
+            stderr: stderr.unwrap_or_default(),
+            stderr_of,
             ended: None,
         }
     }
@@ -188,7 +192,11 @@ impl Failure {
         let shown = self.transcript[earlier..].iter().cloned();
         part("the dialogue so far:", &mut note.into_iter().chain(shown));
         part("printed after that:", &mut self.unread.iter().map(|line| format!("< {line}")));
-        part("its stderr, last lines:", &mut self.stderr.iter().map(|line| format!("| {line}")));
+        let title = match &self.stderr_of {
+            Some(node) => format!("from the stderr of {node}:"),
+            None => "its stderr, last lines:".to_owned(),
+        };
+        part(&title, &mut self.stderr.iter().map(|line| format!("| {line}")));
         lines.extend(self.ended.clone());
         lines
     }

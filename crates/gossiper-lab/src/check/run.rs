@@ -394,6 +394,7 @@ impl Session<'_> {
             transcript: self.transcript,
             unread,
             stderr: self.process.stderr_tail(STDERR_LINES_SHOWN),
+            stderr_of: None,
             ended: status.map(|status| format!("the process had ended ({status})")),
         }
     }

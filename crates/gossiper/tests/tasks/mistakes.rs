@@ -61,11 +61,22 @@ fn rounds() {
     let draw = "random.sample(peers, min(K, len(peers)))";
     let answer = "messages_sent=len(values))\n            gossip_round()";
     let peers = r#"[node for node in body["node_ids"] if node != name]"#;
+    let timed = "gossip_round()\n\n";
+    let fixed = r#"[send(peer, {"type": "gossip_sync", "messages": values}) for peer in peers[:K] if values]
+"#;
+    let merge = r#"new_count=merge(body["messages"]))"#;
+    let logs_requests = (
+        r#"        elif body["type"] == "read":"#,
+        r#"        elif body["type"] == "read" and sys.stderr.write("read\n"):"#,
+    );
     expect_failures(
         "rounds",
         &[
             (&[("threading.Thread(target=timer, daemon=True).start()", "")], "makes no round for"),
             (&[("while True:", "for _ in range(1):")], "makes no round for"),
+            (&[(timed, "gossip_round(K)\n\n"), logs_requests], "TypeError: gossip_round()"),
+            (&[(timed, fixed), ("else 1.0", "else 0.1")], "n1 sends only to n2 and n3"),
+            (&[(merge, &format!("{merge}\n            gossip_round()"))], "so they never end"),
             (&[(answer, "messages_sent=len(values))")], "`gossip_sync` in all"),
             (
                 &[(r#""messages": values}"#, r#""messages": values[-1:]}"#)],
@@ -99,6 +110,9 @@ fn failure() {
     let log = r#"print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)"#;
     let ack = r#"pending.pop(body["in_reply_to"], None)"#;
     let no_timer = ("threading.Thread(target=timer, daemon=True).start()", "");
+    let ack_all = "[pending.pop(key) for key in list(pending) if pending[key][1] == src]";
+    let by_neighbor =
+        [("pending[msg_id] =", "pending[neighbor] ="), (ack, "pending.pop(src, None)")];
     expect_failures(
         "failure",
         &[
@@ -117,6 +131,8 @@ fn failure() {
             (&[(log, "pass")], "without a word"),
             (&[(r#"total["direct"] += 1"#, "pass")], "`direct_deliveries` is 0"),
             (&[("del pending[msg_id]", "pass"), no_timer], "the same time-out again"),
+            (&by_neighbor, "await each forward on its own"),
+            (&[(ack, ack_all)], "await each forward on its own"),
             (&[("return children + [far", "return children or [far")], "with n2 and n4 dead"),
         ],
     );
@@ -155,6 +171,10 @@ fn hybrid() {
                 "no gossip brings it there",
             ),
             (&[(new, last), fast], "for good"),
+            (
+                &[("random.sample(peers, min(K, len(peers)))", "neighbors"), fast],
+                "gossip goes only to neighbors in the tree",
+            ),
             (
                 &[("gossip_deliveries=total - tree", "gossip_deliveries=0"), fast],
                 "`gossip_deliveries` must be 1",

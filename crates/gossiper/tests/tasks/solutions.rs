@@ -41,7 +41,16 @@ fn every_choice_that_a_task_leaves_passes() {
     );
     let push = r#"merge([body["message"]])"#;
     let push_at_once = format!("{push}\n            gossip_round()");
-    let variants: [(&str, Changes<'_>); 10] = [
+    let merge = r#"reply(message, new_count=merge(body["messages"]))"#;
+    let pull = r#"reply(message, new_count=merge(body["messages"]))
+            if "is_last" not in body and message["src"] in peers:
+                send(message["src"], {"type": "gossip_sync", "messages": values, "is_last": True})"#;
+    let round_on_news = r#"reply(message, new_count=(new := merge(body["messages"])))
+            if new:
+                gossip_round()"#;
+    let variants: [(&str, Changes<'_>); 12] = [
+        ("rounds", &[(merge, pull), ("else 1.0", "else 0.1")]),
+        ("rounds", &[(merge, round_on_news), ("else 1.0", "else 0.1")]),
         ("failure", &[slow]),
         ("fanout", &[("K = 2", "K = 1")]),
         (

@@ -47,6 +47,9 @@ pub(super) fn check(rules: &mut Rules, subject: Subject<'_>) -> Result<(), Broke
     })?;
     rules.check("The failure is logged", || outage.expect_log())?;
     rules.check("Failures and direct deliveries are counted", || counts(subject, outage))?;
+    rules.check("Each forward to a neighbor awaits its own acknowledgement", || {
+        tells_forwards_apart(&mut network)
+    })?;
     rules.check("Relays bypass too, and so do two dead nodes in a row", || {
         reaches_all_but(&mut network, &[Node(4)])?;
         reaches_all_but(&mut network, &[DEAD, Node(4)])
@@ -308,13 +311,38 @@ fn expect_one_report(network: &mut Network<'_>) -> Checked {
     Err(Violation::new(text.into(), &answers[..3]))
 }
 
-/// Broadcasts a value at the root while these nodes are dead.
-fn reaches_all_but(network: &mut Network<'_>, dead: &'static [Node]) -> Checked {
-    network.deliver_if(|message| {
-        !message.is_gossip()
-            && message.link().is_some_and(|(from, to)| !dead.contains(&from) && !dead.contains(&to))
+/// Has three values in flight to one neighbor, which gets and acknowledges only the second.
+fn tells_forwards_apart(network: &mut Network<'_>) -> Checked {
+    let values @ [first, second, third] = [(); 3].map(|()| network.new_value());
+    network.deliver_if(move |message| {
+        let is_lost = message.to == Some(DEAD) && (message.has(first) || message.has(third));
+        !message.is_gossip() && !is_lost
     });
-    let value = network.broadcast(ROOT)?;
+    let requests =
+        values.map(|value| network.request(ROOT, json!({"type": "broadcast", "message": value})));
+    requests.iter().try_for_each(|request| network.answer(request).map(drop))?;
+    for value in [first, third] {
+        let lacking = left_without(network, value, &[DEAD])?;
+        if lacking.is_empty() {
+            continue;
+        }
+        let text = format!(
+            "n2 acknowledged {second} but not {value}, which never reaches {}; await each forward \
+             on its own, such as by its `msg_id`",
+            names(lacking)
+        );
+        let forwards = values.iter().flat_map(|&value| sent(network, value));
+        let forwards: Vec<&Message> = forwards.filter(|it| it.to == Some(DEAD)).collect();
+        let ack = forwards.iter().find(|it| it.has(second));
+        let ack = ack.and_then(|forward| acknowledgement(network, forward));
+        return Err(Violation::new(text, ack.into_iter().chain(forwards)));
+    }
+    Ok(())
+}
+
+/// Lets all nodes but the `dead` check their acknowledgements until they have a value. Returns those
+/// that never get it.
+fn left_without(network: &mut Network<'_>, value: Value, dead: &[Node]) -> Checked<Vec<Node>> {
     let live: Vec<Node> = NODES.into_iter().filter(|node| !dead.contains(node)).collect();
     let lacking = |network: &Network<'_>| {
         live.iter().copied().filter(|&node| !network.lists(node, value)).collect::<Vec<_>>()
@@ -323,14 +351,28 @@ fn reaches_all_but(network: &mut Network<'_>, dead: &'static [Node]) -> Checked 
     for _ in 0..2 * PATIENCE {
         live.iter().try_for_each(|&node| check_acks(network, node).map(drop))?;
         if network.wait(1, |network| lacking(network).is_empty())? {
-            return Ok(());
+            break;
         }
+    }
+    Ok(lacking(network))
+}
+
+/// Broadcasts a value at the root while these nodes are dead.
+fn reaches_all_but(network: &mut Network<'_>, dead: &'static [Node]) -> Checked {
+    network.deliver_if(|message| {
+        !message.is_gossip()
+            && message.link().is_some_and(|(from, to)| !dead.contains(&from) && !dead.contains(&to))
+    });
+    let value = network.broadcast(ROOT)?;
+    let lacking = left_without(network, value, dead)?;
+    if lacking.is_empty() {
+        return Ok(());
     }
     let text = format!(
         "with {} dead, {value} never reaches {}; every node must await acknowledgements, and reach \
          all nodes behind a silent neighbor",
         names(dead.iter().copied()),
-        names(lacking(network))
+        names(lacking)
     );
     Err(Violation::new(text, network.log.iter().filter(|it| is_forward(it) && it.has(value))))
 }

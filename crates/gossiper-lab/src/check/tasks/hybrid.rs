@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::message::{Message, Node, Value};
+use super::message::{Message, Node, VALUES, Value, names};
 use super::network::{Network, TICK};
 use super::tree::{self, NODES, ROOT, is_forward};
 use super::{Broken, Checked, Rules, Subject, Violation};
 
 const CUT_OFF: Node = Node(5);
+const DEAD: Node = Node(2);
 
 /// A forward is prompt within this many ticks. A timer may be about to fire, so it takes two in a row.
 const PROMPT: u32 = 3;
@@ -20,6 +21,10 @@ const PROMPT_ATTEMPTS: usize = 8;
 /// After this many gossip messages, one must have brought the value. Even if an exchange takes three,
 /// chance spares one of five peers with a probability of (4/5)¹⁰⁰ < 10⁻⁹.
 const GOSSIP_MAX: usize = 300;
+/// Gossip keeps to the tree if this many messages in a row go to neighbors. At most two of a live
+/// node's five peers are neighbors, so chance starts such a row with a probability of (2/5)²⁵ < 2 · 10⁻¹⁰,
+/// even if an exchange takes three messages.
+const ALONG_TREE_MAX: usize = 75;
 
 pub(super) fn check(rules: &mut Rules, subject: Subject<'_>) -> Result<(), Broken> {
     let (mut network, mut values) = rules.check("A value follows the tree at once", || {
@@ -43,7 +48,8 @@ pub(super) fn check(rules: &mut Rules, subject: Subject<'_>) -> Result<(), Broke
         expect_totals(&mut network, ROOT, [values.len(), 0])?;
         expect_totals(&mut network, Node(3), [values.len(), 0])?;
         expect_totals(&mut network, CUT_OFF, [values.len() - 1, 1])
-    })
+    })?;
+    rules.check("A value reaches the nodes behind a dead one", || passes_dead_node(&mut network))
 }
 
 /// Returns the values that it took.
@@ -112,6 +118,17 @@ fn expect_path(
     Err(Violation::new(text, cause.into_iter().chain([&answer])))
 }
 
+/// Tells gossip, whatever it is called, from the tree's traffic. A forward must have been seen.
+fn gossip_filter(network: &Network<'_>) -> impl Fn(&Message) -> bool + Clone + use<> {
+    let forward = first_forward(network, VALUES.start);
+    let forward = forward.map(|it| it.kind().to_owned()).unwrap_or_default();
+    move |it: &Message| {
+        let is_of_tree = it.kind() == forward
+            || ["broadcast", "direct"].iter().any(|word| it.kind().contains(word));
+        it.link().is_some() && (it.is_gossip() || !is_of_tree)
+    }
+}
+
 /// Broadcasts a value while a leaf is cut off, and then lets only gossip through. Returns the value.
 fn repairs(network: &mut Network<'_>) -> Checked<Value> {
     let links = tree::links_from(ROOT);
@@ -129,12 +146,7 @@ fn repairs(network: &mut Network<'_>) -> Checked<Value> {
     network.pause(2)?;
 
     // Repeated forwards and direct deliveries stay lost.
-    let forward = first_forward(network, value).map(|it| it.kind().to_owned()).unwrap_or_default();
-    let is_gossip = move |it: &Message| {
-        let is_of_tree = it.kind() == forward
-            || ["broadcast", "direct"].iter().any(|word| it.kind().contains(word));
-        it.link().is_some() && (it.is_gossip() || !is_of_tree)
-    };
+    let is_gossip = gossip_filter(network);
     network.deliver_if(is_gossip.clone());
     let healed = network.log.len();
     let (mut draws, mut silent_ticks) = (0, 0);
@@ -171,6 +183,48 @@ fn repairs(network: &mut Network<'_>) -> Checked<Value> {
         network.log.iter().find(|it| it.to == Some(CUT_OFF) && is_forward(it) && it.has(value));
     let gossip = network.log[healed..].iter().filter(|it| is_gossip(it) && !it.is_reply());
     Err(Violation::new(text, lost.into_iter().chain(gossip.take(3))))
+}
+
+/// Broadcasts a value while an inner node is dead. Gossip or a direct delivery may get it past that.
+fn passes_dead_node(network: &mut Network<'_>) -> Checked {
+    network.deliver_if(|message| message.from != Some(DEAD) && message.to != Some(DEAD));
+    let is_gossip = gossip_filter(network);
+    let is_draw = |it: &&Message| is_gossip(it) && !it.is_reply() && it.from != Some(DEAD);
+    let start = network.log.len();
+    let value = network.broadcast(ROOT)?;
+    let lacking = |network: &Network<'_>| {
+        let live = NODES.into_iter().filter(|&node| node != DEAD);
+        live.filter(|&node| !network.lists(node, value)).collect::<Vec<_>>()
+    };
+    let patience = network.timer_patience();
+    let (mut across, mut silent_ticks) = (0, 0);
+    // The draws and the ticks since gossip last left the tree.
+    let (mut along, mut ticks_along) = (0, 0);
+    let advice = loop {
+        let since = network.log.len();
+        if network.wait(1, |network| lacking(network).is_empty())? {
+            return Ok(());
+        }
+        let drawn: BTreeSet<_> =
+            network.log[since..].iter().filter(is_draw).filter_map(Message::link).collect();
+        let far = drawn.iter().filter(|(from, to)| !tree::neighbors(*from).contains(to)).count();
+        across += far;
+        (along, ticks_along) =
+            if far > 0 { (0, 0) } else { (along + drawn.len(), ticks_along + 1) };
+        silent_ticks = if drawn.is_empty() { silent_ticks + 1 } else { 0 };
+        if silent_ticks > patience {
+            break "no node gossips any more; send all values to random peers in every interval";
+        } else if along > ALONG_TREE_MAX && ticks_along > patience {
+            break "gossip goes only to neighbors in the tree; draw peers from all nodes";
+        } else if across > 2 * GOSSIP_MAX {
+            // Twice as many, because at first only two of the five live nodes have the value.
+            break "no gossip brings it there; send all values, and draw peers from all nodes";
+        }
+    };
+    let text =
+        format!("with {DEAD} dead, {value} never reaches {}: {advice}", names(lacking(network)));
+    let gossip = network.log[start..].iter().filter(is_draw).take(4);
+    Err(Violation::new(text, network.broadcast_of(value).into_iter().chain(gossip)))
 }
 
 /// Lets the lost forward arrive after all, and lets gossip repeat a value that came by the tree.

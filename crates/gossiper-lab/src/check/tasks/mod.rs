@@ -19,11 +19,14 @@ mod hybrid;
 mod message;
 mod network;
 mod rounds;
+mod stderr;
 mod tree;
 
+use std::cell::RefCell;
 use std::time::Instant;
 
 use self::message::Message;
+use self::stderr::{Excerpt, Logs};
 use super::report::{Failure, Outcome};
 use super::{Options, Program};
 
@@ -71,15 +74,23 @@ impl Task {
             Self::Failure => failure::check,
             Self::Hybrid => hybrid::check,
         };
-        // The outcomes include the broken rule.
-        let _ = check(&mut rules, Subject { program, options });
+        let logs = RefCell::default();
+        if let Err(Broken { rule, violation }) =
+            check(&mut rules, Subject { program, options, logs: &logs })
+        {
+            let Violation { text, messages, stderr } = violation;
+            let stderr = stderr.or_else(|| logs.borrow().excerpt(&text));
+            let stderr = stderr.map(|it| (it.node.to_string(), it.lines));
+            let failure = Failure::of_rule(rule, text, messages, stderr);
+            rules.outcomes.push((rule, Outcome::Fail(Box::new(failure))));
+        }
         rules.outcomes
     }
 }
 
 /// Whether a program shows any sign of the fanout task, which has no request of its own.
 pub(super) fn has_started_fanout(program: &Program, options: &Options) -> bool {
-    fanout::chooses_peers(Subject { program, options })
+    fanout::chooses_peers(Subject { program, options, logs: &RefCell::default() })
 }
 
 /// The program under test.
@@ -87,6 +98,8 @@ pub(super) fn has_started_fanout(program: &Program, options: &Options) -> bool {
 struct Subject<'a> {
     program: &'a Program,
     options: &'a Options,
+    /// Where a cluster leaves its stderr when it ends.
+    logs: &'a RefCell<Logs>,
 }
 
 /// How a node has broken a rule.
@@ -96,8 +109,8 @@ struct Violation {
     text: String,
     /// The messages that show it.
     messages: Vec<String>,
-    /// The node's last lines of stderr, if they may explain it.
-    stderr: Vec<String>,
+    /// The stderr of a node that has ended or hangs. Other violations get theirs from the [`Logs`].
+    stderr: Option<Excerpt>,
 }
 
 impl Violation {
@@ -105,14 +118,17 @@ impl Violation {
         let mut messages: Vec<&Message> = messages.into_iter().take(MESSAGES_SHOWN).collect();
         messages.sort_by_key(|message| message.at);
         let messages = messages.into_iter().map(Message::to_string).collect();
-        Self { text, messages, stderr: Vec::new() }
+        Self { text, messages, stderr: None }
     }
 }
 
 type Checked<T = ()> = Result<T, Violation>;
 
 /// A rule is broken. The later ones aren't checked, because they build on it.
-struct Broken;
+struct Broken {
+    rule: &'static str,
+    violation: Violation,
+}
 
 /// The outcomes of a task's rules so far.
 #[derive(Default)]
@@ -121,24 +137,16 @@ struct Rules {
 }
 
 impl Rules {
-    /// Checks one rule, and records the outcome.
+    /// Checks one rule, and records it if it holds.
     fn check<T>(
         &mut self,
         rule: &'static str,
         check: impl FnOnce() -> Checked<T>,
     ) -> Result<T, Broken> {
         let started = Instant::now();
-        match check() {
-            Ok(found) => {
-                self.outcomes.push((rule, Outcome::Pass { took: started.elapsed() }));
-                Ok(found)
-            }
-            Err(Violation { text, messages, stderr }) => {
-                let failure = Failure::of_rule(rule, text, messages, stderr);
-                self.outcomes.push((rule, Outcome::Fail(Box::new(failure))));
-                Err(Broken)
-            }
-        }
+        let found = check().map_err(|violation| Broken { rule, violation })?;
+        self.outcomes.push((rule, Outcome::Pass { took: started.elapsed() }));
+        Ok(found)
     }
 
     /// The last rule wasn't broken, but it wasn't put to the test either.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value as Json, json};
 
 use super::message::{CLIENT, Message, Node, VALUES, Value};
+use super::stderr::{self, Excerpt};
 use super::{Checked, Subject, Violation};
 use crate::check::process::{Printed, Process};
 use crate::lines;
@@ -23,8 +24,6 @@ const POLL: Duration = Duration::from_millis(2);
 /// With more messages in the log, or more bytes, the copies flood the network.
 const MESSAGES_MAX: usize = 200_000;
 const BYTES_MAX: usize = 128 << 20;
-/// Lines of stderr that are shown if a copy ends or hangs.
-const STDERR_LINES_SHOWN: usize = 10;
 
 /// Decides whether a message between nodes is delivered.
 type Filter = Box<dyn FnMut(&Message) -> bool>;
@@ -160,9 +159,14 @@ impl<'a> Network<'a> {
         self.answer(&request)
     }
 
+    /// Sends a request in the name of a peer that doesn't run, without waiting.
+    pub(super) fn request_as(&mut self, peer: Node, node: Node, body: Json) -> Request {
+        self.send(Some(peer), node, body, true)
+    }
+
     /// Sends a request in the name of a peer that doesn't run, and returns it with the answer.
     pub(super) fn ask_as(&mut self, peer: Node, node: Node, body: Json) -> Checked<[Message; 2]> {
-        let request = self.send(Some(peer), node, body, true);
+        let request = self.request_as(peer, node, body);
         let answer = self.answer(&request)?;
         Ok([request.message, answer])
     }
@@ -365,8 +369,16 @@ impl<'a> Network<'a> {
     /// A violation with the last messages that a node was sent, and its last lines of stderr.
     fn with_stderr(&mut self, node: Node, text: String) -> Violation {
         let process = self.copies.get_mut(&node);
-        let stderr = process.map(|it| it.stderr_tail(STDERR_LINES_SHOWN)).unwrap_or_default();
+        let stderr = process.map(|it| Excerpt { node, lines: it.stderr_tail(stderr::LINES_SHOWN) });
         let received = self.log.iter().rev().filter(|message| message.to == Some(node));
         Violation { stderr, ..Violation::new(text, received.take(3)) }
+    }
+}
+
+impl Drop for Network<'_> {
+    fn drop(&mut self) {
+        let used_at = self.started + self.log.last().map_or(Duration::ZERO, |it| it.at);
+        let lines = self.copies.iter_mut().map(|(&node, it)| (node, it.stderr_tail(usize::MAX)));
+        self.subject.logs.borrow_mut().keep(used_at, lines.collect());
     }
 }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use serde_json::{Value as Json, json};
 
 use super::choice::{self, CHOICES, CLUSTER};
-use super::message::{Message, Node, Value};
+use super::message::{Message, Node, Value, names};
 use super::network::{Network, PATIENCE, TICK};
 use super::{Broken, Checked, Rules, Subject, Violation};
 use crate::seed::Stream;
@@ -20,6 +20,14 @@ const BURST: usize = 200;
 /// A timed round may interleave with a requested one, so that their messages seem to be one round's.
 /// That is rare, while drawing 2 of 15 peers with replacement repeats one in 20 of 300 rounds.
 const REPEATS_MAX: usize = 4;
+/// Timed rounds that must not all go to the same peers. Whatever K is, there are at least 15 choices,
+/// so chance does that with a probability of at most 15⁻⁷ < 10⁻⁸.
+const TIMED_ROUNDS: usize = 8;
+/// Syncs without news that the node gets at once, and how many of them may be exceptions.
+const PROBES: usize = 50;
+const EXCEPTIONS_MAX: usize = 5;
+/// A chain of this many syncs without news, each caused by the one before, has no end.
+const CHAIN_MAX: usize = 20;
 /// The size of the cluster that must converge, and the share of messages that it loses.
 const LOSSY_CLUSTER: usize = 5;
 const LOSS: f64 = 0.3;
@@ -38,10 +46,17 @@ pub(super) fn check(rules: &mut Rules, subject: Subject<'_>) -> Result<(), Broke
     let fanout = rules.check("`gossip_round` sends all values to K peers", || {
         sends_on_request(&mut network, &known)
     })?;
+    rules.check("Syncs don't cause each other without end", || {
+        comes_to_rest(&mut network, &known)
+    })?;
     rules.check("The peers of a round are different, and chosen at random", || {
         is_random(&mut network, &mut known, fanout)
     })?;
-    rules.check("Rounds also take place on a timer", || has_timer(&mut network, &known, fanout))?;
+    let since = rules
+        .check("Rounds also take place on a timer", || has_timer(&mut network, &known, fanout))?;
+    rules.check("The timer draws its peers anew for each round", || {
+        timer_draws(&mut network, since, &known, fanout)
+    })?;
     drop(network);
     rules.check("All nodes converge although messages are lost", || converges(subject))
 }
@@ -140,6 +155,46 @@ fn sends_on_request(network: &mut Network<'_>, known: &[Value]) -> Checked<usize
     Ok(fanout)
 }
 
+/// Hands the node its own reaction to a sync, again and again. So it may answer a sync with one of
+/// its own, or pass it on, as long as that ends.
+fn comes_to_rest(network: &mut Network<'_>, known: &[Value]) -> Checked {
+    let mut body = json!({"type": "gossip_sync", "messages": known});
+    let mut shown = Vec::new();
+    for _ in 0..CHAIN_MAX {
+        let Some([sync, echo]) = echo_of(network, &body)? else { return Ok(()) };
+        body = echo.body.clone();
+        shown = vec![sync, echo];
+    }
+    let text = "each `gossip_sync` makes n1 send another, even without a new value, so they never \
+                end; start a round only on the timer and on `gossip_round`";
+    Err(Violation::new(text.into(), &shown))
+}
+
+/// Returns a sync with this body and one that it has caused, if the node reacts like that.
+///
+/// Reads cut the node's output into spans, of which every other one has a sync to handle. A timer of
+/// any speed falls into both kinds of span, and a reaction only into one.
+fn echo_of(network: &mut Network<'_>, body: &Json) -> Checked<Option<[Message; 2]>> {
+    let since = network.log.len();
+    let mut reads = Vec::new();
+    for _ in 0..PROBES {
+        network.request_as(Node(2), NODE, body.clone());
+        reads.extend([(); 2].map(|()| network.request(NODE, json!({"type": "read"}))));
+    }
+    reads.iter().try_for_each(|read| network.answer(read).map(drop))?;
+    let (mut echoes, mut others) = (Vec::new(), 0);
+    for span in network.log[since..].split(|it| it.kind() == "read_ok") {
+        let Some(sync) = span.iter().find(|it| is_sync(it) && !it.is_reply()) else { continue };
+        if span.iter().any(|it| it.kind() == "gossip_sync_ok") {
+            echoes.push(sync);
+        } else {
+            others += 1;
+        }
+    }
+    let is_reaction = echoes.len() >= PROBES - EXCEPTIONS_MAX && others <= EXCEPTIONS_MAX;
+    Ok(is_reaction.then(|| [network.log[since].clone(), echoes[0].clone()]))
+}
+
 /// Gives the node a new value before each round, which tells the rounds' messages apart.
 fn is_random(network: &mut Network<'_>, known: &mut Vec<Value>, fanout: usize) -> Checked {
     let (start, first) = (network.log.len(), known.len());
@@ -168,23 +223,43 @@ fn is_random(network: &mut Network<'_>, known: &mut Vec<Value>, fanout: usize) -
     }
 }
 
-/// Waits for two rounds, because a timer that isn't started again makes one.
-fn has_timer(network: &mut Network<'_>, known: &[Value], fanout: usize) -> Checked {
+/// Waits for two rounds, because a timer that isn't started again makes one. Returns the place in
+/// the log from which all rounds are timed.
+fn has_timer(network: &mut Network<'_>, known: &[Value], fanout: usize) -> Checked<usize> {
     network.read_all()?;
     let since = network.log.len();
-    for rounds in 1..=2 {
-        let ticks = network.timer_patience();
-        let is_done =
-            |network: &Network<'_>| full_syncs(network, since, known).len() >= rounds * fanout;
-        if !network.wait(ticks, is_done)? {
-            let text = format!(
-                "without `gossip_round`, n1 makes no round for {:?}; make one in every interval, such as each second",
-                TICK * ticks
-            );
-            return Err(too_few(network, since, known, text));
+    (1..=2).try_for_each(|rounds| await_timer(network, since, known, rounds * fanout))?;
+    Ok(since)
+}
+
+/// Waits for the round that completes this many syncs.
+fn await_timer(network: &mut Network<'_>, since: usize, known: &[Value], syncs: usize) -> Checked {
+    let ticks = network.timer_patience();
+    if network.wait(ticks, |network| full_syncs(network, since, known).len() >= syncs)? {
+        return Ok(());
+    }
+    let text = format!(
+        "without `gossip_round`, n1 makes no round for {:?}; make one in every interval, such as each second",
+        TICK * ticks
+    );
+    Err(too_few(network, since, known, text))
+}
+
+/// Timed rounds are too slow to wait for every peer, so the first change of peers is enough.
+fn timer_draws(network: &mut Network<'_>, since: usize, known: &[Value], fanout: usize) -> Checked {
+    let mut peers = BTreeSet::new();
+    for rounds in 1..=TIMED_ROUNDS {
+        await_timer(network, since, known, rounds * fanout)?;
+        peers.extend(full_syncs(network, since, known).iter().filter_map(|it| it.to));
+        if peers.len() > fanout {
+            return Ok(());
         }
     }
-    Ok(())
+    let text = format!(
+        "in {TIMED_ROUNDS} timed rounds, n1 sends only to {}; draw the peers as on `gossip_round`",
+        names(peers)
+    );
+    Err(Violation::new(text, full_syncs(network, since, known)))
 }
 
 fn converges(subject: Subject<'_>) -> Checked {
