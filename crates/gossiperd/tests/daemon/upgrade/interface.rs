@@ -71,7 +71,11 @@ fn pipes_get_what_the_released_commands_gave_them() {
         &["forget", "nobody"],
         &["set"],
     ] {
-        let [old, new] = [&released, GOSSIPERD].map(|it| command(it, arguments).output().unwrap());
+        let both = || [&released, GOSSIPERD].map(|it| command(it, arguments).output().unwrap());
+        // The node computes a topic's time from its age, so two answers can differ by a millisecond.
+        let tries = if arguments[0] == "topics" { 100 } else { 0 };
+        let [old, new] =
+            (0..tries).map(|_| both()).find(|[old, new]| old == new).unwrap_or_else(both);
         assert_eq!(old, new, "{arguments:?}");
     }
 
