@@ -11,7 +11,7 @@ use super::load::{self, Retries};
 use super::{NODES, version_0_4};
 use crate::support::{Api, Cluster, GOSSIPERD, Node, payloads, short, wait_until};
 
-/// The answer to a write comes when all nodes have it. So all have the writes in the same order.
+/// The answer to a write comes when all nodes have stored it.
 const EVERYWHERE: &str = "reach=3&timeout=100s";
 
 /// The state that nodes have acknowledged to clients.
@@ -111,6 +111,10 @@ impl Model {
     fn write_all(&mut self, nodes: &[Node]) {
         for (number, node) in nodes.iter().enumerate() {
             self.write(number, &node.api);
+            // A stored message can still wait for its publisher's earlier ones. Another publisher's
+            // writes must not overtake it, or the nodes would have different orders.
+            let shows_all = |it: &Node| it.api.payloads("orders").len() == self.orders.len();
+            wait_until("all nodes show the orders", || nodes.iter().all(shows_all));
         }
         self.check_all(nodes);
     }
