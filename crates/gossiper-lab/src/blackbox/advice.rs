@@ -26,7 +26,7 @@ const OVERHEAD_HIGH: f64 = 1.0 / 3.0;
 /// A star has paths of two hops. Only sending every value to every node has shorter ones.
 const HOPS_FEW: u32 = 2;
 
-/// What a limit is about.
+/// The measure that a limit applies to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Concern {
     Messages,

@@ -24,7 +24,7 @@ pub(crate) fn check_script(program: &str) -> io::Result<()> {
     }
 }
 
-/// What is wrong with a file that begins with `head`, and how to repair it.
+/// The fault in a file that begins with `head`, and how to repair it.
 fn flaw(head: &[u8], file: &str) -> Option<String> {
     if let Some(encoding) = wide_encoding(head) {
         return Some(format!(

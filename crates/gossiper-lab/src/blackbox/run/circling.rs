@@ -9,7 +9,7 @@
 //!   happens twice in a row, the values circle.
 //!
 //! Nodes that send their whole state don't return to an old one, so they get a trial only if they
-//! repeat it hundreds of times a second.
+//! repeat it hundreds of times per second.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -56,7 +56,7 @@ pub(crate) struct Path {
     pub(crate) wait: Duration,
 }
 
-/// What the messages between nodes were spent on.
+/// The messages between nodes, by purpose.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Usage {
     /// How often a node was sent each value, on average.

@@ -46,7 +46,7 @@ pub(super) fn check(rules: &mut Rules, subject: Subject<'_>) -> Result<(), Broke
 pub(super) fn chooses_peers(subject: Subject<'_>) -> bool {
     let mut network = Network::new(subject, CLUSTER);
     let started = network.start(ORIGIN).and_then(|()| broadcast_many(&mut network, 20));
-    // If the node fails here after it has chosen peers, the rules tell what is wrong with it.
+    // If the node fails here after it has chosen peers, the rules report its mistake.
     let _ = started.and_then(|_| settle(&mut network));
     let choices = choices(&network);
     let differ = |a: &BTreeSet<Node>, b: &BTreeSet<Node>| !a.is_subset(b) && !b.is_subset(a);

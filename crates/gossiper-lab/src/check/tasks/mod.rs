@@ -105,7 +105,7 @@ struct Subject<'a> {
 /// How a node has broken a rule.
 #[derive(Debug)]
 struct Violation {
-    /// What happened, and what to do about it.
+    /// The observation, and its remedy.
     text: String,
     /// The messages that show it.
     messages: Vec<String>,

@@ -1,4 +1,4 @@
-//! What the copies have written to stderr, for the report of a broken rule.
+//! The copies' output on stderr, for the report of a broken rule.
 //!
 //! A thread can die without ending its process. The rule then sees only that something is missing.
 

@@ -7,7 +7,7 @@ use crate::challenge::Challenge;
 use crate::in_memory::{self, Program};
 use crate::seed::Stream;
 
-/// What a node does with a value that it gets.
+/// How a node handles a value that it gets.
 #[derive(Clone, Copy, PartialEq)]
 enum Push {
     /// Nothing.
@@ -26,7 +26,7 @@ enum Push {
     Star,
 }
 
-/// What a node does on its timer.
+/// The action of a node's timer.
 #[derive(Clone, Copy, PartialEq)]
 enum Repeat {
     Nothing,
