@@ -10,25 +10,9 @@
 
 #![allow(missing_docs, reason = "only gossiper-net and the lab use it, and names say most things")]
 
-pub mod bookmark;
-pub mod codec;
-pub mod commit;
-pub mod fields;
-pub mod greeting;
-pub mod links;
+pub mod cluster;
+pub mod format;
 pub mod log;
-pub mod meaning;
-pub mod members;
+pub mod model;
 pub mod node;
-pub mod order;
-pub mod past;
-pub mod random;
-pub mod ranges;
-pub mod record;
-pub mod retention;
-pub mod selection;
-pub mod starts;
 pub mod store;
-pub mod survey;
-pub mod time;
-pub mod writer;

@@ -6,17 +6,19 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use allocation_counter::measure;
 use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
-use gossiper_member::commit::Worker;
-use gossiper_member::links::Event;
-use gossiper_member::log::{Log, Source};
-use gossiper_member::members::{Key, Member, Members};
+use gossiper_member::cluster::links::Event;
+use gossiper_member::cluster::members::{Key, Member, Members};
+use gossiper_member::format::packet::Packet;
+use gossiper_member::format::record::Record;
+use gossiper_member::format::source::Source;
+use gossiper_member::log::Log;
+use gossiper_member::log::write::commit::Worker;
+use gossiper_member::log::write::{Gone, Writer};
+use gossiper_member::model::retention::{Retention, Retentions};
+use gossiper_member::model::time::Now;
+use gossiper_member::node::past::Past;
 use gossiper_member::node::{Input, Limits, Node};
-use gossiper_member::past::Past;
-use gossiper_member::record::{Packet, Record};
-use gossiper_member::retention::{Retention, Retentions};
 use gossiper_member::store::faulty::Faulty;
-use gossiper_member::time::Now;
-use gossiper_member::writer::{Gone, Writer};
 
 const PEER: NodeId = NodeId(1);
 

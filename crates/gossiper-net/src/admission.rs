@@ -6,8 +6,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 use std::{fmt, fs, io, iter};
 
-use gossiper_member::members::{Cluster, Fingerprint, HOST_MAX, Key, Member, NAME_MAX, is_name};
-use gossiper_member::past::Past;
+use gossiper_member::cluster::members::{
+    Cluster, Fingerprint, HOST_MAX, Key, Member, NAME_MAX, is_name,
+};
+use gossiper_member::node::past::Past;
 use iroh::{EndpointId, SecretKey};
 
 /// Changing this expels every node.

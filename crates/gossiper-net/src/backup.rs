@@ -159,7 +159,7 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use gossiper_member::retention::Retentions;
+    use gossiper_member::model::retention::Retentions;
     use gossiper_member::store::Disk as _;
 
     use super::*;

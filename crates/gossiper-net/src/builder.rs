@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use gossiper_member::commit::Worker;
-use gossiper_member::members::{ADDRESSES_MAX, is_name};
+use gossiper_member::cluster::members::{ADDRESSES_MAX, is_name};
+use gossiper_member::log::write::Writer;
+use gossiper_member::log::write::commit::Worker;
+use gossiper_member::model::retention::{Retention, Retentions};
+use gossiper_member::node::past::Past;
 use gossiper_member::node::{Input, Limits, Node};
-use gossiper_member::past::Past;
-use gossiper_member::retention::{Retention, Retentions};
-use gossiper_member::writer::Writer;
 use iroh::Endpoint;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -266,7 +266,7 @@ impl Builder {
         );
         links.change(|links, now| {
             links.set_cluster(cluster);
-            links.resume(&past, now);
+            past.resume(&mut links, now);
         });
         let (sender, own) = (links.clone(), reports_in.clone());
         let (committer, worker) = Worker::new(

@@ -5,7 +5,7 @@ use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use gossiper_member::commit::{Batch, GROUP_BYTES, Worker};
+use gossiper_member::log::write::commit::{Batch, GROUP_BYTES, Worker};
 use tokio::task;
 
 use crate::storage::now;

@@ -8,10 +8,10 @@ use std::task::{Context, Poll, ready};
 use std::{fmt, io};
 
 use futures_core::Stream;
-use gossiper_member::bookmark;
+use gossiper_member::format::bookmark;
+use gossiper_member::format::meaning::MEANINGS;
 use gossiper_member::log::{self, Yield};
-use gossiper_member::meaning::MEANINGS;
-use gossiper_member::selection::{self, Selection};
+use gossiper_member::model::selection::{self, Selection};
 
 use crate::Gossiper;
 use crate::links::Links;

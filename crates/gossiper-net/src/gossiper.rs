@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use gossiper_member::commit::Backlog;
 use gossiper_member::log::Log;
+use gossiper_member::log::write::commit::Backlog;
 use gossiper_member::node::Input;
 use iroh::endpoint::Connection;
 use iroh::protocol::{AcceptError, ProtocolHandler, Router};

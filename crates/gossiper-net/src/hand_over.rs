@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use gossiper_core::RumorId;
+use gossiper_member::format::record::AUDITS;
 use gossiper_member::node::{AUDITED_MAX, Audited, Input};
-use gossiper_member::record::AUDITS;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 

@@ -81,7 +81,7 @@ mod usage;
 mod values;
 mod way;
 
-use gossiper_member::{codec, record};
+use gossiper_member::format::{codec, record};
 
 pub use admission::{Address, Admission, InvalidAddress, InvalidSecret, Secret, UnknownKey};
 pub use backup::backup;
@@ -91,9 +91,9 @@ pub use endpoint::endpoint;
 pub use folder::StoreError;
 pub use follow::{Begin, Bookmark, Follower, PatternError, Update, literal};
 pub use gossiper::{Closed, Gossiper};
-pub use gossiper_member::codec::ALPN;
-pub use gossiper_member::retention::Retention;
-pub use gossiper_member::survey::Via;
+pub use gossiper_member::format::codec::ALPN;
+pub use gossiper_member::format::survey::Via;
+pub use gossiper_member::model::retention::Retention;
 pub use hand_over::HandOverError;
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;

@@ -1,6 +1,6 @@
 //! The connections to other members.
 //!
-//! [`gossiper_member::links`] decides which there are. Here, they are opened, used, and closed. Each
+//! [`gossiper_member::cluster::links`] decides which there are. Here, they are opened, used, and closed. Each
 //! has one stream in each direction. No task holds the lock while waiting.
 
 mod addresses;
@@ -16,9 +16,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
-use gossiper_member::links::{self, Output, Reason};
+use gossiper_member::cluster::links::{self, Output, Reason};
+use gossiper_member::cluster::members::{Key, Member, Members};
 use gossiper_member::log::Log;
-use gossiper_member::members::{Key, Member, Members};
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, VarInt};
 use iroh::{Endpoint, Watcher};

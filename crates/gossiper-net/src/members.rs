@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Instant;
 
 use gossiper_core::NodeId;
-use gossiper_member::members::Status;
+use gossiper_member::cluster::members::Status;
 use gossiper_member::node::Input;
 use tokio::sync::oneshot;
 

@@ -3,11 +3,11 @@
 use std::io;
 
 use bytes::Bytes;
-use gossiper_member::bookmark;
-use gossiper_member::fields::{self, put_bytes};
+use gossiper_member::format::bookmark;
+use gossiper_member::format::fields::{self, put_bytes};
+use gossiper_member::format::meaning::{Meaning, hash};
 use gossiper_member::log::{self, Cursor};
-use gossiper_member::meaning::{Meaning, hash};
-use gossiper_member::selection::Selection;
+use gossiper_member::model::selection::Selection;
 
 use crate::follow::{Begin, Bookmark, Follower, PatternError};
 use crate::topic::{PublishError, Topic, check_key};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use gossiper_core::NodeId;
 use gossiper_member::log::{Begin, Cursor, Found, Log, Next, Step, Stored, Yield};
-use gossiper_member::selection::Selection;
+use gossiper_member::model::selection::Selection;
 use tokio::task;
 
 use crate::record::Record;

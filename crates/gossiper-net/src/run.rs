@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use gossiper_member::commit::{Backlog, GROUP_BYTES};
+use gossiper_member::log::write::commit::{Backlog, GROUP_BYTES};
 use gossiper_member::node::{Input, Node, Output};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::sleep_until;

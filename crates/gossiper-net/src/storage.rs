@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::{Instant, SystemTime};
 
-use gossiper_member::retention::Retentions;
+use gossiper_member::log::write::Writer;
+use gossiper_member::model::retention::Retentions;
+use gossiper_member::model::time::Now;
 use gossiper_member::store;
-use gossiper_member::time::Now;
-use gossiper_member::writer::Writer;
 
 use crate::disk;
 use crate::folder::{Folder, StoreError};

@@ -11,9 +11,9 @@ use std::{fmt, io};
 use bytes::Bytes;
 use futures_core::Stream;
 use gossiper_core::{NodeId, RumorId};
+use gossiper_member::format::meaning::Meaning;
 use gossiper_member::log::{Log, Stored, Yield};
-use gossiper_member::meaning::Meaning;
-use gossiper_member::selection::Selection;
+use gossiper_member::model::selection::Selection;
 
 use crate::follow::{Begin, Bookmark};
 use crate::reading::{Names, Reading};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossiper_core::NodeId;
-use gossiper_member::links::IDLE_TIMEOUT;
+use gossiper_member::cluster::links::IDLE_TIMEOUT;
+use gossiper_member::format::survey::{Question, SURVEYS};
 use gossiper_member::node::{Answer, Input};
-use gossiper_member::survey::{Question, SURVEYS};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -8,10 +8,10 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_core::RumorId;
+use gossiper_member::format::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
 use gossiper_member::log::Found;
-use gossiper_member::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
+use gossiper_member::model::selection::INTERNAL;
 use gossiper_member::node::{Conflict, Input, OverQuota};
-use gossiper_member::selection::INTERNAL;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::gossiper::{Closed, Gossiper};

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{io, iter};
 
 use bytes::Bytes;
-use gossiper_member::meaning::Meaning;
-use gossiper_member::selection::Selection;
+use gossiper_member::format::meaning::Meaning;
+use gossiper_member::model::selection::Selection;
 use gossiper_member::store::is_damage;
 
 use crate::Gossiper;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gossiper_core::NodeId;
+use gossiper_member::format::survey::{ASKED_MAX, Question, Via};
 use gossiper_member::node::Answer;
-use gossiper_member::survey::{ASKED_MAX, Question, Via};
 
 use crate::{Closed, Gossiper, MessageId, Silence};
 
@@ -131,8 +131,8 @@ fn arrivals<'a>(
 mod tests {
     use std::time::Instant;
 
-    use gossiper_member::survey::{Report, Step};
-    use gossiper_member::time::Now;
+    use gossiper_member::format::survey::{Report, Step};
+    use gossiper_member::model::time::Now;
 
     use super::*;
 

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use gossiper_member::selection::{Selection, Token as Part};
+use gossiper_member::model::selection::{Selection, Token as Part};
 
 use crate::Failure;
 use crate::api::Refusal;

@@ -1,19 +1,26 @@
 //! Bookmarks and values, on logs that get the same messages in different orders.
 
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::mem;
 use std::time::Duration;
 
-use gossiper_core::NodeId;
+use gossiper_core::{NodeId, RumorId};
 
 use super::*;
-use crate::bookmark::Bookmark;
-use crate::meaning::{HOUR_MS, MEANINGS, Meaning, YEAR_MS};
-use crate::random::Random;
-use crate::retention::Retention;
-use crate::selection::Selection;
+use crate::format::bookmark::Bookmark;
+use crate::format::meaning::{HOUR_MS, MEANINGS, Meaning, YEAR_MS};
+use crate::format::record::Record;
+use crate::format::source::Source;
+use crate::log::write::Writer;
+use crate::log::write::tests::{FILE_BYTES, TIME_MS, disk, now};
+use crate::model::random::Random;
+use crate::model::ranges::stream_of;
+use crate::model::retention::Retention;
+use crate::model::retention::Retentions;
+use crate::model::selection::Selection;
+use crate::model::time::Now;
 use crate::store::faulty::Faulty;
-use crate::writer::Writer;
-use crate::writer::tests::{FILE_BYTES, TIME_MS, disk, now};
 
 fn after(ms: i64) -> Now {
     let time = Duration::from_millis(ms as u64);

@@ -7,10 +7,10 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
 use super::{Node, Output};
-use crate::commit::Task;
-use crate::log::Size;
-use crate::ranges::{digests_of, ids_of};
-use crate::record::Packet;
+use crate::format::packet::Packet;
+use crate::format::packet::Size;
+use crate::log::write::commit::Task;
+use crate::model::ranges::{digests_of, ids_of};
 
 /// How many messages a question may name. The peer does nothing else while it looks them up.
 pub const AUDITED_MAX: usize = 32_768;

@@ -8,9 +8,9 @@ use tokio::sync::oneshot;
 
 use super::search::{ANSWERS_IN, CONNECTS_IN};
 use super::{Node, Output};
-use crate::commit::Publisher;
-use crate::ranges::{Ranges, StreamId};
-use crate::record::Packet;
+use crate::format::packet::Packet;
+use crate::log::write::commit::Publisher;
+use crate::model::ranges::{Ranges, StreamId};
 
 /// An application that waits.
 #[derive(Debug)]

@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use gossiper_core::RumorId;
 
 use super::Node;
-use crate::commit::Publisher;
+use crate::format::meaning::{MEANINGS, Meaning, YEAR_MS};
+use crate::format::record::Record;
 use crate::log::Seen;
-use crate::meaning::{MEANINGS, Meaning, YEAR_MS};
-use crate::record::Record;
+use crate::log::write::commit::Publisher;
 
 /// The unit of versions.
 const VERSION_STEP: Duration = Duration::from_millis(1);

@@ -6,8 +6,9 @@ use std::{iter, mem};
 use gossiper_core::{self as core, DIALECT, Frame, Message, NodeId, Payload, Summary};
 
 use super::{Node, Output, Peer, TICK};
-use crate::commit::Task;
-use crate::record::{Packet, Record};
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::log::write::commit::Task;
 
 impl Peer {
     /// Notes a request for history, unless the peer has just got the same one. After a stall, the node

@@ -6,12 +6,13 @@ use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Answer, Audited, Waiter};
-use crate::commit::Publisher;
-use crate::links::Event;
-use crate::meaning::Meaning;
-use crate::record::{Packet, Record};
-use crate::survey::Question;
-use crate::writer::Gone;
+use crate::cluster::links::Event;
+use crate::format::meaning::Meaning;
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::format::survey::Question;
+use crate::log::write::Gone;
+use crate::log::write::commit::Publisher;
 
 /// Limits that take years to reach. Simulations set others.
 #[derive(Clone, Copy, Debug)]
@@ -74,12 +75,12 @@ pub enum Input {
 pub enum Output {
     /// Send a packet to a member.
     Send { to: NodeId, packet: Packet },
-    /// The cluster has a message in this format. See [`Links::require`](crate::links::Links::require).
+    /// The cluster has a message in this format. See [`Links::require`](crate::cluster::links::Links::require).
     Require(u64),
-    /// See [`Links::visit`](crate::links::Links::visit).
+    /// See [`Links::visit`](crate::cluster::links::Links::visit).
     Visit(NodeId),
-    /// See [`Links::settle`](crate::links::Links::settle).
+    /// See [`Links::settle`](crate::cluster::links::Links::settle).
     Settle,
-    /// See [`Links::set_storing`](crate::links::Links::set_storing).
+    /// See [`Links::set_storing`](crate::cluster::links::Links::set_storing).
     Storing(bool),
 }

@@ -7,7 +7,7 @@ use gossiper_core::NodeId;
 use tokio::sync::oneshot;
 
 use super::{Node, Output, TICK};
-use crate::record::Packet;
+use crate::format::packet::Packet;
 
 type Answer = oneshot::Sender<Vec<(NodeId, u64)>>;
 

@@ -15,12 +15,13 @@ use bytes::Bytes;
 use gossiper_core::{self as core, Frame, NodeId, Payload, RumorId, StreamDigest};
 
 use super::{Node, Output};
-use crate::commit::{Publisher, Task};
-use crate::links::IDLE_TIMEOUT;
-use crate::log::Source;
-use crate::past::{INCARNATION, next_incarnation};
-use crate::record::{Packet, Previous, Record};
-use crate::time::TOLERANCE_MS;
+use crate::cluster::links::IDLE_TIMEOUT;
+use crate::format::packet::Packet;
+use crate::format::record::{Previous, Record};
+use crate::format::source::Source;
+use crate::log::write::commit::{Publisher, Task};
+use crate::model::time::TOLERANCE_MS;
+use crate::node::past::{INCARNATION, next_incarnation};
 
 /// How many bytes of messages a node keeps at hand to publish them again.
 const UNSURE_BYTES: usize = 4 << 20;

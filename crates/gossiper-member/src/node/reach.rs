@@ -7,8 +7,8 @@ use gossiper_core::{NodeId, RumorId};
 use tokio::sync::mpsc;
 
 use super::Node;
-use crate::commit::Task;
-use crate::record::Packet;
+use crate::format::packet::Packet;
+use crate::log::write::commit::Task;
 
 /// How many questions from peers may wait for their messages, and for how long.
 const ASKED_MAX: usize = 10_000;

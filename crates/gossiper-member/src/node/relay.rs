@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::NodeId;
 
 use super::{Node, Output};
-use crate::record::Packet;
+use crate::format::packet::Packet;
 
 /// How long a node remembers a question. A stalled peer can bring it again much later.
 const ROUTE_TIME: Duration = Duration::from_secs(600);

@@ -9,7 +9,8 @@ use gossiper_core::{self as core, Frame, NodeId, RumorId, StreamDigest};
 
 use super::search::CONNECTS_IN;
 use super::{Node, Output};
-use crate::record::{Packet, Record};
+use crate::format::packet::Packet;
+use crate::format::record::Record;
 
 /// How long subscribers wait if no copy arrives, and after how long the node asks again.
 const COPIES_COME_IN: Duration = Duration::from_secs(5);

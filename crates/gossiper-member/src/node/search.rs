@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::{Node, Output, TICK};
-use crate::commit::Task;
-use crate::ranges::{Ranges, StreamId};
-use crate::record::Packet;
+use crate::format::packet::Packet;
+use crate::log::write::commit::Task;
+use crate::model::ranges::{Ranges, StreamId};
 
 /// How long a search waits for a member to connect, and for a connected one to answer.
 pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);

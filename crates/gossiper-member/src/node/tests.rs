@@ -4,11 +4,11 @@ use gossiper_core::{Frame, Payload, Rumor};
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::commit::Worker;
-use crate::meaning::{MEANINGS, Meaning};
-use crate::retention::Retentions;
-use crate::writer::Writer;
-use crate::writer::tests::now;
+use crate::format::meaning::{MEANINGS, Meaning};
+use crate::log::write::Writer;
+use crate::log::write::commit::Worker;
+use crate::log::write::tests::now;
+use crate::model::retention::Retentions;
 
 /// Its messages win ties against the node's.
 const PEER: NodeId = NodeId(u64::MAX - 1);

@@ -8,9 +8,10 @@ use gossiper_core::{Frame, NodeId, RumorId};
 use tokio::sync::mpsc;
 
 use super::Node;
-use crate::record::{Packet, Record};
-use crate::survey::{Question, Report, Step, Via};
-use crate::time::Now;
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::format::survey::{Question, Report, Step, Via};
+use crate::model::time::Now;
 
 /// The node remembers the ways of this many messages. Each takes 56 bytes.
 const WAYS_MAX: usize = 10_000;

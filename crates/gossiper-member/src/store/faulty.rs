@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Disk, Read};
-use crate::random::Random;
+use crate::model::random::Random;
 
 #[derive(Clone, Debug)]
 enum Change {

@@ -12,12 +12,12 @@ use std::{mem, thread};
 
 use bytes::Bytes;
 
+mod compaction;
 mod disk;
 mod entry;
 pub mod faulty;
 mod load;
 mod scan;
-mod tidy;
 
 pub use disk::{Disk, Read};
 use entry::{

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use super::entry::EIO;
 use super::faulty::Faulty;
 use super::*;
-use crate::random::Random;
+use crate::model::random::Random;
 
 const FILE_BYTES: u32 = 64 << 10;
 const KIND: u8 = 20;

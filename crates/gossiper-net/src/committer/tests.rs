@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
-use gossiper_member::commit::{self, BACKLOG_BYTES};
+use gossiper_member::log::write::commit::{self, BACKLOG_BYTES};
+use gossiper_member::model::retention::Retentions;
+use gossiper_member::node::past::Past;
 use gossiper_member::node::{Input, Limits, Node};
-use gossiper_member::past::Past;
-use gossiper_member::retention::Retentions;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::mpsc::{Sender, UnboundedSender, channel, unbounded_channel};
 use tokio::sync::{Semaphore, oneshot};

@@ -5,8 +5,8 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use gossiper_member::links::{DIAL_TIMEOUT, Failure, IDLE_TIMEOUT, KEEP_ALIVE};
-use gossiper_member::members::{ADDRESSES_MAX, Key};
+use gossiper_member::cluster::links::{DIAL_TIMEOUT, Failure, IDLE_TIMEOUT, KEEP_ALIVE};
+use gossiper_member::cluster::members::{ADDRESSES_MAX, Key};
 use iroh::endpoint::{ConnectOptions, ConnectingError, ConnectionError, TransportErrorCode};
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 use tokio::net::lookup_host;

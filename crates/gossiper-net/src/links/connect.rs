@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossiper_core::NodeId;
-use gossiper_member::greeting::Greeting;
-use gossiper_member::links::Reason;
+use gossiper_member::cluster::links::Reason;
+use gossiper_member::format::greeting::Greeting;
 use iroh::EndpointId;
 use iroh::endpoint::{Connection, ConnectionError, SendStream, VarInt};
 use tokio::sync::mpsc;

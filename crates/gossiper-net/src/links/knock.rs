@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use gossiper_member::members::Key;
+use gossiper_member::cluster::members::Key;
 use iroh::endpoint::ConnectOptions;
 use iroh::{EndpointAddr, SecretKey, TransportAddr};
 use tokio::task::JoinSet;

@@ -8,10 +8,10 @@ use std::{io, mem};
 
 use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
-use gossiper_member::codec::{Decoder, Encoder, PACKET_MAX};
-use gossiper_member::greeting::{GREETING_MAX, Greeting};
-use gossiper_member::links::QUEUE_MAX;
-use gossiper_member::members::Member;
+use gossiper_member::cluster::links::QUEUE_MAX;
+use gossiper_member::cluster::members::Member;
+use gossiper_member::format::codec::{Decoder, Encoder, PACKET_MAX};
+use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -194,7 +194,8 @@ impl Links {
                 Some(packet) => {
                     shared.waiting.fetch_sub(packet.held_bytes(), Ordering::Relaxed);
                     self.add_records(packet).await;
-                    encoder.introduce(packet, &self.0.log, Instant::now(), &mut out);
+                    let (log, now) = (&self.0.log, Instant::now());
+                    encoder.introduce(packet, |it| log.sources().tell(it, now), now, &mut out);
                     count(encoder.encode(packet, &mut out));
                 }
                 None if out.is_empty() => break,

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 
 use futures_util::TryStreamExt as _;
 use gossiper_core::{Frame, Payload, RumorId, StreamDigest};
-use gossiper_member::greeting::Greeting;
-use gossiper_member::links::Event;
+use gossiper_member::cluster::links::Event;
+use gossiper_member::format::greeting::Greeting;
 use iroh::dns::DnsResolver;
 use iroh::endpoint::{PortmapperConfig, SendStream, presets};
 use iroh::{EndpointAddr, NetReportConfig, RelayMode, SecretKey};

@@ -2,8 +2,8 @@ use std::path::Path;
 use std::time::Instant;
 
 use super::*;
-use gossiper_member::retention::{Retention, Retentions};
-use gossiper_member::writer::Writer;
+use gossiper_member::log::write::Writer;
+use gossiper_member::model::retention::{Retention, Retentions};
 
 use crate::record::Record;
 use crate::storage;

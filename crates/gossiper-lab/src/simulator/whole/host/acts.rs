@@ -3,11 +3,11 @@
 use std::mem;
 
 use gossiper_core::RumorId;
+use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::record::Record;
 use gossiper_member::log::{Begin, Cursor, Next, Step, Stored, Yield};
-use gossiper_member::meaning::Meaning;
+use gossiper_member::model::selection::Selection;
 use gossiper_member::node::{Conflict, Input};
-use gossiper_member::record::Record;
-use gossiper_member::selection::Selection;
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::process::{Acting, Process};

@@ -6,13 +6,13 @@ use std::time::{self, Duration, UNIX_EPOCH};
 use std::{io, mem};
 
 use gossiper_core::{Instant, NodeId, RumorId};
-use gossiper_member::codec::Encoder;
-use gossiper_member::commit::Task;
-use gossiper_member::links::{self, Failure, Links, Reason};
-use gossiper_member::members::{Fingerprint, Key, Member, Status};
+use gossiper_member::cluster::links::{self, Failure, Links, Reason};
+use gossiper_member::cluster::members::{Fingerprint, Key, Member, Status};
+use gossiper_member::format::codec::Encoder;
+use gossiper_member::format::packet::Packet;
+use gossiper_member::log::write::commit::Task;
+use gossiper_member::model::time::Now;
 use gossiper_member::node::{self, Node, Output};
-use gossiper_member::record::Packet;
-use gossiper_member::time::Now;
 use tokio::sync::{mpsc, oneshot};
 
 use super::sockets::{Change, Datagram, Sockets};
@@ -96,7 +96,7 @@ impl Process {
         let mut links = Links::new(me, past.incarnation, past.members.clone(), setup.seed, now.at);
         // All machines have the same secret.
         links.set_cluster(past.cluster(&[Fingerprint(1)], |_, _| true, false, now.at));
-        links.resume(&past, now.at);
+        past.resume(&mut links, now.at);
         let limits = setup.scenario.limits();
         let random = Arc::new(Mutex::new(Stream::new(setup.seed, "system")));
         let (system, log) = (random.clone(), storage.log.clone());
@@ -450,7 +450,8 @@ impl Process {
         for (&id, wire) in &mut self.sockets.wires {
             let complete = |packet: &mut Packet, encoder: &mut Encoder, out: &mut Vec<u8>| {
                 unreadable.extend(self.storage.complete(packet));
-                encoder.introduce(packet, &self.storage.log, self.now.at, out);
+                let (log, now) = (&self.storage.log, self.now.at);
+                encoder.introduce(packet, |it| log.sources().tell(it, now), now, out);
             };
             for segment in wire.flush(self.uptime, traffic, complete) {
                 self.sockets

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossiper_core::{Instant, NodeId};
-use gossiper_member::greeting::Greeting;
-use gossiper_member::links::{DIAL_TIMEOUT, Failure, Reason};
-use gossiper_member::members::Key;
+use gossiper_member::cluster::links::{DIAL_TIMEOUT, Failure, Reason};
+use gossiper_member::cluster::members::Key;
+use gossiper_member::format::greeting::Greeting;
 
 use super::wire::{Segment, Wire};
 

@@ -6,14 +6,15 @@ use std::sync::mpsc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use gossiper_core::{Instant, NodeId, RumorId};
-use gossiper_member::commit::{Batch, Committer, GROUP_BYTES, Worker};
+use gossiper_member::format::packet::Packet;
+use gossiper_member::format::record::Record;
 use gossiper_member::log::Log;
-use gossiper_member::past::Past;
-use gossiper_member::record::{Packet, Record};
-use gossiper_member::retention::{Retention, Retentions};
+use gossiper_member::log::write::commit::{Batch, Committer, GROUP_BYTES, Worker};
+use gossiper_member::log::write::{Gone, Writer};
+use gossiper_member::model::retention::{Retention, Retentions};
+use gossiper_member::model::time::Now;
+use gossiper_member::node::past::Past;
 use gossiper_member::store::{FILE_BYTES, Store};
-use gossiper_member::time::Now;
-use gossiper_member::writer::{Gone, Writer};
 
 use super::{Faulty, Setup};
 use crate::whole::guarantee::Guarantee;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use gossiper_core::{Instant, NodeId};
-use gossiper_member::codec::{Decoder, Encoder};
-use gossiper_member::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_MAX};
-use gossiper_member::record::Packet;
+use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_MAX};
+use gossiper_member::format::codec::{Decoder, Encoder};
+use gossiper_member::format::packet::Packet;
 
 use super::Traffic;
 use crate::whole::scenario::Scenario;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use gossiper_core::RumorId;
-use gossiper_member::meaning::HOUR_MS;
+use gossiper_member::format::meaning::HOUR_MS;
 
 use super::delivery::PATIENCE_MS;
 use super::retention::TOLERANCE_MS;

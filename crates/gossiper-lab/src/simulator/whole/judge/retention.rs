@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use gossiper_member::time::PLAUSIBLE_MS;
+use gossiper_member::model::time::PLAUSIBLE_MS;
 
 use super::{Guarantee, Judge, Node, OVERHEAD, Published};
 use crate::whole::host::EPOCH_MS;

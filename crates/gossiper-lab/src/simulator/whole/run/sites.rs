@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use gossiper_member::time::TOLERANCE_MS;
+use gossiper_member::model::time::TOLERANCE_MS;
 
 use super::clients::Reader;
 use super::{Call, Run};

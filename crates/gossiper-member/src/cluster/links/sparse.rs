@@ -1,0 +1,185 @@
+//! Which connections a node needs in a cluster that is too large for a full mesh.
+//!
+//! It needs its uplink in the tree, and a partner on each of two rings. The rings order the members by
+//! different hashes, so partners are as good as random, and each member has two nodes that watch it.
+//! Nothing is negotiated: all of it follows from the member list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::{Duration, Instant};
+
+use gossiper_core::{NodeId, Shape};
+
+use super::{Links, Output, Reason};
+use crate::cluster::members::{Key, Member};
+use crate::format::record::SPARSE;
+use crate::model::random::hash;
+
+/// Up to the first size, a cluster is a full mesh, and above the second one it isn't. In between, it
+/// keeps its shape, so that a single member never changes that back and forth.
+pub(crate) const MESH_MAX: (usize, usize) = (64, 80);
+/// A version that needs a full mesh can't join a cluster that has this many members.
+pub(super) const OLD_MESH_MAX: usize = 100;
+/// How many children an inner node has. A message then takes at most four hops among 1,641 members.
+const CHILDREN: usize = 40;
+const RINGS: u64 = 2;
+/// How many of its successors that are down a node keeps dialing. This reunites a split cluster.
+const RETRIED_MAX: usize = 2;
+/// How many successors a node dials at once while it looks for one that is up.
+const SEARCHED_MAX: usize = 8;
+/// How long a visit lasts at least.
+const VISIT_TIME: Duration = Duration::from_secs(30);
+/// How long changes of the list are collected before a node acts on them and passes them on.
+const PLAN_DELAY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Default)]
+pub(super) struct Sparse {
+    uplink: Option<NodeId>,
+    /// See [`Links::visit`].
+    visited: Option<(NodeId, Instant)>,
+    /// The names whose records peers must get, each with the peer that has told this node.
+    pub(super) news: BTreeMap<String, Option<NodeId>>,
+    pub(super) plans_at: Option<Instant>,
+}
+
+/// A node's uplink, given the sorted members before it. The levels of the tree have 1, 40, 1,600 …
+/// members. A node chooses in the level above by rendezvous hashing (Thaler and Ravishankar, 1998), so
+/// a change of the list moves few nodes.
+pub(super) fn uplink(me: NodeId, before: &[NodeId]) -> Option<NodeId> {
+    let (mut above, mut level) = (0..0, 0..1);
+    while before.len() >= level.end {
+        (above, level) = (level.clone(), level.end..level.end + level.len() * CHILDREN);
+    }
+    before[above].iter().copied().max_by_key(|&other| hash(other.0, me.0))
+}
+
+impl Links {
+    pub(super) fn is_sparse(&self) -> bool {
+        self.sparse.is_some()
+    }
+
+    pub(super) fn shape(&self) -> Shape {
+        match &self.sparse {
+            Some(sparse) => Shape::Sparse { uplink: sparse.uplink },
+            None => Shape::Mesh,
+        }
+    }
+
+    /// The list or the connections have changed.
+    pub(super) fn reshape(&mut self, now: Instant) {
+        let is_sparse =
+            self.members.count() > if self.was_sparse { MESH_MAX.0 } else { MESH_MAX.1 };
+        if is_sparse != self.is_sparse() {
+            let whom = if is_sparse { "only some" } else { "all" };
+            tracing::info!("connecting to {whom} of the {} members", self.members.count());
+            if is_sparse {
+                // From now on, members count as up unless their records say otherwise.
+                self.members.mark_down(&self.tried_keys());
+            }
+            // In a full mesh, not every peer has heard all news.
+            let names = self.members.records().filter(|_| !self.links.is_empty());
+            let news = names.map(|member| (member.name.clone(), None)).collect();
+            (self.sparse, self.was_sparse) =
+                (is_sparse.then(|| Sparse { news, ..Sparse::default() }), is_sparse);
+            if !is_sparse {
+                self.say_needs(|_| true);
+                self.dial_members(now);
+            }
+        }
+        self.members.set_hearsay(is_sparse && !self.links.is_empty(), now);
+        self.sparse.iter_mut().for_each(|it| _ = it.plans_at.get_or_insert(now + PLAN_DELAY));
+    }
+
+    /// Dials the nodes that this one needs, and lets the others go.
+    pub(super) fn plan(&mut self, now: Instant) {
+        let (failed, me) = (self.failed_keys(), self.members.me().number);
+        let is_up = |it: &Member| {
+            self.links.contains_key(&it.number) || !it.is_down && !failed.contains(&it.key)
+        };
+        let before =
+            self.members.others().filter(|it| it.number < me && is_up(it) && !self.is_old(it));
+        let mut before = Vec::from_iter(before.map(|member| member.number));
+        before.sort_unstable();
+        let uplink = uplink(me, &before);
+        let mut needed = self.doubtful_keys();
+        let visited =
+            self.sparse.as_ref().and_then(|it| it.visited).filter(|it| now < it.1).map(|it| it.0);
+        needed.extend(
+            self.members
+                .others()
+                .filter(|it| [uplink, visited].contains(&Some(it.number)))
+                .map(|it| it.key),
+        );
+        needed.extend((0..RINGS).flat_map(|ring| self.partners(ring, is_up)));
+        self.dial_only(&needed, now);
+        self.flood(&needed);
+        // The old connections serve until the new uplink is there.
+        let is_attached = uplink.is_none_or(|uplink| self.links.contains_key(&uplink));
+        self.say_needs(|link| needed.contains(&link.key) || link.is_needed && !is_attached);
+        if let Some(sparse) = &mut self.sparse {
+            sparse.uplink = if is_attached { uplink } else { sparse.uplink };
+        }
+        let spare = self.links.iter().filter(|(_, link)| !link.is_needed && !link.is_needed_there);
+        for peer in Vec::from_iter(spare.map(|(&peer, _)| peer)) {
+            self.disconnect(peer, Reason::Closed, now);
+        }
+    }
+
+    /// The next member on a ring that is up, and the first ones before it that are down. The more are
+    /// down, the more are tried at once.
+    fn partners(&self, ring: u64, is_up: impl Fn(&Member) -> bool) -> Vec<Key> {
+        let own = hash(self.members.me().number.0, ring);
+        let mut ring = Vec::from_iter(
+            self.members.others().map(|it| (hash(it.number.0, ring).wrapping_sub(own), it)),
+        );
+        ring.sort_unstable_by_key(|&(distance, member)| (distance, member.number));
+        let ring = ring.iter().map(|&(_, member)| member);
+        let passed = ring.clone().take_while(|it| !is_up(it) || self.is_old(it));
+        let (old, down): (Vec<_>, Vec<_>) = passed.partition(|it| self.is_old(it));
+        let mut up = ring.filter(|it| is_up(it) && !self.is_old(it)).peekable();
+        let is_found = up.peek().is_some_and(|it| self.links.contains_key(&it.number));
+        let up = up.take(if is_found { 1 } else { SEARCHED_MAX.min(down.len() + 1) });
+        down.into_iter().take(RETRIED_MAX).chain(old).chain(up).map(|member| member.key).collect()
+    }
+
+    /// Earlier versions connect to all members, watch none, and forward large messages on other trees.
+    fn is_old(&self, member: &Member) -> bool {
+        self.links.get(&member.number).is_some_and(|link| link.format < SPARSE)
+    }
+
+    /// Connects to a member for a while, because it has messages that no peer has.
+    pub fn visit(&mut self, member: NodeId, now: Instant) {
+        self.sparse.iter_mut().for_each(|sparse| sparse.visited = Some((member, now + VISIT_TIME)));
+        self.reshape(now);
+    }
+
+    /// Passes news on to all peers. Earlier versions are everyone's peers, and hear it from their partners.
+    fn flood(&mut self, needed: &BTreeSet<Key>) {
+        let news = self.sparse.as_mut().map(|it| mem::take(&mut it.news)).unwrap_or_default();
+        let news = Vec::from_iter(
+            news.iter().filter_map(|(name, from)| Some((self.members.get(name)?, *from))),
+        );
+        for (&to, link) in &self.links {
+            let members =
+                Vec::from_iter(news.iter().filter(|it| it.1 != Some(to)).map(|it| it.0.clone()));
+            if !members.is_empty() && (link.format >= SPARSE || needed.contains(&link.key)) {
+                self.outputs.push(Output::Tell { to, members });
+            }
+        }
+    }
+
+    fn say_needs(&mut self, needs: impl Fn(&super::Link) -> bool) {
+        for (&to, link) in &mut self.links {
+            if link.is_needed != needs(link) {
+                link.is_needed = !link.is_needed;
+                self.outputs.push(Output::Need { to, is_needed: link.is_needed });
+            }
+        }
+    }
+
+    /// A peer says whether it needs its connection to this node. It ends when neither does.
+    pub fn on_need(&mut self, from: NodeId, is_needed: bool, now: Instant) {
+        self.links.entry(from).and_modify(|link| link.is_needed_there = is_needed);
+        self.reshape(now);
+    }
+}

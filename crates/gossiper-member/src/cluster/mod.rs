@@ -1,0 +1,4 @@
+//! Membership, and the connections between members.
+
+pub mod links;
+pub mod members;

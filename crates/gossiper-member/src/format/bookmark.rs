@@ -1,0 +1,141 @@
+//! Positions that every node accepts.
+//!
+//! Nodes agree only on each publisher's order. So a bookmark names the last message that was read of
+//! each publisher. If there are too many, it names those that were read last, and has sums of hashes
+//! for groups of the others. Another node looks for the point in its log where a group has the same
+//! sum. If there is none, the messages of that group come again.
+
+use std::fmt;
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::fields::{Malformed, Reader, put_number};
+use crate::format::meaning::hash;
+
+/// The most characters in a bookmark.
+pub const BOOKMARK_MAX: usize = 1_000;
+/// How many publishers fit by name, without sums and with them. Each takes up to 21 bytes.
+const NAMED_MAX: (usize, usize) = (34, 15);
+pub const GROUPS: usize = 80;
+/// A sum has 40 bits. A log with a million messages finds a wrong point once in a million times.
+const SUM_BYTES: usize = 5;
+
+/// The bits of the first byte.
+const IS_AHEAD: u8 = 1;
+const HAS_SUMS: u8 = 2;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Bookmark {
+    /// The position in the log that it comes from: the number of a [start](crate::format::epochs), and an
+    /// offset.
+    pub start: u32,
+    pub offset: u64,
+    /// `None` if only that log can use it.
+    pub read: Option<Read>,
+}
+
+/// How far each publisher was read.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Read {
+    /// Whether messages after the position were read at another node.
+    pub is_ahead: bool,
+    pub named: Vec<RumorId>,
+    /// Empty, or one for each group.
+    pub sums: Vec<u64>,
+}
+
+impl Read {
+    /// `kept` and `spent` are the publishers that still have messages, and the others. Both begin with
+    /// the most recent one.
+    pub fn new(mut kept: Vec<RumorId>, spent: &[RumorId], is_ahead: bool) -> Self {
+        let mut sums = Vec::new();
+        if kept.len() > NAMED_MAX.0 {
+            sums.resize(GROUPS, 0);
+            kept.drain(NAMED_MAX.1..).for_each(|id| sums[group(id.origin)] ^= summand(id));
+        } else {
+            kept.extend(spent.iter().take(NAMED_MAX.0 - kept.len()));
+        }
+        Self { is_ahead, named: kept, sums }
+    }
+}
+
+pub fn group(origin: NodeId) -> usize {
+    (hash(&origin.0.to_le_bytes()) % GROUPS as u64) as usize
+}
+
+pub fn summand(id: RumorId) -> u64 {
+    let bytes = [id.origin.0, id.incarnation, id.sequence].map(u64::to_le_bytes);
+    hash(bytes.as_flattened()) >> (64 - 8 * SUM_BYTES)
+}
+
+/// A bookmark that was cut off or mistyped must not pass for another one.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    (hash(bytes) as u16).to_le_bytes()
+}
+
+impl fmt::Display for Bookmark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}-{}", self.start, self.offset)?;
+        let Some(Read { is_ahead, named, sums }) = &self.read else { return Ok(()) };
+        let mut out = vec![u8::from(*is_ahead) * IS_AHEAD + u8::from(!sums.is_empty()) * HAS_SUMS];
+        sums.iter().for_each(|sum| out.extend_from_slice(&sum.to_le_bytes()[..SUM_BYTES]));
+        for id in named {
+            out.extend([id.origin.0, id.incarnation].map(u64::to_le_bytes).as_flattened());
+            put_number(&mut out, id.sequence);
+        }
+        out.extend(checksum(&out));
+        write!(f, ".{}", BASE64.encode(out))
+    }
+}
+
+impl FromStr for Bookmark {
+    type Err = Malformed;
+
+    fn from_str(text: &str) -> Result<Self, Malformed> {
+        let (position, read) = text.split_once('.').map_or((text, None), |it| (it.0, Some(it.1)));
+        let parts = position.split_once('-').filter(|_| text.len() <= BOOKMARK_MAX);
+        let (start, offset) = parts.ok_or(Malformed)?;
+        let start = u32::from_str_radix(start, 16).map_err(|_| Malformed)?;
+        let offset = offset.parse().map_err(|_| Malformed)?;
+        Ok(Self { start, offset, read: read.map(parse_read).transpose()? })
+    }
+}
+
+fn parse_read(text: &str) -> Result<Read, Malformed> {
+    let bytes = BASE64.decode(text).map_err(|_| Malformed)?;
+    let whole = bytes.split_last_chunk().filter(|(bytes, sum)| checksum(bytes) == **sum);
+    let mut reader = Reader(whole.ok_or(Malformed)?.0.to_vec().into());
+    let [flags @ ..4] = reader.array()? else { return Err(Malformed) };
+    let mut read = Read { is_ahead: flags & IS_AHEAD != 0, ..Read::default() };
+    while flags & HAS_SUMS != 0 && read.sums.len() < GROUPS {
+        let [a, b, c, d, e] = reader.array::<SUM_BYTES>()?;
+        read.sums.push(u64::from_le_bytes([a, b, c, d, e, 0, 0, 0]));
+    }
+    while !reader.is_empty() {
+        let [origin, incarnation] = [reader.array()?, reader.array()?].map(u64::from_le_bytes);
+        let sequence = u32::try_from(reader.number()?).map_err(|_| Malformed)?.into();
+        read.named.push(RumorId { origin: NodeId(origin), incarnation, sequence });
+    }
+    Ok(read)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bookmark_is_short_whatever_it_names_and_notices_when_it_is_cut_off() {
+        for count in [0, 1, 34, 35, 1_000] {
+            let id = |it: u64| RumorId { origin: NodeId(!it), incarnation: !0, sequence: 1 << 31 };
+            let read = Some(Read::new((0..count).map(id).collect(), &[id(5_000); 50], true));
+            let bookmark = Bookmark { start: u32::MAX, offset: u64::MAX, read };
+            let text = bookmark.to_string();
+            assert!(text.len() <= BOOKMARK_MAX, "{} characters for {count}", text.len());
+            assert_eq!(text.parse(), Ok(bookmark));
+            assert_eq!(text[..text.len() - 28].parse::<Bookmark>(), Err(Malformed));
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The bytes on the wire and on disk. Every release must be able to read them.
+
+pub mod bookmark;
+pub mod codec;
+pub mod epochs;
+pub mod fields;
+pub mod greeting;
+pub mod identity;
+pub mod meaning;
+pub mod member;
+pub mod packet;
+pub mod record;
+pub mod source;
+pub mod survey;

@@ -1,0 +1,83 @@
+//! The packets that nodes send each other.
+
+use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
+
+use super::identity::Identity;
+use super::member::Member;
+use super::record::Record;
+use super::source::Source;
+use super::survey::{Question, Report};
+
+/// Everything that nodes send each other after the greeting.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Packet {
+    /// A frame of the core.
+    Frame {
+        frame: Frame,
+        /// The messages of the frame's rumors, in the same order. In an outgoing frame, `None`
+        /// stands for a message that the log still has to be asked for.
+        records: Vec<Option<Record>>,
+    },
+    /// Members whose records are news to the receiver. They don't get past the links.
+    Members(Vec<Member>),
+    /// The sender wants to know when the receiver holds a message.
+    Ask { query: u64, id: RumorId },
+    /// The sender holds the message of that query.
+    Has { query: u64 },
+    /// The sender's [secrets](crate::format::greeting::Greeting::proofs) have changed. This doesn't get past
+    /// the links either.
+    Proofs(Vec<[u8; 32]>),
+    /// How many messages the sender has ever held. With `asks`, it wants the receiver's count.
+    Count { count: u64, asks: bool },
+    /// The publisher of a stream whose messages follow.
+    Source(Source),
+    /// The sender lacks these messages, and wants to know whether the receiver has any.
+    Search { query: u64, rumors: Vec<StreamDigest> },
+    /// The answer, whether the sender has recently removed messages for lack of room, and whether one of
+    /// these is damaged there.
+    Searched { query: u64, has_any: bool, has_evicted: bool, has_damaged: bool },
+    /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
+    /// replace a damaged one. An empty list says that such copies follow.
+    Repeat(Vec<StreamDigest>),
+    /// Whether the sender needs this connection. It does until it says otherwise.
+    Need(bool),
+    /// A question for all members. Later ones of the same origin have higher numbers.
+    Flood { origin: NodeId, number: (u64, u64), question: Box<Packet> },
+    /// Answers on their way back to that origin, each with its sender.
+    Answers { to: NodeId, answers: Vec<(NodeId, Packet)> },
+    /// The sender wants to know how the receiver is, or how it got a message.
+    Survey(Question),
+    /// The answer to that.
+    Report(Report),
+    /// The sender knows more of its cluster than in its greeting. This doesn't get past the links.
+    Identity(Identity),
+    /// The sender wants to know which of these messages the receiver doesn't have on its disk now, and how
+    /// much it keeps of these topics.
+    Audit { query: u64, rumors: Vec<StreamDigest>, topics: Vec<String> },
+    /// The answer.
+    Audited { query: u64, lacking: Vec<StreamDigest>, sizes: Vec<Size> },
+    /// A new reading of the clock of a [source](Self::Source) that the sender has already told.
+    Clock(Source),
+}
+
+impl Packet {
+    /// How many bytes of messages it keeps in memory.
+    pub fn held_bytes(&self) -> usize {
+        let Self::Frame { records, .. } = self else { return 0 };
+        records.iter().flatten().map(|record| record.as_bytes().len()).sum()
+    }
+}
+
+/// How much a node keeps of a topic.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Size {
+    pub count: u64,
+    pub bytes: u64,
+}
+
+impl Size {
+    /// Whether a topic of this size can be full under the same limit as the other one.
+    pub fn matches(self, other: Self) -> bool {
+        self.count >= other.count || self.bytes >= other.bytes - other.bytes / 100
+    }
+}

@@ -1,0 +1,123 @@
+//! Questions about the state of members and the way of a message, and their answers.
+
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_list};
+
+/// From this [format](crate::format::record::FORMAT) on, members answer surveys.
+pub const SURVEYS: u64 = 3;
+/// How many members a question can name.
+pub const ASKED_MAX: usize = 100;
+
+/// How a message has reached a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Via {
+    /// The node has published it.
+    Published = 0,
+    /// Its neighbor in the tree has pushed it.
+    Tree = 1,
+    /// Another node has pushed it, and has bypassed a silent one.
+    Direct = 2,
+    /// The tree hadn't brought it when the node compared its messages with a peer.
+    Gossip = 3,
+    /// The node was away or far behind, and got it with the other messages that it had missed.
+    CatchUp = 4,
+}
+
+const VIAS: [Via; 5] = [Via::Published, Via::Tree, Via::Direct, Via::Gossip, Via::CatchUp];
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Question {
+    pub query: u64,
+    pub message: Option<RumorId>,
+    /// The members that should answer. If there are none, all do.
+    pub members: Vec<NodeId>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Report {
+    pub query: u64,
+    /// The member's time of day, in microseconds since 1970.
+    pub time_us: u64,
+    /// How many messages it has ever held.
+    pub count: u64,
+    /// How many it has received and published since its start.
+    pub delivered: u64,
+    pub published: u64,
+    pub uplink: Option<NodeId>,
+    /// Whether it holds the question's message, and how it got it, if it remembers that.
+    pub holds: bool,
+    pub step: Option<Step>,
+}
+
+/// The last step of a message's way to a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Step {
+    pub via: Via,
+    pub from: NodeId,
+    pub hops: u32,
+    /// How long before the report it was, by a clock that doesn't jump.
+    pub age_us: u64,
+}
+
+impl Question {
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        put(out, 1, self.query);
+        if let Some(id) = self.message {
+            put_ids(out, 2, &[id]);
+        }
+        self.members.iter().for_each(|member| put(out, 3, member.0));
+    }
+
+    pub(crate) fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let mut question = Self::default();
+        while !reader.is_empty() {
+            match reader.field()? {
+                Field::Number(1, query) => question.query = query,
+                Field::Bytes(2, mut id) => question.message = Some(id.id()?),
+                Field::Number(3, member) if question.members.len() < ASKED_MAX => {
+                    question.members.push(NodeId(member));
+                }
+                _ => {}
+            }
+        }
+        Ok(question)
+    }
+}
+
+impl Report {
+    pub(crate) fn put(&self, out: &mut Vec<u8>) {
+        let Self { query, time_us, count, delivered, published, uplink, holds, step } = *self;
+        let numbers = [query, time_us, count, delivered, published, holds.into()];
+        (1..).zip(numbers).for_each(|(tag, number)| put(out, tag, number));
+        if let Some(uplink) = uplink {
+            put(out, 7, uplink.0);
+        }
+        if let Some(Step { via, from, hops, age_us }) = step {
+            put_list(out, 8, [via as u64, from.0, hops.into(), age_us]);
+        }
+    }
+
+    pub(crate) fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let mut report = Self::default();
+        while !reader.is_empty() {
+            match reader.field()? {
+                Field::Number(1, query) => report.query = query,
+                Field::Number(2, time_us) => report.time_us = time_us,
+                Field::Number(3, count) => report.count = count,
+                Field::Number(4, delivered) => report.delivered = delivered,
+                Field::Number(5, published) => report.published = published,
+                Field::Number(6, holds) => report.holds = holds != 0,
+                Field::Number(7, uplink) => report.uplink = Some(NodeId(uplink)),
+                Field::Bytes(8, mut step) => {
+                    let (via, from) = (VIAS.get(step.number()? as usize), NodeId(step.number()?));
+                    let (hops, age_us) = (step.number()? as u32, step.number()?);
+                    report.step = via.map(|&via| Step { via, from, hops, age_us });
+                }
+                _ => {}
+            }
+        }
+        Ok(report)
+    }
+}

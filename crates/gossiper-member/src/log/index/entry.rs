@@ -1,0 +1,97 @@
+//! How a message is stored.
+
+use std::io;
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::record::Record;
+use crate::store::{Place, Store};
+
+/// The kind of a message's entry in the store. Five numbers come first, and then the record as it came.
+///
+/// | bytes | what |
+/// | --- | --- |
+/// | 8 | offset |
+/// | 8 | position, or 0 if the message is hidden |
+/// | 8, 8, 8 | origin, incarnation, sequence |
+const MESSAGE: u8 = 16;
+/// The same with a [`Meaning`]. Version 0.2 would let values expire, so it must refuse the folder.
+const MEANINGFUL: u8 = 128;
+const NUMBERS_BYTES: usize = 40;
+/// The entry's head has the record's part before the payload, for the index. This is more than
+/// topic, time, and meaning take.
+const HEAD_MAX: usize = 4 << 10;
+
+/// A message in the log. It replaces an earlier one with the same offset.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Entry {
+    /// Where it is in the log.
+    pub offset: u64,
+    /// The offset at which it became visible, or 0 while it is hidden.
+    pub position: u64,
+    pub id: RumorId,
+    pub record: Record,
+}
+
+impl Entry {
+    pub fn append_to(&self, store: &mut Store) -> io::Result<Place> {
+        let RumorId { origin, incarnation, sequence } = self.id;
+        let mut head = Vec::with_capacity(256);
+        for number in [self.offset, self.position, origin.0, incarnation, sequence] {
+            head.put_u64_le(number);
+        }
+        let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
+        head.extend_from_slice(&bytes[..split]);
+        let body = bytes.slice(split..);
+        store.append(
+            if self.record.format() < MEANINGS { MESSAGE } else { MEANINGFUL },
+            &head,
+            &body,
+        )
+    }
+
+    /// Reads what the store returns.
+    pub fn decode(mut entry: Bytes) -> io::Result<Self> {
+        let head = Head::decode(MESSAGE, &entry).ok_or(io::ErrorKind::InvalidData)?;
+        let Head { offset, position, id, .. } = head;
+        entry.advance(NUMBERS_BYTES);
+        let record = Record::from_bytes(entry).map_err(io::Error::other)?;
+        Ok(Self { offset, position, id, record })
+    }
+}
+
+/// The parts of an entry that the index needs.
+pub struct Head<'a> {
+    pub offset: u64,
+    pub position: u64,
+    pub id: RumorId,
+    pub topic: &'a str,
+    pub time_ms: u64,
+    pub meaning: Option<Meaning>,
+}
+
+impl<'a> Head<'a> {
+    /// Later versions may have other kinds of entries.
+    pub fn decode(kind: u8, mut head: &'a [u8]) -> Option<Self> {
+        let meaning = match kind {
+            MESSAGE => None,
+            MEANINGFUL => {
+                let record = Record::from_bytes(Bytes::copy_from_slice(head.get(NUMBERS_BYTES..)?));
+                record.ok().and_then(|record| record.meaning())
+            }
+            _ => return None,
+        };
+        let (topic, time_ms) = Record::topic_and_time(head.get(NUMBERS_BYTES..)?)?;
+        let (offset, position) = (head.get_u64_le(), head.get_u64_le());
+        let origin = NodeId(head.get_u64_le());
+        let id = RumorId { origin, incarnation: head.get_u64_le(), sequence: head.get_u64_le() };
+        Some(Self { offset, position, id, topic, time_ms, meaning })
+    }
+}
+
+/// How many bytes the record of an entry has.
+pub(crate) fn record_bytes(place: Place) -> u32 {
+    place.content_len().saturating_sub(NUMBERS_BYTES as u32)
+}

@@ -1,0 +1,171 @@
+//! Builds the index of the log at the start, from the heads of all entries.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::mem;
+use std::sync::Arc;
+
+use gossiper_core::RumorId;
+
+use super::entry::{Head, record_bytes};
+use super::messages::{Messages, Names, Slot};
+use super::sources::Sources;
+use super::topics::{Removals, Shown, Times, Topic};
+use super::{Index, Log};
+use crate::format::meaning::Meaning;
+use crate::model::ranges::stream_of;
+use crate::store::Place;
+
+/// Collects what is on disk.
+#[derive(Debug, Default)]
+pub struct Loader {
+    /// In the order of writing.
+    slots: Vec<Slot>,
+    names: Names,
+    topics: Vec<(Arc<str>, Vec<Visible>)>,
+    topic_numbers: HashMap<Arc<str>, usize>,
+    last_topic: usize,
+    /// The exact times of the messages that have a meaning, and that meaning, by position.
+    meanings: BTreeMap<u64, (u64, Meaning)>,
+    /// See [`Messages`].
+    early: BTreeMap<u64, u64>,
+    /// The offsets of the hidden messages.
+    hidden: BTreeSet<u64>,
+    /// The offsets in `early`.
+    shown: HashSet<u64>,
+    /// The entries that others replace.
+    surplus: Vec<Place>,
+    newest: u64,
+}
+
+/// A visible message.
+#[derive(Clone, Copy, Debug)]
+struct Visible {
+    position: u64,
+    /// In seconds, by its publisher's clock.
+    time: u32,
+    bytes: u32,
+}
+
+impl Log {
+    /// After a restart: the name and the size of each message, in the order of their places in the core.
+    pub fn restored(&self) -> impl Iterator<Item = (RumorId, usize)> {
+        let index = self.lock();
+        let messages = (0..).map_while(move |place| index.messages.restored(place));
+        messages.map(|(id, place)| (id, record_bytes(place) as usize))
+    }
+}
+
+/// The notes that are about entries.
+#[derive(Debug, Default)]
+pub struct Expiry {
+    /// Which messages of each topic have expired.
+    pub topics: BTreeMap<String, Removals>,
+    /// The position and the id of each publisher's last such message.
+    pub origins: BTreeMap<String, Vec<(u64, RumorId)>>,
+    /// An offset, and the hidden messages up to there. The entries of other hidden messages are from
+    /// before they became visible.
+    pub hidden: Option<(u64, BTreeSet<u64>)>,
+}
+
+impl Loader {
+    /// Adds an entry.
+    pub fn add(&mut self, place: Place, kind: u8, head: &[u8]) {
+        let Some(head) = Head::decode(kind, head) else { return };
+        let Head { offset, position, id, .. } = head;
+        if position == 0 && self.shown.contains(&offset) {
+            // A write has failed halfway, and so has its repetition.
+            return self.surplus.push(place);
+        }
+        self.slots.push(Slot { offset, place: 0, on_disk: place, name: self.names.add(id) });
+        self.newest = self.newest.max(offset).max(position);
+        if position == 0 {
+            self.hidden.insert(offset);
+            return;
+        }
+        self.hidden.remove(&offset);
+        if position != offset {
+            self.early.insert(position, offset);
+            self.shown.insert(offset);
+        }
+        let time = u32::try_from(head.time_ms.div_ceil(1000)).unwrap_or(u32::MAX);
+        self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
+        self.meanings.extend(head.meaning.map(|meaning| (position, (head.time_ms, meaning))));
+    }
+
+    fn topic(&mut self, name: &str) -> &mut Vec<Visible> {
+        if self.topics.get(self.last_topic).is_none_or(|topic| *topic.0 != *name) {
+            self.last_topic = match self.topic_numbers.get(name) {
+                Some(&number) => number,
+                None => {
+                    self.topics.push((name.into(), Vec::new()));
+                    self.topic_numbers.insert(name.into(), self.topics.len() - 1);
+                    self.topics.len() - 1
+                }
+            };
+        }
+        &mut self.topics[self.last_topic].1
+    }
+
+    /// Ends the loading. Also returns the offsets of the hidden messages.
+    pub(crate) fn finish(
+        mut self,
+        mut expiry: Expiry,
+        sources: &Sources,
+        each_visible: impl FnMut(RumorId),
+    ) -> (Index, Vec<u64>) {
+        let mut surplus = self.surplus;
+        if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
+            // Messages that have moved or were hidden are there more than once. The last entry counts.
+            self.slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk));
+            self.slots.dedup_by(|slot, last| {
+                let is_same = slot.offset == last.offset;
+                if is_same {
+                    self.names.remove(last.name);
+                    surplus.push(mem::replace(last, *slot).on_disk);
+                }
+                is_same
+            });
+        }
+        let visible = self.slots.iter().filter(|slot| !self.hidden.contains(&slot.offset));
+        visible.map(|slot| self.names.id(slot.name)).for_each(each_visible);
+        let messages = Messages::load(self.slots.into(), self.early, self.names);
+        let mut index = Index { messages, newest: self.newest, ..Index::default() };
+        let (messages, times) = (&mut index.messages, Times::new(sources));
+        messages.removed.on_disk = surplus;
+        let (newest, hidden) = expiry.hidden.unwrap_or_default();
+        let (shown, hidden): (Vec<_>, _) = self
+            .hidden
+            .into_iter()
+            .partition(|offset| *offset <= newest && !hidden.contains(offset));
+        shown.into_iter().for_each(|offset| messages.remove(offset));
+        for (name, mut items) in self.topics {
+            items.sort_unstable_by_key(|item| item.position);
+            items.dedup_by_key(|item| item.position);
+            let mut topic = Topic::load(expiry.topics.remove(&*name).unwrap_or_default());
+            for Visible { position, time, bytes } in items {
+                let Some(id) = messages.id(position) else { continue };
+                let (time_ms, meaning) = self.meanings.remove(&position).unzip();
+                // A time after the year 2106 didn't fit. Such a message counts as new.
+                let rough_ms = if time == u32::MAX { 1 << 60 } else { u64::from(time) * 1000 };
+                let (time_ms, ahead_ms) =
+                    (time_ms.unwrap_or(rough_ms), sources.ahead_ms(stream_of(id)));
+                topic.push(
+                    Shown { position, id, bytes, time_ms, ahead_ms, meaning },
+                    times,
+                    messages,
+                );
+            }
+            index.topics.insert(name, topic);
+        }
+        let empty = expiry.topics.into_iter();
+        index.topics.extend(empty.map(|(name, removed)| (name.into(), Topic::load(removed))));
+        for (name, topic) in &mut index.topics {
+            for (position, id) in expiry.origins.remove(&**name).unwrap_or_default() {
+                topic.origins.restore(position, id);
+            }
+            topic.last = topic.last.max(topic.removed.last);
+            index.active.insert(topic.last, name.clone());
+        }
+        (index, hidden)
+    }
+}

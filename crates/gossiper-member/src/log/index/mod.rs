@@ -1,0 +1,438 @@
+//! The index of the log, and the handle that the writer and all readers share.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{fmt, io, mem};
+
+use gossiper_core::RumorId;
+use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
+
+use crate::format::epochs::Starts;
+use crate::format::record::Record;
+use crate::model::ranges::stream_of;
+use crate::model::retention::Retentions;
+use crate::model::time::Now;
+use crate::store::{self, Place, Read, Span};
+
+pub(super) mod damage;
+pub(super) mod entry;
+pub(super) mod load;
+pub(super) mod messages;
+pub(super) mod origins;
+pub(super) mod sources;
+pub(super) mod space;
+pub(super) mod state;
+pub(super) mod topics;
+
+use entry::Entry;
+use load::{Expiry, Loader};
+use messages::{Found, Messages, Removed, Stored};
+use sources::Sources;
+use space::Quota;
+use topics::{Removals, Shown, Times, Topic, forget_unused};
+
+/// How long a subscriber may take to learn that a key has ended. Then it gets all values again.
+const ENDED_FOR_MS: i64 = 600_000;
+/// How many recent gaps get a notice of their own. With only one notice at the last gap, a subscriber
+/// could change nodes before it gets there.
+const MISSES_MAX: usize = 16;
+/// How many topics a node remembers. Beyond that, it forgets the ones without messages, the longest
+/// unused first. Their subscribers then don't learn that messages have expired.
+const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
+
+/// The last message of a publisher before some that later ones didn't wait for, and the position up to
+/// which those were missing.
+pub type Gap = (RumorId, u64);
+
+/// Reads the log. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Log(Arc<Shared>);
+
+struct Shared {
+    index: Mutex<Index>,
+    /// A thread that needs both locks takes this one first.
+    sources: Mutex<Sources>,
+    /// `None` if the log is only in memory.
+    disk: Option<Arc<dyn Read + Send + Sync>>,
+}
+
+impl fmt::Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Log").finish_non_exhaustive()
+    }
+}
+
+/// The next part of a topic.
+#[derive(Debug)]
+pub enum Next {
+    /// The next messages, each with the offset at which it became visible.
+    Messages(Vec<(u64, Stored)>),
+    /// Messages up to this offset have expired, here or before they arrived.
+    Removed(u64),
+    /// The next message is damaged. This ends when there may be a copy.
+    Repairing(OwnedNotified),
+    /// The message at this position is damaged, and no peer has sent a copy in time.
+    Damaged(u64),
+}
+
+/// A key that has lost its value without a message.
+#[derive(Debug)]
+pub(crate) struct Ended {
+    pub(crate) time_ms: i64,
+    /// The end of the log at that time. Its value is before that.
+    pub(crate) position: u64,
+    pub(crate) topic: Arc<str>,
+    pub(crate) key: Arc<str>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Index {
+    /// They tell positions of this log from others.
+    pub(crate) starts: Arc<Starts>,
+    pub(crate) messages: Messages,
+    pub(crate) topics: BTreeMap<Arc<str>, Topic>,
+    /// The topics by their last positions.
+    pub(crate) active: BTreeMap<u64, Arc<str>>,
+    /// Wakes the subscribers of patterns.
+    pub(crate) news: Arc<Notify>,
+    /// The keys that have recently ended without a message, and how many there ever were.
+    pub(crate) ended: VecDeque<Ended>,
+    pub(crate) ended_count: u64,
+    pub(crate) gaps: Vec<Gap>,
+    pub(crate) quota: Quota,
+    /// Wakes the subscribers that wait for a damaged message.
+    pub(crate) repairs: Arc<Notify>,
+    /// How many damaged messages have got a copy.
+    pub(crate) repaired: u64,
+    /// No message before this offset is hidden. `None` if none is.
+    pub(crate) first_hidden: Option<u64>,
+    /// The last of the misses that readers know of.
+    pub(crate) missed: u64,
+    /// The last few [misses](Log::add_miss), in rising order. No message has these offsets.
+    pub(crate) misses: Vec<u64>,
+    /// The highest offset in use.
+    pub(crate) newest: u64,
+    pub(crate) is_closed: bool,
+}
+
+impl Index {
+    fn wake_all(&self) {
+        self.news.notify_waiters();
+        self.topics.values().for_each(|topic| topic.news.notify_waiters());
+    }
+}
+
+impl Log {
+    /// Creates a log that is only in memory.
+    pub fn in_memory(now: Now) -> Self {
+        let sources = Mutex::new(Sources::load(None, now));
+        Self(Arc::new(Shared { index: Mutex::default(), sources, disk: None }))
+    }
+
+    /// Opens the log in a folder. Also returns the offsets of the hidden messages.
+    pub fn open(
+        disk: Arc<dyn Read + Send + Sync>,
+        loader: Loader,
+        expiry: Expiry,
+        sources: Sources,
+        each_visible: impl FnMut(RumorId),
+    ) -> (Self, Vec<u64>) {
+        let (index, hidden) = loader.finish(expiry, &sources, each_visible);
+        let shared =
+            Shared { index: Mutex::new(index), sources: Mutex::new(sources), disk: Some(disk) };
+        (Self(Arc::new(shared)), hidden)
+    }
+
+    /// After a restart: gives all messages their places in the core.
+    pub fn number(&self) {
+        self.lock().messages.number();
+    }
+
+    pub fn set_first_hidden(&self, offset: Option<u64>) {
+        self.lock().first_hidden = offset;
+    }
+
+    /// Whether any message up to this offset may still wait for an earlier one.
+    pub fn hides_any(&self, upto: u64) -> bool {
+        let index = self.lock();
+        !index.is_closed && index.first_hidden.is_some_and(|first| first <= upto)
+    }
+
+    /// Adds an offset at which the node has learned that it has missed messages. Returns the last few.
+    pub fn add_miss(&self, offset: u64) -> Vec<u64> {
+        let misses = &mut self.lock().misses;
+        misses.pop_if(|last| *last + 1 == offset);
+        misses.drain(..misses.len().saturating_sub(MISSES_MAX - 1));
+        misses.push(offset);
+        misses.clone()
+    }
+
+    pub fn set_gaps(&self, gaps: Vec<Gap>) {
+        self.lock().gaps = gaps;
+    }
+
+    /// Where the messages are that the core has at these places. Those that have expired are `None`.
+    pub fn find(&self, places: &[usize]) -> Vec<Option<Found>> {
+        let index = self.lock();
+        let find = |&place| index.messages.find(index.messages.offset(place)?);
+        places.iter().map(find).collect()
+    }
+
+    /// Reads the message with this offset, like [`load`](Self::load).
+    pub fn stored(&self, offset: u64) -> io::Result<Option<Stored>> {
+        let found = self.lock().messages.find(offset);
+        found.map_or(Ok(None), |found| self.load(found))
+    }
+
+    /// Reads a message. This can wait for the disk. Returns `None` if it has expired.
+    pub fn load(&self, found: Found) -> io::Result<Option<Stored>> {
+        let (offset, mut place) = match found {
+            Found::Memory(stored) => return Ok(Some(stored)),
+            Found::Disk { offset, place } => (offset, place),
+        };
+        loop {
+            let disk = self.0.disk.as_ref().expect("the message is on disk");
+            match store::read(&**disk, place).and_then(Entry::decode) {
+                Ok(Entry { id, record, .. }) => return Ok(Some(Stored { id, record })),
+                // It may have moved or expired in the meantime.
+                Err(error) => {
+                    let mut index = self.lock();
+                    match index.messages.slot(offset).and_then(|slot| slot.on_disk()) {
+                        Some(now) if now == place => {
+                            if store::is_damage(&error) {
+                                index.note_damage(offset, &error);
+                            }
+                            if let Some(Found::Memory(copy)) = index.messages.find(offset) {
+                                return Ok(Some(copy));
+                            }
+                            return Err(error);
+                        }
+                        Some(now) => place = now,
+                        None => return Ok(None),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
+    /// memory. Errors are left to that.
+    pub fn read_ahead<'a>(&self, found: impl Iterator<Item = &'a mut Found>) {
+        let Some(disk) = &self.0.disk else { return };
+        let mut on_disk = Vec::from_iter(found.filter_map(|found| match *found {
+            Found::Disk { place, .. } => Some((place, found)),
+            Found::Memory(_) => None,
+        }));
+        for run in on_disk.chunk_by_mut(|it, next| it.0.is_just_before(next.0)) {
+            let Ok(span) = Span::read(&**disk, run[0].0, run[run.len() - 1].0) else { continue };
+            for (place, found) in run {
+                if let Ok(Entry { id, record, .. }) = span.entry(*place).and_then(Entry::decode) {
+                    **found = Found::Memory(Stored { id, record });
+                }
+            }
+        }
+    }
+
+    /// Whether a message from this node's application is stored.
+    pub fn is_stored(&self, place: usize) -> bool {
+        let index = self.lock();
+        index.messages.offset(place).is_some_and(|offset| offset <= index.newest)
+    }
+
+    /// The starts of the log, and the highest offset in use.
+    pub fn end(&self) -> (Arc<Starts>, u64) {
+        let index = self.lock();
+        (index.starts.clone(), index.newest)
+    }
+
+    /// Whether this log has given out a position.
+    pub fn knows(&self, start: u32, offset: u64) -> bool {
+        let index = self.lock();
+        offset <= index.newest && start == index.starts.number(offset)
+    }
+
+    /// Replaces the starts. Returns them without those that are no longer needed.
+    pub fn set_starts(&self, mut starts: Starts) -> Arc<Starts> {
+        let mut index = self.lock();
+        starts.prune(|first, last| index.messages.has_any(first, last));
+        index.starts = Arc::new(starts);
+        index.starts.clone()
+    }
+
+    pub fn sources(&self) -> MutexGuard<'_, Sources> {
+        self.0.sources.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads what [`look`](Self::look) has found. This can wait for the disk.
+    pub fn load_all(&self, mut found: Vec<(u64, Found)>) -> io::Result<Next> {
+        self.read_ahead(found.iter_mut().map(|(_, found)| found));
+        let mut messages = Vec::with_capacity(found.len());
+        let mut found = found.into_iter();
+        while let Some((position, next)) = found.next() {
+            match self.load(next) {
+                Ok(Some(stored)) => messages.push((position, stored)),
+                // These are returned first.
+                _ if !messages.is_empty() => break,
+                Ok(None) => return Ok(Next::Removed(position)),
+                Err(error) if store::is_damage(&error) => {
+                    let next = self.next_after_damage(position);
+                    if matches!(next, Next::Repairing(_)) {
+                        // Its neighbors may be damaged, too. Then peers are asked for all at once.
+                        found.for_each(|(_, later)| _ = self.load(later));
+                    }
+                    return Ok(next);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Next::Messages(messages))
+    }
+
+    /// Adds a message that isn't stored yet. Peers can have it, but subscribers don't see it.
+    pub fn arrive(&self, offset: u64, id: RumorId, record: Record) {
+        self.lock().messages.arrive(offset, Stored { id, record });
+    }
+
+    /// After a restart: the core uses the places before this one.
+    pub fn skip_places(&self, first: usize) {
+        self.lock().messages.skip_places(first);
+    }
+
+    /// How many messages have arrived since the start.
+    pub fn arrived(&self) -> usize {
+        self.lock().messages.arrived()
+    }
+
+    /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
+    ///
+    /// Readers never go back, so they learn of the [misses](Self::add_miss) before `end` at the same time.
+    pub fn add(&self, entries: &[Entry], end: u64) {
+        let mut news: Vec<Arc<Notify>> = Vec::new();
+        let (mut sources, mut index) = (self.sources(), self.lock());
+        let times = Times::new(&sources);
+        let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or(0);
+        let is_news = missed > index.missed;
+        index.missed = index.missed.max(missed);
+        let Index { messages, topics, active, newest, .. } = &mut *index;
+        *newest = (*newest).max(missed);
+        *newest = entries.iter().map(|it| it.offset.max(it.position)).fold(*newest, u64::max);
+        let is_alike = |it: &Entry, next: &Entry| {
+            (it.position > 0) == (next.position > 0) && it.record.has_topic_of(&next.record)
+        };
+        for run in entries.chunk_by(is_alike).filter(|run| run[0].position > 0) {
+            let name = run[0].record.topic();
+            let topic = find_topic(topics, name);
+            let name = active.remove(&topic.last).unwrap_or_else(|| name.into());
+            active.insert(run[run.len() - 1].position, name);
+            for &Entry { offset, position, id, ref record } in run {
+                messages.show(offset, position);
+                let (bytes, time_ms) = (record.as_bytes().len() as u32, record.time_ms());
+                let ahead_ms = sources.on_message(stream_of(id), time_ms, times.now_ms);
+                let shown =
+                    Shown { position, id, bytes, time_ms, ahead_ms, meaning: record.meaning() };
+                topic.push(shown, times, messages);
+            }
+            news.push(topic.news.clone());
+        }
+        if is_news {
+            news = topics.values().map(|topic| topic.news.clone()).collect();
+        }
+        news.extend((is_news || !news.is_empty()).then(|| index.news.clone()));
+        drop((sources, index));
+        news.iter().for_each(|topic| topic.notify_waiters());
+    }
+
+    pub fn id(&self, offset: u64) -> Option<RumorId> {
+        self.lock().messages.id_of(offset)
+    }
+
+    pub fn has(&self, offset: u64) -> bool {
+        self.lock().messages.slot(offset).is_some()
+    }
+
+    /// Whether a message is at this place on disk.
+    pub fn is_at(&self, offset: u64, place: Place) -> bool {
+        self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk == place)
+    }
+
+    /// The messages with these offsets are on disk now, or have moved. Returns the places that are no
+    /// longer needed.
+    pub fn locate(&self, places: impl IntoIterator<Item = (u64, Place)>) -> Vec<Place> {
+        let mut index = self.lock();
+        places
+            .into_iter()
+            .filter_map(|(offset, place)| index.messages.locate(offset, place))
+            .collect()
+    }
+
+    /// Removes what has expired.
+    pub fn expire(&self, retentions: &Retentions) -> Removed {
+        let (mut sources, mut index) = (self.sources(), self.lock());
+        let now = sources.now_ms();
+        let Index { messages, topics, ended, ended_count, news, newest, .. } = &mut *index;
+        let numbers = *ended_count - ended.len() as u64 + 1..;
+        for (Ended { topic: name, .. }, number) in
+            ended.drain(..ended.partition_point(|it| it.time_ms + ENDED_FOR_MS < now)).zip(numbers)
+        {
+            if let Some(state) = topics.get_mut(&name).and_then(|topic| topic.state.as_mut()) {
+                state.ended_forgotten = number;
+            }
+        }
+        for (name, topic) in topics.iter_mut() {
+            topic.expire(now, &retentions.of(name), messages);
+            if let Some(state) = topic.state.as_mut().filter(|state| !state.ended.is_empty()) {
+                // Otherwise, the key could come back after a start without the time of day.
+                sources.clock.note_soon();
+                *ended_count += state.ended.len() as u64;
+                let end = |key| Ended { time_ms: now, position: *newest, topic: name.clone(), key };
+                ended.extend(mem::take(&mut state.ended).into_iter().map(end));
+                topic.news.notify_waiters();
+                news.notify_waiters();
+            }
+        }
+        forget_unused(&mut index, TOPICS_MAX);
+        mem::take(&mut index.messages.removed)
+    }
+
+    /// Which messages have expired, for each topic in which any have.
+    pub fn removed(&self) -> Vec<(Arc<str>, Removals)> {
+        let index = self.lock();
+        let topics = index.topics.iter().filter(|(_, topic)| topic.removed.last > 0);
+        topics.map(|(name, topic)| (name.clone(), topic.removed)).collect()
+    }
+
+    /// The position and the id of each publisher's last removed message in a topic.
+    pub fn last_removed(&self, topic: &str) -> Vec<(u64, RumorId)> {
+        let index = self.lock();
+        let origins = index.topics.get(topic).into_iter().flat_map(|topic| &topic.origins.0);
+        origins.filter_map(|origin| origin.removed).collect()
+    }
+
+    /// After a restart: the highest offset in use, which may belong to no message.
+    pub fn set_newest(&self, newest: u64) {
+        self.lock().newest = newest;
+    }
+
+    /// Tells all readers that nothing new will come.
+    pub fn close(&self) {
+        let mut index = self.lock();
+        index.is_closed = true;
+        index.repairs.notify_waiters();
+        index.wake_all();
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Index> {
+        self.0.index.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn find_topic<'a>(
+    topics: &'a mut BTreeMap<Arc<str>, Topic>,
+    name: &str,
+) -> &'a mut Topic {
+    if !topics.contains_key(name) {
+        topics.insert(name.into(), Topic::default());
+    }
+    topics.get_mut(name).expect("it is there")
+}

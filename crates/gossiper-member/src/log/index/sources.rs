@@ -1,0 +1,193 @@
+//! Which node has published each stream, and by which clock.
+//!
+//! A node says this before it sends messages of a stream on a connection, and repeats the clock every
+//! few seconds. So names stay with their messages, whatever happens to the member list. And a node can tell
+//! the true age of a message, however wrong its publisher's clock is. A publisher whose clock jumps
+//! begins another stream.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+use std::{iter, mem};
+
+use bytes::Bytes;
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::fields::Reader;
+use crate::format::record::Previous;
+use crate::format::source::Source;
+use crate::model::ranges::{StreamId, stream_of};
+use crate::model::time::{Clock, Now, TOLERANCE_MS};
+use crate::store::Store;
+
+/// The notes with the sources begin with this.
+const SOURCE: &str = "source ";
+/// The note with the log's clock.
+const CLOCK: &str = "clock";
+
+/// A publisher's clock that seems to lag by less than this may not: packets take time.
+const LAG_MS: i64 = 200;
+/// Clocks in good order drift apart by less than one part in so many.
+const DRIFT_PARTS: i64 = 1_000;
+/// Readings that arrive within this time may have been held up together.
+const READINGS_APART_MS: i64 = 2_000;
+
+/// The sources of all streams, and the log's clock.
+#[derive(Debug)]
+pub struct Sources {
+    pub clock: Clock,
+    /// When the log last heard the time.
+    pub now: Now,
+    known: BTreeMap<StreamId, Source>,
+    unstored: BTreeSet<StreamId>,
+    readings: BTreeMap<StreamId, Reading>,
+}
+
+/// When a publisher's clock was last told, and how far it still seemed to lag after the correction.
+#[derive(Clone, Copy, Debug)]
+struct Reading {
+    at_ms: i64,
+    lag_ms: i64,
+}
+
+impl Sources {
+    pub fn load(store: Option<&Store>, now: Now) -> Self {
+        let notes = store.into_iter().flat_map(Store::notes);
+        let notes = notes.filter(|(name, _)| name.starts_with(SOURCE));
+        let known = notes.filter_map(|(_, note)| Source::take(Reader(note.clone())).ok());
+        let known = known.map(|source| (source.stream, source)).collect();
+        let clock = Clock::start(store.and_then(|store| store.note(CLOCK).cloned()), now);
+        Self { clock, now, known, unstored: BTreeSet::new(), readings: BTreeMap::new() }
+    }
+
+    /// The notes that may have changed since the last call.
+    pub fn take_notes(&mut self) -> Vec<(String, Bytes)> {
+        let mut notes = vec![(CLOCK.to_owned(), self.clock.encode(self.now))];
+        for stream in mem::take(&mut self.unstored) {
+            let mut note = Vec::new();
+            self.known.get(&stream).into_iter().for_each(|source| source.put(&mut note));
+            notes.push((format!("{SOURCE}{:x}-{:x}", stream.0.0, stream.1), note.into()));
+        }
+        notes
+    }
+
+    pub fn name(&self, stream: StreamId) -> Option<Arc<str>> {
+        self.known.get(&stream).map(|source| source.name.clone())
+    }
+
+    /// The highest incarnation of a publisher.
+    pub fn last_of(&self, origin: NodeId) -> Option<u64> {
+        self.known.range((origin, 0)..=(origin, u64::MAX)).next_back().map(|it| it.0.1)
+    }
+
+    pub fn previous(&self, stream: StreamId) -> Option<Previous> {
+        self.known.get(&stream)?.previous
+    }
+
+    /// Up to which number the messages of a stream come no later than `last` at every node. A
+    /// publisher that was restored from a backup goes on without waiting for what it has forgotten.
+    pub fn precedes(&self, stream: StreamId, last: RumorId) -> u64 {
+        let between = self.known.range(stream..).skip_while(|it| *it.0 == stream);
+        let between = between.take_while(|it| *it.0 <= stream_of(last));
+        let last = Previous { incarnation: last.incarnation, sequence: last.sequence };
+        let least = between.filter_map(|(_, source)| source.previous).fold(last, Previous::min);
+        match least.incarnation.cmp(&stream.1) {
+            Ordering::Less => 0,
+            Ordering::Equal => least.sequence,
+            Ordering::Greater => u64::MAX,
+        }
+    }
+
+    /// Whether the source of a stream is unknown that lies between a publisher's last `shown` message and
+    /// a later one. Then [`precedes`](Self::precedes) can't tell whether it was restored in between.
+    pub fn lacks_any(&self, shown: Option<RumorId>, later: RumorId) -> bool {
+        let before = |&stream: &StreamId| {
+            let incarnation = self.previous(stream)?.incarnation;
+            (1..stream.1).contains(&incarnation).then_some((stream.0, incarnation))
+        };
+        // A later stream that is shown says nothing about one that its publisher had forgotten.
+        let is_forgotten = |stream: StreamId| {
+            let next = self.known.range(stream..=(stream.0, u64::MAX)).find(|it| *it.0 > stream);
+            next.and_then(|it| it.1.previous).is_some_and(|it| it.incarnation < stream.1)
+        };
+        let streams = iter::successors(Some(stream_of(later)), before);
+        let mut streams =
+            streams.take_while(|&it| Some(it) > shown.map(stream_of) || is_forgotten(it));
+        streams.any(|stream| {
+            let last = self.known.range((stream.0, 0)..=stream).next_back();
+            // Publishers of earlier versions never say what a stream follows.
+            last.is_some_and(|(&known, source)| known < stream && source.previous.is_some())
+        })
+    }
+
+    /// The source of a stream, for a packet.
+    pub fn tell(&self, stream: StreamId, at: Instant) -> Option<Source> {
+        Some(self.known.get(&stream)?.clone().shifted(self.clock.ms(at)))
+    }
+
+    /// Takes in a source from a packet. If two nodes disagree about its clock, the one counts by
+    /// which the messages are younger.
+    pub fn learn(&mut self, source: Source, at: Instant) {
+        let learned = source.clone().shifted(-self.clock.ms(at));
+        match self.known.get_mut(&source.stream) {
+            None => _ = self.known.insert(source.stream, learned),
+            Some(known) => {
+                let limit = known.clock_ms.unwrap_or(i64::MAX);
+                if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {
+                    return self.adjust(&source, at);
+                }
+                *known = Source { previous: learned.previous.or(known.previous), ..learned };
+            }
+        }
+        let reading = Reading { at_ms: self.clock.ms(at), lag_ms: 0 };
+        self.readings.insert(source.stream, reading);
+        self.unstored.insert(source.stream);
+    }
+
+    /// Follows a publisher's clock that runs slow. A packet that was held up shows a lag, too, so only as
+    /// much counts as the previous reading has also shown, or as clocks can have drifted since.
+    pub fn adjust(&mut self, source: &Source, at: Instant) {
+        let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
+        let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
+        let at_ms = self.clock.ms(at);
+        let mut lag_ms = (*ahead_ms - (told_ms - at_ms)).max(0);
+        let last = self.readings.entry(source.stream).or_insert(Reading { at_ms, lag_ms });
+        if at_ms - last.at_ms < READINGS_APART_MS {
+            last.lag_ms = last.lag_ms.min(lag_ms);
+            return;
+        }
+        if lag_ms > LAG_MS {
+            let drift_ms = lag_ms.min(last.lag_ms + (at_ms - last.at_ms) / DRIFT_PARTS);
+            (*ahead_ms, lag_ms) = (*ahead_ms - drift_ms, lag_ms - drift_ms);
+            self.unstored.insert(source.stream);
+        }
+        *last = Reading { at_ms, lag_ms };
+    }
+
+    pub fn remove(&mut self, stream: StreamId) {
+        self.readings.remove(&stream);
+        self.unstored.extend(self.known.remove(&stream).map(|source| source.stream));
+    }
+
+    /// The time that the log's clock shows.
+    pub fn now_ms(&self) -> i64 {
+        self.clock.ms(self.now.at)
+    }
+
+    /// How far the clock of a stream is ahead of the log's, if its publisher has said so.
+    pub fn ahead_ms(&self, stream: StreamId) -> Option<i64> {
+        self.known.get(&stream)?.clock_ms
+    }
+
+    /// A message has arrived, so its publisher's clock has passed its time. Returns the same as
+    /// [`ahead_ms`](Self::ahead_ms).
+    pub fn on_message(&mut self, stream: StreamId, time_ms: u64, now_ms: i64) -> Option<i64> {
+        let ahead = self.known.get_mut(&stream)?.clock_ms.as_mut()?;
+        if time_ms as i64 - now_ms > *ahead + TOLERANCE_MS {
+            *ahead = time_ms as i64 - now_ms;
+            self.unstored.insert(stream);
+        }
+        Some(*ahead)
+    }
+}

@@ -1,0 +1,198 @@
+//! How topics share the space of a node.
+//!
+//! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
+//! largest topics give way, and a topic below the [fair size](fair_size) is left alone.
+
+use std::iter::Sum;
+use std::mem;
+use std::ops::AddAssign;
+
+use super::topics::Topic;
+use super::{Index, Log, Removed};
+use crate::format::meaning::Meaning;
+use crate::format::record::Record;
+use crate::model::selection::INTERNAL;
+
+/// The bytes of the messages that no limit removes, because keys depend on them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Pinned {
+    /// The newest value of each key.
+    pub values: u64,
+    /// Keys that were removed, or whose TTL has ended.
+    pub tombstones: u64,
+    /// The removals of topics.
+    pub removals: u64,
+    /// How many messages these are.
+    pub count: u64,
+}
+
+impl Pinned {
+    pub fn bytes(&self) -> u64 {
+        self.values + self.tombstones + self.removals
+    }
+}
+
+impl AddAssign for Pinned {
+    fn add_assign(&mut self, other: Self) {
+        self.values += other.values;
+        self.tombstones += other.tombstones;
+        self.removals += other.removals;
+        self.count += other.count;
+    }
+}
+
+impl Sum for Pinned {
+    fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
+        let mut sum = Self::default();
+        parts.for_each(|part| sum += part);
+        sum
+    }
+}
+
+/// The space in use that the lists of topics don't show.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// In the topics of applications, and in the node's own.
+    pub pinned: Pinned,
+    pub internal_pinned: Pinned,
+    /// The bytes of the other messages in the node's own topics.
+    pub internal_messages: u64,
+    pub quota: Quota,
+}
+
+/// How much pinned data the node accepts from its own clients. Peers are never refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Quota {
+    /// Beyond this many pinned bytes, they hold most of the node's space or of its total limit.
+    pub share: Option<u64>,
+    /// While that space is nearly full: how many pinned bytes a topic may grow to.
+    pub topic_max: Option<u64>,
+}
+
+impl Log {
+    /// The data that no limit removes.
+    pub fn pinned(&self) -> Pinned {
+        self.lock().topics.values().map(Topic::pinned).sum()
+    }
+
+    /// How many bytes the other visible messages have.
+    pub fn bytes(&self) -> u64 {
+        self.lock().topics.values().map(Topic::evictable_bytes).sum()
+    }
+
+    pub fn usage(&self) -> Usage {
+        let index = self.lock();
+        let mut usage = Usage { quota: index.quota, ..Usage::default() };
+        for (name, topic) in &index.topics {
+            if name.starts_with(INTERNAL) {
+                usage.internal_pinned += topic.pinned();
+                usage.internal_messages += topic.evictable_bytes();
+            } else {
+                usage.pinned += topic.pinned();
+            }
+        }
+        usage
+    }
+
+    /// Sets the share of pinned data. With a `limit`, the topics that hold most can't grow, so that all
+    /// together would stay within it. Returns whether such a limit was in force before.
+    pub fn set_quota(&self, share: Option<u64>, limit: Option<u64>) -> bool {
+        let mut index = self.lock();
+        let sizes = || index.topics.values().map(|topic| topic.pinned().bytes()).collect();
+        let topic_max = limit.map(|limit| fair_size(sizes(), limit));
+        mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
+    }
+
+    /// Checks whether the quota allows this change of a key.
+    ///
+    /// # Errors
+    ///
+    /// If it enlarges a topic beyond the quota, with the pinned bytes that the topic has.
+    pub fn check_quota(&self, record: &Record) -> Result<(), u64> {
+        let index = self.lock();
+        let Some(max) = index.quota.topic_max else { return Ok(()) };
+        let Some(meaning @ Meaning::Value { key, lifetime_ms, .. }) = &record.meaning() else {
+            return Ok(());
+        };
+        let state = index.state(record.topic());
+        let held = state.map_or(0, |state| state.size.bytes());
+        let old = state.and_then(|state| state.keys.get(key));
+        // A reader must always be able to acknowledge, and its position has a small limit.
+        if record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.ends_ms > 0)
+            || *lifetime_ms == Some(0) && old.is_some()
+        {
+            return Ok(());
+        }
+        let net_bytes = record.as_bytes().len() as u32 - meaning.number_bytes();
+        let growth = net_bytes.saturating_sub(old.map_or(0, |old| old.net_bytes));
+        if growth == 0 || held + u64::from(growth) <= max { Ok(()) } else { Err(held) }
+    }
+
+    /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
+    /// It frees less than one message more than it must.
+    pub fn shrink(&self, max: u64) -> Removed {
+        let mut index = self.lock();
+        let Index { messages, topics, .. } = &mut *index;
+        let mut total: u64 = topics.values().map(Topic::evictable_bytes).sum();
+        if total <= max {
+            return Removed::default();
+        }
+        let fair = fair_size(topics.values().map(Topic::evictable_bytes).collect(), max);
+        // First, each topic loses the messages that lie wholly above the fair size.
+        let mut above = Vec::new();
+        for topic in topics.values_mut() {
+            while topic.evictable_bytes() > fair
+                && let Some(oldest) = topic.oldest_evictable(messages)
+            {
+                if topic.evictable_bytes() - oldest.bytes() < fair {
+                    above.push((oldest.age_order(), topic));
+                    break;
+                }
+                total -= topic.evict_oldest(messages);
+            }
+        }
+        // Each of these is above it by a part of one message. Only the oldest of those must go.
+        above.sort_unstable_by_key(|&(order, _)| order);
+        for (_, topic) in above {
+            if total <= max {
+                break;
+            }
+            total -= topic.evict_oldest(messages);
+        }
+        debug_assert!(total <= max, "no topic is above the fair size");
+        mem::take(&mut messages.removed)
+    }
+}
+
+/// To which size the largest topics must shrink, so that all together have at most `max` bytes.
+fn fair_size(mut sizes: Vec<u64>, max: u64) -> u64 {
+    sizes.sort_unstable();
+    let (mut rest, mut count) = (max, sizes.len() as u64);
+    for size in sizes {
+        // The others share what the smaller ones leave.
+        if size > rest / count {
+            return rest / count;
+        }
+        (rest, count) = (rest - size, count - 1);
+    }
+    u64::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_topics_shrink() {
+        for (sizes, max, expected) in [
+            (vec![], 0, u64::MAX),
+            (vec![5, 1], 6, u64::MAX),
+            (vec![5, 1], 5, 4),
+            (vec![100, 3, 90, 80], 203, 66),
+            (vec![100, 3, 90, 80], 263, 90),
+            (vec![7, 7], 0, 0),
+        ] {
+            assert_eq!(fair_size(sizes.clone(), max), expected, "{sizes:?} to {max}");
+        }
+    }
+}

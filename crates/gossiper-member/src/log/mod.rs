@@ -1,0 +1,22 @@
+//! All messages that this node keeps, in the order in which they were stored.
+//!
+//! Every entry has an offset. Offsets increase and are never reused. The newest messages are also
+//! in memory, which serves nearly all reads. Without a folder, messages are only in memory.
+
+mod index;
+mod read;
+#[cfg(test)]
+mod tests;
+pub mod write;
+
+pub use index::damage::Damage;
+pub use index::entry::{Entry, Head};
+pub use index::load::{Expiry, Loader};
+pub use index::messages::{Found, Removed, Stored};
+pub use index::sources::Sources;
+pub use index::space::{Pinned, Quota, Usage};
+pub use index::topics::Removals;
+pub use index::{Gap, Log, Next};
+pub use read::cursor::{Begin, Cursor, Step, Yield};
+pub use read::scan::Look;
+pub use read::values::{Seen, Summary};

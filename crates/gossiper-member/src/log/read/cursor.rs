@@ -1,0 +1,380 @@
+//! A subscription without I/O. It only remembers how far it has read, so a slow subscriber costs
+//! nothing, and history and live messages work the same way.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use tokio::sync::futures::OwnedNotified;
+
+use super::scan::{Frontier, Look, View, Wants};
+use crate::format::bookmark::{Bookmark, Read};
+use crate::format::epochs::Starts;
+use crate::format::meaning::Meaning;
+use crate::log::index::Ended;
+use crate::log::index::topics::Topic;
+use crate::log::{Found, Log, Next, Stored};
+use crate::model::selection::{INTERNAL, Selection};
+
+/// After this many positions, a cursor asks the log again which publishers still have messages.
+const FRONTIER_LASTS: u64 = 4_096;
+/// How many keys it looks at in one go.
+const KEYS_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
+
+/// Where a subscription begins.
+#[derive(Clone, Debug)]
+pub enum Begin {
+    Start,
+    Now,
+    After(Bookmark),
+    /// With the newest value of each key, and then its changes.
+    Latest,
+    /// The same for a subscriber that has older values. It also gets the removed keys.
+    LatestAgain,
+}
+
+/// An item that a subscriber gets.
+#[derive(Clone, Debug)]
+pub enum Yield {
+    /// A message and its position.
+    Message(u64, Stored),
+    /// A key no longer has a value.
+    Ended { topic: Arc<str>, key: Arc<str> },
+    /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
+    Damaged { topic: Arc<str>, key: Arc<str> },
+    /// Messages up to this position are missing.
+    Truncated(u64),
+    /// The subscription begins again.
+    Restarted,
+    /// The history is over.
+    Live,
+}
+
+/// The host's next step.
+#[derive(Debug)]
+pub enum Step {
+    Yield(Yield),
+    /// Pass this to [`Log::load_all`], and the result to [`Cursor::loaded`].
+    Load(Vec<(u64, Found)>),
+    Wait(OwnedNotified),
+    Closed,
+}
+
+#[derive(Clone, Debug)]
+pub struct Cursor {
+    log: Log,
+    starts: Arc<Starts>,
+    view: View,
+    /// Everything up to this position was read from the log.
+    after: u64,
+    ready: VecDeque<Yield>,
+    /// Where the history ends, until the subscriber knows that it is over.
+    history_end: Option<u64>,
+    /// How many keys had ended when it last looked.
+    ended: u64,
+    /// While it lists the removed keys: the topic and the key that it has last looked at.
+    tombstones: Option<(Arc<str>, Arc<str>)>,
+    /// The positions of the damaged values that it still owes the subscriber.
+    owed: Vec<u64>,
+    /// The bookmark of another node at which it began, until it has yielded something.
+    foreign: Option<Bookmark>,
+    /// For bookmarks, with the position at which the log was asked.
+    frontier: Option<(u64, Frontier)>,
+}
+
+impl Cursor {
+    /// If the log can't use a bookmark, the subscription begins with [`Yield::Restarted`].
+    pub fn new(log: Log, selection: Selection, begin: Begin) -> Self {
+        let ended = log.lock().ended_count;
+        let (starts, newest) = log.end();
+        let view = View { selection, wants: Wants::All, covered: BTreeMap::new() };
+        let (ready, history_end) = (VecDeque::new(), Some(newest));
+        let (owed, foreign, frontier) = (Vec::new(), None, None);
+        let mut cursor = Self {
+            log,
+            starts,
+            view,
+            after: 0,
+            ready,
+            history_end,
+            ended,
+            tombstones: None,
+            owed,
+            foreign,
+            frontier,
+        };
+        match begin {
+            Begin::Start => {}
+            Begin::Now => cursor.after = newest,
+            Begin::After(bookmark) if !cursor.skip(&bookmark) => {
+                cursor.ready.push_back(Yield::Restarted)
+            }
+            Begin::After(bookmark) => {
+                cursor.foreign = Some(bookmark).filter(|it| !cursor.log.knows(it.start, it.offset));
+                let may_skip_unread = cursor.foreign.is_some() && cursor.may_skip_unread(newest);
+                cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(0)));
+            }
+            Begin::Latest => cursor.view.wants = Wants::Newest(newest),
+            Begin::LatestAgain => {
+                cursor.view.wants = Wants::Newest(newest);
+                cursor.ready.push_back(Yield::Restarted);
+                cursor.tombstones = Some(Default::default());
+            }
+        }
+        cursor
+    }
+
+    /// Whether the log knows too little of a publisher to tell which of its messages were read elsewhere.
+    fn may_skip_unread(&self, newest: u64) -> bool {
+        let shown = self.log.frontier(&self.view.selection, newest);
+        let mut covered = self.view.covered.iter();
+        covered
+            .any(|(origin, &id)| self.log.sources().lacks_any(shown.get(origin).map(|it| it.1), id))
+    }
+
+    /// Leaves out everything that a bookmark covers. Returns whether the log can use it.
+    pub fn skip(&mut self, bookmark: &Bookmark) -> bool {
+        let is_known = self.log.knows(bookmark.start, bookmark.offset);
+        self.after = self.after.max(if is_known { bookmark.offset } else { 0 });
+        (self.starts, self.foreign, self.frontier) = (self.log.end().0, None, None);
+        let covered = bookmark.read.iter().flat_map(|read| {
+            if !is_known || read.is_ahead {
+                return self.log.resolve(&self.view.selection, read);
+            }
+            // After a restart, the log may not know the ids of what it has removed.
+            let frontier = self.log.frontier(&self.view.selection, bookmark.offset);
+            let forgotten = read
+                .named
+                .iter()
+                .filter(|&id| frontier.get(&id.origin).is_none_or(|last| last.1 < *id));
+            forgotten.map(|&id| (id.origin, id)).collect()
+        });
+        for (origin, id) in covered {
+            let last = self.view.covered.entry(origin).or_insert(id);
+            *last = id.max(*last);
+        }
+        is_known || bookmark.read.is_some()
+    }
+
+    pub fn step(&mut self) -> Step {
+        loop {
+            let is_past =
+                |end| matches!(self.ready.front(), Some(Yield::Message(at, _)) if *at > end);
+            if self.view.wants == Wants::All && self.history_end.is_some_and(is_past) {
+                self.history_end = None;
+                return Step::Yield(Yield::Live);
+            }
+            if let Some(next) = self.ready.pop_front() {
+                return Step::Yield(self.pass(next));
+            }
+            if self.tombstones.is_some() {
+                self.take_tombstones();
+                continue;
+            }
+            // A subscriber that is always a little behind must learn of these, too.
+            if self.view.wants == Wants::Changes && self.take_ended(self.after) {
+                continue;
+            }
+            // This begins to wait before the repairs are looked at, so that it misses none.
+            let look = self.scan();
+            if let Some(repaired) = self.next_repaired() {
+                return Step::Load(vec![repaired]);
+            }
+            match look {
+                Look::Found(found) => return Step::Load(found),
+                Look::Removed(upto) => self.loaded(Next::Removed(upto)),
+                _ if self.view.wants != Wants::All && self.take_ended(u64::MAX) => {}
+                _ if self.owed.is_empty() && self.history_end.take().is_some() => {
+                    if self.view.wants != Wants::All {
+                        self.view.wants = Wants::Changes;
+                    }
+                    return Step::Yield(Yield::Live);
+                }
+                Look::Closed => return Step::Closed,
+                Look::Nothing(news) => {
+                    // Thousands of subscribers may be waiting, each after a long history.
+                    self.ready.shrink_to(4);
+                    return Step::Wait(news);
+                }
+            }
+        }
+    }
+
+    /// Looks for the next messages, and moves past those that are left out.
+    pub fn scan(&mut self) -> Look {
+        let before = self.after;
+        let look = self.log.scan(&self.view, &mut self.after);
+        self.starts = self.log.end().0;
+        self.frontier.take_if(|_| self.after != before && !self.view.covered.is_empty());
+        look
+    }
+
+    pub fn loaded(&mut self, next: Next) {
+        match next {
+            Next::Messages(messages) => {
+                self.after = self.after.max(messages.last().map_or(0, |(position, _)| *position));
+                self.ready
+                    .extend(messages.into_iter().map(|(at, stored)| Yield::Message(at, stored)));
+            }
+            Next::Removed(upto) => {
+                self.after = self.after.max(upto);
+                self.ready
+                    .extend((self.view.wants == Wants::All).then_some(Yield::Truncated(upto)));
+            }
+            Next::Damaged(position) if self.view.wants == Wants::All => {
+                self.loaded(Next::Removed(position));
+            }
+            Next::Damaged(position) => {
+                self.after = self.after.max(position);
+                if let Some((topic, key)) = self.log.lock().key_at(position) {
+                    self.owed.push(position);
+                    self.ready.push_back(Yield::Damaged { topic, key });
+                }
+            }
+            Next::Repairing(_) => {}
+        }
+    }
+
+    /// Looks at the next keys for removed ones. A stalled subscriber must not hold them all.
+    fn take_tombstones(&mut self) {
+        let Some((last_topic, last_key)) = self.tombstones.take() else { return };
+        let (index, selection) = (self.log.lock(), &self.view.selection);
+        let topics = match selection {
+            Selection::Topic(name) => (Included(&**name), Included(&**name)),
+            _ => (Included(&*last_topic), Unbounded),
+        };
+        let topics = index.topics.range::<str, _>(topics).filter(|(name, _)| selection.has(name));
+        let keys = topics.flat_map(|(topic, it)| {
+            let after = if *topic == last_topic { Excluded(&*last_key) } else { Unbounded };
+            let keys =
+                it.state.iter().flat_map(move |it| it.keys.range::<str, _>((after, Unbounded)));
+            keys.map(move |(key, value)| (topic, key, value))
+        });
+        for (topic, key, value) in keys.take(KEYS_AT_ONCE) {
+            self.tombstones = Some((topic.clone(), key.clone()));
+            if value.ends_ms == 0 && !key.starts_with(INTERNAL) {
+                self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
+            }
+        }
+    }
+
+    /// An owed value that can be read again. Those that are replaced or have ended are no longer owed.
+    fn next_repaired(&mut self) -> Option<(u64, Found)> {
+        if self.owed.is_empty() {
+            return None;
+        }
+        let index = self.log.lock();
+        self.owed.retain(|&position| index.is_alive(position));
+        let position = self.owed.extract_if(.., |position| !index.lacks_copy(*position)).next()?;
+        Some((position, index.messages.find_visible(position)?))
+    }
+
+    /// The subscriber gets this now.
+    fn pass(&mut self, next: Yield) -> Yield {
+        self.foreign = None;
+        let &Yield::Message(position, Stored { id, ref record }) = &next else {
+            self.frontier = None;
+            return next;
+        };
+        if let Some((_, frontier)) = &mut self.frontier {
+            let last = frontier.get(&id.origin).map_or(id, |it| it.1.max(id));
+            frontier.insert(id.origin, (position, last, true));
+        }
+        match (self.view.wants != Wants::All).then(|| record.meaning()).flatten() {
+            Some(Meaning::Value { key, lifetime_ms: Some(0), .. }) => {
+                Yield::Ended { topic: record.topic().into(), key }
+            }
+            _ => next,
+        }
+    }
+
+    /// Looks for keys that have ended without a message, before the log went beyond a position. Returns
+    /// whether there is something to yield.
+    fn take_ended(&mut self, upto: u64) -> bool {
+        let index = self.log.lock();
+        let new = (index.ended_count - self.ended) as usize;
+        let has_missed =
+            |(_, it): &(_, &Topic)| it.state.iter().any(|it| it.ended_forgotten > self.ended);
+        if new > index.ended.len() && index.selected(&self.view.selection, 0).iter().any(has_missed)
+        {
+            drop(index);
+            *self = Self::new(self.log.clone(), self.view.selection.clone(), Begin::LatestAgain);
+            return true;
+        }
+        let seen = index.ended.len().saturating_sub(new);
+        let end = index.ended.partition_point(|it| it.position <= upto).max(seen);
+        self.ended = index.ended_count - (index.ended.len() - end) as u64;
+        let due = index.ended.range(seen..end).filter(|it| self.view.selection.has(&it.topic));
+        for Ended { topic, key, .. } in due {
+            let value = index.state(topic).and_then(|state| state.keys.get(key));
+            if value.is_none_or(|value| value.ends_ms == 0) {
+                self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
+            }
+        }
+        !self.ready.is_empty()
+    }
+
+    /// Whether the next step yields something without reading the log.
+    pub fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    /// About how many messages are still to come.
+    pub fn behind(&self) -> usize {
+        let mut rest = self.clone();
+        let is_over = matches!(rest.scan(), Look::Closed | Look::Nothing(_));
+        self.ready.len()
+            + if is_over { 0 } else { self.log.count_after(&self.view.selection, rest.after) }
+    }
+
+    /// The number of the start that a position belongs to.
+    pub fn start_of(&self, position: u64) -> u32 {
+        self.starts.number(position)
+    }
+
+    /// Everything up to this position was yielded.
+    pub fn position(&self) -> u64 {
+        match self.ready.front() {
+            Some(Yield::Message(position, _)) => position - 1,
+            _ => self.after,
+        }
+    }
+
+    /// Whether it leaves out later messages, because they were read at another node. The position alone
+    /// doesn't say that.
+    pub fn is_ahead(&mut self) -> bool {
+        let is_ahead = |read: Read| read.is_ahead;
+        !self.view.covered.is_empty()
+            && (self.foreign.is_some() || self.bookmark().read.is_some_and(is_ahead))
+    }
+
+    /// The same for all nodes.
+    pub fn bookmark(&mut self) -> Bookmark {
+        if let Some(bookmark) = &self.foreign {
+            return bookmark.clone();
+        }
+        let offset = self.position();
+        self.frontier.take_if(|(since, _)| *since + FRONTIER_LASTS < offset);
+        let ask = || (offset, self.log.frontier(&self.view.selection, offset));
+        let mut frontier = self.frontier.get_or_insert_with(ask).1.clone();
+        // Other nodes may have what was missing here.
+        for (gap, _) in self.log.lock().gaps.iter().filter(|(_, until)| offset < *until) {
+            if let Some(last) = frontier.get_mut(&gap.origin).filter(|last| last.1 > *gap) {
+                *last = (u64::MAX, *gap, true);
+            }
+        }
+        let mut is_ahead = false;
+        for (&origin, &id) in &self.view.covered {
+            is_ahead |= frontier.get(&origin).is_none_or(|last| last.1 < id);
+            let last = frontier.entry(origin).or_insert((0, id, false));
+            last.1 = last.1.max(id);
+        }
+        let mut lasts = Vec::from_iter(frontier.into_values());
+        lasts.sort_unstable_by_key(|&last| Reverse(last));
+        let ids =
+            |are_kept| Vec::from_iter(lasts.iter().filter(|it| it.2 == are_kept).map(|it| it.1));
+        let read = Some(Read::new(ids(true), &ids(false), is_ahead));
+        Bookmark { start: self.start_of(offset), offset, read }
+    }
+}

@@ -1,0 +1,43 @@
+//! The messages that a node must find at other members before it leaves.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use gossiper_core::RumorId;
+
+use crate::format::packet::Size;
+use crate::log::Log;
+use crate::log::index::topics::Topic;
+
+impl Log {
+    /// The next `max` messages after an offset, including hidden ones, with their offsets.
+    pub fn ids_after(&self, offset: u64, max: usize) -> Vec<(u64, RumorId)> {
+        let messages = &self.lock().messages;
+        let offsets = messages.slots_after(offset).map(|slot| slot.offset).take(max);
+        offsets.filter_map(|offset| Some((offset, messages.id_of(offset)?))).collect()
+    }
+
+    pub fn size(&self, topic: &str) -> Size {
+        let size = |it: &Topic| Size { count: it.len() as u64, bytes: it.bytes() };
+        self.lock().topics.get(topic).map(size).unwrap_or_default()
+    }
+
+    /// The messages at the edge of the retention, each with its topic.
+    ///
+    /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
+    pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
+        let index = self.lock();
+        let mut edge = BTreeMap::new();
+        for (name, topic) in &index.topics {
+            let ids = topic.edge().into_iter().filter_map(|position| index.messages.id(position));
+            edge.extend(ids.map(|id| (id, name.clone())));
+        }
+        edge
+    }
+
+    /// One of the oldest messages of each topic. A node that has it has most of the topic.
+    pub fn samples(&self) -> Vec<RumorId> {
+        let index = self.lock();
+        index.topics.values().filter_map(|topic| index.messages.id(topic.sample()?)).collect()
+    }
+}

@@ -1,0 +1,167 @@
+//! Takes entries to the disk, and then shows them to readers.
+//!
+//! A message from a peer is on its publisher's disk already. So readers here may see it as soon as the
+//! system has it, and it would survive the end of the process. It stays in memory until the next
+//! sync, because a failure means writing it again.
+
+use std::collections::VecDeque;
+use std::{io, mem};
+
+use super::notes::UNWRITTEN;
+use super::{Staged, Writer};
+use crate::format::meaning::Meaning;
+use crate::log::Entry;
+use crate::log::write::commit::GROUP_BYTES;
+use crate::store::{self, Place, Store};
+
+/// Entries that readers see, but that a power failure could take.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    written: Vec<(Entry, Place)>,
+    bytes: usize,
+    /// The store has dropped these after a failure, or had no room for them.
+    pub(super) dropped: VecDeque<Entry>,
+}
+
+impl Unsynced {
+    fn push(&mut self, entry: Entry, place: Place) {
+        self.bytes += place.len as usize;
+        self.written.push((entry, place));
+    }
+
+    fn append_dropped(&mut self, store: &mut Store) -> io::Result<()> {
+        while let Some(entry) = self.dropped.front() {
+            self.push(entry.clone(), entry.append_to(store)?);
+            self.dropped.pop_front();
+        }
+
+        Ok(())
+    }
+
+    fn on_failure(&mut self, store: &mut Store) {
+        for (entry, place) in self.written.drain(..).rev() {
+            store.forget(place);
+            self.dropped.push_front(entry);
+        }
+    }
+
+    /// Other notes can get to the disk before these entries and the `staged` ones. A start without them
+    /// must not accept their positions.
+    fn note_unwritten<'a>(&self, staged: impl Iterator<Item = &'a Staged>, store: &mut Store) {
+        let mut positions =
+            self.dropped.iter().map(|it| it.position).chain(staged.map(|it| it.position));
+        let first = positions.find(|&position| position > 0);
+        store.set_note(UNWRITTEN, first.into_iter().flat_map(u64::to_le_bytes).collect());
+    }
+}
+
+/// A key must not go back to an earlier value after a power failure.
+fn changes_keys(entry: &Entry) -> bool {
+    matches!(entry.record.meaning(), Some(Meaning::Value { .. } | Meaning::Clear { .. }))
+}
+
+impl Writer {
+    /// Writes what was added, and returns when it is on disk. Then readers see it. After a failure,
+    /// the next call tries again with what is left.
+    pub fn commit(&mut self) -> io::Result<()> {
+        self.write_all(true)
+    }
+
+    /// Like [`commit`](Self::commit), but without `must_sync`, it usually doesn't wait for the disk.
+    pub fn write_all(&mut self, must_sync: bool) -> io::Result<()> {
+        if mem::take(&mut self.has_new_gaps) {
+            self.note_gaps();
+        }
+        let notes = self.log.sources().take_notes();
+        notes.into_iter().for_each(|(name, value)| self.set_note(&name, value));
+        let mut result = self.write(must_sync);
+        while result.is_ok() && !self.staged.is_empty() {
+            result = self.write(must_sync);
+        }
+        if result.is_ok() && must_sync {
+            self.store_copies();
+        }
+        if result.is_ok() {
+            // Looking for it takes time, so it may be up to a tick old.
+            let find = |_| self.first_hidden.or_else(|| self.order.hidden().min());
+            self.first_hidden = self.order.hidden().next().and_then(find);
+            self.log.set_first_hidden(self.first_hidden);
+        }
+        let result = result.map_err(|error| self.explain(error));
+        self.is_volume_full =
+            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        result
+    }
+
+    /// The first staged entries. A gigabyte of messages can become visible at once, so this reads only
+    /// some of them.
+    pub(super) fn next_entries(&mut self) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut read) = (Vec::with_capacity(self.staged.len().min(1_024)), 0);
+        while read < GROUP_BYTES
+            && let Some(&Staged { offset, position, id, ref record }) =
+                self.staged.get(entries.len())
+        {
+            let record = match record.clone().ok_or_else(|| self.log.stored(offset)) {
+                Ok(record) => record,
+                Err(Ok(Some(stored))) => {
+                    read += stored.record.as_bytes().len();
+                    stored.record
+                }
+                Err(Err(error)) if !store::is_damage(&error) => return Err(error),
+                Err(_) => {
+                    self.staged.remove(entries.len());
+                    // Later messages don't wait for the copy. After a restart, peers send it anyway.
+                    self.unshown.insert(offset);
+                    self.order.lose(id);
+                    self.miss();
+                    continue;
+                }
+            };
+            entries.push(Entry { offset, position, id, record });
+        }
+        Ok(entries)
+    }
+
+    fn write(&mut self, must_sync: bool) -> io::Result<()> {
+        let dropped = self.unsynced.dropped.len();
+        self.unsynced.dropped.retain(|entry| self.log.has(entry.offset));
+        if self.unsynced.dropped.len() < dropped {
+            // No entry will ever say that the node has held these.
+            self.write_notes();
+        }
+        let mut entries = self.next_entries()?;
+        let (mut places, mut result) = (Vec::new(), Ok(()));
+        let mut syncs = must_sync || self.unsynced.bytes >= GROUP_BYTES;
+        if let Some(store) = &mut self.store {
+            result = self.unsynced.append_dropped(store).and_then(|()| {
+                entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)))
+            });
+            self.unsynced.note_unwritten(self.staged.range(places.len()..), store);
+            syncs = syncs || result.is_err() || entries.iter().any(changes_keys);
+            if let Err(error) = if syncs { store.sync() } else { store.flush() } {
+                self.unsynced.on_failure(store);
+                self.unsynced.note_unwritten(self.staged.iter(), store);
+                self.forget(places);
+                return Err(error);
+            }
+            entries.truncate(places.len());
+        }
+        if !entries.is_empty() {
+            self.evicted_bytes = 0;
+        }
+        self.staged.drain(..entries.len());
+        // Subscribers who get the notice never look at what comes before it.
+        let next = self.staged.iter().find(|entry| entry.position > 0);
+        self.log.add(&entries, next.map_or(u64::MAX, |entry| entry.position));
+        self.on_changes(entries.iter().filter(|entry| changes_keys(entry)));
+        entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
+        if syncs {
+            self.unsynced.bytes = 0;
+            let synced =
+                self.unsynced.written.drain(..).map(|(entry, place)| (entry.offset, place));
+            let replaced = self.log.locate(synced);
+            self.forget(replaced);
+        }
+        result
+    }
+}

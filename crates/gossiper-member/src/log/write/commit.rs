@@ -1,0 +1,389 @@
+//! Stores messages, and then notifies publishers and peers.
+//!
+//! The node never waits for the disk: it submits batches to a [`Committer`]. A [`Worker`] carries them
+//! out, in a thread of its own if the host wants that. Batches that arrive during a write are written
+//! together in the next one.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{io, mem};
+
+use bytes::Bytes;
+use gossiper_core::{NodeId, RumorId, StreamDigest};
+use tokio::sync::{Notify, oneshot};
+
+use crate::format::record::Record;
+use crate::log::write::{Gone, Writer};
+use crate::model::ranges::StreamId;
+use crate::model::time::Now;
+
+/// How many bytes of messages may wait for the disk before the node stops taking in more.
+pub const BACKLOG_BYTES: usize = 64 << 20;
+/// About how many bytes are written together at most. Larger groups would only delay answers.
+pub const GROUP_BYTES: usize = 4 << 20;
+/// After this time, a disk that doesn't answer counts as failed.
+const HANGS: Duration = Duration::from_secs(10);
+/// How often the log syncs, removes what has expired, and gives up waiting for missing messages. An idle
+/// node has work for it once a second, so this is a little less.
+const TICK: Duration = Duration::from_millis(900);
+/// On a full volume, the room of so many files is given back at once.
+const TIDIED_MAX: usize = 16;
+
+/// Something that the log must do.
+#[derive(Debug)]
+pub enum Task {
+    /// Add a message. They come in the order of their places in the core.
+    Add(RumorId, Record),
+    /// This node will never get these messages.
+    Missed(StreamDigest),
+    /// No member that this node can reach has these messages.
+    Skip(StreamDigest),
+    /// Tell subscribers that messages may be missing.
+    Notice,
+    /// The node is catching up, so hidden messages go on waiting.
+    Wait,
+    /// Sync all messages, including the hidden ones.
+    StoreHidden,
+    /// Later positions belong to the [start](crate::format::epochs) with this number.
+    Start(u32),
+    /// The node no longer remembers this stream.
+    Drop(StreamId),
+}
+
+/// Work for the disk, and the answers and packets that wait for it.
+#[derive(Debug)]
+pub struct Batch<P> {
+    pub tasks: Vec<Task>,
+    /// How many bytes their messages have.
+    bytes: usize,
+    /// Values to keep under a name.
+    pub notes: Vec<(&'static str, Bytes)>,
+    /// The publishers that wait until these messages are stored.
+    pub publishers: Vec<(RumorId, Publisher)>,
+    /// Packets for peers.
+    pub packets: Vec<(NodeId, P)>,
+    /// When it was submitted, and how many were before.
+    since: Option<Instant>,
+    number: u64,
+    /// Whether it has more than messages from peers, which can wait for the next sync.
+    must_sync: bool,
+}
+
+/// Learns whether a message is stored. After an error, it may still be stored and sent later.
+pub type Publisher = oneshot::Sender<Result<RumorId, Arc<io::Error>>>;
+
+impl<P> Default for Batch<P> {
+    fn default() -> Self {
+        Self {
+            tasks: Vec::new(),
+            bytes: 0,
+            notes: Vec::new(),
+            publishers: Vec::new(),
+            packets: Vec::new(),
+            since: None,
+            number: 0,
+            must_sync: false,
+        }
+    }
+}
+
+impl<P> Batch<P> {
+    pub fn push(&mut self, id: RumorId, record: Record) {
+        self.bytes += record.as_bytes().len();
+        self.tasks.push(Task::Add(id, record));
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+/// The node's side.
+#[derive(Debug)]
+pub struct Committer {
+    backlog: Arc<Backlog>,
+    /// How many batches were submitted.
+    submitted: u64,
+    /// The last notes. The node repeats them, and while a disk hangs, these would add up.
+    notes: BTreeMap<&'static str, Bytes>,
+}
+
+/// How far the disk is behind the node.
+#[derive(Debug, Default)]
+pub struct Backlog {
+    bytes: AtomicUsize,
+    state: Mutex<State>,
+    packets_dropped: AtomicU64,
+    /// Is notified when the worker has carried out something.
+    pub progress: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// Why the last attempt to write has failed, or takes too long.
+    failure: Option<Arc<io::Error>>,
+    /// When the oldest batch was submitted that is being written now.
+    writing_since: Option<Instant>,
+    /// Those who wait for an answer, each with the number of the batch that has the message.
+    publishers: VecDeque<(u64, RumorId, Publisher)>,
+}
+
+impl State {
+    /// Replaces the failure, and logs whether messages can be stored.
+    fn set_failure(&mut self, failure: Option<Arc<io::Error>>) {
+        match (&self.failure, &failure) {
+            (None, Some(error)) => tracing::error!("can't store messages: {error}"),
+            (Some(_), None) => tracing::info!("messages can be stored again"),
+            _ => {}
+        }
+        self.failure = failure;
+    }
+
+    /// Answers the publishers of all batches up to this number.
+    fn answer(&mut self, upto: u64, result: &Result<(), Arc<io::Error>>) {
+        let answered = self.publishers.partition_point(|(number, ..)| *number <= upto);
+        for (_, id, publisher) in self.publishers.drain(..answered) {
+            // The publisher may have stopped waiting.
+            _ = publisher.send(result.clone().map(|()| id));
+        }
+    }
+}
+
+impl Committer {
+    /// Prepares a batch for the worker, which must get all of them in this order. The node must do this
+    /// at least once a second, with an empty batch if there is nothing to do. Otherwise nothing
+    /// expires, and after a failure nothing is tried again.
+    pub fn submit<P>(&mut self, mut batch: Batch<P>, now: Instant) -> Batch<P> {
+        self.submitted += 1;
+        let records = batch.tasks.iter_mut().filter_map(|task| match task {
+            Task::Add(_, record) => Some(record),
+            _ => None,
+        });
+        Record::compact(&mut Vec::from_iter(records));
+        (batch.since, batch.number) = (Some(now), self.submitted);
+        batch.notes.retain(|(name, value)| {
+            let is_news = self.notes.get(name) != Some(value);
+            if is_news {
+                self.notes.insert(name, value.clone());
+            }
+            is_news
+        });
+        batch.must_sync = batch.notes.len() + batch.publishers.len() > 0
+            || batch.tasks.iter().any(|task| !matches!(task, Task::Add(..) | Task::Wait));
+        let publishers = mem::take(&mut batch.publishers).into_iter();
+        let publishers = publishers.map(|(id, publisher)| (batch.number, id, publisher));
+        self.backlog.state().publishers.extend(publishers);
+        self.backlog.bytes.fetch_add(batch.bytes(), Ordering::Relaxed);
+        batch
+    }
+
+    /// How far the disk is behind.
+    #[must_use]
+    pub fn backlog(&self) -> &Arc<Backlog> {
+        &self.backlog
+    }
+}
+
+impl Backlog {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Why messages can't be stored at the moment. The node must not accept any.
+    pub fn failure(&self, now: Instant) -> Option<Arc<io::Error>> {
+        let mut state = self.state();
+        let hangs = |since| now.saturating_duration_since(since) >= HANGS;
+        if state.writing_since.is_some_and(hangs) {
+            let error = io::Error::new(io::ErrorKind::TimedOut, "the disk doesn't answer");
+            let failure = state.failure.clone().unwrap_or_else(|| Arc::new(error));
+            state.set_failure(Some(failure.clone()));
+            // Their messages are stored when the disk answers again.
+            state.answer(u64::MAX, &Err(failure));
+        }
+        state.failure.clone()
+    }
+
+    /// Whether the host may give the node packets. While the disk is behind or fails, peers keep them.
+    pub fn takes_packets(&self, now: Instant) -> bool {
+        self.failure(now).is_none() && self.bytes() <= BACKLOG_BYTES
+    }
+
+    /// The same for the application's calls. If the disk fails, publishers must get their errors.
+    pub fn takes_calls(&self, now: Instant) -> bool {
+        self.bytes() <= BACKLOG_BYTES || self.failure(now).is_some()
+    }
+
+    /// How many bytes of messages wait for the disk.
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many packets were dropped because earlier messages couldn't be stored.
+    pub fn packets_dropped(&self) -> u64 {
+        self.packets_dropped.load(Ordering::Relaxed)
+    }
+}
+
+/// Carries out batches.
+pub struct Worker<P> {
+    writer: Writer,
+    send: Box<dyn FnMut(NodeId, P) + Send>,
+    forget: Box<dyn FnMut(Gone) + Send>,
+    backlog: Arc<Backlog>,
+    /// How many bytes of the backlog are in the writer.
+    unwritten: usize,
+    ticked: Instant,
+    /// Why expired messages couldn't be deleted. If the next write fails, too, that says enough.
+    untidied: Option<io::Error>,
+    /// Whether some were deleted since the last write.
+    has_tidied: bool,
+    /// Whether the log says that they can't be deleted.
+    is_growing: bool,
+}
+
+impl<P> Worker<P> {
+    /// `send` gets each packet, and `forget` the messages that were removed.
+    pub fn new(
+        writer: Writer,
+        send: impl FnMut(NodeId, P) + Send + 'static,
+        forget: impl FnMut(Gone) + Send + 'static,
+        now: Instant,
+    ) -> (Committer, Self) {
+        let backlog = Arc::new(Backlog::default());
+        let worker = Self {
+            writer,
+            send: Box::new(send),
+            forget: Box::new(forget),
+            backlog: backlog.clone(),
+            unwritten: 0,
+            ticked: now,
+            untidied: None,
+            has_tidied: false,
+            is_growing: false,
+        };
+        (Committer { backlog, submitted: 0, notes: BTreeMap::new() }, worker)
+    }
+
+    /// Whether carrying out a batch can wait for a disk.
+    pub fn can_wait(&self) -> bool {
+        self.writer.is_on_disk()
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.ticked) >= TICK
+    }
+
+    /// Carries out batches together. Before, the host calls [`tidy`](Self::tidy).
+    pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
+        let last = group.last().map_or(0, |batch| batch.number);
+        self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
+        self.writer.log().sources().now = now;
+        let has_failed = self.backlog.state().failure.is_some();
+        let must_sync =
+            has_failed || self.is_due(now.at) || group.iter().any(|batch| batch.must_sync);
+        if has_failed || now.at - self.ticked > HANGS {
+            // Meanwhile, the node hasn't listened to its peers.
+            self.writer.carry_out(Task::Wait, now.at);
+        }
+        if self.is_due(now.at) {
+            self.tick(now);
+        }
+        let mut packets = Vec::new();
+        for batch in group {
+            self.unwritten += batch.bytes();
+            batch.tasks.into_iter().for_each(|task| self.writer.carry_out(task, now.at));
+            batch.notes.into_iter().for_each(|(name, value)| self.writer.set_note(name, value));
+            packets.extend(batch.packets);
+        }
+        for (_, id, _) in self.backlog.state().publishers.iter().take_while(|it| it.0 <= last) {
+            if self.writer.is_hidden(*id) {
+                self.writer.store_hidden();
+            }
+        }
+        let mut result = self.writer.write_all(must_sync);
+        let is_full = |result: &io::Result<()>| {
+            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+        };
+        if is_full(&result) {
+            // Messages that have expired since the last tick may make enough room.
+            self.tick(now);
+            self.tidy_some();
+            result = self.writer.commit();
+        }
+        while is_full(&result)
+            && let gone = self.writer.make_room()
+            && !gone.evicted.is_empty()
+        {
+            self.forget(gone);
+            self.tidy_some();
+            result = self.writer.commit();
+        }
+        let result = result.map_err(Arc::new);
+        {
+            let mut state = self.backlog.state();
+            state.writing_since = None;
+            state.set_failure(result.clone().err());
+            state.answer(last, &result);
+        }
+        let has_tidied = mem::take(&mut self.has_tidied);
+        if let Some(error) = self.untidied.take() {
+            if result.is_ok() && !mem::replace(&mut self.is_growing, true) {
+                tracing::error!("can't delete expired messages, so the log grows: {error}");
+            }
+        } else if has_tidied && mem::take(&mut self.is_growing) {
+            tracing::info!("expired messages can be deleted again");
+        }
+        if result.is_ok() {
+            packets.into_iter().for_each(|(to, packet)| (self.send)(to, packet));
+            self.backlog.bytes.fetch_sub(mem::take(&mut self.unwritten), Ordering::Relaxed);
+        } else {
+            self.backlog.packets_dropped.fetch_add(packets.len() as u64, Ordering::Relaxed);
+        }
+        self.backlog.progress.notify_waiters();
+    }
+
+    fn tick(&mut self, now: Now) {
+        self.ticked = now.at;
+        let gone = self.writer.tick(now);
+        self.forget(gone);
+    }
+
+    fn forget(&mut self, gone: Gone) {
+        if !gone.expired.is_empty() || !gone.evicted.is_empty() {
+            (self.forget)(gone);
+        }
+    }
+
+    fn tidy_some(&mut self) {
+        for _ in 0..TIDIED_MAX {
+            if !self.tidy_file() {
+                break;
+            }
+        }
+    }
+
+    /// Once a second, this gives back the room of a file with removed messages. New messages wait
+    /// meanwhile. Returns whether there may be another one.
+    pub fn tidy(&mut self, now: Instant) -> bool {
+        if !self.is_due(now) {
+            return false;
+        }
+        // The disk can hang here, too.
+        self.backlog.state().writing_since.get_or_insert(now);
+        self.tidy_file()
+    }
+
+    fn tidy_file(&mut self) -> bool {
+        let tidied = self.writer.tidy();
+        self.has_tidied |= matches!(tidied, Ok(true));
+        tidied.unwrap_or_else(|error| {
+            self.untidied = Some(error);
+            false
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

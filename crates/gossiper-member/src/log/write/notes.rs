@@ -1,0 +1,224 @@
+//! The notes that the log keeps besides its entries.
+
+use std::collections::BTreeSet;
+use std::io;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use gossiper_core::{NodeId, RumorId};
+
+use super::Writer;
+use crate::format::epochs::Starts;
+use crate::log::{Expiry, Removals};
+use crate::model::random::Random;
+use crate::store::Store;
+
+/// The notes that say what this node holds or has held, the highest offset, and which messages are
+/// hidden. They are written before a file is deleted, because they replace what it says.
+const HELD: &str = "held";
+const NEWEST: &str = "newest";
+const HIDDEN: &str = "hidden";
+/// The note with the offsets at which the node has learned that it has missed messages, the last one first.
+pub(super) const MISSED: &str = "missed";
+/// The note with the first position whose entry couldn't be written yet.
+pub(super) const UNWRITTEN: &str = "unwritten";
+/// The note with the time at which the node last removed messages for lack of room, and the one in
+/// which version 0.2 lists such messages.
+const EVICTED: (&str, &str) = ("evicted at", "evicted");
+/// The note with the log's [gaps](crate::log::Gap), and how many closed ones it has at most.
+const GAPS: &str = "gaps";
+const GAPS_MAX: usize = 256;
+/// The note with the log's [`Starts`].
+const STARTS: &str = "log";
+/// The note with the damage that the last start has found in the store.
+const DAMAGE: &str = "damage";
+/// So many offsets are left out after damage, because lost messages may have had them. Otherwise,
+/// subscribers could take new messages for those.
+const OFFSETS_LOST: u64 = 1 << 32;
+/// The notes that have the [`Removals`] of a topic begin with this. Each publisher's last removed message
+/// follows, which version 0.4.0 and earlier ignore.
+const REMOVED: &str = "removed ";
+
+/// How many ids these notes have in all. Each file repeats them. A topic stores all of its ids or none.
+const REMOVED_IDS_MAX: usize = 4_096;
+
+impl Writer {
+    /// The last value of a note.
+    pub fn note(&self, name: &str) -> Option<&Bytes> {
+        self.store.as_ref()?.note(name)
+    }
+
+    /// Keeps a small value under a name. It replaces the previous one. An empty value removes it.
+    /// Without a folder, nothing is kept.
+    pub fn set_note(&mut self, name: &str, value: Bytes) {
+        if let Some(store) = &mut self.store {
+            store.set_note(name, value);
+        }
+    }
+
+    /// A note that is a number.
+    pub fn number(&self, name: &str) -> io::Result<Option<u64>> {
+        Ok(self.note(name).map(|note| note.clone().try_get_u64_le()).transpose()?)
+    }
+
+    pub fn set_number(&mut self, name: &str, number: u64) {
+        self.set_note(name, Bytes::copy_from_slice(&number.to_le_bytes()));
+    }
+
+    pub(super) fn note_eviction(&mut self) {
+        let now_ms = self.log.sources().now_ms();
+        self.set_number(EVICTED.0, now_ms as u64);
+    }
+
+    /// When the node last removed messages for lack of room, by the log's clock.
+    pub fn evicted_ms(&mut self) -> io::Result<Option<i64>> {
+        if self.note(EVICTED.1).is_some() {
+            self.note_eviction();
+            self.set_note(EVICTED.1, Bytes::new());
+        }
+        Ok(self.number(EVICTED.0)?.map(|ms| ms as i64))
+    }
+
+    /// Tells the log which gaps have opened and closed.
+    pub(super) fn note_gaps(&mut self) {
+        let open = self.order.gaps(|stream| self.log.sources().previous(stream));
+        self.gaps.retain(|(id, _)| !open.contains(id));
+        self.gaps.iter_mut().for_each(|(_, until)| *until = self.newest.min(*until));
+        self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
+        self.gaps.extend(open.into_iter().map(|id| (id, u64::MAX)));
+        self.set_note(
+            GAPS,
+            self.gaps.iter().flat_map(|&(id, until)| encode_id(id, until)).collect(),
+        );
+        self.log.set_gaps(self.gaps.clone());
+    }
+
+    /// Later positions belong to another start.
+    pub(super) fn begin_start(&mut self, mut starts: Starts, number: u32) {
+        starts.begin(self.newest, number);
+        self.set_note(STARTS, self.log.set_starts(starts).encode());
+    }
+
+    /// Returns when the notes are on disk.
+    pub fn commit_notes(&mut self) -> io::Result<()> {
+        if self.commit().is_err()
+            && let Some(store) = &mut self.store
+        {
+            // Messages can wait until there is room, but the start can't.
+            let synced = store.sync();
+            synced.map_err(|error| self.explain(error))?;
+        }
+        Ok(())
+    }
+
+    /// After a restart: restores what only the notes say.
+    pub(super) fn load_notes(&mut self, random: &mut Random) -> io::Result<()> {
+        self.newest = self.log.end().1;
+        let damage = self.damage().join("\n");
+        let is_new = !damage.is_empty() && self.note(DAMAGE).is_none_or(|known| *known != damage);
+        if is_new {
+            // The previous note also has the lost messages, and peers would never send them again.
+            self.set_note(HELD, self.order.encode(&BTreeSet::new()));
+        } else if let Some(held) = self.note(HELD).cloned() {
+            self.order.restore_held(held)?;
+        }
+        self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).collect());
+        for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
+            self.log.add_miss(miss.get_u64_le());
+        }
+        self.newest = self.newest.max(self.number(MISSED)?.max(self.number(NEWEST)?).unwrap_or(0));
+        if is_new {
+            self.newest += OFFSETS_LOST;
+        }
+        let mut starts = match self.note(STARTS) {
+            Some(starts) => Starts::decode(starts.clone())?,
+            None => Starts::new(random.bits()),
+        };
+        if let Some(position) = self.number(UNWRITTEN)? {
+            starts.begin(self.newest.min(position.saturating_sub(1)), random.bits());
+        }
+        self.begin_start(starts, random.bits());
+        self.set_note(UNWRITTEN, Bytes::new());
+        if is_new {
+            self.miss();
+        }
+        self.set_note(DAMAGE, damage.into());
+        self.log.set_newest(self.newest);
+        self.log.add(&[], u64::MAX);
+        Ok(())
+    }
+
+    /// Writes down what is otherwise only known from entries that are about to be deleted.
+    pub(super) fn write_notes(&mut self) {
+        // After a crash, peers must send these again.
+        let dropped = self.unsynced.dropped.iter().map(|entry| (entry.id, entry.offset));
+        let (unstored, offsets): (_, Vec<_>) =
+            dropped.chain(self.staged.iter().map(|it| (it.id, it.offset))).unzip();
+        self.set_note(HELD, self.order.encode(&unstored));
+        self.set_number(NEWEST, self.newest);
+        let hidden = self.order.hidden().chain(offsets);
+        self.set_note(HIDDEN, encode_hidden(self.newest, hidden.collect()));
+        let removed = self.log.removed();
+        let Some(store) = &mut self.store else { return };
+        let topics = store.notes().filter_map(|(name, _)| name.strip_prefix(REMOVED));
+        let is_forgotten =
+            |topic: &&str| removed.binary_search_by(|(name, _)| (**name).cmp(*topic)).is_err();
+        let forgotten: Vec<_> = topics.filter(is_forgotten).map(str::to_owned).collect();
+        for topic in forgotten {
+            store.set_note(&format!("{REMOVED}{topic}"), Bytes::new());
+        }
+        let mut room = REMOVED_IDS_MAX;
+        for (topic, Removals { all, last }) in removed {
+            let ids = Some(self.log.last_removed(&topic)).filter(|ids| ids.len() <= room);
+            room -= ids.as_ref().map_or(0, Vec::len);
+            let ids = ids.into_iter().flatten().flat_map(|(at, id)| encode_id(id, at));
+            let upto = [all, last].into_iter().flat_map(u64::to_le_bytes).chain(ids).collect();
+            store.set_note(&format!("{REMOVED}{topic}"), upto);
+        }
+    }
+}
+
+fn encode_id(id: RumorId, position: u64) -> impl Iterator<Item = u8> {
+    [id.origin.0, id.incarnation, id.sequence, position].into_iter().flat_map(u64::to_le_bytes)
+}
+
+fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, u64)> {
+    bytes.chunks_exact(32).map(|mut numbers| {
+        let [origin, incarnation, sequence, position] = [(); 4].map(|()| numbers.get_u64_le());
+        (RumorId { origin: NodeId(origin), incarnation, sequence }, position)
+    })
+}
+
+/// Encodes the offsets of the hidden messages as closed ranges. `newest` comes first, and says up to
+/// where the list is complete.
+fn encode_hidden(newest: u64, offsets: BTreeSet<u64>) -> Bytes {
+    let mut bytes = BytesMut::new();
+    bytes.put_u64_le(newest);
+    for run in Vec::from_iter(offsets).chunk_by(|offset, next| offset + 1 == *next) {
+        bytes.put_u64_le(run[0]);
+        bytes.put_u64_le(run[run.len() - 1]);
+    }
+    bytes.freeze()
+}
+
+fn decode_hidden(mut bytes: Bytes) -> io::Result<(u64, BTreeSet<u64>)> {
+    let (newest, mut offsets) = (bytes.try_get_u64_le()?, BTreeSet::new());
+    while !bytes.is_empty() {
+        offsets.extend(bytes.try_get_u64_le()?..=bytes.try_get_u64_le()?);
+    }
+    Ok((newest, offsets))
+}
+
+/// Which entries the notes replace.
+pub(super) fn expiry(store: &Store) -> io::Result<Expiry> {
+    let hidden = store.note(HIDDEN).cloned().map(decode_hidden).transpose()?;
+    let mut expiry = Expiry { hidden, ..Expiry::default() };
+    for (name, value) in store.notes() {
+        let (Some(topic), mut value) = (name.strip_prefix(REMOVED), &value[..]) else { continue };
+        let all = value.try_get_u64_le()?;
+        expiry
+            .topics
+            .insert(topic.into(), Removals { all, last: value.try_get_u64_le().unwrap_or(all) });
+        expiry.origins.insert(topic.into(), decode_ids(value).map(|(id, at)| (at, id)).collect());
+    }
+    Ok(expiry)
+}

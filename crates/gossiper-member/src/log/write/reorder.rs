@@ -1,0 +1,360 @@
+//! Makes each publisher's messages visible in order.
+//!
+//! A message that arrives before its predecessors is stored, but stays hidden. It becomes visible
+//! when they have arrived, will never arrive, or have taken too long.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::time::{Duration, Instant};
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
+use gossiper_core::{NodeId, RumorId, StreamDigest};
+
+use crate::format::record::{Previous, Record};
+use crate::model::ranges::{Ranges, StreamId, stream_of};
+
+/// How long a publisher's messages wait if none of the missing ones arrives. Nodes repeat what is
+/// missing within seconds, so only messages that no reachable node has take longer. When these
+/// arrive, they are visible at once.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// How many messages and bytes may wait. Retention doesn't apply to them. This is as much as a topic
+/// keeps by default.
+const HIDDEN_MAX: (usize, usize) = (1_000_000, 1 << 30);
+
+/// Which messages the log holds or has held, and which of them are hidden.
+#[derive(Debug, Default)]
+pub struct Order {
+    streams: BTreeMap<StreamId, Stream>,
+    /// A publisher's first one here holds up its others.
+    hidden: BTreeMap<RumorId, Early>,
+    hidden_bytes: usize,
+    /// Most hidden messages are visible soon, and are only stored then.
+    unstored: Vec<RumorId>,
+    /// Until then, the missing messages had no chance to arrive.
+    waited_since: Option<Instant>,
+    /// The hidden messages that may become visible now, in this order.
+    ready: Vec<Early>,
+}
+
+#[derive(Debug, Default)]
+struct Stream {
+    /// The messages that the log holds, or has held, or will never get.
+    held: Ranges,
+    /// Nothing waits for these, although they may still come.
+    skipped: Ranges,
+    /// Nothing waits for the messages up to this one.
+    settled: u64,
+}
+
+/// A message that may have to stay hidden.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Early {
+    pub id: RumorId,
+    pub offset: u64,
+    previous: Option<Previous>,
+    bytes: usize,
+    /// When it arrived, or the last one of those that it waits for.
+    since: Instant,
+}
+
+impl Early {
+    pub fn new(id: RumorId, offset: u64, record: &Record, since: Instant) -> Self {
+        let is_valid = |it: &Previous| id.sequence == 1 && it.incarnation < id.incarnation;
+        let (previous, bytes) = (record.previous().filter(is_valid), record.as_bytes().len());
+        Self { id, offset, previous, bytes, since }
+    }
+}
+
+impl Order {
+    /// Notes that a new message has arrived. Returns whether it is visible at once.
+    pub fn arrive(&mut self, message: &Early) -> bool {
+        let id = message.id;
+        self.stream(stream_of(id)).held.add((id.sequence, id.sequence));
+        let is_first = self.first_hidden(id.origin).is_none_or(|first| id < first.id);
+        let is_visible = is_first && self.is_due(message);
+        if is_visible {
+            self.advance(id.origin);
+            self.first_hidden(id.origin).into_iter().for_each(|first| first.since = message.since);
+        } else {
+            self.hidden_bytes += message.bytes;
+            self.hidden.insert(id, *message);
+            self.unstored.push(id);
+        }
+        is_visible
+    }
+
+    /// Nothing waits for these messages any more. With `is_final`, they will never come. Returns
+    /// whether this is news.
+    pub fn missed(&mut self, rumors: &StreamDigest, is_final: bool) -> bool {
+        let stream = self.stream((rumors.origin, rumors.incarnation));
+        let is_news = if is_final { &mut stream.held } else { &mut stream.skipped }.add_all(rumors);
+        stream.settle();
+        self.advance(rumors.origin);
+        is_news
+    }
+
+    pub fn is_hidden(&self, id: RumorId) -> bool {
+        self.hidden.contains_key(&id)
+    }
+
+    fn stream(&mut self, id: StreamId) -> &mut Stream {
+        self.streams.entry(id).or_default()
+    }
+
+    fn first_hidden(&mut self, origin: NodeId) -> Option<&mut Early> {
+        let mut later = self.hidden.range_mut(RumorId { origin, incarnation: 0, sequence: 0 }..);
+        later.next().map(|(_, early)| early).filter(|early| early.id.origin == origin)
+    }
+
+    /// Whether nothing is missing before a message.
+    fn is_due(&mut self, message: &Early) -> bool {
+        let RumorId { origin, incarnation, sequence } = message.id;
+        message.previous.into_iter().chain([Previous { incarnation, sequence }]).all(|last| {
+            let stream = self.streams.get_mut(&(origin, last.incarnation));
+            stream.is_some_and(|stream| stream.settle() >= last.sequence)
+        })
+    }
+
+    /// Lets a publisher's hidden messages go, up to the next gap.
+    fn advance(&mut self, origin: NodeId) {
+        while let Some(first) = self.first_hidden(origin).copied()
+            && self.is_due(&first)
+        {
+            self.hidden.remove(&first.id);
+            self.hidden_bytes -= first.bytes;
+            self.ready.push(first);
+        }
+    }
+
+    /// The missing messages had no chance to arrive yet, because the node was busy with older ones.
+    pub fn wait(&mut self, now: Instant) {
+        self.waited_since = Some(now);
+    }
+
+    /// Stops waiting where it takes too long or too many messages. Returns whether it did.
+    pub fn give_up(&mut self, now: Instant) -> bool {
+        let hidden = self.hidden.len();
+        let mut from = RumorId { origin: NodeId(0), incarnation: 0, sequence: 0 };
+        while let count = self.hidden.len()
+            && let Some((&id, first)) = self.hidden.range_mut(from..).next()
+        {
+            let since = self.waited_since.map_or(first.since, |at| at.max(first.since));
+            let is_full = count > HIDDEN_MAX.0 || self.hidden_bytes > HIDDEN_MAX.1;
+            if is_full || now.saturating_duration_since(since) >= PATIENCE {
+                first.previous = None;
+                self.restore(id);
+                self.advance(id.origin);
+            } else {
+                from = RumorId { incarnation: u64::MAX, sequence: u64::MAX, ..id };
+            }
+        }
+        self.hidden.len() < hidden
+    }
+
+    /// Returns the hidden messages that aren't stored yet. From now on, they count as stored.
+    pub fn take_unstored(&mut self) -> Vec<Early> {
+        self.unstored.drain(..).filter_map(|id| self.hidden.get(&id).copied()).collect()
+    }
+
+    /// Takes the hidden messages that become visible now.
+    pub fn take_ready(&mut self) -> Vec<Early> {
+        mem::take(&mut self.ready)
+    }
+
+    /// Everything that the log holds or has held, and what it will never get.
+    pub fn held(&self) -> Vec<StreamDigest> {
+        self.streams.iter().map(|(&id, stream)| stream.held.to_digest(id)).collect()
+    }
+
+    /// For each publisher, the last message before the first one that is missing although later ones
+    /// are visible. `previous` says which message a stream follows.
+    pub fn gaps(&self, previous: impl Fn(StreamId) -> Option<Previous>) -> Vec<RumorId> {
+        let shown = self.streams.iter().filter(|(_, stream)| stream.settled > 0);
+        let passed = shown.flat_map(|(&id, stream)| {
+            let own = Previous { incarnation: id.1, sequence: stream.settled };
+            previous(id).into_iter().chain([own]).map(move |passed| (id.0, passed))
+        });
+        let gaps = passed.filter_map(|(origin, Previous { incarnation, sequence })| {
+            let held =
+                self.streams.get(&(origin, incarnation)).map_or(0, |it| it.held.gap_from(1) - 1);
+            (held < sequence).then_some(RumorId { origin, incarnation, sequence: held })
+        });
+        let mut gaps = Vec::from_iter(gaps);
+        gaps.sort_unstable();
+        gaps.dedup_by_key(|gap| gap.origin);
+        gaps
+    }
+
+    /// The offsets of the hidden messages.
+    pub fn hidden(&self) -> impl Iterator<Item = u64> {
+        self.hidden.values().map(|early| early.offset)
+    }
+
+    /// The result of [`held`](Self::held) without some messages, as bytes.
+    pub fn encode(&self, without: &BTreeSet<RumorId>) -> Bytes {
+        let mut bytes = BytesMut::new();
+        for (&(origin, incarnation), stream) in &self.streams {
+            let id = |sequence| RumorId { origin, incarnation, sequence };
+            let mut held = stream.held.clone();
+            without.range(id(0)..=id(u64::MAX)).for_each(|id| held.remove(id.sequence));
+            let head = [origin.0, incarnation, held.0.len() as u64].into_iter();
+            let ranges = held.0.into_iter().flat_map(<[u64; 2]>::from);
+            head.chain(ranges).for_each(|number| bytes.put_u64_le(number));
+        }
+        bytes.freeze()
+    }
+
+    /// The disk has lost a message.
+    pub fn lose(&mut self, id: RumorId) {
+        self.stream(stream_of(id)).held.remove(id.sequence);
+    }
+
+    /// The node no longer remembers a stream.
+    pub fn drop_stream(&mut self, id: StreamId) {
+        self.streams.remove(&id);
+    }
+
+    /// After a restart: what [`encode`](Self::encode) returned at some time.
+    pub fn restore_held(&mut self, mut bytes: Bytes) -> Result<(), TryGetError> {
+        while !bytes.is_empty() {
+            let stream = self.stream((NodeId(bytes.try_get_u64_le()?), bytes.try_get_u64_le()?));
+            for _ in 0..bytes.try_get_u64_le()? {
+                stream.held.add((bytes.try_get_u64_le()?, bytes.try_get_u64_le()?));
+            }
+        }
+        Ok(())
+    }
+
+    /// A message is visible, whatever is missing before it.
+    pub fn restore(&mut self, id: RumorId) {
+        let stream = self.stream(stream_of(id));
+        stream.held.add((id.sequence, id.sequence));
+        stream.settled = stream.settled.max(id.sequence);
+    }
+}
+
+impl Stream {
+    /// Steps over everything that is held or skipped, up to the next gap.
+    fn settle(&mut self) -> u64 {
+        while let gap = self.skipped.gap_from(self.held.gap_from(self.settled.saturating_add(1)))
+            && gap - 1 > self.settled
+        {
+            self.settled = gap - 1;
+        }
+        self.settled
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn early(sequence: u64, since: Instant) -> Early {
+        let id = RumorId { origin: NodeId(1), incarnation: 7, sequence };
+        Early::new(id, 0, &Record::new("", 0, b""), since)
+    }
+
+    fn digest(upto: u64, beyond: &[(u64, u64)]) -> StreamDigest {
+        StreamDigest { origin: NodeId(1), incarnation: 7, upto, beyond: beyond.to_vec() }
+    }
+
+    fn ready(order: &mut Order) -> Vec<u64> {
+        order.take_ready().iter().map(|early| early.id.sequence).collect()
+    }
+
+    /// Lets messages arrive, and returns them in the order in which they become visible.
+    fn arrive(order: &mut Order, sequences: &[u64], now: Instant) -> Vec<u64> {
+        let mut visible = Vec::new();
+        for &sequence in sequences {
+            visible.extend(order.arrive(&early(sequence, now)).then_some(sequence));
+            visible.extend(ready(order));
+        }
+        visible
+    }
+
+    #[test]
+    fn early_messages_wait_for_the_gap() {
+        let mut order = Order::default();
+        let now = Instant::now();
+        assert_eq!(arrive(&mut order, &[1, 3, 5, 4], now), [1]);
+        assert_eq!(arrive(&mut order, &[2, 7, 6], now), [2, 3, 4, 5, 6, 7]);
+        assert_eq!(order.held(), [digest(7, &[])]);
+    }
+
+    #[test]
+    fn nothing_waits_for_messages_that_never_come() {
+        let mut order = Order::default();
+        assert_eq!(arrive(&mut order, &[1001, 1004], Instant::now()), []);
+        order.missed(&digest(1000, &[(1003, 1003)]), true);
+        assert_eq!(ready(&mut order), [1001]);
+        assert_eq!(arrive(&mut order, &[1002], Instant::now()), [1002, 1004]);
+        order.missed(&digest(u64::MAX, &[]), true);
+    }
+
+    #[test]
+    fn a_gap_that_nobody_fills_is_given_up() {
+        let mut order = Order::default();
+        let now = Instant::now();
+        arrive(&mut order, &[2, 3, 5], now);
+        order.give_up(now + PATIENCE / 2);
+        assert_eq!(ready(&mut order), []);
+        order.give_up(now + PATIENCE);
+        assert_eq!(ready(&mut order), [2, 3, 5]);
+        assert_eq!(order.held(), [digest(0, &[(2, 3), (5, 5)])], "the gaps are still missing");
+        assert_eq!(arrive(&mut order, &[1, 4, 6], now), [1, 4, 6], "late ones are visible at once");
+    }
+
+    #[test]
+    fn messages_from_before_a_restart_come_first() {
+        let mut order = Order::default();
+        let now = Instant::now();
+        let restarted = |incarnation, previous| {
+            let id = RumorId { incarnation, ..early(1, now).id };
+            let previous = Previous { incarnation: previous, sequence: 2 };
+            Early { id, previous: Some(previous), ..early(1, now) }
+        };
+        assert!(!order.arrive(&restarted(9, 8)));
+        assert!(!order.arrive(&restarted(8, 7)));
+        assert_eq!(arrive(&mut order, &[2], now), []);
+        let second = Early { id: RumorId { incarnation: 8, ..early(2, now).id }, ..early(2, now) };
+        assert!(!order.arrive(&second));
+        assert!(order.arrive(&early(1, now)));
+        let ready = order.take_ready();
+        let ready: Vec<_> =
+            ready.iter().map(|early| (early.id.incarnation, early.id.sequence)).collect();
+        assert_eq!(ready, [(7, 2), (8, 1), (8, 2), (9, 1)]);
+        // If they are gone, later messages don't wait forever.
+        assert!(!order.arrive(&restarted(12, 11)));
+        order.give_up(now + PATIENCE);
+        assert_eq!(order.take_ready().len(), 1);
+    }
+
+    #[test]
+    fn a_publisher_can_restart_often() {
+        let mut order = Order::default();
+        let now = Instant::now();
+        // Each start waits for the one before it.
+        for incarnation in (1..=50_000).rev() {
+            let id = RumorId { incarnation, ..early(1, now).id };
+            let previous = Previous { incarnation: incarnation - 1, sequence: 1 };
+            assert!(!order.arrive(&Early { id, previous: Some(previous), ..early(1, now) }));
+        }
+        let id = RumorId { incarnation: 0, ..early(1, now).id };
+        assert!(order.arrive(&Early { id, ..early(1, now) }));
+        let ready = order.take_ready();
+        assert!(ready.iter().map(|early| early.id.incarnation).eq(1..=50_000));
+    }
+
+    #[test]
+    fn a_gap_that_fills_slowly_is_not_given_up() {
+        let mut order = Order::default();
+        let start = Instant::now();
+        assert_eq!(arrive(&mut order, &[1, 4], start), [1]);
+        let later = start + PATIENCE / 2;
+        assert_eq!(arrive(&mut order, &[2], later), [2]);
+        order.give_up(start + PATIENCE);
+        assert_eq!(ready(&mut order), []);
+        order.give_up(later + PATIENCE);
+        assert_eq!(ready(&mut order), [4]);
+    }
+}

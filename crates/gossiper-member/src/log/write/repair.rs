@@ -1,0 +1,80 @@
+//! Looks for damage in the background, and stores the copies that peers send.
+
+use std::time::{Duration, Instant};
+
+use super::Writer;
+use crate::log::write::reorder::Early;
+
+/// How many bytes of messages a tick verifies.
+const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
+/// After each pass over the log, the scrub rests for this many times as long as that took, but at least for
+/// a minute. So it reads about 100 kB per second.
+const REST_FACTOR: u32 = 9;
+const REST_MIN: Duration = Duration::from_secs(60);
+
+/// How far the verification of all messages is.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Scrub {
+    #[default]
+    Due,
+    Reading {
+        since: Instant,
+        after: u64,
+        /// The end of the log when the pass began.
+        end: u64,
+    },
+    Resting {
+        until: Instant,
+    },
+}
+
+impl Writer {
+    /// Verifies the next messages.
+    pub(super) fn scrub(&mut self, now: Instant) {
+        let Some(store) = &mut self.store else { return };
+        store.mark_synced();
+        let (since, after, end) = match self.scrub {
+            Scrub::Resting { until } if now < until => return,
+            Scrub::Due | Scrub::Resting { .. } => (now, 0, self.newest),
+            Scrub::Reading { since, after, end } => (since, after, end),
+        };
+        self.scrub = match self.log.scrub(after, SCRUB_BYTES) {
+            Some(after) if after < end => Scrub::Reading { since, after, end },
+            _ => Scrub::Resting { until: now + REST_MIN.max((now - since) * REST_FACTOR) },
+        };
+    }
+
+    /// Replaces damaged entries. Everything else must be synced. After a failure, readers still get the
+    /// copies from memory, and the next call tries again.
+    pub(super) fn store_copies(&mut self) {
+        let mut places = Vec::new();
+        for mut entry in self.log.copies() {
+            if self.unshown.remove(&entry.offset) {
+                // Like any message that comes late.
+                let early =
+                    Early::new(entry.id, entry.offset, &entry.record, self.log.sources().now.at);
+                if self.order.arrive(&early) {
+                    self.show(early);
+                }
+                self.show_ready();
+                continue;
+            }
+            if self.order.is_hidden(entry.id) {
+                entry.position = 0;
+            }
+            let Some(Ok(place)) = self.store.as_mut().map(|it| entry.append_to(it)) else { break };
+            places.push((entry.offset, place));
+        }
+        if places.is_empty() {
+            return;
+        }
+        let needless = match self.store.as_mut().is_some_and(|store| store.sync().is_ok()) {
+            true => {
+                tracing::info!("repaired {} damaged messages", places.len());
+                self.log.locate(places)
+            }
+            false => places.into_iter().map(|(_, place)| place).collect(),
+        };
+        self.forget(needless);
+    }
+}

@@ -1,0 +1,144 @@
+//! Eviction and quotas, for when space runs out.
+//!
+//! It evicts messages, but never [pinned](Pinned) data. So that this data doesn't push out all messages,
+//! it has a share of one half. Above that, it no longer counts toward the total limit, and its clients are
+//! refused when the space is nearly full.
+
+use super::{Gone, Writer};
+use crate::log::write::reorder::PATIENCE;
+use crate::log::{Entry, Pinned, Removed};
+use crate::store::Store;
+
+/// How many files' worth of messages are removed on a full volume while no new one fits.
+const EVICTED_FILES_MAX: u64 = 3;
+/// About how many bytes a value takes on disk besides its message: its entry's header and its part of
+/// the file's index.
+const ENTRY_BYTES: u64 = 150;
+
+/// The space of a node: its volume, or the total limit of a node in memory.
+struct Space {
+    /// How many pinned bytes are half of it.
+    half: u64,
+    is_nearly_full: bool,
+    /// The size of the whole.
+    bytes: u64,
+}
+
+impl Writer {
+    /// Evicts messages beyond the total limit. Returns their places in the core.
+    pub(super) fn keep_total(&mut self) -> Vec<usize> {
+        self.set_quota();
+        let Some(total) = self.retentions.total else { return Vec::new() };
+        self.shrink(total - self.log.pinned().bytes().min(total / 2))
+    }
+
+    /// `None` if nothing limits the node, or its volume doesn't say how large it is.
+    fn space(&self, pinned: Pinned) -> Option<Space> {
+        let Some(store) = &self.store else {
+            let bytes = self.retentions.total?;
+            let is_nearly_full = pinned.bytes() + self.log.bytes() >= bytes - bytes / 20;
+            return Some(Space { half: bytes / 2, is_nearly_full, bytes });
+        };
+        // The store needs a file to write to, and a spare one.
+        let (free, reserve) = (store.free_bytes()?, 2 * u64::from(store.file_bytes()));
+        let bytes = store.used_bytes().saturating_add(free);
+        let usable = bytes.saturating_sub(reserve).max(bytes / 2);
+        let on_disk = pinned.bytes() + pinned.count * ENTRY_BYTES;
+        let half =
+            u128::from(usable / 2) * u128::from(pinned.bytes().max(1)) / u128::from(on_disk.max(1));
+        Some(Space { half: half as u64, is_nearly_full: free < reserve + bytes / 20, bytes })
+    }
+
+    /// Decides whether clients may enlarge the pinned data.
+    pub(super) fn set_quota(&mut self) {
+        let pinned = self.log.pinned();
+        let space = self.space(pinned);
+        let half = space.as_ref().map(|space| space.half);
+        let limit = space.as_ref().filter(|it| it.is_nearly_full && pinned.bytes() > it.half);
+        let share = half.into_iter().chain(self.retentions.total.map(|total| total / 2)).min();
+        match (self.log.set_quota(share, limit.map(|space| space.half)), limit.is_some()) {
+            (false, true) => tracing::warn!(
+                "keys, tombstones, and readers hold {} bytes, which is most of this node's space: \
+                 refusing writes that enlarge the topics that hold most",
+                pinned.bytes()
+            ),
+            (true, false) => tracing::info!("all topics accept new keys again"),
+            _ => {}
+        }
+        self.quota_lasts = space.map_or(u64::MAX, |space| space.bytes / 100);
+    }
+
+    /// Changes of keys were written. Clients can fill the space faster than ticks come.
+    pub(super) fn on_changes<'a>(&mut self, changes: impl Iterator<Item = &'a Entry>) {
+        let bytes = changes.map(|it| it.record.as_bytes().len() as u64 + ENTRY_BYTES).sum();
+        match self.quota_lasts.checked_sub(bytes) {
+            Some(rest) => self.quota_lasts = rest,
+            None => self.set_quota(),
+        }
+    }
+
+    /// Evicts the oldest messages of the largest topics, until all have at most `bytes` together.
+    pub(super) fn shrink(&mut self, bytes: u64) -> Vec<usize> {
+        let Removed { places, on_disk } = self.log.shrink(bytes);
+        if !places.is_empty() {
+            self.note_eviction();
+        }
+        self.forget(on_disk);
+        places
+    }
+
+    /// On a full volume, removes messages until the room of a file can be given back. If that doesn't
+    /// help, the messages stay. For example, the room can belong to a snapshot of the volume, too.
+    pub fn make_room(&mut self) -> Gone {
+        let mut evicted = Vec::new();
+        let file_bytes = self.store.as_ref().map_or(0, |store| u64::from(store.file_bytes()));
+        let evicted_max = EVICTED_FILES_MAX * file_bytes;
+        // Among values, a few messages free no file.
+        let are_few = self.log.usage().quota.topic_max.is_some()
+            && self.log.bytes() < file_bytes / 8
+            && self.order.hidden().next().is_none();
+        if self.evicted_bytes >= evicted_max || self.has_backup() || are_few {
+            return Gone::default();
+        }
+        while let Some(store) = &self.store
+            && store.can_shrink()
+            && (evicted.is_empty() || store.surplus(true).is_none())
+            && self.evicted_bytes < evicted_max
+            && let bytes @ 1.. = self.log.bytes()
+        {
+            evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
+            self.evicted_bytes += bytes - self.log.bytes();
+        }
+        while self.store.as_ref().is_some_and(|it| it.can_shrink() && it.surplus(true).is_none())
+            && self.log.bytes() == 0
+            && self.show_unwritten().is_some()
+        {
+            self.evicted_bytes += self.log.bytes();
+            evicted.extend(self.shrink(0));
+        }
+        if !evicted.is_empty() {
+            let count = evicted.len();
+            tracing::warn!("the volume is nearly full, so the {count} oldest messages are removed");
+        }
+        Gone { expired: Vec::new(), evicted }
+    }
+
+    /// Hidden messages fill the volume. Only visible ones can be removed, and there is no room to
+    /// write that they are. So this shows the next ones without writing, if there are any.
+    fn show_unwritten(&mut self) -> Option<()> {
+        let now = self.log.sources().now.at;
+        self.give_up(now + PATIENCE);
+        let mut entries = self.next_entries().ok()?;
+        entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
+        self.staged.drain(..entries.len());
+        self.log.add(&entries, entries.iter().map(|entry| entry.position).max()?);
+        // Values of keys stay, and are written when there is room.
+        self.unsynced.dropped.extend(entries);
+        Some(())
+    }
+
+    /// Whether a backup on the volume also has files of the log. Removing those frees nothing.
+    pub(super) fn has_backup(&self) -> bool {
+        self.store.as_ref().is_some_and(Store::has_backup)
+    }
+}

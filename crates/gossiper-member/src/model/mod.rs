@@ -1,0 +1,7 @@
+//! Plain values: no locks, no disk, and no encoding.
+
+pub mod random;
+pub mod ranges;
+pub mod retention;
+pub mod selection;
+pub mod time;

@@ -1,0 +1,188 @@
+//! A node's state from before its start.
+
+use std::io;
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use gossiper_core::{NodeId, StreamDigest};
+
+use crate::cluster::links::Links;
+use crate::cluster::members::{self, Absences, Cluster, Fingerprint, Identity, Member};
+use crate::log::Log;
+use crate::log::write::Writer;
+use crate::model::time::Clock;
+
+/// The note with the number of the node's last stream.
+pub(crate) const INCARNATION: &str = "incarnation";
+/// The notes in the log with the node's number, and the name that it belongs to.
+const NUMBER: &str = "number";
+const NAME: &str = "name";
+/// The note with the member list.
+pub(crate) const MEMBERS: &str = "members";
+/// Nodes of all versions must use the same scale.
+const NUMBERS_PER_MS: u64 = 1_000 << 12;
+/// The note that says that the node connects to only some members.
+pub(crate) const SPARSE: &str = "sparse";
+/// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
+pub(crate) const REQUIRED: &str = "format";
+
+/// The state of the log at startup.
+#[derive(Debug)]
+pub struct Past {
+    pub name: String,
+    /// The node's number in the cluster.
+    pub number: NodeId,
+    /// Identifies this start. It is higher than at all earlier ones.
+    pub incarnation: u64,
+    /// The last member list.
+    pub members: Vec<Member>,
+    pub absences: Absences,
+    /// `None` if the folder is new, or was last used by version 0.4 or earlier.
+    identity: Option<Identity>,
+    clock: Clock,
+    pub is_sparse: bool,
+    /// See [`Links::require`](crate::cluster::links::Links::require).
+    pub required: u64,
+    held: Vec<StreamDigest>,
+    /// See [`Writer::evicted_ms`].
+    pub(crate) evicted_ms: Option<i64>,
+}
+
+impl Past {
+    /// Begins another start of the node with this name. `random` tells nodes apart that start at the
+    /// same time.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn load(writer: &mut Writer, name: &str, random: u64, now: SystemTime) -> io::Result<Self> {
+        let list = writer.note(MEMBERS).and_then(|list| members::decode(list.clone()).ok());
+        let (mut members, absences) = list.unwrap_or_default();
+        let identity = writer.note(MEMBERS).cloned().and_then(Identity::from_note);
+        let clock = writer.log().sources().clock;
+        let number = identify(writer, &mut members, identity.as_ref(), name, random, now)?;
+        // A stream's source can get to the disk before the note.
+        let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
+        let incarnation = next_incarnation(last.unwrap_or(0), now, random);
+        writer.set_number(INCARNATION, incarnation);
+        let evicted_ms = writer.evicted_ms()?;
+        // Both numbers are on disk before anyone else sees them.
+        writer.commit_notes()?;
+        let (required, held) = (writer.number(REQUIRED)?.unwrap_or(0), writer.held());
+        let name = name.to_owned();
+        let is_sparse = writer.note(SPARSE).is_some();
+        Ok(Self {
+            name,
+            number,
+            incarnation,
+            members,
+            absences,
+            identity,
+            clock,
+            is_sparse,
+            required,
+            held,
+            evicted_ms,
+        })
+    }
+
+    /// The cluster that the folder belongs to, for a node with these secrets. `has_made` says whether a
+    /// secret has made the key of a member, and `merges` whether foreign clusters are welcome.
+    pub fn cluster(
+        &self,
+        secrets: &[Fingerprint],
+        has_made: impl Fn(Fingerprint, &Member) -> bool,
+        merges: bool,
+        now: Instant,
+    ) -> Cluster {
+        let identity = self.identity.clone().unwrap_or_else(|| {
+            let numbers = self.members.iter().flat_map(|it| it.former.iter().chain([&it.number]));
+            let is_founding = |&secret: &Fingerprint| {
+                self.members.is_empty() || self.members.iter().any(|it| has_made(secret, it))
+            };
+            let founding = secrets.iter().copied().filter(is_founding);
+            Identity::infer(numbers.copied(), founding, self.clock.ms(now))
+        });
+        let mut cluster = Cluster::new(identity, !self.held.is_empty(), merges, self.clock);
+        cluster.set_secrets(secrets.to_vec(), now);
+        cluster
+    }
+
+    /// Gives the links what they knew before the start.
+    pub fn resume(&self, links: &mut Links, now: Instant) {
+        links.resume(&self.absences, self.is_sparse, self.required, now);
+    }
+
+    /// Gives the core what is on disk.
+    pub(crate) fn restore(&self, core: &mut gossiper_core::Node, log: &Log) {
+        core.restore(log.restored(), &self.held);
+    }
+}
+
+/// The time in nanoseconds, but higher than the `last` incarnation. A random part keeps a restored
+/// backup from repeating one, even if the clock is the same at each start.
+pub(crate) fn next_incarnation(last: u64, now: SystemTime, random: u64) -> u64 {
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().min(1 << 63) as u64;
+    if now > last { now + (random >> 44) } else { last.wrapping_add(1 + (random >> 34)) }
+}
+
+/// Returns the node's number. Under another name, it gets another one, because the folder may be a
+/// copy whose original still runs.
+fn identify(
+    writer: &mut Writer,
+    members: &mut Vec<Member>,
+    identity: Option<&Identity>,
+    name: &str,
+    random: u64,
+    now: SystemTime,
+) -> io::Result<NodeId> {
+    let old = writer.number(NUMBER)?.map(NodeId);
+    // The first release has its name only in the member list.
+    let listed = members.iter().find(|member| Some(member.number) == old);
+    let old_name = writer.note(NAME).map(|name| &name[..]).or(listed.map(|it| it.name.as_bytes()));
+    let number = match old.filter(|_| old_name.is_none_or(|old| old == name.as_bytes())) {
+        Some(number) => number,
+        None => {
+            // The oldest node has the lowest number, which makes it the root of the tree. The last
+            // digits keep nodes apart that start in the same millisecond.
+            let ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+            let number =
+                NodeId(ms.wrapping_mul(NUMBERS_PER_MS).wrapping_add(random % NUMBERS_PER_MS));
+            old.into_iter().for_each(|old| members::rename(members, old, name, number));
+            let mut note = members::encode(members);
+            if let Some(identity) = identity {
+                identity.put_in_note(&mut note);
+            }
+            writer.set_note(MEMBERS, note.into());
+            number
+        }
+    };
+    writer.set_number(NUMBER, number.0);
+    writer.set_note(NAME, Bytes::copy_from_slice(name.as_bytes()));
+    Ok(number)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::log::write::tests::{disk, now, open_with};
+
+    #[test]
+    fn incarnations_rise_even_if_the_clock_goes_back() {
+        let (disk, now) = (disk(), now().time);
+        let start = |disk: &_, time, random| {
+            let mut writer = open_with(disk, Default::default()).0;
+            Past::load(&mut writer, "a", random, time).unwrap().incarnation
+        };
+        let mut last = 0;
+        for time in [now, now - Duration::from_secs(3600), UNIX_EPOCH, now, now] {
+            let incarnation = start(&disk, time, 0);
+            assert!(incarnation > last);
+            last = incarnation;
+        }
+        let backup = disk.copy();
+        assert_ne!(start(&disk, UNIX_EPOCH, 1 << 50), start(&backup, UNIX_EPOCH, 1 << 60));
+    }
+}
