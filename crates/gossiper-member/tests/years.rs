@@ -77,7 +77,7 @@ impl Host {
         self.node.handle(Input::Wakeup, self.now);
         self.node.store_members(&self.members);
         assert!(
-            (0..20).any(|_| !self.worker.tidy(self.now.at)),
+            (0..20).any(|_| !self.worker.compact(self.now.at)),
             "the log is rewritten without end"
         );
         self.worker.carry_out(vec![self.node.submit(self.now.at)], self.now);

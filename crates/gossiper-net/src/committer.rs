@@ -12,7 +12,7 @@ use crate::storage::now;
 
 /// How long the log may take each second to give back the room of expired messages. New ones wait
 /// meanwhile.
-const TIDY: Duration = Duration::from_millis(100);
+const COMPACTS_FOR: Duration = Duration::from_millis(100);
 
 pub(crate) enum Committer<P> {
     /// Waiting for the disk takes a thread of its own.
@@ -63,7 +63,7 @@ impl<P: Send + 'static> Committer<P> {
 
 fn carry_out<P>(worker: &mut Worker<P>, group: Vec<Batch<P>>) {
     let start = Instant::now();
-    while worker.tidy(start) && start.elapsed() < TIDY {}
+    while worker.compact(start) && start.elapsed() < COMPACTS_FOR {}
     worker.carry_out(group, now());
 }
 

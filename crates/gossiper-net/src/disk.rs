@@ -349,7 +349,7 @@ mod tests {
         let [old, _] = [0; 2].map(|_| store.append(20, b"", &vec![7; 700].into()).unwrap());
         store.forget(old);
         fs::remove_file(folder.path(old.file)).unwrap();
-        store.tidy(old.file, &mut |_, _, _| false, &mut |_, _| ()).unwrap_err();
+        store.compact(old.file, &mut |_, _, _| false, &mut |_, _| ()).unwrap_err();
     }
 
     #[test]

@@ -14,14 +14,14 @@ const RECENT: usize = 1_024;
 
 /// The starts in which offsets came into use.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Starts {
+pub struct Epochs {
     /// The random number of the first start.
     first: u32,
     /// The other starts: the highest offset from before, and a random number.
     later: Vec<(u64, u32)>,
 }
 
-impl Starts {
+impl Epochs {
     /// The first start of a log.
     pub fn new(number: u32) -> Self {
         Self { first: number, later: Vec::new() }
@@ -76,33 +76,33 @@ mod tests {
 
     #[test]
     fn an_offset_keeps_the_number_of_its_start() {
-        let mut starts = Starts::new(7);
-        assert_eq!(starts.number(9), 7);
-        starts.begin(5, 8);
+        let mut epochs = Epochs::new(7);
+        assert_eq!(epochs.number(9), 7);
+        epochs.begin(5, 8);
         // Nothing was stored between these two starts.
-        starts.begin(9, 1);
-        starts.begin(9, 2);
-        let numbers = [0, 5, 6, 9, 10, u64::MAX].map(|offset| starts.number(offset));
+        epochs.begin(9, 1);
+        epochs.begin(9, 2);
+        let numbers = [0, 5, 6, 9, 10, u64::MAX].map(|offset| epochs.number(offset));
         assert_eq!(numbers, [7, 7, 8, 8, 2, 2]);
-        assert_eq!(Starts::decode(starts.encode()), Ok(starts.clone()));
-        assert!(Starts::decode(starts.encode().slice(1..)).is_err());
+        assert_eq!(Epochs::decode(epochs.encode()), Ok(epochs.clone()));
+        assert!(Epochs::decode(epochs.encode().slice(1..)).is_err());
     }
 
     #[test]
     fn starts_that_store_nothing_take_no_room() {
-        let mut starts = Starts::new(7);
-        (0..1000).for_each(|number| starts.begin(3, number));
-        assert_eq!(starts.encode().len(), 16);
+        let mut epochs = Epochs::new(7);
+        (0..1000).for_each(|number| epochs.begin(3, number));
+        assert_eq!(epochs.encode().len(), 16);
     }
 
     #[test]
     fn old_starts_are_forgotten_unless_they_are_near_a_message() {
-        let mut starts = Starts::new(0);
-        (1..=5_000).for_each(|number| starts.begin(u64::from(number) * 10, number));
-        starts.prune(|first, last| (first..=last).contains(&1_005));
-        assert_eq!(starts.later.len(), 1 + 3 + RECENT);
-        let numbers = [5, 995, 1_005, 1_015, 45_005].map(|offset| starts.number(offset));
+        let mut epochs = Epochs::new(0);
+        (1..=5_000).for_each(|number| epochs.begin(u64::from(number) * 10, number));
+        epochs.prune(|first, last| (first..=last).contains(&1_005));
+        assert_eq!(epochs.later.len(), 1 + 3 + RECENT);
+        let numbers = [5, 995, 1_005, 1_015, 45_005].map(|offset| epochs.number(offset));
         assert_eq!(numbers, [0, 99, 100, 101, 4_500]);
-        assert_ne!(starts.number(2_005), 200);
+        assert_ne!(epochs.number(2_005), 200);
     }
 }

@@ -128,7 +128,7 @@ impl Record {
     /// Copies messages to memory of their own. A message that has just arrived shares the memory of
     /// everything that arrived with it, and would keep all of it. Small neighbors in a topic expire
     /// together, so they can share theirs.
-    pub fn compact(records: &mut [&mut Self]) {
+    pub fn detach(records: &mut [&mut Self]) {
         let shares = |it: &Self| it.0.len() <= SHARED_MAX.0 && it.time() & FIELDS == 0;
         let runs =
             records.chunk_by_mut(|it, next| shares(it) && shares(next) && it.has_topic_of(next));

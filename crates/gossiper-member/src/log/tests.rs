@@ -76,7 +76,7 @@ fn after_a_restart_only_those_who_missed_an_expired_message_get_a_notice() {
     let many = || (1..=3_000).map(|sequence| id(2, sequence));
     add(&mut writer, many().take(1).chain([id(1, 1)]).chain(many().skip(1)));
     writer.tick(now());
-    while writer.tidy().unwrap() {}
+    while writer.compact().unwrap() {}
     drop(writer);
     let writer = open(&folder, 1, 3, now());
 
@@ -193,7 +193,7 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
                 *newest = (version, origin, lifetime_ms).max(*newest);
             }
             writer.tick(now());
-            while random.chance(2) && writer.tidy().unwrap() {}
+            while random.chance(2) && writer.compact().unwrap() {}
             if random.chance(30) {
                 disk = disk.copy();
                 writer = open(&disk, 3, 1, now());
@@ -201,7 +201,7 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
         }
         for ms in [0, 6_000, 2 * HOUR_MS, 2 * YEAR_MS, 3 * YEAR_MS, 4 * YEAR_MS] {
             writer.tick(after(ms));
-            while writer.tidy().unwrap() {}
+            while writer.compact().unwrap() {}
             drop(writer);
             writer = open(&disk, 3, 1, after(ms));
             for (&key, &(version, origin, lifetime_ms)) in &model {

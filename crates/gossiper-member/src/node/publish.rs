@@ -133,7 +133,7 @@ impl Node {
         // Peers may still answer questions that this node has forgotten.
         self.last_query += incarnation % (1 << 20);
         self.batch.notes.push((INCARNATION, Bytes::copy_from_slice(&incarnation.to_le_bytes())));
-        self.batch.tasks.push(Task::Start((self.random)() as u32));
+        self.batch.tasks.push(Task::Epoch((self.random)() as u32));
     }
 
     pub(super) fn watch_clock(&mut self) {
@@ -165,7 +165,7 @@ impl Node {
         let next = RumorId { origin: self.me, incarnation, sequence: sequence + 1 };
         self.ask_for_copies(to, unsure.chain([(next, next.sequence)]).collect());
         // The peer's messages must not get positions that are taken, either.
-        self.batch.tasks.push(Task::Start((self.random)() as u32));
+        self.batch.tasks.push(Task::Epoch((self.random)() as u32));
     }
 
     /// Asks a peer for the last message that it has in each of these ranges.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::entry::{FileHeader, Shape, read_exact};
 use super::scan::Scan;
-use super::{Count, FILES, Full, Newest, Place, Store, is_note, numbers};
+use super::{Count, FILES, Full, Location, Newest, Store, is_note, numbers};
 
 /// So many files are kept for new entries instead of removed.
 const SPARE_MAX: usize = 2;
@@ -40,7 +40,7 @@ impl Store {
         self.kept = files;
     }
 
-    /// The file of which [`tidy`](Self::tidy) should give back the room, if any is worth it. On a full
+    /// The file of which [`compact`](Self::compact) should give back the room, if any is worth it. On a full
     /// volume, files with less garbage are.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
         let is_usable = |&(number, full): &(&u32, &Full)| {
@@ -90,11 +90,11 @@ impl Store {
     /// file stays. So it does after an error.
     ///
     /// This also makes everything else last, like [`sync`](Self::sync), and with the same errors.
-    pub fn tidy(
+    pub fn compact(
         &mut self,
         file: u32,
-        is_needed: &mut dyn FnMut(Place, u8, &[u8]) -> bool,
-        moved: &mut dyn FnMut(Place, Option<Place>),
+        is_needed: &mut dyn FnMut(Location, u8, &[u8]) -> bool,
+        moved: &mut dyn FnMut(Location, Option<Location>),
     ) -> io::Result<()> {
         let Some(&full) = self.full.get(&file) else { return Ok(()) };
         let needed =
@@ -165,8 +165,8 @@ impl Store {
     /// Copies entries to the newest file, and notes their old and their new places.
     fn copy(
         &mut self,
-        entries: Vec<(Place, Shape, Bytes)>,
-        moves: &mut Vec<(Place, Place)>,
+        entries: Vec<(Location, Shape, Bytes)>,
+        moves: &mut Vec<(Location, Location)>,
     ) -> io::Result<()> {
         for (place, shape, mut body) in entries {
             let head = body.split_to(shape.head.into());
@@ -181,8 +181,8 @@ impl Store {
         &self,
         file: u32,
         full: Full,
-        is_needed: &mut dyn FnMut(Place, u8, &[u8]) -> bool,
-    ) -> io::Result<Vec<(Place, Shape, Option<Bytes>)>> {
+        is_needed: &mut dyn FnMut(Location, u8, &[u8]) -> bool,
+    ) -> io::Result<Vec<(Location, Shape, Option<Bytes>)>> {
         let header = FileHeader::read(&*self.disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
         let mut needed = Vec::new();
         let take = &mut |place, shape: Shape, head: &[u8]| {

@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use crc32fast::Hasher;
 
-use super::{NOTE, Place, Read, is_note};
+use super::{Location, NOTE, Read, is_note};
 
 /// The beginning of every file.
 const MAGIC: &[u8; 8] = b"gossiper";
@@ -169,17 +169,17 @@ pub(super) fn is_lost(error: &io::Error) -> bool {
 /// Reads the head and the body of an entry. A reader only needs the disk, so it can be another
 /// thread than the writer. If the entry is damaged or isn't there any more, this is an error of the
 /// kind [`InvalidData`](io::ErrorKind::InvalidData). Other errors may be gone the next time.
-pub fn read(disk: &dyn Read, place: Place) -> io::Result<Bytes> {
+pub fn read(disk: &dyn Read, place: Location) -> io::Result<Bytes> {
     read_exact(disk, place).map_err(|error| if is_lost(&error) { damaged(place) } else { error })
 }
 
-fn damaged(Place { file, start, .. }: Place) -> io::Error {
+fn damaged(Location { file, start, .. }: Location) -> io::Error {
     let reason = format!("file {file} is damaged at byte {start}");
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }
 
 /// Like [`read`], but returns errors of the device as they are. It may succeed later.
-pub(super) fn read_exact(disk: &dyn Read, place: Place) -> io::Result<Bytes> {
+pub(super) fn read_exact(disk: &dyn Read, place: Location) -> io::Result<Bytes> {
     Span::read(disk, place, place)?.entry(place)
 }
 
@@ -191,7 +191,7 @@ pub struct Span {
 }
 
 impl Span {
-    pub fn read(disk: &dyn Read, first: Place, last: Place) -> io::Result<Self> {
+    pub fn read(disk: &dyn Read, first: Location, last: Location) -> io::Result<Self> {
         // The file could be reused at any moment. As the header is read first, an entry that is already
         // overwritten doesn't match it.
         let header = FileHeader::read(disk, first.file)?;
@@ -202,7 +202,7 @@ impl Span {
     }
 
     /// The head and the body of one of its entries. They don't keep the memory of the others.
-    pub fn entry(&self, place: Place) -> io::Result<Bytes> {
+    pub fn entry(&self, place: Location) -> io::Result<Bytes> {
         let bytes = &self.bytes[(place.start - self.start) as usize..][..place.len as usize];
         let (sum, content) = bytes.split_first_chunk().ok_or_else(|| damaged(place))?;
         if u32::from_le_bytes(*sum) != checksum(self.salt, place.start, [content]) {

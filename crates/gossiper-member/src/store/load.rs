@@ -9,13 +9,13 @@ use bytes::Buf as _;
 
 use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
 use super::scan::{Extent, Scan};
-use super::{ALL_NOTES, Count, FILES, Full, MUST_KNOW, NOTE, Place, Store};
+use super::{ALL_NOTES, Count, FILES, Full, Location, MUST_KNOW, NOTE, Store};
 
 /// Where a note is, and where its previous value is.
-type Notes = BTreeMap<Box<[u8]>, [Option<Place>; 2]>;
+type Notes = BTreeMap<Box<[u8]>, [Option<Location>; 2]>;
 
 impl Store {
-    pub(super) fn load(&mut self, entry: &mut dyn FnMut(Place, u8, &[u8])) -> io::Result<()> {
+    pub(super) fn load(&mut self, entry: &mut dyn FnMut(Location, u8, &[u8])) -> io::Result<()> {
         let files = self.find_files()?;
         let mut notes = Notes::new();
         for (at, &(header, len)) in files.iter().enumerate() {
@@ -23,7 +23,7 @@ impl Store {
             let next = files.get(at + 1).map(|next| next.0.previous);
             let promised = next.filter(|next| next.0 == number).map(|next| next.1);
             let (mut live, mut count, mut is_known) = (0, Count::default(), true);
-            let mut take = |place: Place, shape: Shape, head: &[u8]| match shape.kind {
+            let mut take = |place: Location, shape: Shape, head: &[u8]| match shape.kind {
                 _ if shape == Shape::SYNCED => {}
                 NOTE => {
                     let places = notes.entry(head.into()).or_default();
@@ -112,7 +112,7 @@ impl Store {
         while let Ok(number) = files.try_get_u32_le() {
             if present.binary_search_by_key(&number, |file| file.0).is_err() {
                 self.damage.push(format!("file {number} is missing"));
-                // It stays in the list until it is tidied up like a file without entries. By then, what
+                // It stays in the list until it is compacted like a file without entries. By then, what
                 // this start has noted about the damage is on disk.
                 self.full.insert(number, Full::default());
             }

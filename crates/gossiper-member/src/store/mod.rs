@@ -2,7 +2,7 @@
 //! read on demand.
 //!
 //! The store appends to one file at a time. After a power failure, everything is there up to some
-//! entry behind the last sync. `tidy` gives back the room of entries that aren't needed any more.
+//! entry behind the last sync. `compact` gives back the room of entries that aren't needed any more.
 //! There are no threads and no clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,13 +43,13 @@ const COPIED_MAX: usize = 2 << 10;
 
 /// Where an entry is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Place {
+pub struct Location {
     pub file: u32,
     pub start: u32,
     pub len: u32,
 }
 
-impl Place {
+impl Location {
     /// Whether it is cheaper to read both entries and the bytes between them than to read twice.
     pub fn is_just_before(self, next: Self) -> bool {
         self.file == next.file
@@ -72,7 +72,7 @@ struct Count {
 }
 
 impl Count {
-    fn forget(&mut self, place: Place) {
+    fn forget(&mut self, place: Location) {
         self.forgotten += 1;
         self.garbage += place.len;
     }
@@ -158,7 +158,7 @@ impl Store {
         disk: Box<dyn Disk + Send>,
         seed: u32,
         file_bytes: u32,
-        entry: &mut dyn FnMut(Place, u8, &[u8]),
+        entry: &mut dyn FnMut(Location, u8, &[u8]),
     ) -> io::Result<Self> {
         let mut store = Self {
             disk,
@@ -214,7 +214,7 @@ impl Store {
 
     /// Adds an entry. It lasts after the next [`sync`](Self::sync). After an error, it isn't there,
     /// and the next sync says whether the others are.
-    pub fn append(&mut self, kind: u8, head: &[u8], body: &Bytes) -> io::Result<Place> {
+    pub fn append(&mut self, kind: u8, head: &[u8], body: &Bytes) -> io::Result<Location> {
         // If there is no spare file, the rest of this one belongs to housekeeping. So it must not end
         // for an entry that is refused.
         self.reserve(0)?;
@@ -282,7 +282,7 @@ impl Store {
     }
 
     /// This entry is no longer needed.
-    pub fn forget(&mut self, place: Place) {
+    pub fn forget(&mut self, place: Location) {
         if let Some(newest) = self.newest.as_mut().filter(|newest| newest.number == place.file) {
             newest.live -= place.len;
             newest.count.forget(place);
@@ -354,7 +354,7 @@ impl Store {
         Ok(shape)
     }
 
-    fn stage(&mut self, shape: Shape, head: &[u8], body: &Bytes) -> Place {
+    fn stage(&mut self, shape: Shape, head: &[u8], body: &Bytes) -> Location {
         let newest = self.newest.as_mut().expect("there is a newest file");
         let (start, content) = (newest.end, shape.encode_with_check(head));
 
@@ -378,7 +378,7 @@ impl Store {
         } else if shape == Shape::SYNCED {
             newest.has_unmarked = false;
         }
-        Place { file: newest.number, start, len: shape.size() }
+        Location { file: newest.number, start, len: shape.size() }
     }
 
     /// Begins the next file with all notes, so notes never keep an old file alive.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, trailer,
 };
-use super::{Place, Read, is_note};
+use super::{Location, Read, is_note};
 
 /// Whether a file has entries. Others are spare.
 pub fn is_in_use(disk: &dyn Read, file: u32, len: u32) -> io::Result<bool> {
@@ -37,7 +37,7 @@ pub(super) struct Scan<'a> {
     /// Where the entries end according to the next file.
     pub(super) promised: Option<u32>,
     /// Gets the place, the shape, and the head of each entry.
-    pub(super) take: &'a mut dyn FnMut(Place, Shape, &[u8]),
+    pub(super) take: &'a mut dyn FnMut(Location, Shape, &[u8]),
 }
 
 impl Scan<'_> {
@@ -69,7 +69,7 @@ impl Scan<'_> {
         let (mut rest, mut start) = (&index[..], FILE_HEADER);
         while let Some(shape) = Shape::decode(rest) {
             let (entry, later) = rest.split_at(shape.index_size() as usize);
-            let place = Place { file: header.number, start, len: shape.size() };
+            let place = Location { file: header.number, start, len: shape.size() };
             (self.take)(place, shape, &entry[INDEX_HEADER as usize..]);
             (rest, start) = (later, start + shape.size());
         }
@@ -109,7 +109,7 @@ impl Scan<'_> {
         if check != shape.encode_with_check(head) {
             return None;
         }
-        (self.take)(Place { file: self.header.number, start, len: shape.size() }, shape, head);
+        (self.take)(Location { file: self.header.number, start, len: shape.size() }, shape, head);
         Some(start + shape.size())
     }
 
@@ -133,7 +133,7 @@ impl Scan<'_> {
             && let Some(content) = content.get(..(INDEX_HEADER + shape.len) as usize)
             && u32::from_le_bytes(*sum) == checksum(header.salt, start, [content])
         {
-            let place = Place { file: header.number, start, len: shape.size() };
+            let place = Location { file: header.number, start, len: shape.size() };
             (self.take)(place, shape, &content[INDEX_HEADER as usize..shape.index_size() as usize]);
             start += shape.size();
         }

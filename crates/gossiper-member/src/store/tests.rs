@@ -23,7 +23,7 @@ fn id(head: &[u8]) -> u64 {
 }
 
 /// Opens a store, and returns where each entry is.
-fn open(disk: &Faulty, seed: u32) -> (Store, BTreeMap<u64, Place>) {
+fn open(disk: &Faulty, seed: u32) -> (Store, BTreeMap<u64, Location>) {
     let (mut places, mut surplus) = (BTreeMap::new(), Vec::new());
     let mut store =
         Store::open(Box::new(disk.clone()), seed, FILE_BYTES, &mut |place, kind, head| {
@@ -35,16 +35,16 @@ fn open(disk: &Faulty, seed: u32) -> (Store, BTreeMap<u64, Place>) {
     (store, places)
 }
 
-fn append(store: &mut Store, id: u64) -> io::Result<Place> {
+fn append(store: &mut Store, id: u64) -> io::Result<Location> {
     store.append(KIND, &id.to_le_bytes(), &body(id))
 }
 
 /// Gives back the room of one file.
-fn tidy(store: &mut Store, places: &mut BTreeMap<u64, Place>) -> io::Result<bool> {
+fn compact(store: &mut Store, places: &mut BTreeMap<u64, Location>) -> io::Result<bool> {
     let Some(file) = store.surplus(store.spare.is_empty()) else { return Ok(false) };
     let mut moves = BTreeMap::new();
     let needed = &mut |place, _, head: &[u8]| places.get(&id(head)) == Some(&place);
-    let result = store.tidy(file, needed, &mut |old, new| _ = moves.insert(old, new.unwrap()));
+    let result = store.compact(file, needed, &mut |old, new| _ = moves.insert(old, new.unwrap()));
     places.values_mut().for_each(|place| *place = moves.remove(place).unwrap_or(*place));
     assert!(moves.is_empty());
     result.map(|()| true)
@@ -64,7 +64,7 @@ struct Promises {
 
 impl Promises {
     /// Compares the store with what it has promised. Data that is there after a start stays.
-    fn check(&mut self, store: &mut Store, places: &mut BTreeMap<u64, Place>) {
+    fn check(&mut self, store: &mut Store, places: &mut BTreeMap<u64, Location>) {
         assert_eq!(store.damage(), [""; 0]);
         for id in &self.kept {
             assert!(places.contains_key(id), "entry {id} is lost");
@@ -101,7 +101,7 @@ impl Promises {
     fn add(
         &mut self,
         store: &mut Store,
-        places: &mut BTreeMap<u64, Place>,
+        places: &mut BTreeMap<u64, Location>,
         random: &mut Random,
     ) -> bool {
         let mut group = Vec::from_iter(self.last + 1..=self.last + 1 + u64::from(random.below(30)));
@@ -131,7 +131,7 @@ impl Promises {
     fn expire(
         &mut self,
         store: &mut Store,
-        places: &mut BTreeMap<u64, Place>,
+        places: &mut BTreeMap<u64, Location>,
         random: &mut Random,
     ) {
         while places.len() > 400 {
@@ -162,7 +162,7 @@ fn play(seed: u64) {
             }
             promises.expire(&mut store, &mut places, &mut random);
             for _ in 0..3 {
-                if !tidy(&mut store, &mut places).unwrap_or(false) {
+                if !compact(&mut store, &mut places).unwrap_or(false) {
                     break;
                 }
             }
@@ -198,7 +198,7 @@ fn nothing_that_was_synced_is_ever_lost() {
 /// Opens a store, and returns what it says about damage.
 fn damage(disk: &Faulty) -> (Vec<String>, usize) {
     let (store, places) = open(disk, 2);
-    let is_whole = |place: &&Place| read(&*store.disk, **place).is_ok();
+    let is_whole = |place: &&Location| read(&*store.disk, **place).is_ok();
     (store.damage().to_vec(), places.values().filter(is_whole).count())
 }
 
@@ -278,7 +278,7 @@ fn files_of_a_newer_version_are_refused() {
 }
 
 #[test]
-fn a_full_volume_leaves_room_to_tidy() {
+fn a_full_volume_leaves_room_to_compact() {
     let disk = Faulty::new(1, 20 * FILE_BYTES as usize);
     let (mut store, mut places) = open(&disk, 1);
     let mut next = 0;
@@ -299,7 +299,7 @@ fn a_full_volume_leaves_room_to_tidy() {
             }
             stays
         });
-        while tidy(&mut store, &mut places).unwrap() {}
+        while compact(&mut store, &mut places).unwrap() {}
     }
     assert!(next > 2_000);
     assert!(places.values().all(|place| read(&*store.disk, *place).is_ok()));
@@ -358,7 +358,7 @@ fn a_refused_entry_leaves_room_to_delete() {
     places.into_iter().for_each(|place| store.forget(place));
     store.set_note("held", vec![99; 3_000].into());
     let file = store.surplus(true).unwrap();
-    store.tidy(file, &mut |_, _, _| false, &mut |_, _| ()).unwrap();
+    store.compact(file, &mut |_, _, _| false, &mut |_, _| ()).unwrap();
 }
 
 #[test]
@@ -389,7 +389,7 @@ fn files_are_used_in_order() {
     }
     mem::take(&mut places).into_values().for_each(|place| store.forget(place));
     while store.spare.len() < 2 {
-        assert!(tidy(&mut store, &mut places).unwrap());
+        assert!(compact(&mut store, &mut places).unwrap());
     }
     // It needs a longer file than the spare ones.
     store.append(KIND, &[1; 8], &vec![7; 2 * FILE_BYTES as usize].into()).unwrap();
@@ -402,7 +402,7 @@ fn files_are_used_in_order() {
 }
 
 #[test]
-fn an_unreadable_file_stays_and_does_not_stop_tidying() {
+fn an_unreadable_file_stays_and_does_not_stop_compaction() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, mut places) = open(&disk, 1);
     for id in 1..=4_000 {
@@ -418,8 +418,8 @@ fn an_unreadable_file_stays_and_does_not_stop_tidying() {
         stays
     });
     disk.state().unreadable.insert(2, EIO);
-    assert!(tidy(&mut store, &mut places).is_err());
-    while tidy(&mut store, &mut places).unwrap() {}
+    assert!(compact(&mut store, &mut places).is_err());
+    while compact(&mut store, &mut places).unwrap() {}
     assert!(store.full.len() < 10, "{}", store.full.len());
     disk.state().unreadable.clear();
     assert!(places.values().all(|place| read(&disk, *place).is_ok()));
@@ -434,7 +434,7 @@ fn large_entries_are_not_moved_for_nothing() {
         places.insert(id, store.append(KIND, &id.to_le_bytes(), &body).unwrap());
         store.sync().unwrap();
     }
-    assert!(!tidy(&mut store, &mut places).unwrap());
+    assert!(!compact(&mut store, &mut places).unwrap());
 }
 
 #[test]
@@ -453,7 +453,7 @@ fn a_missing_file_is_damage_until_the_start_is_noted() {
         }
         stays
     });
-    while tidy(&mut store, &mut places).unwrap() {}
+    while compact(&mut store, &mut places).unwrap() {}
     drop(store);
     assert_eq!(damage(&disk), (vec![], places.len()));
 
@@ -463,7 +463,7 @@ fn a_missing_file_is_damage_until_the_start_is_noted() {
     assert_eq!(damage(&disk), lost);
     let (mut store, mut places) = open(&disk, 3);
     assert_eq!(store.damage(), lost.0);
-    while tidy(&mut store, &mut places).unwrap() {}
+    while compact(&mut store, &mut places).unwrap() {}
     drop(store);
     assert_eq!(damage(&disk), (vec![], places.len()));
 }
@@ -484,9 +484,9 @@ fn a_file_that_is_removed_at_the_second_attempt_is_not_missing() {
         stays
     });
     disk.state().fails_one_in = 1;
-    tidy(&mut store, &mut places).unwrap_err();
+    compact(&mut store, &mut places).unwrap_err();
     disk.state().fails_one_in = 0;
-    assert!(tidy(&mut store, &mut places).unwrap());
+    assert!(compact(&mut store, &mut places).unwrap());
     drop(store);
     assert_eq!(damage(&disk), (vec![], places.len()));
 }

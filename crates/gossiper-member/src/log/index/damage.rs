@@ -18,7 +18,7 @@ use gossiper_core::RumorId;
 use super::entry::record_bytes;
 use super::{Entry, Found, Index, Log, Next};
 use crate::format::record::Record;
-use crate::store::Place;
+use crate::store::Location;
 
 /// How many copies the node asks for at once, and how many bytes. They must fit into a peer's queue.
 const WANTED_MAX: usize = 512;
@@ -174,7 +174,7 @@ impl Log {
 
     /// A peer has sent a copy of the message with this offset.
     pub fn repair(&self, offset: u64, mut copy: Record) {
-        Record::compact(&mut [&mut copy]);
+        Record::detach(&mut [&mut copy]);
         self.lock().repair(offset, copy);
     }
 
@@ -224,7 +224,7 @@ impl Log {
         for slot in self.lock().messages.slots_after(after) {
             let Some(place) = slot.on_disk() else { continue };
             let last = places.last().map(|&(_, last)| last);
-            reads += usize::from(!last.is_some_and(|last| Place::is_just_before(last, place)));
+            reads += usize::from(!last.is_some_and(|last| Location::is_just_before(last, place)));
             if total >= bytes || reads > SCRUB_READS {
                 break;
             }

@@ -7,7 +7,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Record;
-use crate::store::{Place, Store};
+use crate::store::{Location, Store};
 
 /// The kind of a message's entry in the store. Five numbers come first, and then the record as it came.
 ///
@@ -36,7 +36,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    pub fn append_to(&self, store: &mut Store) -> io::Result<Place> {
+    pub fn append_to(&self, store: &mut Store) -> io::Result<Location> {
         let RumorId { origin, incarnation, sequence } = self.id;
         let mut head = Vec::with_capacity(256);
         for number in [self.offset, self.position, origin.0, incarnation, sequence] {
@@ -92,6 +92,6 @@ impl<'a> Head<'a> {
 }
 
 /// How many bytes the record of an entry has.
-pub(crate) fn record_bytes(place: Place) -> u32 {
+pub(crate) fn record_bytes(place: Location) -> u32 {
     place.content_len().saturating_sub(NUMBERS_BYTES as u32)
 }

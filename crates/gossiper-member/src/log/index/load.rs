@@ -13,7 +13,7 @@ use super::topics::{Removals, Shown, Times, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
 use crate::model::ranges::stream_of;
-use crate::store::Place;
+use crate::store::Location;
 
 /// Collects what is on disk.
 #[derive(Debug, Default)]
@@ -33,7 +33,7 @@ pub struct Loader {
     /// The offsets in `early`.
     shown: HashSet<u64>,
     /// The entries that others replace.
-    surplus: Vec<Place>,
+    surplus: Vec<Location>,
     newest: u64,
 }
 
@@ -69,7 +69,7 @@ pub struct Expiry {
 
 impl Loader {
     /// Adds an entry.
-    pub fn add(&mut self, place: Place, kind: u8, head: &[u8]) {
+    pub fn add(&mut self, place: Location, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };
         let Head { offset, position, id, .. } = head;
         if position == 0 && self.shown.contains(&offset) {

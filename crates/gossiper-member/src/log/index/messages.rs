@@ -8,7 +8,7 @@ use gossiper_core::RumorId;
 use super::damage::Repair;
 use crate::format::record::Record;
 use crate::model::ranges::{StreamId, stream_of};
-use crate::store::Place;
+use crate::store::Location;
 
 /// How many bytes of messages stay in memory if they are also on disk. Peers and subscribers ask
 /// for most messages soon after they were published.
@@ -34,17 +34,17 @@ pub(crate) struct Slot {
     /// The lower half of its place in the core, which counts the messages of each start from 0.
     pub(crate) place: u32,
     /// [`NOWHERE`] if it isn't on disk, and [`GONE`] if it is removed.
-    pub(crate) on_disk: Place,
+    pub(crate) on_disk: Location,
     /// The number of its stream in [`Names`], and its sequence. The core's sequences have 32 bits.
     pub(crate) name: (u32, u32),
 }
 
 /// The store's files count from 1.
-const NOWHERE: Place = Place { file: 0, start: 0, len: 0 };
-const GONE: Place = Place { start: 1, ..NOWHERE };
+const NOWHERE: Location = Location { file: 0, start: 0, len: 0 };
+const GONE: Location = Location { start: 1, ..NOWHERE };
 
 impl Slot {
-    pub(crate) fn on_disk(&self) -> Option<Place> {
+    pub(crate) fn on_disk(&self) -> Option<Location> {
         (self.on_disk.file > 0).then_some(self.on_disk)
     }
 }
@@ -87,7 +87,7 @@ impl Names {
 #[derive(Clone, Debug)]
 pub enum Found {
     Memory(Stored),
-    Disk { offset: u64, place: Place },
+    Disk { offset: u64, place: Location },
 }
 
 impl Found {
@@ -103,7 +103,7 @@ pub struct Removed {
     /// Their places in the core.
     pub places: Vec<usize>,
     /// Where they are on disk.
-    pub on_disk: Vec<Place>,
+    pub on_disk: Vec<Location>,
 }
 
 /// All messages, by offset.
@@ -189,7 +189,7 @@ impl Messages {
     }
 
     /// After a restart, before anything else: the message at this place, and where it is on disk.
-    pub(crate) fn restored(&self, place: usize) -> Option<(RumorId, Place)> {
+    pub(crate) fn restored(&self, place: usize) -> Option<(RumorId, Location)> {
         self.slots.get(place).map(|slot| (self.names.id(slot.name), slot.on_disk))
     }
 
@@ -272,7 +272,7 @@ impl Messages {
     }
 
     /// A message is on disk now, or has moved. Returns the place that is no longer needed.
-    pub(crate) fn locate(&mut self, offset: u64, place: Place) -> Option<Place> {
+    pub(crate) fn locate(&mut self, offset: u64, place: Location) -> Option<Location> {
         let Some(at) = self.at(offset) else { return Some(place) };
         let before = self.slots[at].on_disk();
         self.slots[at].on_disk = place;

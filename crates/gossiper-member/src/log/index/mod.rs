@@ -8,12 +8,12 @@ use gossiper_core::RumorId;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
-use crate::format::epochs::Starts;
+use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
-use crate::store::{self, Place, Read, Span};
+use crate::store::{self, Location, Read, Span};
 
 pub(super) mod damage;
 pub(super) mod entry;
@@ -89,7 +89,7 @@ pub(crate) struct Ended {
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     /// They tell positions of this log from others.
-    pub(crate) starts: Arc<Starts>,
+    pub(crate) epochs: Arc<Epochs>,
     pub(crate) messages: Messages,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// The topics by their last positions.
@@ -241,23 +241,23 @@ impl Log {
     }
 
     /// The starts of the log, and the highest offset in use.
-    pub fn end(&self) -> (Arc<Starts>, u64) {
+    pub fn end(&self) -> (Arc<Epochs>, u64) {
         let index = self.lock();
-        (index.starts.clone(), index.newest)
+        (index.epochs.clone(), index.newest)
     }
 
     /// Whether this log has given out a position.
     pub fn knows(&self, start: u32, offset: u64) -> bool {
         let index = self.lock();
-        offset <= index.newest && start == index.starts.number(offset)
+        offset <= index.newest && start == index.epochs.number(offset)
     }
 
     /// Replaces the starts. Returns them without those that are no longer needed.
-    pub fn set_starts(&self, mut starts: Starts) -> Arc<Starts> {
+    pub fn set_epochs(&self, mut epochs: Epochs) -> Arc<Epochs> {
         let mut index = self.lock();
-        starts.prune(|first, last| index.messages.has_any(first, last));
-        index.starts = Arc::new(starts);
-        index.starts.clone()
+        epochs.prune(|first, last| index.messages.has_any(first, last));
+        index.epochs = Arc::new(epochs);
+        index.epochs.clone()
     }
 
     pub fn sources(&self) -> MutexGuard<'_, Sources> {
@@ -352,13 +352,13 @@ impl Log {
     }
 
     /// Whether a message is at this place on disk.
-    pub fn is_at(&self, offset: u64, place: Place) -> bool {
+    pub fn is_at(&self, offset: u64, place: Location) -> bool {
         self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk == place)
     }
 
     /// The messages with these offsets are on disk now, or have moved. Returns the places that are no
     /// longer needed.
-    pub fn locate(&self, places: impl IntoIterator<Item = (u64, Place)>) -> Vec<Place> {
+    pub fn locate(&self, places: impl IntoIterator<Item = (u64, Location)>) -> Vec<Location> {
         let mut index = self.lock();
         places
             .into_iter()

@@ -10,7 +10,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::scan::{Frontier, Look, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
-use crate::format::epochs::Starts;
+use crate::format::epochs::Epochs;
 use crate::format::meaning::Meaning;
 use crate::log::index::Ended;
 use crate::log::index::topics::Topic;
@@ -64,7 +64,7 @@ pub enum Step {
 #[derive(Clone, Debug)]
 pub struct Cursor {
     log: Log,
-    starts: Arc<Starts>,
+    epochs: Arc<Epochs>,
     view: View,
     /// Everything up to this position was read from the log.
     after: u64,
@@ -87,13 +87,13 @@ impl Cursor {
     /// If the log can't use a bookmark, the subscription begins with [`Yield::Restarted`].
     pub fn new(log: Log, selection: Selection, begin: Begin) -> Self {
         let ended = log.lock().ended_count;
-        let (starts, newest) = log.end();
+        let (epochs, newest) = log.end();
         let view = View { selection, wants: Wants::All, covered: BTreeMap::new() };
         let (ready, history_end) = (VecDeque::new(), Some(newest));
         let (owed, foreign, frontier) = (Vec::new(), None, None);
         let mut cursor = Self {
             log,
-            starts,
+            epochs,
             view,
             after: 0,
             ready,
@@ -137,7 +137,7 @@ impl Cursor {
     pub fn skip(&mut self, bookmark: &Bookmark) -> bool {
         let is_known = self.log.knows(bookmark.start, bookmark.offset);
         self.after = self.after.max(if is_known { bookmark.offset } else { 0 });
-        (self.starts, self.foreign, self.frontier) = (self.log.end().0, None, None);
+        (self.epochs, self.foreign, self.frontier) = (self.log.end().0, None, None);
         let covered = bookmark.read.iter().flat_map(|read| {
             if !is_known || read.is_ahead {
                 return self.log.resolve(&self.view.selection, read);
@@ -205,7 +205,7 @@ impl Cursor {
     pub fn scan(&mut self) -> Look {
         let before = self.after;
         let look = self.log.scan(&self.view, &mut self.after);
-        self.starts = self.log.end().0;
+        self.epochs = self.log.end().0;
         self.frontier.take_if(|_| self.after != before && !self.view.covered.is_empty());
         look
     }
@@ -329,8 +329,8 @@ impl Cursor {
     }
 
     /// The number of the start that a position belongs to.
-    pub fn start_of(&self, position: u64) -> u32 {
-        self.starts.number(position)
+    pub fn epoch_of(&self, position: u64) -> u32 {
+        self.epochs.number(position)
     }
 
     /// Everything up to this position was yielded.
@@ -375,6 +375,6 @@ impl Cursor {
         let ids =
             |are_kept| Vec::from_iter(lasts.iter().filter(|it| it.2 == are_kept).map(|it| it.1));
         let read = Some(Read::new(ids(true), &ids(false), is_ahead));
-        Bookmark { start: self.start_of(offset), offset, read }
+        Bookmark { start: self.epoch_of(offset), offset, read }
     }
 }

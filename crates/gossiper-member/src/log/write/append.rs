@@ -12,19 +12,19 @@ use super::{Staged, Writer};
 use crate::format::meaning::Meaning;
 use crate::log::Entry;
 use crate::log::write::commit::GROUP_BYTES;
-use crate::store::{self, Place, Store};
+use crate::store::{self, Location, Store};
 
 /// Entries that readers see, but that a power failure could take.
 #[derive(Default)]
 pub(super) struct Unsynced {
-    written: Vec<(Entry, Place)>,
+    written: Vec<(Entry, Location)>,
     bytes: usize,
     /// The store has dropped these after a failure, or had no room for them.
     pub(super) dropped: VecDeque<Entry>,
 }
 
 impl Unsynced {
-    fn push(&mut self, entry: Entry, place: Place) {
+    fn push(&mut self, entry: Entry, place: Location) {
         self.bytes += place.len as usize;
         self.written.push((entry, place));
     }

@@ -29,7 +29,7 @@ const HANGS: Duration = Duration::from_secs(10);
 /// node has work for it once a second, so this is a little less.
 const TICK: Duration = Duration::from_millis(900);
 /// On a full volume, the room of so many files is given back at once.
-const TIDIED_MAX: usize = 16;
+const COMPACTED_MAX: usize = 16;
 
 /// Something that the log must do.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub enum Task {
     /// Sync all messages, including the hidden ones.
     StoreHidden,
     /// Later positions belong to the [start](crate::format::epochs) with this number.
-    Start(u32),
+    Epoch(u32),
     /// The node no longer remembers this stream.
     Drop(StreamId),
 }
@@ -161,7 +161,7 @@ impl Committer {
             Task::Add(_, record) => Some(record),
             _ => None,
         });
-        Record::compact(&mut Vec::from_iter(records));
+        Record::detach(&mut Vec::from_iter(records));
         (batch.since, batch.number) = (Some(now), self.submitted);
         batch.notes.retain(|(name, value)| {
             let is_news = self.notes.get(name) != Some(value);
@@ -236,9 +236,9 @@ pub struct Worker<P> {
     unwritten: usize,
     ticked: Instant,
     /// Why expired messages couldn't be deleted. If the next write fails, too, that says enough.
-    untidied: Option<io::Error>,
+    uncompacted: Option<io::Error>,
     /// Whether some were deleted since the last write.
-    has_tidied: bool,
+    has_compacted: bool,
     /// Whether the log says that they can't be deleted.
     is_growing: bool,
 }
@@ -259,8 +259,8 @@ impl<P> Worker<P> {
             backlog: backlog.clone(),
             unwritten: 0,
             ticked: now,
-            untidied: None,
-            has_tidied: false,
+            uncompacted: None,
+            has_compacted: false,
             is_growing: false,
         };
         (Committer { backlog, submitted: 0, notes: BTreeMap::new() }, worker)
@@ -275,7 +275,7 @@ impl<P> Worker<P> {
         now.saturating_duration_since(self.ticked) >= TICK
     }
 
-    /// Carries out batches together. Before, the host calls [`tidy`](Self::tidy).
+    /// Carries out batches together. Before, the host calls [`compact`](Self::compact).
     pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
         let last = group.last().map_or(0, |batch| batch.number);
         self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
@@ -309,7 +309,7 @@ impl<P> Worker<P> {
         if is_full(&result) {
             // Messages that have expired since the last tick may make enough room.
             self.tick(now);
-            self.tidy_some();
+            self.compact_some();
             result = self.writer.commit();
         }
         while is_full(&result)
@@ -317,7 +317,7 @@ impl<P> Worker<P> {
             && !gone.evicted.is_empty()
         {
             self.forget(gone);
-            self.tidy_some();
+            self.compact_some();
             result = self.writer.commit();
         }
         let result = result.map_err(Arc::new);
@@ -327,12 +327,12 @@ impl<P> Worker<P> {
             state.set_failure(result.clone().err());
             state.answer(last, &result);
         }
-        let has_tidied = mem::take(&mut self.has_tidied);
-        if let Some(error) = self.untidied.take() {
+        let has_compacted = mem::take(&mut self.has_compacted);
+        if let Some(error) = self.uncompacted.take() {
             if result.is_ok() && !mem::replace(&mut self.is_growing, true) {
                 tracing::error!("can't delete expired messages, so the log grows: {error}");
             }
-        } else if has_tidied && mem::take(&mut self.is_growing) {
+        } else if has_compacted && mem::take(&mut self.is_growing) {
             tracing::info!("expired messages can be deleted again");
         }
         if result.is_ok() {
@@ -356,9 +356,9 @@ impl<P> Worker<P> {
         }
     }
 
-    fn tidy_some(&mut self) {
-        for _ in 0..TIDIED_MAX {
-            if !self.tidy_file() {
+    fn compact_some(&mut self) {
+        for _ in 0..COMPACTED_MAX {
+            if !self.compact_file() {
                 break;
             }
         }
@@ -366,20 +366,20 @@ impl<P> Worker<P> {
 
     /// Once a second, this gives back the room of a file with removed messages. New messages wait
     /// meanwhile. Returns whether there may be another one.
-    pub fn tidy(&mut self, now: Instant) -> bool {
+    pub fn compact(&mut self, now: Instant) -> bool {
         if !self.is_due(now) {
             return false;
         }
         // The disk can hang here, too.
         self.backlog.state().writing_since.get_or_insert(now);
-        self.tidy_file()
+        self.compact_file()
     }
 
-    fn tidy_file(&mut self) -> bool {
-        let tidied = self.writer.tidy();
-        self.has_tidied |= matches!(tidied, Ok(true));
-        tidied.unwrap_or_else(|error| {
-            self.untidied = Some(error);
+    fn compact_file(&mut self) -> bool {
+        let compacted = self.writer.compact();
+        self.has_compacted |= matches!(compacted, Ok(true));
+        compacted.unwrap_or_else(|error| {
+            self.uncompacted = Some(error);
             false
         })
     }

@@ -7,15 +7,15 @@ use std::time::Instant;
 
 use gossiper_core::{RumorId, StreamDigest};
 
-use crate::format::epochs::Starts;
+use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::log::write::commit::Task;
-use crate::log::write::reorder::{Early, Order};
+use crate::log::write::reorder::{Pending, ReorderBuffer};
 use crate::log::{Gap, Head, Loader, Log, Removed, Sources, Stored};
 use crate::model::random::Random;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
-use crate::store::{Disk, Place, Store};
+use crate::store::{Disk, Location, Store};
 
 mod append;
 pub mod commit;
@@ -32,7 +32,7 @@ pub struct Writer {
     log: Log,
     /// `None` if the log is only in memory.
     store: Option<Store>,
-    order: Order,
+    order: ReorderBuffer,
     retentions: Retentions,
     /// Entries that aren't stored yet, in the order in which they must be.
     staged: VecDeque<Staged>,
@@ -74,11 +74,11 @@ impl Writer {
     /// Creates a log that is only in memory.
     pub fn in_memory(retentions: Retentions, seed: u64, now: Now) -> Self {
         let log = Log::in_memory(now);
-        log.set_starts(Starts::new(Random(seed).bits()));
-        Self::new(log, None, Order::default(), retentions)
+        log.set_epochs(Epochs::new(Random(seed).bits()));
+        Self::new(log, None, ReorderBuffer::default(), retentions)
     }
 
-    fn new(log: Log, store: Option<Store>, order: Order, retentions: Retentions) -> Self {
+    fn new(log: Log, store: Option<Store>, order: ReorderBuffer, retentions: Retentions) -> Self {
         Self {
             log,
             store,
@@ -107,7 +107,7 @@ impl Writer {
         now: Now,
     ) -> io::Result<Self> {
         let (mut loader, mut order, mut random) =
-            (Loader::default(), Order::default(), Random(seed));
+            (Loader::default(), ReorderBuffer::default(), Random(seed));
         let load = &mut |place, kind, head: &[u8]| loader.add(place, kind, head);
         let store = Store::open(disk, random.bits(), file_bytes, load)?;
         let (expiry, sources) = (notes::expiry(&store)?, Sources::load(Some(&store), now));
@@ -143,7 +143,7 @@ impl Writer {
                 stored => stored?,
             };
             let Some(Stored { id, record }) = stored else { continue };
-            hidden.push(Early::new(id, offset, &record, since));
+            hidden.push(Pending::new(id, offset, &record, since));
         }
         // After a crash, some may have nothing left to wait for. They become visible in their order.
         hidden.sort_unstable_by_key(|early| early.id);
@@ -180,7 +180,7 @@ impl Writer {
             Task::Notice => self.miss(),
             Task::Wait => self.order.wait(now),
             Task::StoreHidden => self.store_hidden(),
-            Task::Start(number) => self.begin_start(Starts::clone(&self.log.end().0), number),
+            Task::Epoch(number) => self.begin_epoch(Epochs::clone(&self.log.end().0), number),
             Task::Drop(stream) => self.order.drop_stream(stream),
         }
     }
@@ -189,7 +189,7 @@ impl Writer {
     pub fn add(&mut self, id: RumorId, record: Record, since: Instant) {
         let offset = self.offset();
         self.log.arrive(offset, id, record.clone());
-        if self.order.arrive(&Early::new(id, offset, &record, since)) {
+        if self.order.arrive(&Pending::new(id, offset, &record, since)) {
             self.staged.push_back(Staged { offset, position: offset, id, record: Some(record) });
         }
         self.show_ready();
@@ -257,7 +257,7 @@ impl Writer {
     }
 
     /// These entries are no longer needed.
-    fn forget(&mut self, places: Vec<Place>) {
+    fn forget(&mut self, places: Vec<Location>) {
         if let Some(store) = &mut self.store {
             places.into_iter().for_each(|place| store.forget(place));
         }
@@ -269,14 +269,14 @@ impl Writer {
 
     /// Adds the hidden messages to what is written next.
     pub fn store_hidden(&mut self) {
-        for Early { id, offset, .. } in self.order.take_unstored() {
+        for Pending { id, offset, .. } in self.order.take_unstored() {
             self.staged.push_back(Staged { offset, position: 0, id, record: None });
         }
     }
 
     /// Gives back the room of a file, if expired messages have left one mostly empty. Returns whether
     /// there may be another one.
-    pub fn tidy(&mut self) -> io::Result<bool> {
+    pub fn compact(&mut self) -> io::Result<bool> {
         // Moving messages out of a file that stays would only take room.
         let is_full = self.is_volume_full && !self.has_backup();
         let Some(store) = &mut self.store else { return Ok(false) };
@@ -305,10 +305,10 @@ impl Writer {
             (Some(&offset), None) => damaged.push(offset),
             (None, _) => {}
         };
-        let tidied = store.tidy(file, is_needed, moved);
+        let compacted = store.compact(file, is_needed, moved);
         // Reading them begins their repair.
         damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
-        tidied.map(|()| true).map_err(|error| self.explain(error))
+        compacted.map(|()| true).map_err(|error| self.explain(error))
     }
 
     /// Makes the messages visible that no longer have to wait.
@@ -316,8 +316,8 @@ impl Writer {
         self.order.take_ready().into_iter().for_each(|early| self.show(early));
     }
 
-    fn show(&mut self, early: Early) {
-        let Early { id, offset, .. } = early;
+    fn show(&mut self, early: Pending) {
+        let Pending { id, offset, .. } = early;
         let position = self.offset();
         self.staged.push_back(Staged { offset, position, id, record: None });
     }

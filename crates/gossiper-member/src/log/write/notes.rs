@@ -7,7 +7,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use gossiper_core::{NodeId, RumorId};
 
 use super::Writer;
-use crate::format::epochs::Starts;
+use crate::format::epochs::Epochs;
 use crate::log::{Expiry, Removals};
 use crate::model::random::Random;
 use crate::store::Store;
@@ -27,8 +27,8 @@ const EVICTED: (&str, &str) = ("evicted at", "evicted");
 /// The note with the log's [gaps](crate::log::Gap), and how many closed ones it has at most.
 const GAPS: &str = "gaps";
 const GAPS_MAX: usize = 256;
-/// The note with the log's [`Starts`].
-const STARTS: &str = "log";
+/// The note with the log's [`Epochs`].
+const EPOCHS: &str = "log";
 /// The note with the damage that the last start has found in the store.
 const DAMAGE: &str = "damage";
 /// So many offsets are left out after damage, because lost messages may have had them. Otherwise,
@@ -93,9 +93,9 @@ impl Writer {
     }
 
     /// Later positions belong to another start.
-    pub(super) fn begin_start(&mut self, mut starts: Starts, number: u32) {
-        starts.begin(self.newest, number);
-        self.set_note(STARTS, self.log.set_starts(starts).encode());
+    pub(super) fn begin_epoch(&mut self, mut epochs: Epochs, number: u32) {
+        epochs.begin(self.newest, number);
+        self.set_note(EPOCHS, self.log.set_epochs(epochs).encode());
     }
 
     /// Returns when the notes are on disk.
@@ -129,14 +129,14 @@ impl Writer {
         if is_new {
             self.newest += OFFSETS_LOST;
         }
-        let mut starts = match self.note(STARTS) {
-            Some(starts) => Starts::decode(starts.clone())?,
-            None => Starts::new(random.bits()),
+        let mut epochs = match self.note(EPOCHS) {
+            Some(epochs) => Epochs::decode(epochs.clone())?,
+            None => Epochs::new(random.bits()),
         };
         if let Some(position) = self.number(UNWRITTEN)? {
-            starts.begin(self.newest.min(position.saturating_sub(1)), random.bits());
+            epochs.begin(self.newest.min(position.saturating_sub(1)), random.bits());
         }
-        self.begin_start(starts, random.bits());
+        self.begin_epoch(epochs, random.bits());
         self.set_note(UNWRITTEN, Bytes::new());
         if is_new {
             self.miss();

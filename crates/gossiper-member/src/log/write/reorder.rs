@@ -23,17 +23,17 @@ const HIDDEN_MAX: (usize, usize) = (1_000_000, 1 << 30);
 
 /// Which messages the log holds or has held, and which of them are hidden.
 #[derive(Debug, Default)]
-pub struct Order {
+pub struct ReorderBuffer {
     streams: BTreeMap<StreamId, Stream>,
     /// A publisher's first one here holds up its others.
-    hidden: BTreeMap<RumorId, Early>,
+    hidden: BTreeMap<RumorId, Pending>,
     hidden_bytes: usize,
     /// Most hidden messages are visible soon, and are only stored then.
     unstored: Vec<RumorId>,
     /// Until then, the missing messages had no chance to arrive.
     waited_since: Option<Instant>,
     /// The hidden messages that may become visible now, in this order.
-    ready: Vec<Early>,
+    ready: Vec<Pending>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ struct Stream {
 
 /// A message that may have to stay hidden.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Early {
+pub struct Pending {
     pub id: RumorId,
     pub offset: u64,
     previous: Option<Previous>,
@@ -57,7 +57,7 @@ pub struct Early {
     since: Instant,
 }
 
-impl Early {
+impl Pending {
     pub fn new(id: RumorId, offset: u64, record: &Record, since: Instant) -> Self {
         let is_valid = |it: &Previous| id.sequence == 1 && it.incarnation < id.incarnation;
         let (previous, bytes) = (record.previous().filter(is_valid), record.as_bytes().len());
@@ -65,9 +65,9 @@ impl Early {
     }
 }
 
-impl Order {
+impl ReorderBuffer {
     /// Notes that a new message has arrived. Returns whether it is visible at once.
-    pub fn arrive(&mut self, message: &Early) -> bool {
+    pub fn arrive(&mut self, message: &Pending) -> bool {
         let id = message.id;
         self.stream(stream_of(id)).held.add((id.sequence, id.sequence));
         let is_first = self.first_hidden(id.origin).is_none_or(|first| id < first.id);
@@ -101,13 +101,13 @@ impl Order {
         self.streams.entry(id).or_default()
     }
 
-    fn first_hidden(&mut self, origin: NodeId) -> Option<&mut Early> {
+    fn first_hidden(&mut self, origin: NodeId) -> Option<&mut Pending> {
         let mut later = self.hidden.range_mut(RumorId { origin, incarnation: 0, sequence: 0 }..);
         later.next().map(|(_, early)| early).filter(|early| early.id.origin == origin)
     }
 
     /// Whether nothing is missing before a message.
-    fn is_due(&mut self, message: &Early) -> bool {
+    fn is_due(&mut self, message: &Pending) -> bool {
         let RumorId { origin, incarnation, sequence } = message.id;
         message.previous.into_iter().chain([Previous { incarnation, sequence }]).all(|last| {
             let stream = self.streams.get_mut(&(origin, last.incarnation));
@@ -152,12 +152,12 @@ impl Order {
     }
 
     /// Returns the hidden messages that aren't stored yet. From now on, they count as stored.
-    pub fn take_unstored(&mut self) -> Vec<Early> {
+    pub fn take_unstored(&mut self) -> Vec<Pending> {
         self.unstored.drain(..).filter_map(|id| self.hidden.get(&id).copied()).collect()
     }
 
     /// Takes the hidden messages that become visible now.
-    pub fn take_ready(&mut self) -> Vec<Early> {
+    pub fn take_ready(&mut self) -> Vec<Pending> {
         mem::take(&mut self.ready)
     }
 
@@ -249,21 +249,21 @@ impl Stream {
 mod tests {
     use super::*;
 
-    fn early(sequence: u64, since: Instant) -> Early {
+    fn early(sequence: u64, since: Instant) -> Pending {
         let id = RumorId { origin: NodeId(1), incarnation: 7, sequence };
-        Early::new(id, 0, &Record::new("", 0, b""), since)
+        Pending::new(id, 0, &Record::new("", 0, b""), since)
     }
 
     fn digest(upto: u64, beyond: &[(u64, u64)]) -> StreamDigest {
         StreamDigest { origin: NodeId(1), incarnation: 7, upto, beyond: beyond.to_vec() }
     }
 
-    fn ready(order: &mut Order) -> Vec<u64> {
+    fn ready(order: &mut ReorderBuffer) -> Vec<u64> {
         order.take_ready().iter().map(|early| early.id.sequence).collect()
     }
 
     /// Lets messages arrive, and returns them in the order in which they become visible.
-    fn arrive(order: &mut Order, sequences: &[u64], now: Instant) -> Vec<u64> {
+    fn arrive(order: &mut ReorderBuffer, sequences: &[u64], now: Instant) -> Vec<u64> {
         let mut visible = Vec::new();
         for &sequence in sequences {
             visible.extend(order.arrive(&early(sequence, now)).then_some(sequence));
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn early_messages_wait_for_the_gap() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let now = Instant::now();
         assert_eq!(arrive(&mut order, &[1, 3, 5, 4], now), [1]);
         assert_eq!(arrive(&mut order, &[2, 7, 6], now), [2, 3, 4, 5, 6, 7]);
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn nothing_waits_for_messages_that_never_come() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         assert_eq!(arrive(&mut order, &[1001, 1004], Instant::now()), []);
         order.missed(&digest(1000, &[(1003, 1003)]), true);
         assert_eq!(ready(&mut order), [1001]);
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn a_gap_that_nobody_fills_is_given_up() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let now = Instant::now();
         arrive(&mut order, &[2, 3, 5], now);
         order.give_up(now + PATIENCE / 2);
@@ -306,17 +306,18 @@ mod tests {
 
     #[test]
     fn messages_from_before_a_restart_come_first() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let now = Instant::now();
         let restarted = |incarnation, previous| {
             let id = RumorId { incarnation, ..early(1, now).id };
             let previous = Previous { incarnation: previous, sequence: 2 };
-            Early { id, previous: Some(previous), ..early(1, now) }
+            Pending { id, previous: Some(previous), ..early(1, now) }
         };
         assert!(!order.arrive(&restarted(9, 8)));
         assert!(!order.arrive(&restarted(8, 7)));
         assert_eq!(arrive(&mut order, &[2], now), []);
-        let second = Early { id: RumorId { incarnation: 8, ..early(2, now).id }, ..early(2, now) };
+        let second =
+            Pending { id: RumorId { incarnation: 8, ..early(2, now).id }, ..early(2, now) };
         assert!(!order.arrive(&second));
         assert!(order.arrive(&early(1, now)));
         let ready = order.take_ready();
@@ -331,23 +332,23 @@ mod tests {
 
     #[test]
     fn a_publisher_can_restart_often() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let now = Instant::now();
         // Each start waits for the one before it.
         for incarnation in (1..=50_000).rev() {
             let id = RumorId { incarnation, ..early(1, now).id };
             let previous = Previous { incarnation: incarnation - 1, sequence: 1 };
-            assert!(!order.arrive(&Early { id, previous: Some(previous), ..early(1, now) }));
+            assert!(!order.arrive(&Pending { id, previous: Some(previous), ..early(1, now) }));
         }
         let id = RumorId { incarnation: 0, ..early(1, now).id };
-        assert!(order.arrive(&Early { id, ..early(1, now) }));
+        assert!(order.arrive(&Pending { id, ..early(1, now) }));
         let ready = order.take_ready();
         assert!(ready.iter().map(|early| early.id.incarnation).eq(1..=50_000));
     }
 
     #[test]
     fn a_gap_that_fills_slowly_is_not_given_up() {
-        let mut order = Order::default();
+        let mut order = ReorderBuffer::default();
         let start = Instant::now();
         assert_eq!(arrive(&mut order, &[1, 4], start), [1]);
         let later = start + PATIENCE / 2;

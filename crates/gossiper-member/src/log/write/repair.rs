@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::Writer;
-use crate::log::write::reorder::Early;
+use crate::log::write::reorder::Pending;
 
 /// How many bytes of messages a tick verifies.
 const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
@@ -52,7 +52,7 @@ impl Writer {
             if self.unshown.remove(&entry.offset) {
                 // Like any message that comes late.
                 let early =
-                    Early::new(entry.id, entry.offset, &entry.record, self.log.sources().now.at);
+                    Pending::new(entry.id, entry.offset, &entry.record, self.log.sources().now.at);
                 if self.order.arrive(&early) {
                     self.show(early);
                 }

@@ -289,7 +289,7 @@ fn fill(writer: &mut Writer, steps: Range<u64>) {
         }
         writer.commit().unwrap();
         writer.tick(now());
-        while writer.tidy().unwrap() {}
+        while writer.compact().unwrap() {}
     }
 }
 
@@ -456,7 +456,7 @@ fn messages_stay_if_removing_some_brings_no_room() {
     let before = writer.log().bytes();
     for _ in 0..100 {
         writer.make_room();
-        while writer.tidy().unwrap() {}
+        while writer.compact().unwrap() {}
     }
     let after = writer.log().bytes();
     assert!((before / 2..before).contains(&after), "{after} of {before} bytes");
@@ -606,7 +606,7 @@ fn try_everything(seed: u64) {
                 if removes {
                     writer.shrink(u64::from(random.below(400_000)));
                 }
-                while random.below(5) > 0 && writer.tidy().unwrap() {}
+                while random.below(5) > 0 && writer.compact().unwrap() {}
             }
             22 => {
                 drop(writer);
@@ -621,7 +621,8 @@ fn try_everything(seed: u64) {
                 } else {
                     // The power is lost at any step.
                     disk.state().steps_left = 1 + random.below(20);
-                    while writer.commit().is_ok() && writer.tidy().is_ok_and(|goes_on| goes_on) {}
+                    while writer.commit().is_ok() && writer.compact().is_ok_and(|goes_on| goes_on) {
+                    }
                     disk.stop();
                     drop(writer);
                     disk.lose_power();
@@ -654,7 +655,7 @@ fn notes_outlast_the_only_file_that_has_them() {
     let disk = disk();
     open(&disk).0.set_number("answer", 42);
     let mut store = Store::open(Box::new(disk.clone()), 1, FILE_BYTES, &mut |_, _, _| ()).unwrap();
-    store.tidy(store.surplus(false).unwrap(), &mut |_, _, _| true, &mut |_, _| ()).unwrap();
+    store.compact(store.surplus(false).unwrap(), &mut |_, _, _| true, &mut |_, _| ()).unwrap();
     assert_eq!(open(&disk.copy()).0.number("answer").unwrap(), Some(42));
 }
 
@@ -670,6 +671,6 @@ fn the_index_of_expired_messages_counts_as_waste() {
     }
     writer.commit().unwrap();
     writer.tick(now());
-    assert!((0..1_000).any(|_| !writer.tidy().unwrap()));
+    assert!((0..1_000).any(|_| !writer.compact().unwrap()));
     assert!(disk.used() < 500 * 15_230 + 5 * FILE_BYTES as usize, "{}", disk.used());
 }

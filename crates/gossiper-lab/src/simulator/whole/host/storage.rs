@@ -106,7 +106,7 @@ impl Storage {
         while !self.batches.is_empty() {
             if self.hangs {
                 // A call can't block here. This one tells the node that the disk is at work.
-                self.worker.tidy(now.at);
+                self.worker.compact(now.at);
                 return;
             }
             let mut bytes = 0;
@@ -121,7 +121,7 @@ impl Storage {
                 return;
             }
             let end = self.log.end().1;
-            self.tidy(now);
+            self.compact(now);
             if self.log.end().1 != end {
                 // The judge must see these messages before the next step can remove them.
                 self.writing = Some((count, uptime + Duration::from_millis(1)));
@@ -134,14 +134,17 @@ impl Storage {
     /// Writes everything at once.
     pub(super) fn finish(&mut self, now: Now) {
         if !self.hangs && !self.batches.is_empty() {
-            self.tidy(now);
+            self.compact(now);
             self.carry_out(self.batches.len(), now);
         }
     }
 
-    fn tidy(&mut self, now: Now) {
+    fn compact(&mut self, now: Now) {
         // The real host spreads this over time. No scenario fills so many files.
-        assert!((0..20_000).any(|_| !self.worker.tidy(now.at)), "the log is rewritten without end");
+        assert!(
+            (0..20_000).any(|_| !self.worker.compact(now.at)),
+            "the log is rewritten without end"
+        );
     }
 
     fn carry_out(&mut self, count: usize, now: Now) {

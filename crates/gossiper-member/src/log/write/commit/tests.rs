@@ -43,7 +43,7 @@ fn count(disk: &Faulty) -> usize {
 
 /// Does what a host does with the work of a second.
 fn carry_out(worker: &mut Worker<u64>, group: Vec<Batch<u64>>, now: Now) {
-    while worker.tidy(now.at) {}
+    while worker.compact(now.at) {}
     worker.carry_out(group, now);
 }
 
@@ -175,7 +175,7 @@ fn the_log_says_once_that_only_some_files_can_be_deleted() {
     files.iter().skip(1).step_by(3).for_each(|(file, _)| disk.clear(*file, 7));
     let mut said = Vec::new();
     for tick in 1..20 {
-        while worker.tidy(after(tick).at) {
+        while worker.compact(after(tick).at) {
             said.push(worker.is_growing);
         }
         worker.carry_out(vec![Batch::default()], after(tick));

@@ -76,7 +76,7 @@ fn a_damaged_key_never_looks_absent_or_older_and_its_copy_keeps_the_position() {
             let (mut writer, _) = open(&disk);
             assert_eq!(get(&writer, "k").unwrap_err().kind(), io::ErrorKind::InvalidData);
             assert_eq!(get(&writer, "other").unwrap(), Some((3, 3)));
-            while writer.tidy().unwrap() {}
+            while writer.compact().unwrap() {}
         }
 
         let (mut writer, _) = open(&disk);
@@ -151,7 +151,7 @@ fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
     writer.retentions.topics.insert("t".into(), Retention { count: 0, ..Retention::default() });
     writer.expire();
     let has_first_file = || disk.list().unwrap()[0].0 == 1;
-    while writer.tidy().unwrap() {}
+    while writer.compact().unwrap() {}
     assert!(has_first_file());
     let rare = Vec::from_iter((1..=4000).filter(|number| is_rare(*number)));
     assert_eq!(read_all(writer.log(), "rare", 0), (rare[1..].to_vec(), 1));
@@ -159,7 +159,7 @@ fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
 
     send_copy(&writer, id(1, 10), record("rare", 10));
     writer.commit().unwrap();
-    while writer.tidy().unwrap() {}
+    while writer.compact().unwrap() {}
     assert!(!has_first_file());
     drop(writer);
     assert_eq!(read_all(open(&disk).0.log(), "rare", 0), (rare, 0));

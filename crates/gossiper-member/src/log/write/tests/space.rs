@@ -23,7 +23,7 @@ fn store(writer: &mut Writer, record: Record) -> bool {
     while writer.commit().is_err() {
         writer.tick(now());
         let evicted = writer.make_room().evicted;
-        while writer.tidy().unwrap_or(false) {}
+        while writer.compact().unwrap_or(false) {}
         if evicted.is_empty() {
             return writer.commit().is_ok();
         }
