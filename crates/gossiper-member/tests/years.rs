@@ -54,10 +54,10 @@ impl Host {
     /// The peer publishes `each` messages in each of these starts.
     fn receive(&mut self, topic: &str, starts: Range<u64>, each: u64) {
         for incarnation in starts {
-            let clock_ms = Some(self.now.time_ms());
+            let clock_ms = Some(self.now.wall().0);
             let source =
                 Source { stream: (PEER, incarnation), name: "b".into(), clock_ms, previous: None };
-            let record = Record::new(topic, self.now.time_ms() as u64, b"value");
+            let record = Record::new(topic, self.now.wall().0 as u64, b"value");
             let rumor = |sequence| Rumor {
                 id: Some(RumorId { origin: PEER, incarnation, sequence }),
                 hops: 0,

@@ -32,13 +32,13 @@ impl Bookmark {
     /// Its short form, which only the node that gave it out accepts.
     #[must_use]
     pub fn position(&self) -> Position {
-        Position { start: self.0.start, offset: self.0.offset }
+        Position { epoch: self.0.epoch, position: self.0.position }
     }
 }
 
 impl From<Position> for Bookmark {
-    fn from(Position { start, offset }: Position) -> Self {
-        Self(bookmark::Bookmark { start, offset, read: None })
+    fn from(Position { epoch, position }: Position) -> Self {
+        Self(bookmark::Bookmark { epoch, position, read: None })
     }
 }
 

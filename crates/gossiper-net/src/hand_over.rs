@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use gossiper_core::RumorId;
 use gossiper_member::format::record::AUDITS;
+use gossiper_member::model::numbers::Offset;
 use gossiper_member::node::{AUDITED_MAX, Audited, Input};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -44,8 +45,8 @@ pub enum HandOverError {
 /// The messages that no peer has confirmed yet, among those up to an offset.
 #[derive(Default)]
 struct Audit {
-    open: Vec<(u64, RumorId)>,
-    upto: u64,
+    open: Vec<(Offset, RumorId)>,
+    upto: Offset,
 }
 
 impl Gossiper {
@@ -152,7 +153,7 @@ impl Gossiper {
     /// Whether these messages are all at the edge of full topics of which a peer keeps as much.
     async fn are_surplus(
         &self,
-        open: &[(u64, RumorId)],
+        open: &[(Offset, RumorId)],
         peers: &[MemberStatus],
     ) -> Result<bool, Closed> {
         let edge = self.0.log.edge();

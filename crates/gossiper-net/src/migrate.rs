@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use bytes::{Buf as _, Bytes};
 use gossiper_core::{NodeId, RumorId};
 use gossiper_member::log::Entry;
+use gossiper_member::model::numbers::{Offset, Position};
 use gossiper_member::store::{Disk, Store};
 use rusqlite::{Connection, ErrorCode};
 
@@ -209,7 +210,10 @@ fn copy_batch(
         bytes += block.len();
         while !block.is_empty() {
             let entry = decode(&mut block)?;
-            if copied.binary_search(&(entry.offset, entry.position)).is_err() {
+            if copied
+                .binary_search(&(entry.offset.0, entry.position.unwrap_or_default().0))
+                .is_err()
+            {
                 entry.append_to(store)?;
             }
         }
@@ -231,7 +235,8 @@ fn decode(block: &mut Bytes) -> io::Result<Entry> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let record = Record::from_bytes(block.split_to(len)).map_err(io::Error::other)?;
-    Ok(Entry { offset, position, id, record })
+    let position = (position > 0).then_some(Position(position));
+    Ok(Entry { offset: Offset(offset), position, id, record })
 }
 
 /// Returns the room of deleted rows to the volume. It is in SQLite's list of free pages, whose

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 
 use gossiper_core::NodeId;
 use gossiper_member::log::{Begin, Cursor, Found, Log, Next, Step, Stored, Yield};
+use gossiper_member::model::numbers;
 use gossiper_member::model::selection::Selection;
 use tokio::task;
 
@@ -83,15 +84,15 @@ impl Reading {
         Poll::Ready(None)
     }
 
-    pub(crate) fn at(&self, offset: u64) -> Position {
-        Position { start: self.cursor.start_of(offset), offset }
+    pub(crate) fn at(&self, position: numbers::Position) -> Position {
+        Position { epoch: self.cursor.epoch_of(position), position }
     }
 
-    pub(crate) fn message(&mut self, offset: u64, stored: Stored) -> Message {
+    pub(crate) fn message(&mut self, position: numbers::Position, stored: Stored) -> Message {
         if *self.topic != *stored.record.topic() {
             self.topic = stored.record.topic().into();
         }
-        Message::new(&self.log, &self.names, self.topic.clone(), self.at(offset), stored)
+        Message::new(&self.log, &self.names, self.topic.clone(), self.at(position), stored)
     }
 }
 

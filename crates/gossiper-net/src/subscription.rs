@@ -13,6 +13,7 @@ use futures_core::Stream;
 use gossiper_core::{NodeId, RumorId};
 use gossiper_member::format::meaning::Meaning;
 use gossiper_member::log::{Log, Stored, Yield};
+use gossiper_member::model::numbers;
 use gossiper_member::model::selection::Selection;
 
 use crate::follow::{Begin, Bookmark};
@@ -28,9 +29,9 @@ pub struct MessageId(pub(crate) RumorId);
 /// restart.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Position {
-    /// The number of the start in which the offset came into use.
-    pub(crate) start: u32,
-    pub(crate) offset: u64,
+    /// The epoch in which the position came into use.
+    pub(crate) epoch: u32,
+    pub(crate) position: numbers::Position,
 }
 
 /// The text isn't a message id or position.
@@ -61,7 +62,7 @@ impl FromStr for MessageId {
 
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.start, self.offset)
+        write!(f, "{:x}-{}", self.epoch, self.position)
     }
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use gossiper_core::RumorId;
 use gossiper_member::format::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
 use gossiper_member::log::Found;
+use gossiper_member::model::numbers;
 use gossiper_member::model::selection::INTERNAL;
 use gossiper_member::node::{Conflict, Input, OverQuota};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -220,18 +221,22 @@ impl Topic {
         before: Option<Position>,
     ) -> Result<impl Iterator<Item = io::Result<Message>>, SubscribeError> {
         let log = &self.gossiper.0.log;
-        if before.is_some_and(|it| !log.knows(it.start, it.offset)) {
+        if before.is_some_and(|it| !log.knows(it.epoch, it.position)) {
             return Err(SubscribeError::UnknownPosition);
         }
-        let first = log.look_back(&self.name, before.map_or(log.end().1 + 1, |it| it.offset));
+        let first = log.look_back(&self.name, before.map_or(log.end().1.next(), |it| it.position));
         let found = iter::successors(first, move |(offset, _)| log.look_back(&self.name, *offset));
         Ok(found.filter_map(|(offset, found)| self.load(offset, found).transpose()))
     }
 
     /// Reads a message in the calling thread, unless it has just expired.
-    pub(crate) fn load(&self, offset: u64, found: Found) -> io::Result<Option<Message>> {
+    pub(crate) fn load(
+        &self,
+        position: numbers::Position,
+        found: Found,
+    ) -> io::Result<Option<Message>> {
         let (log, names) = (&self.gossiper.0.log, self.gossiper.names());
-        let position = Position { start: log.end().0.number(offset), offset };
+        let position = Position { epoch: log.end().0.number(position), position };
         Ok(log.load(found)?.map(|it| Message::new(log, &names, self.name.clone(), position, it)))
     }
 

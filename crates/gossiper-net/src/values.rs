@@ -142,9 +142,9 @@ impl Topic {
     ///
     /// Like [`set`](Self::set).
     pub async fn clear(&self) -> Result<bool, PublishError> {
-        let (log, time_ms) = (&self.gossiper.0.log, now().time_ms());
-        self.change_all(&log.removals_ahead(&self.name, time_ms)).await?;
-        let parts = log.clearing(&self.name, time_ms);
+        let (log, time) = (&self.gossiper.0.log, now().wall());
+        self.change_all(&log.removals_ahead(&self.name, time)).await?;
+        let parts = log.clearing(&self.name, time);
         self.change_all(&parts).await?;
         Ok(!parts.is_empty())
     }

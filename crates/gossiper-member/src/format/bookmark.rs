@@ -14,6 +14,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use crate::format::fields::{Malformed, Reader, put_number};
 use crate::format::meaning::hash;
+use crate::model::numbers::Position;
 
 /// The most characters in a bookmark.
 pub const BOOKMARK_MAX: usize = 1_000;
@@ -31,8 +32,8 @@ const HAS_SUMS: u8 = 2;
 pub struct Bookmark {
     /// The position in the log that it comes from: the number of a [start](crate::format::epochs), and an
     /// offset.
-    pub start: u32,
-    pub offset: u64,
+    pub epoch: u32,
+    pub position: Position,
     /// `None` if only that log can use it.
     pub read: Option<Read>,
 }
@@ -78,7 +79,7 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
 
 impl fmt::Display for Bookmark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{}", self.start, self.offset)?;
+        write!(f, "{:x}-{}", self.epoch, self.position)?;
         let Some(Read { is_ahead, named, sums }) = &self.read else { return Ok(()) };
         let mut out = vec![u8::from(*is_ahead) * IS_AHEAD + u8::from(!sums.is_empty()) * HAS_SUMS];
         sums.iter().for_each(|sum| out.extend_from_slice(&sum.to_le_bytes()[..SUM_BYTES]));
@@ -97,10 +98,10 @@ impl FromStr for Bookmark {
     fn from_str(text: &str) -> Result<Self, Malformed> {
         let (position, read) = text.split_once('.').map_or((text, None), |it| (it.0, Some(it.1)));
         let parts = position.split_once('-').filter(|_| text.len() <= BOOKMARK_MAX);
-        let (start, offset) = parts.ok_or(Malformed)?;
-        let start = u32::from_str_radix(start, 16).map_err(|_| Malformed)?;
-        let offset = offset.parse().map_err(|_| Malformed)?;
-        Ok(Self { start, offset, read: read.map(parse_read).transpose()? })
+        let (epoch, position) = parts.ok_or(Malformed)?;
+        let epoch = u32::from_str_radix(epoch, 16).map_err(|_| Malformed)?;
+        let position = Position(position.parse().map_err(|_| Malformed)?);
+        Ok(Self { epoch, position, read: read.map(parse_read).transpose()? })
     }
 }
 
@@ -131,7 +132,7 @@ mod tests {
         for count in [0, 1, 34, 35, 1_000] {
             let id = |it: u64| RumorId { origin: NodeId(!it), incarnation: !0, sequence: 1 << 31 };
             let read = Some(Read::new((0..count).map(id).collect(), &[id(5_000); 50], true));
-            let bookmark = Bookmark { start: u32::MAX, offset: u64::MAX, read };
+            let bookmark = Bookmark { epoch: u32::MAX, position: Position::END, read };
             let text = bookmark.to_string();
             assert!(text.len() <= BOOKMARK_MAX, "{} characters for {count}", text.len());
             assert_eq!(text.parse(), Ok(bookmark));

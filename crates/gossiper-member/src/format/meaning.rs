@@ -6,6 +6,7 @@ use gossiper_core::RumorId;
 use siphasher::sip::SipHasher13;
 
 use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_with};
+use crate::model::numbers::Version;
 
 /// The [format](crate::format::record::FORMAT) of messages with a meaning.
 pub const MEANINGS: u64 = 2;
@@ -23,7 +24,7 @@ pub enum Meaning {
     Value {
         key: Arc<str>,
         /// The highest one wins. It is the time, but higher than any that the publisher has seen.
-        version: u64,
+        version: Version,
         /// With 0, the key is removed.
         lifetime_ms: Option<u64>,
         /// For how long older values could come back if nodes forgot this one.
@@ -32,18 +33,18 @@ pub enum Meaning {
     /// A request with the same name and payload is the same message.
     Request { name: Arc<str>, hash: u64 },
     /// The topic is removed: each publisher's messages up to these, and values up to this version.
-    Clear { upto: Vec<RumorId>, version: u64 },
+    Clear { upto: Vec<RumorId>, version: Version },
 }
 
 impl Meaning {
     /// A value. The node that publishes it fills in the rest.
     pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {
-        Self::Value { key: key.into(), version: 0, lifetime_ms, guards_ms: 0 }
+        Self::Value { key: key.into(), version: Version(0), lifetime_ms, guards_ms: 0 }
     }
 
     /// A value that loses against every other one that the node hasn't seen.
     pub fn default_value(key: &str) -> Self {
-        Self::Value { key: key.into(), version: 1, lifetime_ms: None, guards_ms: 0 }
+        Self::Value { key: key.into(), version: Version(1), lifetime_ms: None, guards_ms: 0 }
     }
 
     pub fn request(name: &str, payload: &[u8]) -> Self {
@@ -54,7 +55,7 @@ impl Meaning {
     pub fn number_bytes(&self) -> u32 {
         let Self::Value { version, lifetime_ms, guards_ms, .. } = *self else { return 0 };
         let field = |number: u64| 2 + number.checked_ilog2().unwrap_or(0) / 7;
-        field(version) + lifetime_ms.map_or(0, |ms| field(ms) + field(guards_ms))
+        field(version.0) + lifetime_ms.map_or(0, |ms| field(ms) + field(guards_ms))
     }
 
     pub fn encode(&self) -> Vec<u8> {
@@ -63,7 +64,7 @@ impl Meaning {
         match self {
             Self::Value { key, version, lifetime_ms, guards_ms } => {
                 put_with(out, 1, |out| out.extend_from_slice(key.as_bytes()));
-                put(out, 2, *version);
+                put(out, 2, version.0);
                 if let Some(lifetime_ms) = lifetime_ms {
                     put(out, 3, *lifetime_ms);
                     put(out, 4, *guards_ms);
@@ -74,7 +75,7 @@ impl Meaning {
                 put(out, 6, *hash);
             }
             Self::Clear { upto, version } => {
-                put(out, 2, *version);
+                put(out, 2, version.0);
                 put_ids(out, 7, upto);
             }
         }
@@ -91,6 +92,7 @@ impl Meaning {
             }
         }
         let [_, _, version, _, guards_ms, _, hash] = numbers.map(Option::unwrap_or_default);
+        let version = Version(version);
         Ok(Some(match main {
             None => return Ok(None),
             Some((1, key)) => {

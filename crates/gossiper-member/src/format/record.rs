@@ -6,6 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use super::fields::{Malformed, Reader};
 use super::meaning::{MEANINGS, Meaning};
+use crate::model::time::WallTime;
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
@@ -151,6 +152,11 @@ impl Record {
     /// When it was published, in milliseconds since 1970 by the publisher's clock.
     pub fn time_ms(&self) -> u64 {
         self.time() & !(FOLLOWS | FIELDS)
+    }
+
+    /// The same as a type.
+    pub fn published(&self) -> WallTime {
+        WallTime(self.time_ms() as i64)
     }
 
     fn time(&self) -> u64 {

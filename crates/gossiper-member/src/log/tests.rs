@@ -14,6 +14,7 @@ use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, TIME_MS, disk, now};
+use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retention;
@@ -168,7 +169,12 @@ fn change(writer: &mut Writer, id: RumorId, meaning: &Meaning) {
 
 fn value(key: u32, version: u64, lifetime_ms: Option<u64>) -> Meaning {
     let guards_ms = if lifetime_ms == Some(0) { YEAR_MS as u64 } else { 0 };
-    Meaning::Value { key: key.to_string().into(), version, lifetime_ms, guards_ms }
+    Meaning::Value {
+        key: key.to_string().into(),
+        version: Version(version),
+        lifetime_ms,
+        guards_ms,
+    }
 }
 
 fn get(writer: &Writer, key: u32, now: Now) -> Option<RumorId> {
@@ -186,7 +192,11 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
             let lifetime_ms = [None, None, Some(0), Some(5_000)][random.below(4) as usize];
             if random.chance(100) {
                 cleared = version.max(cleared);
-                change(&mut writer, id(origin, 1), &Meaning::Clear { upto: Vec::new(), version });
+                change(
+                    &mut writer,
+                    id(origin, 1),
+                    &Meaning::Clear { upto: Vec::new(), version: Version(version) },
+                );
             } else {
                 change(&mut writer, id(origin, 1), &value(key, version, lifetime_ms));
                 let newest = model.entry(key).or_insert((0, 0, None));
@@ -232,7 +242,7 @@ fn requests_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     let (later, fields) = (after(2 * HOUR_MS), Meaning::request("r", b"").encode());
     writer.add(
         id(1, 3),
-        Record::new("t", later.time_ms() as u64, b"").with_fields(MEANINGS, &fields),
+        Record::new("t", later.wall().0 as u64, b"").with_fields(MEANINGS, &fields),
         later.at,
     );
     drop(writer);
@@ -254,7 +264,7 @@ fn a_slow_subscriber_learns_of_a_removal_that_is_gone_with_its_topic() {
     change(&mut writer, id(1, 1), &value(1, 1, None));
     let mut cursor = Cursor::new(writer.log().clone(), Selection::Topic("t".into()), Begin::Latest);
     change(&mut writer, id(1, 2), &value(1, 2, Some(0)));
-    let clear = writer.log().clearing("t", now().time_ms()).remove(0);
+    let clear = writer.log().clearing("t", now().wall()).remove(0);
     change(&mut writer, id(1, 3), &clear);
     writer.tick(now());
     assert!(matches!(cursor.clone().step(), Step::Yield(Yield::Ended { .. })));
@@ -309,9 +319,9 @@ fn a_removal_of_a_topic_covers_no_later_write_although_a_version_is_ahead() {
     let mut writer = open(&disk(), 10, 1, now());
     change(&mut writer, id(1, 1), &value(1, TIME_MS - 1, None));
     change(&mut writer, id(1, 2), &value(2, TIME_MS + 60_000, None));
-    assert_eq!(writer.log().removals_ahead("t", now().time_ms()), [Meaning::value("2", Some(0))]);
+    assert_eq!(writer.log().removals_ahead("t", now().wall()), [Meaning::value("2", Some(0))]);
     change(&mut writer, id(1, 3), &value(2, TIME_MS + 60_001, Some(0)));
-    let removal = writer.log().clearing("t", now().time_ms()).remove(0);
+    let removal = writer.log().clearing("t", now().wall()).remove(0);
     change(&mut writer, id(1, 4), &removal);
     assert!(writer.log().next_topic(None, now().at).is_none(), "the tombstone doesn't show");
     change(&mut writer, id(3, 1), &value(2, TIME_MS + 59_000, None));

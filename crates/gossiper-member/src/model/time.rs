@@ -1,5 +1,6 @@
 //! Time, as the host gives it, and the clock by which messages age.
 
+use std::ops::{Add, Sub};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf as _, Bytes};
@@ -12,6 +13,55 @@ pub const PLAUSIBLE_MS: (i64, i64) = (1_577_836_800_000, 4_102_444_800_000);
 /// How often a clock is stored. A machine without a battery goes on from there.
 const NOTED_EVERY_MS: i64 = 3_600_000;
 
+/// A time on the [log's clock](Clock), in milliseconds. Messages age by it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct LogTime(pub i64);
+
+/// A time of day on some machine, in milliseconds since 1970. It can be wrong, and it can jump.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct WallTime(pub i64);
+
+impl Add<i64> for LogTime {
+    type Output = Self;
+
+    /// The time so many milliseconds later.
+    fn add(self, ms: i64) -> Self {
+        Self(self.0.saturating_add(ms))
+    }
+}
+
+impl Sub<i64> for LogTime {
+    type Output = Self;
+
+    /// The time so many milliseconds earlier.
+    fn sub(self, ms: i64) -> Self {
+        Self(self.0.saturating_sub(ms))
+    }
+}
+
+impl Sub for LogTime {
+    type Output = i64;
+
+    /// The milliseconds between two times.
+    fn sub(self, earlier: Self) -> i64 {
+        self.0.saturating_sub(earlier.0)
+    }
+}
+
+impl WallTime {
+    /// The same moment on the log's clock, if this time's clock is `ahead_ms` of that.
+    #[must_use]
+    pub fn to_log(self, ahead_ms: i64) -> LogTime {
+        LogTime(self.0) - ahead_ms
+    }
+
+    /// How many milliseconds its clock is ahead of the log's, if both show the same moment.
+    #[must_use]
+    pub fn ahead_of(self, time: LogTime) -> i64 {
+        self.0 - time.0
+    }
+}
+
 /// A reading of the clocks.
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
@@ -22,9 +72,9 @@ pub struct Now {
 }
 
 impl Now {
-    /// The time of day, in milliseconds since 1970.
-    pub fn time_ms(self) -> i64 {
-        self.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64
+    /// The time of day.
+    pub fn wall(self) -> WallTime {
+        WallTime(self.time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64)
     }
 }
 
@@ -44,22 +94,23 @@ impl Clock {
         let (last, ahead) = note.and_then(read).unwrap_or((PLAUSIBLE_MS.0, 0));
         // Only the time of day says how long the node was down. It may be as wrong as before, or
         // have been set meanwhile. In doubt, messages stay longer.
-        let (as_before, as_set) = (now.time_ms() - ahead, now.time_ms());
+        let (as_before, as_set) = (now.wall().0 - ahead, now.wall().0);
         let times = [as_before, as_set.min(as_before)].into_iter();
         let times = times.filter(|time| (last - TOLERANCE_MS..PLAUSIBLE_MS.1).contains(time));
         // If it was set for the first time, the difference says nothing.
         let is_comparable = last + ahead >= PLAUSIBLE_MS.0 || as_set < PLAUSIBLE_MS.0;
         let started_ms = times.min().filter(|_| is_comparable).unwrap_or(last);
-        Self { started: now.at, started_ms, noted: (started_ms, now.time_ms() - started_ms) }
+        Self { started: now.at, started_ms, noted: (started_ms, now.wall().0 - started_ms) }
     }
 
-    pub fn ms(&self, at: Instant) -> i64 {
-        self.started_ms + at.saturating_duration_since(self.started).as_millis() as i64
+    /// Reads the clock.
+    pub fn at(&self, at: Instant) -> LogTime {
+        LogTime(self.started_ms) + at.saturating_duration_since(self.started).as_millis() as i64
     }
 
     /// How far the time of day is ahead of this clock.
     pub fn ahead_ms(&self, now: Now) -> i64 {
-        now.time_ms() - self.ms(now.at)
+        now.wall().ahead_of(self.at(now.at))
     }
 
     /// The next note has the present time.
@@ -69,7 +120,7 @@ impl Clock {
 
     /// The clock as a note. That changes once an hour, and when the time of day jumps.
     pub fn encode(&mut self, now: Now) -> Bytes {
-        let (ms, ahead) = (self.ms(now.at), self.ahead_ms(now));
+        let (ms, ahead) = (self.at(now.at).0, self.ahead_ms(now));
         if ms - self.noted.0 >= NOTED_EVERY_MS || (ahead - self.noted.1).abs() > TOLERANCE_MS {
             self.noted = (ms, ahead);
         }
@@ -99,7 +150,7 @@ mod tests {
             ("after 2100", right, 3 * right, 0),
         ] {
             let note = Clock::start(None, now(right)).encode(now(at_end));
-            assert_eq!(Clock::start(Some(note), now(at_start)).ms(at) - right, down, "{case}");
+            assert_eq!(Clock::start(Some(note), now(at_start)).at(at).0 - right, down, "{case}");
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::format::meaning::{MEANINGS, Meaning, YEAR_MS};
 use crate::format::record::Record;
 use crate::log::Seen;
 use crate::log::write::commit::Publisher;
+use crate::model::numbers::Version;
 
 /// The unit of versions.
 const VERSION_STEP: Duration = Duration::from_millis(1);
@@ -37,7 +38,7 @@ pub struct OverQuota {
 pub(super) struct Changes {
     /// The latest time of day at which this node has set a key. Changes that follow each other before
     /// the first one is stored keep their order, even if the clock goes back.
-    time_ms: u64,
+    time: Version,
     /// The values that are held back, in order, and until when. Later values wait behind them.
     held_back: VecDeque<(Instant, Record, Publisher)>,
     /// The requests that the log may not show yet, by topic and name.
@@ -55,13 +56,13 @@ impl Node {
         let topic = record.topic();
         match &mut meaning {
             Meaning::Value { key, version, lifetime_ms, guards_ms } => {
-                let seen = self.log.seen(topic, key, self.clock.ms(self.now.at));
-                self.changes.time_ms = self.changes.time_ms.max(self.now.time_ms() as u64);
-                let least = if *version == 0 { self.changes.time_ms } else { *version };
+                let seen = self.log.seen(topic, key, self.clock.at(self.now.at));
+                self.changes.time = self.changes.time.max(Version(self.now.wall().0 as u64));
+                let least = if *version == Version(0) { self.changes.time } else { *version };
                 *version = least.max(self.lowest_winner(&seen));
                 let is_removal = *lifetime_ms == Some(0);
                 *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
-                let gains = *version > self.changes.time_ms.max(seen.version);
+                let gains = *version > self.changes.time.max(seen.version);
                 let until = if gains { self.now.at + VERSION_STEP } else { self.now.at };
                 let record = record.with_fields(MEANINGS, &meaning.encode());
                 if let Err(pinned_bytes) = self.log.check_quota(&record) {
@@ -90,12 +91,12 @@ impl Node {
     }
 
     /// The lowest version with which this node's next message beats what it has seen.
-    fn lowest_winner(&self, seen: &Seen) -> u64 {
+    fn lowest_winner(&self, seen: &Seen) -> Version {
         // After a snapshot, the messages of an earlier stream can be published again under higher ids.
         let is_lower = |id: RumorId| {
             id.origin < self.me || id.origin == self.me && id.incarnation == self.own.incarnation
         };
-        if seen.id.is_some_and(is_lower) { seen.version } else { seen.version.saturating_add(1) }
+        if seen.id.is_some_and(is_lower) { seen.version } else { seen.version.next() }
     }
 
     /// Publishes the values that aren't held back beyond this time.
@@ -131,7 +132,7 @@ impl Node {
             self.core.holds(*id) && self.log.request(topic, name).is_none()
         });
         if self.batch.bytes() + self.backlog().bytes() + self.changes.held_back.len() == 0 {
-            self.changes.time_ms = 0;
+            self.changes.time = Version(0);
         }
     }
 }

@@ -186,7 +186,7 @@ impl Node {
             repair: repair::Repair::default(),
             catch_ups: Vec::new(),
         };
-        node.search.evicted_ms = past.evicted_ms;
+        node.search.evicted_at = past.evicted_at;
         // A topology with a cycle makes the nodes compute a tree.
         node.pass(core::Input::Topology(Topology::own_links(me, &[], true)), []);
         let members = past.members.iter().filter(|it| !it.has_left && it.number != me);
@@ -209,7 +209,7 @@ impl Node {
             Input::Unreadable(place) => self.on_unreadable(place),
             Input::Gone(Gone { expired, evicted }) => {
                 if !evicted.is_empty() {
-                    self.search.evicted_ms = Some(self.clock.ms(now.at));
+                    self.search.evicted_at = Some(self.clock.at(now.at));
                 }
                 self.pass(core::Input::Forget([expired, evicted].concat()), []);
             }

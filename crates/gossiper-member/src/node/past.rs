@@ -11,6 +11,7 @@ use crate::cluster::members::{self, Absences, Cluster, Fingerprint, Identity, Me
 use crate::log::Log;
 use crate::log::write::Writer;
 use crate::model::time::Clock;
+use crate::model::time::LogTime;
 
 /// The note with the number of the node's last stream.
 pub(crate) const INCARNATION: &str = "incarnation";
@@ -44,8 +45,8 @@ pub struct Past {
     /// See [`Links::require`](crate::cluster::links::Links::require).
     pub required: u64,
     held: Vec<StreamDigest>,
-    /// See [`Writer::evicted_ms`].
-    pub(crate) evicted_ms: Option<i64>,
+    /// See [`Writer::evicted_at`].
+    pub(crate) evicted_at: Option<LogTime>,
 }
 
 impl Past {
@@ -65,7 +66,7 @@ impl Past {
         let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
         let incarnation = next_incarnation(last.unwrap_or(0), now, random);
         writer.set_number(INCARNATION, incarnation);
-        let evicted_ms = writer.evicted_ms()?;
+        let evicted_at = writer.evicted_at()?;
         // Both numbers are on disk before anyone else sees them.
         writer.commit_notes()?;
         let (required, held) = (writer.number(REQUIRED)?.unwrap_or(0), writer.held());
@@ -82,7 +83,7 @@ impl Past {
             is_sparse,
             required,
             held,
-            evicted_ms,
+            evicted_at,
         })
     }
 
@@ -101,7 +102,7 @@ impl Past {
                 self.members.is_empty() || self.members.iter().any(|it| has_made(secret, it))
             };
             let founding = secrets.iter().copied().filter(is_founding);
-            Identity::infer(numbers.copied(), founding, self.clock.ms(now))
+            Identity::infer(numbers.copied(), founding, self.clock.at(now).0)
         });
         let mut cluster = Cluster::new(identity, !self.held.is_empty(), merges, self.clock);
         cluster.set_secrets(secrets.to_vec(), now);

@@ -92,7 +92,7 @@ impl Node {
     }
 
     fn broadcast(&mut self, mut record: Record) -> Option<RumorId> {
-        let time_ms = self.now.time_ms();
+        let time_ms = self.now.wall().0;
         if (record.time_ms() as i64 - time_ms).abs() > TOLERANCE_MS {
             record = record.at(time_ms as u64);
         }

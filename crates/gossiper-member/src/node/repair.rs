@@ -11,6 +11,7 @@ use super::search::CONNECTS_IN;
 use super::{Node, Output};
 use crate::format::packet::Packet;
 use crate::format::record::Record;
+use crate::model::numbers::Offset;
 
 /// How long subscribers wait if no copy arrives, and after how long the node asks again.
 const COPIES_COME_IN: Duration = Duration::from_secs(5);
@@ -19,11 +20,11 @@ const ASKS_AGAIN_AFTER: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Repair {
     /// The copies that it has last asked for, and their offsets in the log. Late ones still count.
-    wanted: BTreeMap<RumorId, u64>,
+    wanted: BTreeMap<RumorId, Offset>,
     round: Option<Round>,
     /// The overdue copies take turns: when it asks for the next ones, and the offset of the last one.
     retries_at: Option<Instant>,
-    retried: u64,
+    retried: Offset,
     /// The places of the messages that the core doesn't offer to peers, and since when.
     unreadable: BTreeMap<usize, Instant>,
 }
@@ -74,9 +75,10 @@ impl Node {
     fn begin_repair(&mut self) {
         let now = self.now.at;
         let retries = self.repair.retries_at.is_none_or(|at| at <= now);
-        let wanted = self.log.wanted_copies(if retries { self.repair.retried } else { u64::MAX });
+        let wanted =
+            self.log.wanted_copies(if retries { self.repair.retried } else { Offset(u64::MAX) });
         if retries {
-            self.repair.retried = wanted.values().copied().max().unwrap_or(0);
+            self.repair.retried = wanted.values().copied().max().unwrap_or_default();
         }
         if !wanted.is_empty() {
             self.repair.wanted = wanted;

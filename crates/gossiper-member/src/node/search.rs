@@ -13,6 +13,7 @@ use super::{Node, Output, TICK};
 use crate::format::packet::Packet;
 use crate::log::write::commit::Task;
 use crate::model::ranges::{Ranges, StreamId};
+use crate::model::time::LogTime;
 
 /// How long a search waits for a member to connect, and for a connected one to answer.
 pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);
@@ -36,7 +37,7 @@ pub(super) struct Search {
     /// See [`LAST_CALL`].
     last_call: Option<Instant>,
     /// When this node last removed messages for lack of room, by the log's clock.
-    pub(super) evicted_ms: Option<i64>,
+    pub(super) evicted_at: Option<LogTime>,
 }
 
 impl Search {
@@ -221,6 +222,6 @@ impl Node {
 
     /// Whether this node may have forgotten messages that haven't expired.
     pub(super) fn has_evicted(&self) -> bool {
-        self.search.evicted_ms.is_some_and(|ms| self.clock.ms(self.now.at) - ms < EVICTED_FOR_MS)
+        self.search.evicted_at.is_some_and(|ms| self.clock.at(self.now.at) - ms < EVICTED_FOR_MS)
     }
 }

@@ -8,7 +8,9 @@ use crate::format::meaning::{MEANINGS, Meaning};
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::now;
+use crate::model::numbers::Version;
 use crate::model::retention::Retentions;
+use crate::model::time::LogTime;
 
 /// Its messages win ties against the node's.
 const PEER: NodeId = NodeId(u64::MAX - 1);
@@ -46,13 +48,13 @@ impl Host {
     }
 
     fn version(&self) -> i64 {
-        self.node.log.seen("t", "k", 0).version as i64
+        self.node.log.seen("t", "k", LogTime(0)).version.0 as i64
     }
 
     /// Sets the key, which takes no time unless the node waits. The change must win.
     fn set(&mut self) {
         let (publisher, mut answer) = oneshot::channel();
-        let record = Record::new("t", self.now.time_ms() as u64, b"");
+        let record = Record::new("t", self.now.wall().0 as u64, b"");
         self.pass(Input::Change { record, meaning: Meaning::value("k", None), publisher });
         let id = loop {
             match answer.try_recv() {
@@ -60,13 +62,18 @@ impl Host {
                 Err(_) => self.wake_up(),
             }
         };
-        assert_eq!(self.node.log.seen("t", "k", 0).id, Some(id));
+        assert_eq!(self.node.log.seen("t", "k", LogTime(0)).id, Some(id));
     }
 
     /// The peer sets the key at once.
     fn overwrite(&mut self) {
         let version = self.version() as u64;
-        let meaning = Meaning::Value { key: "k".into(), version, lifetime_ms: None, guards_ms: 0 };
+        let meaning = Meaning::Value {
+            key: "k".into(),
+            version: Version(version),
+            lifetime_ms: None,
+            guards_ms: 0,
+        };
         let record = Record::new("t", version, b"").with_fields(MEANINGS, &meaning.encode());
         self.received += 1;
         let id = RumorId { origin: PEER, incarnation: 1, sequence: self.received };
@@ -75,7 +82,7 @@ impl Host {
         let frame = Frame { incarnation: 1, rumors: vec![rumor], ..Frame::default() };
         let packet = Packet::Frame { frame, records: vec![Some(record)] };
         self.pass(Input::Received { from: PEER, packet });
-        assert_eq!(self.node.log.seen("t", "k", 0).id, Some(id));
+        assert_eq!(self.node.log.seen("t", "k", LogTime(0)).id, Some(id));
     }
 }
 
@@ -83,7 +90,7 @@ impl Host {
 fn the_version_of_a_hot_key_stays_at_the_time() {
     let mut host = Host::new();
     (0..2_000).for_each(|_| host.set());
-    assert_eq!((host.version(), host.now.at), (now().time_ms(), now().at), "and nothing waits");
+    assert_eq!((host.version(), host.now.at), (now().wall().0, now().at), "and nothing waits");
 }
 
 #[test]
@@ -92,7 +99,7 @@ fn the_version_of_a_key_that_two_nodes_fight_over_stays_at_the_time() {
     for _ in 0..2_000 {
         host.set();
         host.overwrite();
-        assert!(host.version() <= host.now.time_ms());
+        assert!(host.version() <= host.now.wall().0);
     }
 }
 

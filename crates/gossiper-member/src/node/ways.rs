@@ -88,7 +88,7 @@ impl Node {
 
     fn predates_connection(&self, peer: NodeId, id: RumorId, record: &Record) -> bool {
         let ahead_ms = self.log.sources().ahead_ms((id.origin, id.incarnation));
-        let their_ms = ahead_ms.map_or(self.now.time_ms(), |ms| self.clock.ms(self.now.at) + ms);
+        let their_ms = ahead_ms.map_or(self.now.wall().0, |ms| self.clock.at(self.now.at).0 + ms);
         let age_ms = their_ms - record.time_ms() as i64;
         self.peers
             .get(&peer)

@@ -93,7 +93,7 @@ impl Cluster {
 
     /// The identity for a peer.
     pub fn tell(&self, now: Instant) -> Option<Identity> {
-        (!self.secrets.is_empty()).then(|| self.identity.clone().shifted(-self.clock.ms(now)))
+        (!self.secrets.is_empty()).then(|| self.identity.clone().shifted(-self.clock.at(now).0))
     }
 
     /// The node has these secrets now. Like the next two, this returns whether peers must learn of it.
@@ -121,7 +121,7 @@ impl Cluster {
         if self.secrets.is_empty() {
             return Ok(false);
         }
-        let Some(theirs) = theirs.map(|it| it.shifted(self.clock.ms(now))) else {
+        let Some(theirs) = theirs.map(|it| it.shifted(self.clock.at(now).0)) else {
             return Ok(self.change(now, |own| {
                 own.elders.insert(peer);
                 own.is_settled = true;
@@ -149,7 +149,7 @@ impl Cluster {
         let before = self.identity.clone();
         change(&mut self.identity);
         let Identity { secrets, elders, is_settled, .. } = &mut self.identity;
-        let first_use = Use { is_founding: !*is_settled, since_ms: self.clock.ms(now) };
+        let first_use = Use { is_founding: !*is_settled, since_ms: self.clock.at(now).0 };
         for &fingerprint in &self.secrets {
             secrets.entry(fingerprint).or_insert(first_use);
         }

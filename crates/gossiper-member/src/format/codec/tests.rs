@@ -348,7 +348,7 @@ fn seeming_ages(times: impl Iterator<Item = (u64, u64)>) -> Vec<i64> {
             other => assert_eq!(other, None),
         }
         encoder.encode(&packet, &mut out);
-        sources.clock.ms(arrives) - (sent_ms as i64 - sources.ahead_ms(stream_of(id)).unwrap())
+        sources.clock.at(arrives).0 - (sent_ms as i64 - sources.ahead_ms(stream_of(id)).unwrap())
     };
     times.map(age).collect()
 }

@@ -18,6 +18,7 @@ use gossiper_core::RumorId;
 use super::entry::record_bytes;
 use super::{Entry, Found, Index, Log, Next};
 use crate::format::record::Record;
+use crate::model::numbers::{Offset, Position};
 use crate::store::Location;
 
 /// How many copies the node asks for at once, and how many bytes. They must fit into a peer's queue.
@@ -50,7 +51,7 @@ pub struct Damage {
 
 impl Index {
     /// The message with this offset can't be read from its place.
-    pub(crate) fn note_damage(&mut self, offset: u64, error: &io::Error) {
+    pub(crate) fn note_damage(&mut self, offset: Offset, error: &io::Error) {
         if self.messages.damaged.contains_key(&offset) {
             return;
         }
@@ -63,7 +64,7 @@ impl Index {
         }
     }
 
-    fn repair(&mut self, offset: u64, copy: Record) {
+    fn repair(&mut self, offset: Offset, copy: Record) {
         let len = self.messages.slot(offset).map(|slot| record_bytes(slot.on_disk) as usize);
         // After a snapshot, another message can have the same id.
         if len == Some(copy.as_bytes().len())
@@ -81,19 +82,19 @@ impl Index {
     }
 
     /// The topic and the key whose newest value is at this position.
-    pub(crate) fn key_at(&self, position: u64) -> Option<(Arc<str>, Arc<str>)> {
+    pub(crate) fn key_at(&self, position: Position) -> Option<(Arc<str>, Arc<str>)> {
         let mut topics = self.active.range(position..).map(|(_, name)| name);
         topics.find_map(|name| Some((name.clone(), self.state(name)?.key_at(position)?.clone())))
     }
 
     /// Whether a position has the newest value of a key, and its TTL hasn't ended.
-    pub(crate) fn is_alive(&self, position: u64) -> bool {
+    pub(crate) fn is_alive(&self, position: Position) -> bool {
         let value = self.key_at(position).and_then(|it| self.state(&it.0)?.value_at(position));
         value.is_some_and(|value| value.ends_ms > 0)
     }
 
     /// Whether the message at this position is damaged, and has no copy.
-    pub(crate) fn lacks_copy(&self, position: u64) -> bool {
+    pub(crate) fn lacks_copy(&self, position: Position) -> bool {
         let repair = self.messages.damaged.get(&self.messages.offset_at(position));
         matches!(repair, Some(Repair::Wanted | Repair::Overdue))
     }
@@ -101,7 +102,7 @@ impl Index {
 
 impl Log {
     /// A subscriber's next step at the damaged message at this position.
-    pub(crate) fn next_after_damage(&self, position: u64) -> Next {
+    pub(crate) fn next_after_damage(&self, position: Position) -> Next {
         let index = self.lock();
         match index.messages.damaged.get(&index.messages.offset_at(position)) {
             Some(Repair::Wanted) if !index.is_closed => {
@@ -113,7 +114,7 @@ impl Log {
     }
 
     /// Whether the node still expects a copy of the damaged message at this position, or has just got it.
-    pub fn is_repairing(&self, position: u64) -> bool {
+    pub fn is_repairing(&self, position: Position) -> bool {
         !matches!(self.next_after_damage(position), Next::Damaged(_))
     }
 
@@ -153,7 +154,7 @@ impl Log {
 
     /// The next copies to ask for, with their offsets: those that subscribers wait for, and the overdue ones
     /// after an offset. There are none while too many copies wait for the disk.
-    pub fn wanted_copies(&self, overdue_after: u64) -> BTreeMap<RumorId, u64> {
+    pub fn wanted_copies(&self, overdue_after: Offset) -> BTreeMap<RumorId, Offset> {
         let messages = &self.lock().messages;
         let size = |offset| messages.slot(offset).map_or(0, |slot| slot.on_disk.len as usize);
         let offsets = |is_it: fn(&Repair) -> bool| {
@@ -173,13 +174,13 @@ impl Log {
     }
 
     /// A peer has sent a copy of the message with this offset.
-    pub fn repair(&self, offset: u64, mut copy: Record) {
+    pub fn repair(&self, offset: Offset, mut copy: Record) {
         Record::detach(&mut [&mut copy]);
         self.lock().repair(offset, copy);
     }
 
     /// Subscribers stop waiting for the damaged messages whose offsets are `overdue`.
-    pub fn stop_waiting(&self, overdue: impl Fn(u64) -> bool) {
+    pub fn stop_waiting(&self, overdue: impl Fn(Offset) -> bool) {
         let mut index = self.lock();
         let mut offsets = Vec::new();
         for (&offset, repair) in &mut index.messages.damaged {
@@ -212,13 +213,18 @@ impl Log {
         });
         let (offsets, found): (Vec<_>, Vec<_>) = found.unzip();
         let places = offsets.iter().zip(messages.positions(&offsets));
-        let entry = |((&offset, position), (id, record))| Entry { offset, position, id, record };
+        let entry = |((&offset, position), (id, record))| Entry {
+            offset,
+            position: Some(position),
+            id,
+            record,
+        };
         places.zip(found).map(entry).collect()
     }
 
     /// Reads about `bytes` of the messages after an offset from the device, to find damage while peers have
     /// copies. Returns the last offset, or `None` if there are no more.
-    pub fn scrub(&self, after: u64, bytes: usize) -> Option<u64> {
+    pub fn scrub(&self, after: Offset, bytes: usize) -> Option<Offset> {
         let disk = self.0.disk.as_ref()?;
         let (mut places, mut total, mut reads) = (Vec::new(), 0, 0);
         for slot in self.lock().messages.slots_after(after) {

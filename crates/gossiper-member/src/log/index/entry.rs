@@ -7,6 +7,8 @@ use gossiper_core::{NodeId, RumorId};
 
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Record;
+use crate::model::numbers::{Offset, Position};
+use crate::model::time::WallTime;
 use crate::store::{Location, Store};
 
 /// The kind of a message's entry in the store. Five numbers come first, and then the record as it came.
@@ -28,9 +30,9 @@ const HEAD_MAX: usize = 4 << 10;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     /// Where it is in the log.
-    pub offset: u64,
-    /// The offset at which it became visible, or 0 while it is hidden.
-    pub position: u64,
+    pub offset: Offset,
+    /// `None` while it is hidden.
+    pub position: Option<Position>,
     pub id: RumorId,
     pub record: Record,
 }
@@ -39,7 +41,9 @@ impl Entry {
     pub fn append_to(&self, store: &mut Store) -> io::Result<Location> {
         let RumorId { origin, incarnation, sequence } = self.id;
         let mut head = Vec::with_capacity(256);
-        for number in [self.offset, self.position, origin.0, incarnation, sequence] {
+        for number in
+            [self.offset.0, self.position.map_or(0, |it| it.0), origin.0, incarnation, sequence]
+        {
             head.put_u64_le(number);
         }
         let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
@@ -64,11 +68,11 @@ impl Entry {
 
 /// The parts of an entry that the index needs.
 pub struct Head<'a> {
-    pub offset: u64,
-    pub position: u64,
+    pub offset: Offset,
+    pub position: Option<Position>,
     pub id: RumorId,
     pub topic: &'a str,
-    pub time_ms: u64,
+    pub published: WallTime,
     pub meaning: Option<Meaning>,
 }
 
@@ -84,10 +88,11 @@ impl<'a> Head<'a> {
             _ => return None,
         };
         let (topic, time_ms) = Record::topic_and_time(head.get(NUMBERS_BYTES..)?)?;
-        let (offset, position) = (head.get_u64_le(), head.get_u64_le());
+        let (offset, position) = (Offset(head.get_u64_le()), Position(head.get_u64_le()));
+        let position = (position != Position::START).then_some(position);
         let origin = NodeId(head.get_u64_le());
         let id = RumorId { origin, incarnation: head.get_u64_le(), sequence: head.get_u64_le() };
-        Some(Self { offset, position, id, topic, time_ms, meaning })
+        Some(Self { offset, position, id, topic, published: WallTime(time_ms as i64), meaning })
     }
 }
 

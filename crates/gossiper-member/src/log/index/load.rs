@@ -12,7 +12,9 @@ use super::sources::Sources;
 use super::topics::{Removals, Shown, Times, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
+use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
+use crate::model::time::WallTime;
 use crate::store::Location;
 
 /// Collects what is on disk.
@@ -25,22 +27,22 @@ pub struct Loader {
     topic_numbers: HashMap<Arc<str>, usize>,
     last_topic: usize,
     /// The exact times of the messages that have a meaning, and that meaning, by position.
-    meanings: BTreeMap<u64, (u64, Meaning)>,
+    meanings: BTreeMap<Position, (WallTime, Meaning)>,
     /// See [`Messages`].
-    early: BTreeMap<u64, u64>,
+    delayed: BTreeMap<Position, Offset>,
     /// The offsets of the hidden messages.
-    hidden: BTreeSet<u64>,
-    /// The offsets in `early`.
-    shown: HashSet<u64>,
+    hidden: BTreeSet<Offset>,
+    /// The offsets in `delayed`.
+    shown: HashSet<Offset>,
     /// The entries that others replace.
     surplus: Vec<Location>,
-    newest: u64,
+    newest: Position,
 }
 
 /// A visible message.
 #[derive(Clone, Copy, Debug)]
 struct Visible {
-    position: u64,
+    position: Position,
     /// In seconds, by its publisher's clock.
     time: u32,
     bytes: u32,
@@ -61,10 +63,10 @@ pub struct Expiry {
     /// Which messages of each topic have expired.
     pub topics: BTreeMap<String, Removals>,
     /// The position and the id of each publisher's last such message.
-    pub origins: BTreeMap<String, Vec<(u64, RumorId)>>,
+    pub origins: BTreeMap<String, Vec<(Position, RumorId)>>,
     /// An offset, and the hidden messages up to there. The entries of other hidden messages are from
     /// before they became visible.
-    pub hidden: Option<(u64, BTreeSet<u64>)>,
+    pub hidden: Option<(Offset, BTreeSet<Offset>)>,
 }
 
 impl Loader {
@@ -72,24 +74,24 @@ impl Loader {
     pub fn add(&mut self, place: Location, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };
         let Head { offset, position, id, .. } = head;
-        if position == 0 && self.shown.contains(&offset) {
+        if position.is_none() && self.shown.contains(&offset) {
             // A write has failed halfway, and so has its repetition.
             return self.surplus.push(place);
         }
         self.slots.push(Slot { offset, place: 0, on_disk: place, name: self.names.add(id) });
-        self.newest = self.newest.max(offset).max(position);
-        if position == 0 {
+        self.newest = self.newest.max(position.unwrap_or(offset.position()));
+        let Some(position) = position else {
             self.hidden.insert(offset);
             return;
-        }
+        };
         self.hidden.remove(&offset);
-        if position != offset {
-            self.early.insert(position, offset);
+        if position != offset.position() {
+            self.delayed.insert(position, offset);
             self.shown.insert(offset);
         }
-        let time = u32::try_from(head.time_ms.div_ceil(1000)).unwrap_or(u32::MAX);
+        let time = u32::try_from((head.published.0 as u64).div_ceil(1000)).unwrap_or(u32::MAX);
         self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
-        self.meanings.extend(head.meaning.map(|meaning| (position, (head.time_ms, meaning))));
+        self.meanings.extend(head.meaning.map(|meaning| (position, (head.published, meaning))));
     }
 
     fn topic(&mut self, name: &str) -> &mut Vec<Visible> {
@@ -112,7 +114,7 @@ impl Loader {
         mut expiry: Expiry,
         sources: &Sources,
         each_visible: impl FnMut(RumorId),
-    ) -> (Index, Vec<u64>) {
+    ) -> (Index, Vec<Offset>) {
         let mut surplus = self.surplus;
         if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
@@ -128,7 +130,7 @@ impl Loader {
         }
         let visible = self.slots.iter().filter(|slot| !self.hidden.contains(&slot.offset));
         visible.map(|slot| self.names.id(slot.name)).for_each(each_visible);
-        let messages = Messages::load(self.slots.into(), self.early, self.names);
+        let messages = Messages::load(self.slots.into(), self.delayed, self.names);
         let mut index = Index { messages, newest: self.newest, ..Index::default() };
         let (messages, times) = (&mut index.messages, Times::new(sources));
         messages.removed.on_disk = surplus;
@@ -137,20 +139,21 @@ impl Loader {
             .hidden
             .into_iter()
             .partition(|offset| *offset <= newest && !hidden.contains(offset));
-        shown.into_iter().for_each(|offset| messages.remove(offset));
+        shown.into_iter().for_each(|offset| messages.remove(offset.position()));
         for (name, mut items) in self.topics {
             items.sort_unstable_by_key(|item| item.position);
             items.dedup_by_key(|item| item.position);
             let mut topic = Topic::load(expiry.topics.remove(&*name).unwrap_or_default());
             for Visible { position, time, bytes } in items {
                 let Some(id) = messages.id(position) else { continue };
-                let (time_ms, meaning) = self.meanings.remove(&position).unzip();
+                let (published, meaning) = self.meanings.remove(&position).unzip();
                 // A time after the year 2106 didn't fit. Such a message counts as new.
-                let rough_ms = if time == u32::MAX { 1 << 60 } else { u64::from(time) * 1000 };
-                let (time_ms, ahead_ms) =
-                    (time_ms.unwrap_or(rough_ms), sources.ahead_ms(stream_of(id)));
+                let rough =
+                    WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
+                let (published, ahead_ms) =
+                    (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
                 topic.push(
-                    Shown { position, id, bytes, time_ms, ahead_ms, meaning },
+                    Shown { position, id, bytes, published, ahead_ms, meaning },
                     times,
                     messages,
                 );

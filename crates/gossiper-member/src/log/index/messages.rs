@@ -7,6 +7,7 @@ use gossiper_core::RumorId;
 
 use super::damage::Repair;
 use crate::format::record::Record;
+use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{StreamId, stream_of};
 use crate::store::Location;
 
@@ -30,7 +31,7 @@ fn size(record: &Record) -> usize {
 /// Memory holds one of these per message, so it is small.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Slot {
-    pub(crate) offset: u64,
+    pub(crate) offset: Offset,
     /// The lower half of its place in the core, which counts the messages of each start from 0.
     pub(crate) place: u32,
     /// [`NOWHERE`] if it isn't on disk, and [`GONE`] if it is removed.
@@ -87,7 +88,7 @@ impl Names {
 #[derive(Clone, Debug)]
 pub enum Found {
     Memory(Stored),
-    Disk { offset: u64, place: Location },
+    Disk { offset: Offset, place: Location },
 }
 
 impl Found {
@@ -115,27 +116,31 @@ pub(crate) struct Messages {
     gone: usize,
     /// The offsets of messages that became visible later, by position. All others became visible at
     /// their offsets.
-    early: BTreeMap<u64, u64>,
+    delayed: BTreeMap<Position, Offset>,
     /// The records of the last slots, unless they are [`GONE`].
     recent: VecDeque<Option<Record>>,
     recent_bytes: usize,
     /// The place of the next message.
     arrived: usize,
     /// The offsets at which the upper half of the places has grown.
-    carries: Vec<u64>,
+    carries: Vec<Offset>,
     names: Names,
     /// The index of the slot that was last looked for. The next one is usually beside it.
     hint: Cell<usize>,
     /// The messages that can't be read from their places, by offset.
-    pub(crate) damaged: BTreeMap<u64, Repair>,
+    pub(crate) damaged: BTreeMap<Offset, Repair>,
     /// The messages that were removed, until the writer takes them.
     pub(crate) removed: Removed,
 }
 
 impl Messages {
     /// After a restart: the messages on disk. They get their places later.
-    pub(crate) fn load(slots: VecDeque<Slot>, early: BTreeMap<u64, u64>, names: Names) -> Self {
-        Self { slots, early, names, ..Self::default() }
+    pub(crate) fn load(
+        slots: VecDeque<Slot>,
+        delayed: BTreeMap<Position, Offset>,
+        names: Names,
+    ) -> Self {
+        Self { slots, delayed, names, ..Self::default() }
     }
 
     /// Gives all messages their places.
@@ -163,13 +168,13 @@ impl Messages {
     }
 
     /// Whether there may be messages with an offset or position in a closed range.
-    pub(crate) fn has_any(&self, first: u64, last: u64) -> bool {
-        let next = self.slots.get(self.slots.partition_point(|slot| slot.offset < first));
-        next.is_some_and(|slot| slot.offset <= last)
-            || self.early.range(first..=last).next().is_some()
+    pub(crate) fn has_any(&self, first: Position, last: Position) -> bool {
+        let next = self.slots.get(self.slots.partition_point(|slot| slot.offset < first.offset()));
+        next.is_some_and(|slot| slot.offset <= last.offset())
+            || self.delayed.range(first..=last).next().is_some()
     }
 
-    fn at(&self, offset: u64) -> Option<usize> {
+    fn at(&self, offset: Offset) -> Option<usize> {
         let mut beside = self.hint.get()..self.hint.get() + 2;
         let at = beside.find(|&at| self.slots.get(at).is_some_and(|slot| slot.offset == offset));
         let at = at.unwrap_or_else(|| self.slots.partition_point(|slot| slot.offset < offset));
@@ -177,12 +182,12 @@ impl Messages {
         self.slots.get(at).filter(|slot| slot.offset == offset && slot.on_disk != GONE).map(|_| at)
     }
 
-    pub(crate) fn slot(&self, offset: u64) -> Option<&Slot> {
+    pub(crate) fn slot(&self, offset: Offset) -> Option<&Slot> {
         self.at(offset).map(|at| &self.slots[at])
     }
 
     /// The offset of the message that the core has at this place, unless it is removed.
-    pub(crate) fn offset(&self, place: usize) -> Option<u64> {
+    pub(crate) fn offset(&self, place: usize) -> Option<Offset> {
         let at = self.slots.partition_point(|slot| self.place(slot) < place);
         let slot = self.slots.get(at)?;
         (self.place(slot) == place && slot.on_disk != GONE).then_some(slot.offset)
@@ -194,14 +199,15 @@ impl Messages {
     }
 
     /// The offset of the message that became visible at this position.
-    pub(crate) fn offset_at(&self, position: u64) -> u64 {
-        self.early.get(&position).copied().unwrap_or(position)
+    pub(crate) fn offset_at(&self, position: Position) -> Offset {
+        self.delayed.get(&position).copied().unwrap_or(position.offset())
     }
 
     /// The reverse, for offsets in rising order. This looks at all messages that became visible late.
-    pub(crate) fn positions(&self, offsets: &[u64]) -> Vec<u64> {
-        let mut positions = offsets.to_vec();
-        let later = offsets.first().into_iter().flat_map(|first| self.early.range(first..));
+    pub(crate) fn positions(&self, offsets: &[Offset]) -> Vec<Position> {
+        let mut positions = Vec::from_iter(offsets.iter().map(|offset| offset.position()));
+        let later =
+            offsets.first().into_iter().flat_map(|first| self.delayed.range(first.position()..));
         for (&position, offset) in later {
             if let Ok(at) = offsets.binary_search(offset) {
                 positions[at] = position;
@@ -211,28 +217,28 @@ impl Messages {
     }
 
     /// The messages after an offset.
-    pub(crate) fn slots_after(&self, offset: u64) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn slots_after(&self, offset: Offset) -> impl Iterator<Item = &Slot> {
         let later = self.slots.range(self.slots.partition_point(|slot| slot.offset <= offset)..);
         later.filter(|slot| slot.on_disk != GONE)
     }
 
     /// The name of the message with this offset.
-    pub(crate) fn id_of(&self, offset: u64) -> Option<RumorId> {
+    pub(crate) fn id_of(&self, offset: Offset) -> Option<RumorId> {
         Some(self.names.id(self.slot(offset)?.name))
     }
 
     /// The name of the message that became visible at this position.
-    pub(crate) fn id(&self, position: u64) -> Option<RumorId> {
+    pub(crate) fn id(&self, position: Position) -> Option<RumorId> {
         self.id_of(self.offset_at(position))
     }
 
     /// Where the message is that became visible at this position.
-    pub(crate) fn find_visible(&self, position: u64) -> Option<Found> {
+    pub(crate) fn find_visible(&self, position: Position) -> Option<Found> {
         self.find(self.offset_at(position))
     }
 
     /// Where the message with this offset is.
-    pub(crate) fn find(&self, offset: u64) -> Option<Found> {
+    pub(crate) fn find(&self, offset: Offset) -> Option<Found> {
         let at = self.at(offset)?;
         let slot = &self.slots[at];
         let copy = || match self.damaged.get(&offset)? {
@@ -251,7 +257,7 @@ impl Messages {
     }
 
     /// Adds a message that isn't on disk.
-    pub(crate) fn arrive(&mut self, offset: u64, stored: Stored) {
+    pub(crate) fn arrive(&mut self, offset: Offset, stored: Stored) {
         let place = self.arrived as u32;
         self.carries.resize((self.arrived as u64 >> 32) as usize, offset);
         self.arrived += 1;
@@ -272,7 +278,7 @@ impl Messages {
     }
 
     /// A message is on disk now, or has moved. Returns the place that is no longer needed.
-    pub(crate) fn locate(&mut self, offset: u64, place: Location) -> Option<Location> {
+    pub(crate) fn locate(&mut self, offset: Offset, place: Location) -> Option<Location> {
         let Some(at) = self.at(offset) else { return Some(place) };
         let before = self.slots[at].on_disk();
         self.slots[at].on_disk = place;
@@ -281,15 +287,15 @@ impl Messages {
     }
 
     /// A message became visible later than it has arrived.
-    pub(crate) fn show(&mut self, offset: u64, position: u64) {
-        if position != offset {
-            self.early.insert(position, offset);
+    pub(crate) fn show(&mut self, offset: Offset, position: Position) {
+        if position != offset.position() {
+            self.delayed.insert(position, offset);
         }
     }
 
     /// Removes a visible message.
-    pub(crate) fn remove(&mut self, position: u64) {
-        let offset = self.early.remove(&position).unwrap_or(position);
+    pub(crate) fn remove(&mut self, position: Position) {
+        let offset = self.delayed.remove(&position).unwrap_or(position.offset());
         let Some(at) = self.at(offset) else { return };
         let (slot, record) =
             (self.slots[at], self.recent_at(at).and_then(|at| self.recent[at].take()));

@@ -10,8 +10,10 @@ use tokio::sync::futures::OwnedNotified;
 
 use crate::format::epochs::Epochs;
 use crate::format::record::Record;
+use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
+use crate::model::time::LogTime;
 use crate::model::time::Now;
 use crate::store::{self, Location, Read, Span};
 
@@ -41,9 +43,14 @@ const MISSES_MAX: usize = 16;
 /// unused first. Their subscribers then don't learn that messages have expired.
 const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
 
-/// The last message of a publisher before some that later ones didn't wait for, and the position up to
-/// which those were missing.
-pub type Gap = (RumorId, u64);
+/// Messages of a publisher that its later ones didn't wait for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Gap {
+    /// The publisher's last message before them.
+    pub after: RumorId,
+    /// The position up to which they were missing. `None` while they still are.
+    pub closed_at: Option<Position>,
+}
 
 /// Reads the log. Clones share it.
 #[derive(Clone, Debug)]
@@ -67,21 +74,21 @@ impl fmt::Debug for Shared {
 #[derive(Debug)]
 pub enum Next {
     /// The next messages, each with the offset at which it became visible.
-    Messages(Vec<(u64, Stored)>),
+    Messages(Vec<(Position, Stored)>),
     /// Messages up to this offset have expired, here or before they arrived.
-    Removed(u64),
+    Removed(Position),
     /// The next message is damaged. This ends when there may be a copy.
     Repairing(OwnedNotified),
     /// The message at this position is damaged, and no peer has sent a copy in time.
-    Damaged(u64),
+    Damaged(Position),
 }
 
 /// A key that has lost its value without a message.
 #[derive(Debug)]
 pub(crate) struct Ended {
-    pub(crate) time_ms: i64,
+    pub(crate) time: LogTime,
     /// The end of the log at that time. Its value is before that.
-    pub(crate) position: u64,
+    pub(crate) position: Position,
     pub(crate) topic: Arc<str>,
     pub(crate) key: Arc<str>,
 }
@@ -93,7 +100,7 @@ pub(crate) struct Index {
     pub(crate) messages: Messages,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// The topics by their last positions.
-    pub(crate) active: BTreeMap<u64, Arc<str>>,
+    pub(crate) active: BTreeMap<Position, Arc<str>>,
     /// Wakes the subscribers of patterns.
     pub(crate) news: Arc<Notify>,
     /// The keys that have recently ended without a message, and how many there ever were.
@@ -106,13 +113,13 @@ pub(crate) struct Index {
     /// How many damaged messages have got a copy.
     pub(crate) repaired: u64,
     /// No message before this offset is hidden. `None` if none is.
-    pub(crate) first_hidden: Option<u64>,
+    pub(crate) first_hidden: Option<Offset>,
     /// The last of the misses that readers know of.
-    pub(crate) missed: u64,
+    pub(crate) missed: Position,
     /// The last few [misses](Log::add_miss), in rising order. No message has these offsets.
-    pub(crate) misses: Vec<u64>,
+    pub(crate) misses: Vec<Position>,
     /// The highest offset in use.
-    pub(crate) newest: u64,
+    pub(crate) newest: Position,
     pub(crate) is_closed: bool,
 }
 
@@ -137,7 +144,7 @@ impl Log {
         expiry: Expiry,
         sources: Sources,
         each_visible: impl FnMut(RumorId),
-    ) -> (Self, Vec<u64>) {
+    ) -> (Self, Vec<Offset>) {
         let (index, hidden) = loader.finish(expiry, &sources, each_visible);
         let shared =
             Shared { index: Mutex::new(index), sources: Mutex::new(sources), disk: Some(disk) };
@@ -149,22 +156,22 @@ impl Log {
         self.lock().messages.number();
     }
 
-    pub fn set_first_hidden(&self, offset: Option<u64>) {
+    pub fn set_first_hidden(&self, offset: Option<Offset>) {
         self.lock().first_hidden = offset;
     }
 
     /// Whether any message up to this offset may still wait for an earlier one.
-    pub fn hides_any(&self, upto: u64) -> bool {
+    pub fn hides_any(&self, upto: Position) -> bool {
         let index = self.lock();
-        !index.is_closed && index.first_hidden.is_some_and(|first| first <= upto)
+        !index.is_closed && index.first_hidden.is_some_and(|first| first.position() <= upto)
     }
 
     /// Adds an offset at which the node has learned that it has missed messages. Returns the last few.
-    pub fn add_miss(&self, offset: u64) -> Vec<u64> {
+    pub fn add_miss(&self, position: Position) -> Vec<Position> {
         let misses = &mut self.lock().misses;
-        misses.pop_if(|last| *last + 1 == offset);
+        misses.pop_if(|last| last.next() == position);
         misses.drain(..misses.len().saturating_sub(MISSES_MAX - 1));
-        misses.push(offset);
+        misses.push(position);
         misses.clone()
     }
 
@@ -180,7 +187,7 @@ impl Log {
     }
 
     /// Reads the message with this offset, like [`load`](Self::load).
-    pub fn stored(&self, offset: u64) -> io::Result<Option<Stored>> {
+    pub fn stored(&self, offset: Offset) -> io::Result<Option<Stored>> {
         let found = self.lock().messages.find(offset);
         found.map_or(Ok(None), |found| self.load(found))
     }
@@ -237,19 +244,19 @@ impl Log {
     /// Whether a message from this node's application is stored.
     pub fn is_stored(&self, place: usize) -> bool {
         let index = self.lock();
-        index.messages.offset(place).is_some_and(|offset| offset <= index.newest)
+        index.messages.offset(place).is_some_and(|offset| offset.position() <= index.newest)
     }
 
     /// The starts of the log, and the highest offset in use.
-    pub fn end(&self) -> (Arc<Epochs>, u64) {
+    pub fn end(&self) -> (Arc<Epochs>, Position) {
         let index = self.lock();
         (index.epochs.clone(), index.newest)
     }
 
     /// Whether this log has given out a position.
-    pub fn knows(&self, start: u32, offset: u64) -> bool {
+    pub fn knows(&self, epoch: u32, position: Position) -> bool {
         let index = self.lock();
-        offset <= index.newest && start == index.epochs.number(offset)
+        position <= index.newest && epoch == index.epochs.number(position)
     }
 
     /// Replaces the starts. Returns them without those that are no longer needed.
@@ -265,7 +272,7 @@ impl Log {
     }
 
     /// Reads what [`look`](Self::look) has found. This can wait for the disk.
-    pub fn load_all(&self, mut found: Vec<(u64, Found)>) -> io::Result<Next> {
+    pub fn load_all(&self, mut found: Vec<(Position, Found)>) -> io::Result<Next> {
         self.read_ahead(found.iter_mut().map(|(_, found)| found));
         let mut messages = Vec::with_capacity(found.len());
         let mut found = found.into_iter();
@@ -290,7 +297,7 @@ impl Log {
     }
 
     /// Adds a message that isn't stored yet. Peers can have it, but subscribers don't see it.
-    pub fn arrive(&self, offset: u64, id: RumorId, record: Record) {
+    pub fn arrive(&self, offset: Offset, id: RumorId, record: Record) {
         self.lock().messages.arrive(offset, Stored { id, record });
     }
 
@@ -307,30 +314,35 @@ impl Log {
     /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
     /// Readers never go back, so they learn of the [misses](Self::add_miss) before `end` at the same time.
-    pub fn add(&self, entries: &[Entry], end: u64) {
+    pub fn add(&self, entries: &[Entry], end: Position) {
         let mut news: Vec<Arc<Notify>> = Vec::new();
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
-        let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or(0);
+        let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or_default();
         let is_news = missed > index.missed;
         index.missed = index.missed.max(missed);
         let Index { messages, topics, active, newest, .. } = &mut *index;
         *newest = (*newest).max(missed);
-        *newest = entries.iter().map(|it| it.offset.max(it.position)).fold(*newest, u64::max);
+        *newest = entries
+            .iter()
+            .map(|it| it.position.unwrap_or(it.offset.position()))
+            .fold(*newest, Position::max);
         let is_alike = |it: &Entry, next: &Entry| {
-            (it.position > 0) == (next.position > 0) && it.record.has_topic_of(&next.record)
+            it.position.is_some() == next.position.is_some() && it.record.has_topic_of(&next.record)
         };
-        for run in entries.chunk_by(is_alike).filter(|run| run[0].position > 0) {
+        for run in entries.chunk_by(is_alike) {
+            let Some(last) = run[run.len() - 1].position else { continue };
             let name = run[0].record.topic();
             let topic = find_topic(topics, name);
             let name = active.remove(&topic.last).unwrap_or_else(|| name.into());
-            active.insert(run[run.len() - 1].position, name);
+            active.insert(last, name);
             for &Entry { offset, position, id, ref record } in run {
+                let position = position.expect("a run is all visible, or all hidden");
                 messages.show(offset, position);
-                let (bytes, time_ms) = (record.as_bytes().len() as u32, record.time_ms());
-                let ahead_ms = sources.on_message(stream_of(id), time_ms, times.now_ms);
+                let (bytes, published) = (record.as_bytes().len() as u32, record.published());
+                let ahead_ms = sources.on_message(stream_of(id), published, times.now);
                 let shown =
-                    Shown { position, id, bytes, time_ms, ahead_ms, meaning: record.meaning() };
+                    Shown { position, id, bytes, published, ahead_ms, meaning: record.meaning() };
                 topic.push(shown, times, messages);
             }
             news.push(topic.news.clone());
@@ -343,22 +355,22 @@ impl Log {
         news.iter().for_each(|topic| topic.notify_waiters());
     }
 
-    pub fn id(&self, offset: u64) -> Option<RumorId> {
+    pub fn id(&self, offset: Offset) -> Option<RumorId> {
         self.lock().messages.id_of(offset)
     }
 
-    pub fn has(&self, offset: u64) -> bool {
+    pub fn has(&self, offset: Offset) -> bool {
         self.lock().messages.slot(offset).is_some()
     }
 
     /// Whether a message is at this place on disk.
-    pub fn is_at(&self, offset: u64, place: Location) -> bool {
+    pub fn is_at(&self, offset: Offset, place: Location) -> bool {
         self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk == place)
     }
 
     /// The messages with these offsets are on disk now, or have moved. Returns the places that are no
     /// longer needed.
-    pub fn locate(&self, places: impl IntoIterator<Item = (u64, Location)>) -> Vec<Location> {
+    pub fn locate(&self, places: impl IntoIterator<Item = (Offset, Location)>) -> Vec<Location> {
         let mut index = self.lock();
         places
             .into_iter()
@@ -369,11 +381,11 @@ impl Log {
     /// Removes what has expired.
     pub fn expire(&self, retentions: &Retentions) -> Removed {
         let (mut sources, mut index) = (self.sources(), self.lock());
-        let now = sources.now_ms();
+        let now = sources.log_time();
         let Index { messages, topics, ended, ended_count, news, newest, .. } = &mut *index;
         let numbers = *ended_count - ended.len() as u64 + 1..;
         for (Ended { topic: name, .. }, number) in
-            ended.drain(..ended.partition_point(|it| it.time_ms + ENDED_FOR_MS < now)).zip(numbers)
+            ended.drain(..ended.partition_point(|it| it.time + ENDED_FOR_MS < now)).zip(numbers)
         {
             if let Some(state) = topics.get_mut(&name).and_then(|topic| topic.state.as_mut()) {
                 state.ended_forgotten = number;
@@ -385,7 +397,7 @@ impl Log {
                 // Otherwise, the key could come back after a start without the time of day.
                 sources.clock.note_soon();
                 *ended_count += state.ended.len() as u64;
-                let end = |key| Ended { time_ms: now, position: *newest, topic: name.clone(), key };
+                let end = |key| Ended { time: now, position: *newest, topic: name.clone(), key };
                 ended.extend(mem::take(&mut state.ended).into_iter().map(end));
                 topic.news.notify_waiters();
                 news.notify_waiters();
@@ -398,19 +410,19 @@ impl Log {
     /// Which messages have expired, for each topic in which any have.
     pub fn removed(&self) -> Vec<(Arc<str>, Removals)> {
         let index = self.lock();
-        let topics = index.topics.iter().filter(|(_, topic)| topic.removed.last > 0);
+        let topics = index.topics.iter().filter(|(_, topic)| topic.removed.last > Position::START);
         topics.map(|(name, topic)| (name.clone(), topic.removed)).collect()
     }
 
     /// The position and the id of each publisher's last removed message in a topic.
-    pub fn last_removed(&self, topic: &str) -> Vec<(u64, RumorId)> {
+    pub fn last_removed(&self, topic: &str) -> Vec<(Position, RumorId)> {
         let index = self.lock();
         let origins = index.topics.get(topic).into_iter().flat_map(|topic| &topic.origins.0);
         origins.filter_map(|origin| origin.removed).collect()
     }
 
     /// After a restart: the highest offset in use, which may belong to no message.
-    pub fn set_newest(&self, newest: u64) {
+    pub fn set_newest(&self, newest: Position) {
         self.lock().newest = newest;
     }
 

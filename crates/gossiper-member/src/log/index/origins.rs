@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use gossiper_core::{NodeId, RumorId};
 
+use crate::model::numbers::Position;
+
 /// To find each publisher's last message before a position, it is enough to look at this many
 /// positions, and at the marks.
 pub(crate) const NEAR: u64 = 1_024;
@@ -20,8 +22,8 @@ pub(crate) struct Origins(pub(crate) Vec<Origin>);
 #[derive(Debug)]
 pub(crate) struct Origin {
     /// The last position and the highest id of all its messages, and of the removed ones.
-    pub(crate) last: (u64, RumorId),
-    pub(crate) removed: Option<(u64, RumorId)>,
+    pub(crate) last: (Position, RumorId),
+    pub(crate) removed: Option<(Position, RumorId)>,
     /// The last removed messages of its earlier streams. If it was restored from a backup, a subscriber
     /// can have read later ones without these.
     pub(crate) ends: Vec<RumorId>,
@@ -29,11 +31,11 @@ pub(crate) struct Origin {
     /// The second of its last message, by the log's clock.
     pub(crate) time: u32,
     /// The positions of the messages after which the next one isn't near.
-    marks: VecDeque<u64>,
+    marks: VecDeque<Position>,
 }
 
 impl Origin {
-    pub(crate) fn mark_before(&self, position: u64) -> Option<u64> {
+    pub(crate) fn mark_before(&self, position: Position) -> Option<Position> {
         self.marks
             .range(..self.marks.partition_point(|&mark| mark <= position))
             .next_back()
@@ -46,7 +48,7 @@ impl Origins {
         self.0.binary_search_by_key(&origin, |it| it.last.1.origin)
     }
 
-    fn entry(&mut self, position: u64, id: RumorId) -> &mut Origin {
+    fn entry(&mut self, position: Position, id: RumorId) -> &mut Origin {
         let at = self.find(id.origin).unwrap_or_else(|at| {
             let (last, marks) = ((position, id), VecDeque::new());
             self.0.reserve_exact(1);
@@ -60,22 +62,22 @@ impl Origins {
     }
 
     /// After a restart, and after the messages: takes in a publisher's last removed message.
-    pub(crate) fn restore(&mut self, position: u64, id: RumorId) {
+    pub(crate) fn restore(&mut self, position: Position, id: RumorId) {
         let Origin { last, removed, .. } = self.entry(position, id);
         for known in [last, removed.get_or_insert((position, id))] {
             *known = (known.0.max(position), known.1.max(id));
         }
     }
 
-    pub(crate) fn add(&mut self, position: u64, id: RumorId) -> &mut Origin {
+    pub(crate) fn add(&mut self, position: Position, id: RumorId) -> &mut Origin {
         let origin = self.entry(position, id);
         let Origin { last, count, marks, .. } = origin;
-        marks.extend((position - last.0 >= NEAR).then_some(last.0));
+        marks.extend((position.0 - last.0.0 >= NEAR).then_some(last.0));
         (*last, *count) = ((position, id.max(last.1)), *count + 1);
         origin
     }
 
-    pub(crate) fn remove(&mut self, position: u64, id: RumorId) {
+    pub(crate) fn remove(&mut self, position: Position, id: RumorId) {
         let Ok(at) = self.find(id.origin) else { return };
         let Origin { removed, ends, count, marks, .. } = &mut self.0[at];
         if let Some((_, last)) = removed.filter(|it| it.1.incarnation != id.incarnation) {

@@ -19,6 +19,7 @@ use crate::format::record::Previous;
 use crate::format::source::Source;
 use crate::model::ranges::{StreamId, stream_of};
 use crate::model::time::{Clock, Now, TOLERANCE_MS};
+use crate::model::time::{LogTime, WallTime};
 use crate::store::Store;
 
 /// The notes with the sources begin with this.
@@ -47,7 +48,7 @@ pub struct Sources {
 /// When a publisher's clock was last told, and how far it still seemed to lag after the correction.
 #[derive(Clone, Copy, Debug)]
 struct Reading {
-    at_ms: i64,
+    at: LogTime,
     lag_ms: i64,
 }
 
@@ -123,13 +124,13 @@ impl Sources {
 
     /// The source of a stream, for a packet.
     pub fn tell(&self, stream: StreamId, at: Instant) -> Option<Source> {
-        Some(self.known.get(&stream)?.clone().shifted(self.clock.ms(at)))
+        Some(self.known.get(&stream)?.clone().shifted(self.clock.at(at).0))
     }
 
     /// Takes in a source from a packet. If two nodes disagree about its clock, the one counts by
     /// which the messages are younger.
     pub fn learn(&mut self, source: Source, at: Instant) {
-        let learned = source.clone().shifted(-self.clock.ms(at));
+        let learned = source.clone().shifted(-self.clock.at(at).0);
         match self.known.get_mut(&source.stream) {
             None => _ = self.known.insert(source.stream, learned),
             Some(known) => {
@@ -140,7 +141,7 @@ impl Sources {
                 *known = Source { previous: learned.previous.or(known.previous), ..learned };
             }
         }
-        let reading = Reading { at_ms: self.clock.ms(at), lag_ms: 0 };
+        let reading = Reading { at: self.clock.at(at), lag_ms: 0 };
         self.readings.insert(source.stream, reading);
         self.unstored.insert(source.stream);
     }
@@ -150,19 +151,19 @@ impl Sources {
     pub fn adjust(&mut self, source: &Source, at: Instant) {
         let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
         let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
-        let at_ms = self.clock.ms(at);
-        let mut lag_ms = (*ahead_ms - (told_ms - at_ms)).max(0);
-        let last = self.readings.entry(source.stream).or_insert(Reading { at_ms, lag_ms });
-        if at_ms - last.at_ms < READINGS_APART_MS {
+        let at = self.clock.at(at);
+        let mut lag_ms = (*ahead_ms - WallTime(told_ms).ahead_of(at)).max(0);
+        let last = self.readings.entry(source.stream).or_insert(Reading { at, lag_ms });
+        if at - last.at < READINGS_APART_MS {
             last.lag_ms = last.lag_ms.min(lag_ms);
             return;
         }
         if lag_ms > LAG_MS {
-            let drift_ms = lag_ms.min(last.lag_ms + (at_ms - last.at_ms) / DRIFT_PARTS);
+            let drift_ms = lag_ms.min(last.lag_ms + (at - last.at) / DRIFT_PARTS);
             (*ahead_ms, lag_ms) = (*ahead_ms - drift_ms, lag_ms - drift_ms);
             self.unstored.insert(source.stream);
         }
-        *last = Reading { at_ms, lag_ms };
+        *last = Reading { at, lag_ms };
     }
 
     pub fn remove(&mut self, stream: StreamId) {
@@ -171,8 +172,8 @@ impl Sources {
     }
 
     /// The time that the log's clock shows.
-    pub fn now_ms(&self) -> i64 {
-        self.clock.ms(self.now.at)
+    pub fn log_time(&self) -> LogTime {
+        self.clock.at(self.now.at)
     }
 
     /// How far the clock of a stream is ahead of the log's, if its publisher has said so.
@@ -182,10 +183,15 @@ impl Sources {
 
     /// A message has arrived, so its publisher's clock has passed its time. Returns the same as
     /// [`ahead_ms`](Self::ahead_ms).
-    pub fn on_message(&mut self, stream: StreamId, time_ms: u64, now_ms: i64) -> Option<i64> {
+    pub fn on_message(
+        &mut self,
+        stream: StreamId,
+        published: WallTime,
+        now: LogTime,
+    ) -> Option<i64> {
         let ahead = self.known.get_mut(&stream)?.clock_ms.as_mut()?;
-        if time_ms as i64 - now_ms > *ahead + TOLERANCE_MS {
-            *ahead = time_ms as i64 - now_ms;
+        if published.ahead_of(now) > *ahead + TOLERANCE_MS {
+            *ahead = published.ahead_of(now);
             self.unstored.insert(stream);
         }
         Some(*ahead)

@@ -11,33 +11,34 @@ use gossiper_core::{NodeId, RumorId};
 use super::space::Pinned;
 use super::topics::Item;
 use crate::format::meaning::{HOUR_MS, Meaning, YEAR_MS};
+use crate::model::numbers::{Position, Version};
 use crate::model::selection::INTERNAL;
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) keys: BTreeMap<Arc<str>, Value>,
     /// The key of each newest value, by position.
-    newest: BTreeMap<u64, Arc<str>>,
+    newest: BTreeMap<Position, Arc<str>>,
     /// How many keys have a value.
     pub(crate) alive: usize,
     /// The size of all newest values, whether retention has passed them or not.
     pub(crate) size: Pinned,
     /// The newest values that retention has passed.
-    pub(crate) pinned: BTreeMap<u64, Item>,
+    pub(crate) pinned: BTreeMap<Position, Item>,
     /// When to look at the newest value at a position again.
-    timers: BTreeSet<(i64, u64)>,
+    timers: BTreeSet<(i64, Position)>,
 
     pub(crate) requests: BTreeMap<Arc<str>, Request>,
-    request_names: BTreeMap<u64, Arc<str>>,
+    request_names: BTreeMap<Position, Arc<str>>,
     /// Requests that have expired for subscribers, but may still be repeated.
     pub(crate) lingering: VecDeque<Item>,
 
     /// The messages that removals of the topic have covered.
     cleared: BTreeMap<NodeId, RumorId>,
-    pub(crate) cleared_version: u64,
-    cleared_at: u64,
+    pub(crate) cleared_version: Version,
+    cleared_at: Position,
     /// The highest version of the keys that are forgotten. Other nodes may still remember them.
-    pub(crate) forgotten_version: u64,
+    pub(crate) forgotten_version: Version,
     /// How many keys had ended in all topics when the log last forgot one of this topic.
     pub(crate) ended_forgotten: u64,
     /// The topic must remove these messages, and tell subscribers that these keys have ended.
@@ -48,9 +49,9 @@ pub(crate) struct State {
 /// The newest value of a key. Times are those of the log's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Value {
-    pub(crate) version: u64,
+    pub(crate) version: Version,
     pub(crate) id: RumorId,
-    pub(crate) position: u64,
+    pub(crate) position: Position,
     /// The size of its message.
     pub(crate) bytes: u32,
     /// The same without its [numbers](Meaning::number_bytes).
@@ -65,7 +66,7 @@ impl Value {
     /// The part of a topic's size that it belongs to.
     fn part<'a>(&self, size: &'a mut Pinned) -> &'a mut u64 {
         match self {
-            Self { version: u64::MAX, .. } => &mut size.removals,
+            Self { version: Version(u64::MAX), .. } => &mut size.removals,
             Self { ends_ms: 0, .. } => &mut size.tombstones,
             _ => &mut size.values,
         }
@@ -75,7 +76,7 @@ impl Value {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) hash: u64,
-    position: u64,
+    position: Position,
     time_ms: i64,
     /// Nodes that were cut off from each other may each have accepted it. The first one is visible.
     pub(crate) ids: Vec<RumorId>,
@@ -148,7 +149,7 @@ impl State {
                 // It stays like the removal of a key that no client can set.
                 item.set(Item::IS_SILENT | Item::IS_VALUE);
                 let value = Value {
-                    version: u64::MAX,
+                    version: Version(u64::MAX),
                     id,
                     position,
                     bytes,
@@ -194,22 +195,22 @@ impl State {
         self.dead.extend(self.pinned.remove(&position));
     }
 
-    fn set_timer(&mut self, ms: i64, position: u64) {
+    fn set_timer(&mut self, ms: i64, position: Position) {
         self.timers.extend((1..i64::MAX).contains(&ms).then_some((ms, position)));
     }
 
     /// The value at a position, if it is the newest one of its key.
-    pub(crate) fn value_at(&self, position: u64) -> Option<&Value> {
+    pub(crate) fn value_at(&self, position: Position) -> Option<&Value> {
         self.keys.get(self.newest.get(&position)?)
     }
 
     /// The key whose newest value is at a position.
-    pub(crate) fn key_at(&self, position: u64) -> Option<&Arc<str>> {
+    pub(crate) fn key_at(&self, position: Position) -> Option<&Arc<str>> {
         self.newest.get(&position).filter(|key| !key.starts_with(INTERNAL))
     }
 
     /// All names of the request at a position.
-    pub(crate) fn request_at(&self, position: u64) -> Option<&Request> {
+    pub(crate) fn request_at(&self, position: Position) -> Option<&Request> {
         self.requests.get(self.request_names.get(&position)?)
     }
 
@@ -219,7 +220,7 @@ impl State {
     }
 
     /// Whether a position has a tombstone that a removal of the topic covers, although its version is higher.
-    pub(crate) fn is_spent(&self, position: u64) -> bool {
+    pub(crate) fn is_spent(&self, position: Position) -> bool {
         self.value_at(position).is_some_and(|it| it.ends_ms == 0 && self.is_cleared(it.id))
     }
 
@@ -244,7 +245,7 @@ impl State {
     }
 
     /// The message at a position is gone.
-    pub(crate) fn forget_request(&mut self, position: u64) {
+    pub(crate) fn forget_request(&mut self, position: Position) {
         self.request_names.remove(&position).and_then(|name| self.requests.remove(&name));
     }
 
@@ -262,7 +263,8 @@ impl State {
             }
             match (self.pinned.contains_key(&position), value.needed_ms) {
                 (true, needed_ms) if needed_ms <= now_ms => {
-                    let version = if value.version < u64::MAX { value.version } else { 0 };
+                    let version =
+                        if value.version.0 < u64::MAX { value.version } else { Version(0) };
                     self.forgotten_version = self.forgotten_version.max(version);
                     self.unset(&key);
                 }

@@ -14,8 +14,10 @@ use super::sources::Sources;
 use super::space::Pinned;
 use super::state::State;
 use crate::format::meaning::{HOUR_MS, Meaning};
+use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::model::time::TOLERANCE_MS;
+use crate::model::time::{LogTime, WallTime};
 
 /// How long a request stays at least. One that comes after that must not pass for a repetition.
 const LINGERS_MS: i64 = HOUR_MS + 60_000;
@@ -40,11 +42,11 @@ pub(crate) struct Topic {
     len: usize,
     pub(crate) origins: Origins,
     /// The position and the time of the newest message.
-    pub(crate) last: u64,
-    pub(crate) newest_ms: i64,
+    pub(crate) last: Position,
+    pub(crate) newest: LogTime,
     pub(crate) removed: Removals,
     /// See [`Times::of`].
-    floor_ms: i64,
+    floor: LogTime,
     pub(crate) news: Arc<Notify>,
 }
 
@@ -52,16 +54,16 @@ pub(crate) struct Topic {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Removals {
     /// All up to this one.
-    pub all: u64,
+    pub all: Position,
     /// This one, and none after it.
-    pub last: u64,
+    pub last: Position,
 }
 
 /// Memory holds one of these per visible message, so it is small.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Item {
     /// The offset at which the message became visible.
-    pub(crate) position: u64,
+    pub(crate) position: Position,
     /// When it was published, in seconds by the log's clock.
     time: u32,
     /// Its size, and flags.
@@ -88,7 +90,7 @@ impl Item {
     }
 
     /// Older messages come first.
-    pub(crate) fn age_order(&self) -> (u32, u64) {
+    pub(crate) fn age_order(&self) -> (u32, Position) {
         (self.time, self.position)
     }
 
@@ -106,36 +108,36 @@ impl Item {
 /// Turns the times of messages into those of the log's clock.
 #[derive(Clone, Copy)]
 pub(crate) struct Times {
-    pub(crate) now_ms: i64,
+    pub(crate) now: LogTime,
     /// How far this machine's time of day is ahead.
     ahead_ms: i64,
 }
 
 impl Times {
     pub(crate) fn new(sources: &Sources) -> Self {
-        Self { now_ms: sources.now_ms(), ahead_ms: sources.clock.ahead_ms(sources.now) }
+        Self { now: sources.log_time(), ahead_ms: sources.clock.ahead_ms(sources.now) }
     }
 
     /// The time of a message whose publisher's clock is `ahead_ms`. If the publisher hasn't said
     /// that, its clock counts as right, and the message as no older than the last such message in its
-    /// topic. `floor_ms` is the time of that one.
-    fn of(self, time_ms: u64, ahead_ms: Option<i64>, floor_ms: &mut i64) -> i64 {
-        let mut ms = time_ms as i64 - ahead_ms.unwrap_or(self.ahead_ms);
-        if ahead_ms.is_none() && ms <= self.now_ms {
-            ms = ms.max(*floor_ms);
-            *floor_ms = ms;
+    /// topic. `floor` is the time of that one.
+    fn of(self, published: WallTime, ahead_ms: Option<i64>, floor: &mut LogTime) -> LogTime {
+        let mut ms = published.to_log(ahead_ms.unwrap_or(self.ahead_ms));
+        if ahead_ms.is_none() && ms <= self.now {
+            ms = ms.max(*floor);
+            *floor = ms;
         }
-        ms.clamp(0, self.now_ms)
+        ms.clamp(LogTime(0), self.now)
     }
 }
 
 /// A message that becomes visible.
 pub(crate) struct Shown {
-    pub(crate) position: u64,
+    pub(crate) position: Position,
     pub(crate) id: RumorId,
     pub(crate) bytes: u32,
     /// By its publisher's clock, and how far that is ahead.
-    pub(crate) time_ms: u64,
+    pub(crate) published: WallTime,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) meaning: Option<Meaning>,
 }
@@ -148,9 +150,9 @@ impl Topic {
 
     pub(crate) fn push(&mut self, shown: Shown, times: Times, messages: &mut Messages) {
         let Shown { position, id, bytes, meaning, .. } = shown;
-        let time_ms = times.of(shown.time_ms, shown.ahead_ms, &mut self.floor_ms);
-        let mut item = Item { position, time: (time_ms / 1000) as u32, bytes };
-        (self.last, self.newest_ms) = (self.last.max(position), self.newest_ms.max(time_ms));
+        let time = times.of(shown.published, shown.ahead_ms, &mut self.floor);
+        let mut item = Item { position, time: (time.0 / 1000) as u32, bytes };
+        (self.last, self.newest) = (self.last.max(position), self.newest.max(time));
         let origin = self.origins.add(position, id);
         if origin.last.1 == id {
             // Whatever the clocks say, a publisher's later message never goes before an earlier one.
@@ -165,7 +167,7 @@ impl Topic {
         if let Some(meaning) =
             meaning.filter(|it| !is_cleared || matches!(it, Meaning::Value { .. }))
         {
-            self.state.get_or_insert_default().add(&mut item, id, meaning, (time_ms, times.now_ms));
+            self.state.get_or_insert_default().add(&mut item, id, meaning, (time.0, times.now.0));
         }
         self.len += usize::from(!item.has(Item::IS_SILENT));
         // After a restart, some messages are there although retention has passed them. The last one must
@@ -231,16 +233,16 @@ impl Topic {
     /// The messages after a position, in several runs.
     pub(crate) fn runs_after(
         &self,
-        after: u64,
+        after: Position,
     ) -> impl Iterator<Item = Box<dyn Iterator<Item = &Item> + '_>> {
         let start = move |run: &VecDeque<Item>| run.partition_point(|item| item.position <= after);
         let runs = self.runs.iter().map(move |run| Box::new(run.range(start(run)..)) as _);
-        let pinned = self.state.iter().map(move |state| state.pinned.range(after + 1..));
+        let pinned = self.state.iter().map(move |state| state.pinned.range(after.next()..));
         runs.chain(pinned.map(|pinned| Box::new(pinned.map(|(_, item)| item)) as _))
     }
 
     /// The last message before a position.
-    pub(crate) fn last_before(&self, end: u64) -> Option<&Item> {
+    pub(crate) fn last_before(&self, end: Position) -> Option<&Item> {
         let runs = self.runs.iter().filter_map(|run| {
             run.range(..run.partition_point(|item| item.position < end)).next_back()
         });
@@ -248,19 +250,19 @@ impl Topic {
         runs.chain(pinned.map(|(_, item)| item)).max_by_key(|item| item.position)
     }
 
-    pub(crate) fn count_after(&self, after: u64) -> usize {
+    pub(crate) fn count_after(&self, after: Position) -> usize {
         self.runs_after(after).map(|run| run.size_hint().1.unwrap_or_else(|| run.count())).sum()
     }
 
     /// The messages of each run that another node with the same retention may have removed, as a count.
     fn edge_of_runs(&self) -> impl Iterator<Item = (&VecDeque<Item>, usize)> {
         let first = self.runs.iter().map(|run| run[0].time).min().unwrap_or(0);
-        let end = if self.removed.last > 0 { first + EDGE_S } else { 0 };
+        let end = if self.removed.last > Position::START { first + EDGE_S } else { 0 };
         self.runs.iter().map(move |run| (run, run.iter().take_while(|it| it.time < end).count()))
     }
 
     /// The positions of the messages that another node with the same retention may have removed.
-    pub(crate) fn edge(&self) -> Vec<u64> {
+    pub(crate) fn edge(&self) -> Vec<Position> {
         let lingering = self.state.iter().flat_map(|state| &state.lingering);
         let edge = self.edge_of_runs().flat_map(|(run, len)| run.range(..len)).chain(lingering);
         let is_pinned =
@@ -269,7 +271,7 @@ impl Topic {
     }
 
     /// The position of the oldest message behind the edge, but within the oldest tenth.
-    pub(crate) fn sample(&self) -> Option<u64> {
+    pub(crate) fn sample(&self) -> Option<Position> {
         let firsts = self.edge_of_runs().map(|(run, len)| run[len.min(run.len() / 10)]);
         firsts.min_by_key(Item::age_order).map(|item| item.position)
     }
@@ -298,12 +300,13 @@ impl Topic {
             .id(item.position)
             .into_iter()
             .for_each(|id| self.origins.remove(item.position, id));
-        let first = self.runs.iter().map(|run| run[0].position).min().unwrap_or(u64::MAX);
+        let first = self.runs.iter().map(|run| run[0].position).min().unwrap_or(Position::END);
         let Removals { all, last } = &mut self.removed;
         *last = item.position.max(*last);
         // After a restart, the messages before the last removed one may still be to come.
         let known = self.last.min(*last);
-        *all = [known, item.position].into_iter().find(|it| *it < first).unwrap_or(0).max(*all);
+        *all =
+            [known, item.position].into_iter().find(|it| *it < first).unwrap_or_default().max(*all);
         match self.state.as_mut().filter(|state| state.request_at(item.position).is_some()) {
             Some(state) => {
                 self.lingering_bytes += item.bytes();
@@ -335,15 +338,15 @@ impl Topic {
     }
 
     /// Removes what has expired.
-    pub(crate) fn expire(&mut self, now_ms: i64, retention: &Retention, messages: &mut Messages) {
+    pub(crate) fn expire(&mut self, now: LogTime, retention: &Retention, messages: &mut Messages) {
         let Retention { age, count, bytes } = *retention;
-        let oldest = (now_ms as u128).saturating_sub(age.as_millis()) / 1000;
+        let oldest = (now.0 as u128).saturating_sub(age.as_millis()) / 1000;
         self.pass_oldest(messages, |topic, item| {
             let len: usize = topic.runs.iter().map(VecDeque::len).sum();
             len > count || topic.bytes > bytes || u128::from(item.time) < oldest
         });
-        self.forget_requests(messages, |item| i64::from(item.time) < (now_ms - LINGERS_MS) / 1000);
-        self.state.iter_mut().for_each(|state| state.tick(now_ms));
+        self.forget_requests(messages, |item| i64::from(item.time) < (now - LINGERS_MS).0 / 1000);
+        self.state.iter_mut().for_each(|state| state.tick(now.0));
         self.remove_dead(messages);
     }
 

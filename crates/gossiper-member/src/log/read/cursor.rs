@@ -14,7 +14,8 @@ use crate::format::epochs::Epochs;
 use crate::format::meaning::Meaning;
 use crate::log::index::Ended;
 use crate::log::index::topics::Topic;
-use crate::log::{Found, Log, Next, Stored};
+use crate::log::{Found, Gap, Log, Next, Stored};
+use crate::model::numbers::Position;
 use crate::model::selection::{INTERNAL, Selection};
 
 /// After this many positions, a cursor asks the log again which publishers still have messages.
@@ -38,13 +39,13 @@ pub enum Begin {
 #[derive(Clone, Debug)]
 pub enum Yield {
     /// A message and its position.
-    Message(u64, Stored),
+    Message(Position, Stored),
     /// A key no longer has a value.
     Ended { topic: Arc<str>, key: Arc<str> },
     /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
     Damaged { topic: Arc<str>, key: Arc<str> },
     /// Messages up to this position are missing.
-    Truncated(u64),
+    Truncated(Position),
     /// The subscription begins again.
     Restarted,
     /// The history is over.
@@ -56,7 +57,7 @@ pub enum Yield {
 pub enum Step {
     Yield(Yield),
     /// Pass this to [`Log::load_all`], and the result to [`Cursor::loaded`].
-    Load(Vec<(u64, Found)>),
+    Load(Vec<(Position, Found)>),
     Wait(OwnedNotified),
     Closed,
 }
@@ -67,20 +68,20 @@ pub struct Cursor {
     epochs: Arc<Epochs>,
     view: View,
     /// Everything up to this position was read from the log.
-    after: u64,
+    after: Position,
     ready: VecDeque<Yield>,
     /// Where the history ends, until the subscriber knows that it is over.
-    history_end: Option<u64>,
+    history_end: Option<Position>,
     /// How many keys had ended when it last looked.
     ended: u64,
     /// While it lists the removed keys: the topic and the key that it has last looked at.
     tombstones: Option<(Arc<str>, Arc<str>)>,
     /// The positions of the damaged values that it still owes the subscriber.
-    owed: Vec<u64>,
+    owed: Vec<Position>,
     /// The bookmark of another node at which it began, until it has yielded something.
     foreign: Option<Bookmark>,
     /// For bookmarks, with the position at which the log was asked.
-    frontier: Option<(u64, Frontier)>,
+    frontier: Option<(Position, Frontier)>,
 }
 
 impl Cursor {
@@ -95,7 +96,7 @@ impl Cursor {
             log,
             epochs,
             view,
-            after: 0,
+            after: Position::START,
             ready,
             history_end,
             ended,
@@ -111,9 +112,10 @@ impl Cursor {
                 cursor.ready.push_back(Yield::Restarted)
             }
             Begin::After(bookmark) => {
-                cursor.foreign = Some(bookmark).filter(|it| !cursor.log.knows(it.start, it.offset));
+                cursor.foreign =
+                    Some(bookmark).filter(|it| !cursor.log.knows(it.epoch, it.position));
                 let may_skip_unread = cursor.foreign.is_some() && cursor.may_skip_unread(newest);
-                cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(0)));
+                cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(Position::START)));
             }
             Begin::Latest => cursor.view.wants = Wants::Newest(newest),
             Begin::LatestAgain => {
@@ -126,7 +128,7 @@ impl Cursor {
     }
 
     /// Whether the log knows too little of a publisher to tell which of its messages were read elsewhere.
-    fn may_skip_unread(&self, newest: u64) -> bool {
+    fn may_skip_unread(&self, newest: Position) -> bool {
         let shown = self.log.frontier(&self.view.selection, newest);
         let mut covered = self.view.covered.iter();
         covered
@@ -135,15 +137,15 @@ impl Cursor {
 
     /// Leaves out everything that a bookmark covers. Returns whether the log can use it.
     pub fn skip(&mut self, bookmark: &Bookmark) -> bool {
-        let is_known = self.log.knows(bookmark.start, bookmark.offset);
-        self.after = self.after.max(if is_known { bookmark.offset } else { 0 });
+        let is_known = self.log.knows(bookmark.epoch, bookmark.position);
+        self.after = self.after.max(if is_known { bookmark.position } else { Position::START });
         (self.epochs, self.foreign, self.frontier) = (self.log.end().0, None, None);
         let covered = bookmark.read.iter().flat_map(|read| {
             if !is_known || read.is_ahead {
                 return self.log.resolve(&self.view.selection, read);
             }
             // After a restart, the log may not know the ids of what it has removed.
-            let frontier = self.log.frontier(&self.view.selection, bookmark.offset);
+            let frontier = self.log.frontier(&self.view.selection, bookmark.position);
             let forgotten = read
                 .named
                 .iter()
@@ -184,7 +186,7 @@ impl Cursor {
             match look {
                 Look::Found(found) => return Step::Load(found),
                 Look::Removed(upto) => self.loaded(Next::Removed(upto)),
-                _ if self.view.wants != Wants::All && self.take_ended(u64::MAX) => {}
+                _ if self.view.wants != Wants::All && self.take_ended(Position::END) => {}
                 _ if self.owed.is_empty() && self.history_end.take().is_some() => {
                     if self.view.wants != Wants::All {
                         self.view.wants = Wants::Changes;
@@ -213,7 +215,9 @@ impl Cursor {
     pub fn loaded(&mut self, next: Next) {
         match next {
             Next::Messages(messages) => {
-                self.after = self.after.max(messages.last().map_or(0, |(position, _)| *position));
+                self.after = self
+                    .after
+                    .max(messages.last().map_or(Position::START, |(position, _)| *position));
                 self.ready
                     .extend(messages.into_iter().map(|(at, stored)| Yield::Message(at, stored)));
             }
@@ -260,7 +264,7 @@ impl Cursor {
     }
 
     /// An owed value that can be read again. Those that are replaced or have ended are no longer owed.
-    fn next_repaired(&mut self) -> Option<(u64, Found)> {
+    fn next_repaired(&mut self) -> Option<(Position, Found)> {
         if self.owed.is_empty() {
             return None;
         }
@@ -291,12 +295,13 @@ impl Cursor {
 
     /// Looks for keys that have ended without a message, before the log went beyond a position. Returns
     /// whether there is something to yield.
-    fn take_ended(&mut self, upto: u64) -> bool {
+    fn take_ended(&mut self, upto: Position) -> bool {
         let index = self.log.lock();
         let new = (index.ended_count - self.ended) as usize;
         let has_missed =
             |(_, it): &(_, &Topic)| it.state.iter().any(|it| it.ended_forgotten > self.ended);
-        if new > index.ended.len() && index.selected(&self.view.selection, 0).iter().any(has_missed)
+        if new > index.ended.len()
+            && index.selected(&self.view.selection, Position::START).iter().any(has_missed)
         {
             drop(index);
             *self = Self::new(self.log.clone(), self.view.selection.clone(), Begin::LatestAgain);
@@ -329,14 +334,14 @@ impl Cursor {
     }
 
     /// The number of the start that a position belongs to.
-    pub fn epoch_of(&self, position: u64) -> u32 {
+    pub fn epoch_of(&self, position: Position) -> u32 {
         self.epochs.number(position)
     }
 
     /// Everything up to this position was yielded.
-    pub fn position(&self) -> u64 {
+    pub fn position(&self) -> Position {
         match self.ready.front() {
-            Some(Yield::Message(position, _)) => position - 1,
+            Some(Yield::Message(position, _)) => position.previous(),
             _ => self.after,
         }
     }
@@ -354,20 +359,21 @@ impl Cursor {
         if let Some(bookmark) = &self.foreign {
             return bookmark.clone();
         }
-        let offset = self.position();
-        self.frontier.take_if(|(since, _)| *since + FRONTIER_LASTS < offset);
-        let ask = || (offset, self.log.frontier(&self.view.selection, offset));
+        let position = self.position();
+        self.frontier.take_if(|(since, _)| since.0 + FRONTIER_LASTS < position.0);
+        let ask = || (position, self.log.frontier(&self.view.selection, position));
         let mut frontier = self.frontier.get_or_insert_with(ask).1.clone();
         // Other nodes may have what was missing here.
-        for (gap, _) in self.log.lock().gaps.iter().filter(|(_, until)| offset < *until) {
+        let is_open = |gap: &&Gap| gap.closed_at.is_none_or(|end| position < end);
+        for Gap { after: gap, .. } in self.log.lock().gaps.iter().filter(is_open) {
             if let Some(last) = frontier.get_mut(&gap.origin).filter(|last| last.1 > *gap) {
-                *last = (u64::MAX, *gap, true);
+                *last = (Position::END, *gap, true);
             }
         }
         let mut is_ahead = false;
         for (&origin, &id) in &self.view.covered {
             is_ahead |= frontier.get(&origin).is_none_or(|last| last.1 < id);
-            let last = frontier.entry(origin).or_insert((0, id, false));
+            let last = frontier.entry(origin).or_insert((Position::START, id, false));
             last.1 = last.1.max(id);
         }
         let mut lasts = Vec::from_iter(frontier.into_values());
@@ -375,6 +381,6 @@ impl Cursor {
         let ids =
             |are_kept| Vec::from_iter(lasts.iter().filter(|it| it.2 == are_kept).map(|it| it.1));
         let read = Some(Read::new(ids(true), &ids(false), is_ahead));
-        Bookmark { start: self.epoch_of(offset), offset, read }
+        Bookmark { epoch: self.epoch_of(position), position, read }
     }
 }

@@ -8,10 +8,11 @@ use gossiper_core::RumorId;
 use crate::format::packet::Size;
 use crate::log::Log;
 use crate::log::index::topics::Topic;
+use crate::model::numbers::Offset;
 
 impl Log {
     /// The next `max` messages after an offset, including hidden ones, with their offsets.
-    pub fn ids_after(&self, offset: u64, max: usize) -> Vec<(u64, RumorId)> {
+    pub fn ids_after(&self, offset: Offset, max: usize) -> Vec<(Offset, RumorId)> {
         let messages = &self.lock().messages;
         let offsets = messages.slots_after(offset).map(|slot| slot.offset).take(max);
         offsets.filter_map(|offset| Some((offset, messages.id_of(offset)?))).collect()

@@ -14,6 +14,7 @@ use crate::log::index::origins::NEAR;
 use crate::log::index::topics::{Item, Topic};
 use crate::log::index::{Index, find_topic};
 use crate::log::{Found, Log, Sources};
+use crate::model::numbers::Position;
 use crate::model::ranges::{StreamId, stream_of};
 use crate::model::selection::Selection;
 
@@ -26,9 +27,9 @@ const SCAN_MAX: usize = if cfg!(test) { 100 } else { 8_192 };
 #[derive(Debug)]
 pub enum Look {
     /// The next messages, for [`Log::load_all`].
-    Found(Vec<(u64, Found)>),
+    Found(Vec<(Position, Found)>),
     /// See [`Next::Removed`](crate::log::Next::Removed).
-    Removed(u64),
+    Removed(Position),
     /// Nothing new will come.
     Closed,
     /// Nothing new. This ends when there may be something.
@@ -48,22 +49,26 @@ pub(crate) struct View {
 pub(crate) enum Wants {
     All,
     /// The newest value of each key, and removals after this position.
-    Newest(u64),
+    Newest(Position),
     /// Messages that have changed the value of a key.
     Changes,
 }
 
 /// The position and the id of each publisher's last message, and whether it has any left.
-pub(crate) type Frontier = BTreeMap<NodeId, (u64, RumorId, bool)>;
+pub(crate) type Frontier = BTreeMap<NodeId, (Position, RumorId, bool)>;
 
 impl Index {
     /// The selected topics in which something has happened after a position.
-    pub(crate) fn selected(&self, selection: &Selection, after: u64) -> Vec<(&Arc<str>, &Topic)> {
+    pub(crate) fn selected(
+        &self,
+        selection: &Selection,
+        after: Position,
+    ) -> Vec<(&Arc<str>, &Topic)> {
         let find = |name: &Arc<str>| self.topics.get_key_value(name);
         if let Selection::Topic(name) = selection {
             return Vec::from_iter(find(name));
         }
-        let active = self.active.range(after + 1..).map(|(_, name)| name);
+        let active = self.active.range(after.next()..).map(|(_, name)| name);
         active.filter(|name| selection.has(name)).filter_map(find).collect()
     }
 }
@@ -71,7 +76,7 @@ impl Index {
 /// The messages of several topics after a position, in order.
 fn merged<'a>(
     topics: &[(&Arc<str>, &'a Topic)],
-    after: u64,
+    after: Position,
 ) -> impl Iterator<Item = (&'a Topic, &'a Item)> + use<'a> {
     let runs =
         topics.iter().flat_map(|&(_, topic)| topic.runs_after(after).map(move |it| (topic, it)));
@@ -128,13 +133,14 @@ impl Filter<'_> {
     }
 
     /// The positions up to which a topic has removed messages that the subscriber hasn't read.
-    fn removals(&self, topic: &Topic, after: u64) -> impl Iterator<Item = u64> {
+    fn removals(&self, topic: &Topic, after: Position) -> impl Iterator<Item = Position> {
         let (origins, all) = (&topic.origins.0, topic.removed.all);
         let removed = origins.iter().filter_map(|origin| origin.removed);
         let ends = origins.iter().flat_map(|origin| origin.ends.iter().copied());
         let were_read = removed.clone().map(|it| it.1).chain(ends).all(|id| self.covers(id));
         // After a restart, a topic may not know the ids of what it has removed before.
-        let read = if were_read { removed.map(|it| it.0).fold(after, u64::max) } else { after };
+        let read =
+            if were_read { removed.map(|it| it.0).fold(after, Position::max) } else { after };
         // A publisher's notice comes before its next message.
         let going_on = origins.iter().filter(|origin| origin.count > 0);
         let unread = going_on.filter_map(|origin| origin.removed);
@@ -143,33 +149,33 @@ impl Filter<'_> {
     }
 
     /// The next position up to which the subscriber has missed messages.
-    fn notice(&self, topics: &[(&Arc<str>, &Topic)], after: u64) -> Option<u64> {
+    fn notice(&self, topics: &[(&Arc<str>, &Topic)], after: Position) -> Option<Position> {
         if self.view.wants != Wants::All {
             return None;
         }
         let topics_with_removals = topics.iter().filter(|it| it.1.removed.last > after);
         let removals = topics_with_removals.flat_map(|(_, topic)| self.removals(topic, after));
-        let expired = topics.iter().map(|(_, topic)| topic.removed.all).min().unwrap_or(0);
+        let expired = topics.iter().map(|(_, topic)| topic.removed.all).min().unwrap_or_default();
         let earlier = self.index.misses.iter().copied().filter(|&it| it < self.index.missed);
         let missed =
             earlier.chain([self.index.missed]).filter(|&missed| missed > after.max(expired));
         let notices = Vec::from_iter(removals.chain(missed));
         let first = *notices.iter().min()?;
         // Notices without a message between them become one.
-        let next = merged(topics, first).next().map_or(u64::MAX, |(_, item)| item.position);
+        let next = merged(topics, first).next().map_or(Position::END, |(_, item)| item.position);
         notices.into_iter().filter(|&notice| notice < next).max()
     }
 }
 
 impl Log {
     /// Looks for messages of a topic that became visible after the offset `after`.
-    pub fn look(&self, topic: &str, mut after: u64) -> Look {
+    pub fn look(&self, topic: &str, mut after: Position) -> Look {
         let selection = Selection::Topic(topic.into());
         self.scan(&View { selection, wants: Wants::All, covered: BTreeMap::new() }, &mut after)
     }
 
     /// Looks for messages after a position, and moves that past unwanted ones in front of them.
-    pub(crate) fn scan(&self, view: &View, after: &mut u64) -> Look {
+    pub(crate) fn scan(&self, view: &View, after: &mut Position) -> Look {
         loop {
             let (sources, mut index) = (self.sources(), self.lock());
             let filter =
@@ -210,7 +216,7 @@ impl Log {
     }
 
     /// The last message of a topic before a position, and its own position.
-    pub fn look_back(&self, topic: &str, end: u64) -> Option<(u64, Found)> {
+    pub fn look_back(&self, topic: &str, end: Position) -> Option<(Position, Found)> {
         let index = self.lock();
         let topic = index.topics.get(topic)?;
         iter::successors(topic.last_before(end), |item| topic.last_before(item.position))
@@ -219,7 +225,7 @@ impl Log {
     }
 
     /// How many of the selected messages come after a position.
-    pub(crate) fn count_after(&self, selection: &Selection, after: u64) -> usize {
+    pub(crate) fn count_after(&self, selection: &Selection, after: Position) -> usize {
         self.lock()
             .selected(selection, after)
             .iter()
@@ -228,9 +234,9 @@ impl Log {
     }
 
     /// How far each publisher has come at a position.
-    pub(crate) fn frontier(&self, selection: &Selection, position: u64) -> Frontier {
+    pub(crate) fn frontier(&self, selection: &Selection, position: Position) -> Frontier {
         let (index, mut frontier) = (self.lock(), Frontier::new());
-        let topics = index.selected(selection, 0);
+        let topics = index.selected(selection, Position::START);
         let named = |position| Some((position, index.messages.id(position)?, true));
         let origins = topics.iter().flat_map(|(_, topic)| &topic.origins.0);
         let known = origins.clone().flat_map(|origin| {
@@ -240,7 +246,10 @@ impl Log {
             ends.chain(origin.mark_before(position).and_then(named))
         });
         let is_at_end = origins.clone().all(|origin| origin.last.0 <= position);
-        let near = merged(if is_at_end { &[] } else { &topics }, position.saturating_sub(NEAR));
+        let near = merged(
+            if is_at_end { &[] } else { &topics },
+            Position(position.0.saturating_sub(NEAR)),
+        );
         let near = near.map(|(_, item)| item.position).take_while(|&it| it <= position);
         for new in known.chain(near.filter_map(named)) {
             let old = frontier.entry(new.1.origin).or_insert(new);
@@ -253,7 +262,7 @@ impl Log {
     pub(crate) fn resolve(&self, selection: &Selection, read: &Read) -> BTreeMap<NodeId, RumorId> {
         let named: BTreeMap<_, _> = read.named.iter().map(|&id| (id.origin, id)).collect();
         let (mut covered, mut groups) = (named.clone(), vec![(0, BTreeMap::new()); GROUPS]);
-        let mut next = (!read.sums.is_empty()).then_some(0);
+        let mut next = (!read.sums.is_empty()).then_some(Position::START);
         while let Some(after) = next.take() {
             let index = self.lock();
             for (_, item) in merged(&index.selected(selection, after), after).take(SCAN_MAX) {

@@ -10,8 +10,10 @@ use crate::format::meaning::{CLEARED_MAX, Meaning, YEAR_MS};
 use crate::log::index::Index;
 use crate::log::index::state::State;
 use crate::log::{Found, Log};
+use crate::model::numbers::{Position, Version};
 use crate::model::selection::INTERNAL;
 use crate::model::time::TOLERANCE_MS;
+use crate::model::time::{LogTime, WallTime};
 
 /// The contents of a topic.
 #[derive(Clone, Debug)]
@@ -29,7 +31,7 @@ pub struct Summary {
 /// The newest change of a key that a node has seen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seen {
-    pub version: u64,
+    pub version: Version,
     /// It breaks a tie. Without one, the version is that of the topic's removal or of a forgotten key.
     pub id: Option<RumorId>,
     /// For how long older values could still come back.
@@ -44,10 +46,10 @@ impl Index {
 
 impl Log {
     /// The position and the message of a key's value.
-    pub fn value(&self, topic: &str, key: &str, now: Instant) -> Option<(u64, Found)> {
-        let now_ms = self.sources().clock.ms(now);
+    pub fn value(&self, topic: &str, key: &str, now: Instant) -> Option<(Position, Found)> {
+        let now = self.sources().clock.at(now);
         let index = self.lock();
-        let value = index.state(topic)?.keys.get(key).filter(|value| value.ends_ms > now_ms)?;
+        let value = index.state(topic)?.keys.get(key).filter(|value| value.ends_ms > now.0)?;
         Some((value.position, index.messages.find_visible(value.position)?))
     }
 
@@ -64,14 +66,14 @@ impl Log {
     }
 
     /// The version that a change of a key must beat.
-    pub fn seen(&self, topic: &str, key: &str, now_ms: i64) -> Seen {
+    pub fn seen(&self, topic: &str, key: &str, now: LogTime) -> Seen {
         let index = self.lock();
         let Some(state) = index.state(topic) else { return Seen::default() };
         match state.keys.get(key) {
             Some(value) => Seen {
                 version: value.version,
                 id: Some(value.id),
-                needed_ms: (value.needed_ms - now_ms).clamp(0, YEAR_MS) as u64,
+                needed_ms: (value.needed_ms - now.0).clamp(0, YEAR_MS) as u64,
             },
             None => Seen {
                 version: state.cleared_version.max(state.forgotten_version),
@@ -93,25 +95,25 @@ impl Log {
     }
 
     /// The tombstones that must come before the [removal](Self::clearing) of a topic.
-    pub fn removals_ahead(&self, name: &str, time_ms: i64) -> Vec<Meaning> {
+    pub fn removals_ahead(&self, name: &str, time: WallTime) -> Vec<Meaning> {
         let index = self.lock();
         let keys = index.state(name).into_iter().flat_map(|state| &state.keys);
-        let ahead = keys.filter(|(_, it)| it.ends_ms > 0 && is_ahead(it.version, time_ms));
+        let ahead = keys.filter(|(_, it)| it.ends_ms > 0 && is_ahead(it.version, time));
         ahead.map(|(key, _)| Meaning::value(key, Some(0))).collect()
     }
 
     /// The messages that remove all that a topic has now.
     ///
     /// A removal covers all values up to its version, also those that this node hasn't seen. So its version
-    /// stays near `time_ms`, the time of day, and keys with later ones need tombstones of their own.
-    pub fn clearing(&self, name: &str, time_ms: i64) -> Vec<Meaning> {
+    /// stays near `time`, the time of day, and keys with later ones need tombstones of their own.
+    pub fn clearing(&self, name: &str, time: WallTime) -> Vec<Meaning> {
         let index = self.lock();
         let Some(topic) = index.topics.get(name).filter(|it| it.len() > 0) else {
             return Vec::new();
         };
         let values = index.state(name).into_iter().flat_map(|state| state.keys.values());
-        let versions = values.map(|value| value.version).filter(|&it| !is_ahead(it, time_ms));
-        let version = versions.max().unwrap_or(0);
+        let versions = values.map(|value| value.version).filter(|&it| !is_ahead(it, time));
+        let version = versions.max().unwrap_or_default();
         let ids = Vec::from_iter(topic.origins.0.iter().map(|origin| origin.last.1));
         let clear = |ids: &[RumorId]| Meaning::Clear { upto: ids.to_vec(), version };
         ids.chunks(CLEARED_MAX).map(clear).collect()
@@ -119,7 +121,7 @@ impl Log {
 
     /// The first topic with messages after this one.
     pub fn next_topic(&self, after: Option<&str>, now: Instant) -> Option<Summary> {
-        let now_ms = self.sources().clock.ms(now);
+        let now = self.sources().clock.at(now);
         let index = self.lock();
         let mut topics =
             index.topics.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
@@ -131,11 +133,11 @@ impl Log {
             bytes: topic.bytes(),
             pinned_bytes: topic.pinned().bytes(),
             keys: topic.state.as_ref().map_or(0, |state| state.alive),
-            age: Duration::from_millis((now_ms - topic.newest_ms).max(0) as u64),
+            age: Duration::from_millis((now - topic.newest).max(0) as u64),
         })
     }
 }
 
-fn is_ahead(version: u64, time_ms: i64) -> bool {
-    version > (time_ms + TOLERANCE_MS) as u64
+fn is_ahead(version: Version, time: WallTime) -> bool {
+    version.0 > (time.0 + TOLERANCE_MS) as u64
 }

@@ -12,6 +12,7 @@ use super::{Staged, Writer};
 use crate::format::meaning::Meaning;
 use crate::log::Entry;
 use crate::log::write::commit::GROUP_BYTES;
+use crate::model::numbers::Position;
 use crate::store::{self, Location, Store};
 
 /// Entries that readers see, but that a power failure could take.
@@ -48,10 +49,9 @@ impl Unsynced {
     /// Other notes can get to the disk before these entries and the `staged` ones. A start without them
     /// must not accept their positions.
     fn note_unwritten<'a>(&self, staged: impl Iterator<Item = &'a Staged>, store: &mut Store) {
-        let mut positions =
-            self.dropped.iter().map(|it| it.position).chain(staged.map(|it| it.position));
-        let first = positions.find(|&position| position > 0);
-        store.set_note(UNWRITTEN, first.into_iter().flat_map(u64::to_le_bytes).collect());
+        let dropped = self.dropped.iter().map(|it| it.position);
+        let first = dropped.chain(staged.map(|it| it.position)).flatten().next();
+        store.set_note(UNWRITTEN, first.into_iter().flat_map(|it| it.0.to_le_bytes()).collect());
     }
 }
 
@@ -151,8 +151,8 @@ impl Writer {
         }
         self.staged.drain(..entries.len());
         // Subscribers who get the notice never look at what comes before it.
-        let next = self.staged.iter().find(|entry| entry.position > 0);
-        self.log.add(&entries, next.map_or(u64::MAX, |entry| entry.position));
+        let next = self.staged.iter().find_map(|entry| entry.position);
+        self.log.add(&entries, next.unwrap_or(Position::END));
         self.on_changes(entries.iter().filter(|entry| changes_keys(entry)));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {

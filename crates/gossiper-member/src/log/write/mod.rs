@@ -12,6 +12,7 @@ use crate::format::record::Record;
 use crate::log::write::commit::Task;
 use crate::log::write::reorder::{Pending, ReorderBuffer};
 use crate::log::{Gap, Head, Loader, Log, Removed, Sources, Stored};
+use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
@@ -45,19 +46,19 @@ pub struct Writer {
     unsynced: append::Unsynced,
     scrub: repair::Scrub,
     /// The offsets of the hidden messages that were damaged when their turn came.
-    unshown: BTreeSet<u64>,
+    unshown: BTreeSet<Offset>,
     /// The highest offset in use.
-    newest: u64,
+    newest: Position,
     gaps: Vec<Gap>,
     /// Whether they may have changed.
     has_new_gaps: bool,
-    first_hidden: Option<u64>,
+    first_hidden: Option<Offset>,
 }
 
 /// An entry to write. If the message was hidden, its record is still in the log.
 struct Staged {
-    offset: u64,
-    position: u64,
+    offset: Offset,
+    position: Option<Position>,
     id: RumorId,
     record: Option<Record>,
 }
@@ -91,7 +92,7 @@ impl Writer {
             unsynced: append::Unsynced::default(),
             scrub: repair::Scrub::default(),
             unshown: BTreeSet::new(),
-            newest: 0,
+            newest: Position::START,
             gaps: Vec::new(),
             has_new_gaps: false,
             first_hidden: None,
@@ -128,7 +129,7 @@ impl Writer {
         self.store.as_ref().map_or(&[], Store::damage)
     }
 
-    fn load_hidden(&mut self, offsets: Vec<u64>, since: Instant) -> io::Result<()> {
+    fn load_hidden(&mut self, offsets: Vec<Offset>, since: Instant) -> io::Result<()> {
         let mut hidden = Vec::new();
         for offset in offsets {
             let stored = match self.log.stored(offset) {
@@ -187,10 +188,15 @@ impl Writer {
 
     /// Adds a message.
     pub fn add(&mut self, id: RumorId, record: Record, since: Instant) {
-        let offset = self.offset();
+        let offset = self.next_position().offset();
         self.log.arrive(offset, id, record.clone());
         if self.order.arrive(&Pending::new(id, offset, &record, since)) {
-            self.staged.push_back(Staged { offset, position: offset, id, record: Some(record) });
+            self.staged.push_back(Staged {
+                offset,
+                position: Some(offset.position()),
+                id,
+                record: Some(record),
+            });
         }
         self.show_ready();
     }
@@ -207,9 +213,9 @@ impl Writer {
     /// Subscribers learn that messages may be missing.
     fn miss(&mut self) {
         self.has_new_gaps = true;
-        let offset = self.offset();
-        let misses = self.log.add_miss(offset).into_iter().rev();
-        self.set_note(MISSED, misses.flat_map(u64::to_le_bytes).collect());
+        let position = self.next_position();
+        let misses = self.log.add_miss(position).into_iter().rev();
+        self.set_note(MISSED, misses.flat_map(|it| it.0.to_le_bytes()).collect());
     }
 
     /// Does what is due from time to time, and removes messages that have expired or are too many.
@@ -217,7 +223,7 @@ impl Writer {
         self.log.sources().now = now;
         self.first_hidden = None;
         self.give_up(now.at);
-        self.has_new_gaps |= self.gaps.iter().any(|gap| gap.1 == u64::MAX);
+        self.has_new_gaps |= self.gaps.iter().any(|gap| gap.closed_at.is_none());
         self.store_hidden();
         self.scrub(now.at);
         let expired = self.expire();
@@ -270,7 +276,7 @@ impl Writer {
     /// Adds the hidden messages to what is written next.
     pub fn store_hidden(&mut self) {
         for Pending { id, offset, .. } in self.order.take_unstored() {
-            self.staged.push_back(Staged { offset, position: 0, id, record: None });
+            self.staged.push_back(Staged { offset, position: None, id, record: None });
         }
     }
 
@@ -318,12 +324,12 @@ impl Writer {
 
     fn show(&mut self, early: Pending) {
         let Pending { id, offset, .. } = early;
-        let position = self.offset();
+        let position = Some(self.next_position());
         self.staged.push_back(Staged { offset, position, id, record: None });
     }
 
-    fn offset(&mut self) -> u64 {
-        self.newest += 1;
+    fn next_position(&mut self) -> Position {
+        self.newest = self.newest.next();
         self.newest
     }
 }

@@ -8,8 +8,10 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::Writer;
 use crate::format::epochs::Epochs;
-use crate::log::{Expiry, Removals};
+use crate::log::{Expiry, Gap, Removals};
+use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
+use crate::model::time::LogTime;
 use crate::store::Store;
 
 /// The notes that say what this node holds or has held, the highest offset, and which messages are
@@ -65,29 +67,34 @@ impl Writer {
     }
 
     pub(super) fn note_eviction(&mut self) {
-        let now_ms = self.log.sources().now_ms();
-        self.set_number(EVICTED.0, now_ms as u64);
+        let now = self.log.sources().log_time();
+        self.set_number(EVICTED.0, now.0 as u64);
     }
 
     /// When the node last removed messages for lack of room, by the log's clock.
-    pub fn evicted_ms(&mut self) -> io::Result<Option<i64>> {
+    pub fn evicted_at(&mut self) -> io::Result<Option<LogTime>> {
         if self.note(EVICTED.1).is_some() {
             self.note_eviction();
             self.set_note(EVICTED.1, Bytes::new());
         }
-        Ok(self.number(EVICTED.0)?.map(|ms| ms as i64))
+        Ok(self.number(EVICTED.0)?.map(|ms| LogTime(ms as i64)))
     }
 
     /// Tells the log which gaps have opened and closed.
     pub(super) fn note_gaps(&mut self) {
         let open = self.order.gaps(|stream| self.log.sources().previous(stream));
-        self.gaps.retain(|(id, _)| !open.contains(id));
-        self.gaps.iter_mut().for_each(|(_, until)| *until = self.newest.min(*until));
+        self.gaps.retain(|gap| !open.contains(&gap.after));
+        for gap in &mut self.gaps {
+            gap.closed_at = Some(gap.closed_at.map_or(self.newest, |at| at.min(self.newest)));
+        }
         self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
-        self.gaps.extend(open.into_iter().map(|id| (id, u64::MAX)));
+        self.gaps.extend(open.into_iter().map(|after| Gap { after, closed_at: None }));
         self.set_note(
             GAPS,
-            self.gaps.iter().flat_map(|&(id, until)| encode_id(id, until)).collect(),
+            self.gaps
+                .iter()
+                .flat_map(|gap| encode_id(gap.after, gap.closed_at.unwrap_or(Position::END)))
+                .collect(),
         );
         self.log.set_gaps(self.gaps.clone());
     }
@@ -121,20 +128,22 @@ impl Writer {
         } else if let Some(held) = self.note(HELD).cloned() {
             self.order.restore_held(held)?;
         }
-        self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).collect());
+        let gap = |(after, at)| Gap { after, closed_at: (at != Position::END).then_some(at) };
+        self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).map(gap).collect());
         for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
-            self.log.add_miss(miss.get_u64_le());
+            self.log.add_miss(Position(miss.get_u64_le()));
         }
-        self.newest = self.newest.max(self.number(MISSED)?.max(self.number(NEWEST)?).unwrap_or(0));
+        self.newest =
+            self.newest.max(Position(self.number(MISSED)?.max(self.number(NEWEST)?).unwrap_or(0)));
         if is_new {
-            self.newest += OFFSETS_LOST;
+            self.newest.0 += OFFSETS_LOST;
         }
         let mut epochs = match self.note(EPOCHS) {
             Some(epochs) => Epochs::decode(epochs.clone())?,
             None => Epochs::new(random.bits()),
         };
         if let Some(position) = self.number(UNWRITTEN)? {
-            epochs.begin(self.newest.min(position.saturating_sub(1)), random.bits());
+            epochs.begin(self.newest.min(Position(position).previous()), random.bits());
         }
         self.begin_epoch(epochs, random.bits());
         self.set_note(UNWRITTEN, Bytes::new());
@@ -143,7 +152,7 @@ impl Writer {
         }
         self.set_note(DAMAGE, damage.into());
         self.log.set_newest(self.newest);
-        self.log.add(&[], u64::MAX);
+        self.log.add(&[], Position::END);
         Ok(())
     }
 
@@ -154,9 +163,9 @@ impl Writer {
         let (unstored, offsets): (_, Vec<_>) =
             dropped.chain(self.staged.iter().map(|it| (it.id, it.offset))).unzip();
         self.set_note(HELD, self.order.encode(&unstored));
-        self.set_number(NEWEST, self.newest);
+        self.set_number(NEWEST, self.newest.0);
         let hidden = self.order.hidden().chain(offsets);
-        self.set_note(HIDDEN, encode_hidden(self.newest, hidden.collect()));
+        self.set_note(HIDDEN, encode_hidden(self.newest.offset(), hidden.collect()));
         let removed = self.log.removed();
         let Some(store) = &mut self.store else { return };
         let topics = store.notes().filter_map(|(name, _)| name.strip_prefix(REMOVED));
@@ -171,39 +180,39 @@ impl Writer {
             let ids = Some(self.log.last_removed(&topic)).filter(|ids| ids.len() <= room);
             room -= ids.as_ref().map_or(0, Vec::len);
             let ids = ids.into_iter().flatten().flat_map(|(at, id)| encode_id(id, at));
-            let upto = [all, last].into_iter().flat_map(u64::to_le_bytes).chain(ids).collect();
+            let upto = [all.0, last.0].into_iter().flat_map(u64::to_le_bytes).chain(ids).collect();
             store.set_note(&format!("{REMOVED}{topic}"), upto);
         }
     }
 }
 
-fn encode_id(id: RumorId, position: u64) -> impl Iterator<Item = u8> {
-    [id.origin.0, id.incarnation, id.sequence, position].into_iter().flat_map(u64::to_le_bytes)
+fn encode_id(id: RumorId, position: Position) -> impl Iterator<Item = u8> {
+    [id.origin.0, id.incarnation, id.sequence, position.0].into_iter().flat_map(u64::to_le_bytes)
 }
 
-fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, u64)> {
+fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, Position)> {
     bytes.chunks_exact(32).map(|mut numbers| {
         let [origin, incarnation, sequence, position] = [(); 4].map(|()| numbers.get_u64_le());
-        (RumorId { origin: NodeId(origin), incarnation, sequence }, position)
+        (RumorId { origin: NodeId(origin), incarnation, sequence }, Position(position))
     })
 }
 
 /// Encodes the offsets of the hidden messages as closed ranges. `newest` comes first, and says up to
 /// where the list is complete.
-fn encode_hidden(newest: u64, offsets: BTreeSet<u64>) -> Bytes {
+fn encode_hidden(newest: Offset, offsets: BTreeSet<Offset>) -> Bytes {
     let mut bytes = BytesMut::new();
-    bytes.put_u64_le(newest);
-    for run in Vec::from_iter(offsets).chunk_by(|offset, next| offset + 1 == *next) {
-        bytes.put_u64_le(run[0]);
-        bytes.put_u64_le(run[run.len() - 1]);
+    bytes.put_u64_le(newest.0);
+    for run in Vec::from_iter(offsets).chunk_by(|offset, next| offset.0 + 1 == next.0) {
+        bytes.put_u64_le(run[0].0);
+        bytes.put_u64_le(run[run.len() - 1].0);
     }
     bytes.freeze()
 }
 
-fn decode_hidden(mut bytes: Bytes) -> io::Result<(u64, BTreeSet<u64>)> {
-    let (newest, mut offsets) = (bytes.try_get_u64_le()?, BTreeSet::new());
+fn decode_hidden(mut bytes: Bytes) -> io::Result<(Offset, BTreeSet<Offset>)> {
+    let (newest, mut offsets) = (Offset(bytes.try_get_u64_le()?), BTreeSet::new());
     while !bytes.is_empty() {
-        offsets.extend(bytes.try_get_u64_le()?..=bytes.try_get_u64_le()?);
+        offsets.extend((bytes.try_get_u64_le()?..=bytes.try_get_u64_le()?).map(Offset));
     }
     Ok((newest, offsets))
 }
@@ -214,10 +223,11 @@ pub(super) fn expiry(store: &Store) -> io::Result<Expiry> {
     let mut expiry = Expiry { hidden, ..Expiry::default() };
     for (name, value) in store.notes() {
         let (Some(topic), mut value) = (name.strip_prefix(REMOVED), &value[..]) else { continue };
-        let all = value.try_get_u64_le()?;
-        expiry
-            .topics
-            .insert(topic.into(), Removals { all, last: value.try_get_u64_le().unwrap_or(all) });
+        let all = Position(value.try_get_u64_le()?);
+        expiry.topics.insert(
+            topic.into(),
+            Removals { all, last: value.try_get_u64_le().map_or(all, Position) },
+        );
         expiry.origins.insert(topic.into(), decode_ids(value).map(|(id, at)| (at, id)).collect());
     }
     Ok(expiry)

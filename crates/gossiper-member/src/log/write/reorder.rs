@@ -11,6 +11,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use crate::format::record::{Previous, Record};
+use crate::model::numbers::Offset;
 use crate::model::ranges::{Ranges, StreamId, stream_of};
 
 /// How long a publisher's messages wait if none of the missing ones arrives. Nodes repeat what is
@@ -50,7 +51,7 @@ struct Stream {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pending {
     pub id: RumorId,
-    pub offset: u64,
+    pub offset: Offset,
     previous: Option<Previous>,
     bytes: usize,
     /// When it arrived, or the last one of those that it waits for.
@@ -58,7 +59,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    pub fn new(id: RumorId, offset: u64, record: &Record, since: Instant) -> Self {
+    pub fn new(id: RumorId, offset: Offset, record: &Record, since: Instant) -> Self {
         let is_valid = |it: &Previous| id.sequence == 1 && it.incarnation < id.incarnation;
         let (previous, bytes) = (record.previous().filter(is_valid), record.as_bytes().len());
         Self { id, offset, previous, bytes, since }
@@ -186,7 +187,7 @@ impl ReorderBuffer {
     }
 
     /// The offsets of the hidden messages.
-    pub fn hidden(&self) -> impl Iterator<Item = u64> {
+    pub fn hidden(&self) -> impl Iterator<Item = Offset> {
         self.hidden.values().map(|early| early.offset)
     }
 
@@ -251,7 +252,7 @@ mod tests {
 
     fn early(sequence: u64, since: Instant) -> Pending {
         let id = RumorId { origin: NodeId(1), incarnation: 7, sequence };
-        Pending::new(id, 0, &Record::new("", 0, b""), since)
+        Pending::new(id, Offset::START, &Record::new("", 0, b""), since)
     }
 
     fn digest(upto: u64, beyond: &[(u64, u64)]) -> StreamDigest {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use super::Writer;
 use crate::log::write::reorder::Pending;
+use crate::model::numbers::Offset;
 
 /// How many bytes of messages a tick verifies.
 const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
@@ -19,9 +20,9 @@ pub(super) enum Scrub {
     Due,
     Reading {
         since: Instant,
-        after: u64,
+        after: Offset,
         /// The end of the log when the pass began.
-        end: u64,
+        end: Offset,
     },
     Resting {
         until: Instant,
@@ -35,7 +36,7 @@ impl Writer {
         store.mark_synced();
         let (since, after, end) = match self.scrub {
             Scrub::Resting { until } if now < until => return,
-            Scrub::Due | Scrub::Resting { .. } => (now, 0, self.newest),
+            Scrub::Due | Scrub::Resting { .. } => (now, Offset::START, self.newest.offset()),
             Scrub::Reading { since, after, end } => (since, after, end),
         };
         self.scrub = match self.log.scrub(after, SCRUB_BYTES) {
@@ -60,7 +61,7 @@ impl Writer {
                 continue;
             }
             if self.order.is_hidden(entry.id) {
-                entry.position = 0;
+                entry.position = None;
             }
             let Some(Ok(place)) = self.store.as_mut().map(|it| entry.append_to(it)) else { break };
             places.push((entry.offset, place));

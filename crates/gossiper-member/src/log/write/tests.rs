@@ -11,6 +11,7 @@ use super::*;
 use crate::format::source::Source;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Found, Look, Next};
+use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::store::faulty::Faulty;
 
@@ -77,7 +78,7 @@ fn add_many(writer: &mut Writer) {
 
 /// The next part of a topic, if there is something new.
 fn next(log: &Log, topic: &str, after: u64) -> Option<Next> {
-    match log.look(topic, after) {
+    match log.look(topic, Position(after)) {
         Look::Found(found) => Some(log.load_all(found).unwrap()),
         Look::Removed(offset) => Some(Next::Removed(offset)),
         Look::Closed | Look::Nothing(_) => None,
@@ -92,13 +93,13 @@ fn read_all(log: &Log, topic: &str, mut after: u64) -> (Vec<u64>, usize) {
         match next(log, topic, after) {
             None => return (numbers, notices),
             Some(Next::Removed(offset) | Next::Damaged(offset)) => {
-                (after, notices) = (offset, notices + 1);
+                (after, notices) = (offset.0, notices + 1);
             }
             // No peer has a copy.
             Some(Next::Repairing(_)) => log.stop_waiting(|_| true),
             Some(Next::Messages(messages)) => {
                 numbers.extend(messages.iter().map(|(_, stored)| number(&stored.record)));
-                after = messages.last().unwrap().0;
+                after = messages.last().unwrap().0.0;
             }
         }
     }
@@ -159,7 +160,7 @@ fn the_order_survives_a_restart() {
     let disk = disk();
     let (mut writer, _) = open(&disk);
     add(&mut writer, 1, [1, 3, 4]);
-    let position = writer.log().end().1;
+    let position = writer.log().end().1.0;
     add(&mut writer, 2, [1, 2]);
     drop(writer);
     // 3 and 4 still wait.
@@ -260,7 +261,7 @@ fn lost_messages_can_come_back_and_subscribers_learn_of_them() {
     let disk = disk();
     let (mut writer, _) = open(&disk);
     add_many(&mut writer);
-    let end = writer.log().end().1;
+    let end = writer.log().end().1.0;
     drop(writer);
     disk.damage(disk.list().unwrap()[0].0, 9);
 
@@ -268,13 +269,13 @@ fn lost_messages_can_come_back_and_subscribers_learn_of_them() {
     let lost = 2000 - messages.len() as u64;
     assert!((50..=400).contains(&lost), "{lost}");
     assert_eq!(writer.held()[0].beyond, [(lost + 1, 2000)], "peers must send the others");
-    let missed = writer.log().end().1;
+    let missed = writer.log().end().1.0;
     assert!(missed > end, "no offset is used twice");
     assert!(matches!(next(writer.log(), "t", end), Some(Next::Removed(_))));
     drop(writer);
     // The next start finds the same damage, but has lost nothing more.
     let (mut writer, _) = open(&disk);
-    assert_eq!(writer.log().end().1, missed);
+    assert_eq!(writer.log().end().1.0, missed);
     add(&mut writer, 1, 1..=lost);
     let expected = Vec::from_iter((lost + 1..=2000).chain(1..=lost));
     assert_eq!(visible_after(writer, "t", 0), expected);
@@ -354,7 +355,7 @@ fn expired_messages_do_not_come_back() {
     add(&mut writer, 2, [1]);
     writer.tick(now());
     writer.commit().unwrap();
-    let position = writer.log().end().1;
+    let position = writer.log().end().1.0;
     drop(writer);
     let (mut writer, messages) = open_with(&disk, retentions);
     assert_eq!(messages.len(), 2);
@@ -493,20 +494,20 @@ fn a_notice_of_missing_messages_hides_no_others() {
     let reader = thread::spawn(move || {
         let (mut after, mut count) = (0, 0);
         loop {
-            let messages = match log.look("t", after) {
+            let messages = match log.look("t", Position(after)) {
                 Look::Closed => return count,
                 Look::Nothing(_) => {
                     thread::yield_now();
                     continue;
                 }
                 Look::Removed(offset) => {
-                    after = offset;
+                    after = offset.0;
                     continue;
                 }
                 Look::Found(found) => found,
             };
             count += messages.len();
-            after = messages.last().unwrap().0;
+            after = messages.last().unwrap().0.0;
         }
     });
     for sequence in 1..=20_000 {
@@ -530,19 +531,19 @@ struct Client {
 
 impl Client {
     fn read(&mut self, log: &Log, expired: &BTreeSet<(u64, u64)>, removes: bool) {
-        assert!(self.after <= log.end().1, "the node doesn't know the position");
+        assert!(self.after <= log.end().1.0, "the node doesn't know the position");
         loop {
             match next(log, "t", self.after) {
                 Some(Next::Repairing(_) | Next::Damaged(_)) => panic!("nothing is damaged"),
                 None => return,
                 Some(Next::Removed(offset)) => {
-                    assert!(offset > self.after);
-                    self.after = offset;
+                    assert!(offset > Position(self.after));
+                    self.after = offset.0;
                     self.last.iter_mut().for_each(|last| last.1 = removes);
                 }
                 Some(Next::Messages(messages)) => {
                     for (position, Stored { id, .. }) in messages {
-                        self.after = position;
+                        self.after = position.0;
                         let (last, may_lack) = &mut self.last[id.origin.0 as usize];
                         assert!(id.sequence > *last, "{id:?} comes after {last}");
                         let skipped = (*last + 1..id.sequence).filter(|sequence| {

@@ -46,14 +46,14 @@ impl Process {
         };
         let (publisher, answer) = oneshot::channel();
         self.acting.push(Acting { number, is_change: topic == KEY_TOPIC, answer, id: None });
-        let record = Record::new(topic, self.now.time_ms() as u64, &payload.to_le_bytes());
+        let record = Record::new(topic, self.now.wall().0 as u64, &payload.to_le_bytes());
         self.pass(Input::Change { record, meaning, publisher });
     }
 
     /// Publishes another payload under the name of a request. Returns whether the node refuses that.
     pub(crate) fn refuses_other_payload(&mut self, request: usize) -> bool {
         let payload = [(request as u32).to_le_bytes(), *b"more"].concat();
-        let record = Record::new(REQUEST_TOPIC, self.now.time_ms() as u64, &payload);
+        let record = Record::new(REQUEST_TOPIC, self.now.wall().0 as u64, &payload);
         let meaning = Meaning::request(&request.to_string(), &payload);
         let (publisher, mut answer) = oneshot::channel();
         self.pass(Input::Change { record, meaning, publisher });

@@ -1,20 +1,21 @@
 //! Subscriptions: mirrors `reading.rs` of `gossiper-net`.
 
 use gossiper_member::log::{Look, Next, Stored};
+use gossiper_member::model::numbers::Position;
 
 use super::process::Process;
-use super::storage::{Item, Message, Position, topic_name};
+use super::storage::{self, Item, Message, topic_name};
 
 impl Process {
     /// Subscribes after a position, and reads all there is.
-    pub(crate) fn read(&self, topic: usize, position: &mut Option<Position>) -> Vec<Item> {
+    pub(crate) fn read(&self, topic: usize, position: &mut Option<storage::Position>) -> Vec<Item> {
         let (log, topic, mut items) = (&self.storage.log, topic_name(topic), Vec::new());
         let starts = log.end().0;
-        if position.take_if(|(start, at)| !log.knows(*start, *at)).is_some() {
+        if position.take_if(|(start, at)| !log.knows(*start, Position(*at))).is_some() {
             items.push(Item::UnknownPosition);
         }
         loop {
-            let mut after = position.map_or(0, |(_, offset)| offset);
+            let mut after = position.map_or(Position::START, |(_, offset)| Position(offset));
             let next = match log.look(&topic, after) {
                 Look::Found(found) => log.load_all(found),
                 Look::Removed(upto) => Ok(Next::Removed(upto)),
@@ -31,26 +32,26 @@ impl Process {
                 }
                 Ok(Next::Repairing(_)) | Err(_) => return items,
             }
-            *position = Some((starts.number(after), after));
+            *position = Some((starts.number(after), after.0));
         }
     }
 
-    pub(super) fn item(&self, offset: u64, stored: &Stored) -> Item {
+    pub(super) fn item(&self, position: Position, stored: &Stored) -> Item {
         let (id, payload) = (stored.id, stored.record.payload());
         let number = payload.first_chunk().map_or(u32::MAX, |it| u32::from_le_bytes(*it)) as usize;
         let name = self.storage.log.sources().name((id.origin, id.incarnation));
         let publisher = name.map(|name| name.to_string()).or_else(|| self.name_of(id.origin));
-        Item::Message(Message { number, bytes: payload.len(), offset, id, publisher })
+        Item::Message(Message { number, bytes: payload.len(), offset: position.0, id, publisher })
     }
 
     /// The offsets of a topic's messages, in rising order.
     pub(crate) fn offsets(&self, topic: usize) -> Vec<u64> {
-        let (topic, mut offsets, mut after) = (topic_name(topic), Vec::new(), 0);
+        let (topic, mut offsets, mut after) = (topic_name(topic), Vec::new(), Position::START);
         loop {
             match self.storage.log.look(&topic, after) {
                 Look::Found(found) => {
-                    offsets.extend(found.iter().map(|(offset, _)| *offset));
-                    after = offsets[offsets.len() - 1];
+                    offsets.extend(found.iter().map(|(position, _)| position.0));
+                    after = Position(offsets[offsets.len() - 1]);
                 }
                 Look::Removed(upto) => after = upto,
                 Look::Closed | Look::Nothing(_) => return offsets,

@@ -43,9 +43,9 @@ fn upgraded(
     secret: Fingerprint,
     second: u64,
 ) -> Cluster {
-    let now_ms = empty(&[], second).clock.ms(at(second));
+    let now_ms = empty(&[], second).clock.at(at(second));
     let members = members.iter().copied().map(NodeId);
-    start(Identity::infer(members, founding.iter().copied(), now_ms), &[secret], second)
+    start(Identity::infer(members, founding.iter().copied(), now_ms.0), &[secret], second)
 }
 
 /// Returns whether the two accept each other. They must agree on that.

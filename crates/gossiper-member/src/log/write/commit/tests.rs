@@ -53,7 +53,7 @@ fn packets_leave_when_messages_are_stored(writer: Writer) {
     let sends = sent.clone();
     let send = move |to, packet: u64| {
         // Each packet follows the message of the same number.
-        assert!(log.end().1 >= packet);
+        assert!(log.end().1.0 >= packet);
         sends.lock().unwrap().push((to, packet));
     };
     let (mut committer, mut worker) = Worker::new(writer, send, |_| (), now().at);
@@ -254,7 +254,7 @@ fn a_message_from_a_peer_is_written_before_it_is_shown_and_synced_at_the_next_ti
     let (mut committer, mut worker) = start(&disk, Retentions::default());
     let batch = committer.submit(received(1, Record::new("t", TIME_MS, b"from a peer")), began.at);
     carry_out(&mut worker, vec![batch], began);
-    assert_eq!((worker.writer.log().end().1, count(&disk.copy())), (1, 1));
+    assert_eq!((worker.writer.log().end().1.0, count(&disk.copy())), (1, 1));
     assert!(!disk.has_synced(b"from a peer"));
     carry_out(&mut worker, Vec::new(), after(1));
     assert!(disk.has_synced(b"from a peer"));

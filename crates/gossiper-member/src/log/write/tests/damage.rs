@@ -3,6 +3,8 @@
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::log::{Begin, Cursor, Damage, Step, Yield};
+use crate::model::numbers::Offset;
+use crate::model::numbers::Version;
 use crate::model::selection::Selection;
 
 fn after(seconds: u64) -> Now {
@@ -11,7 +13,12 @@ fn after(seconds: u64) -> Now {
 }
 
 fn value(key: &str, version: u64) -> Record {
-    let meaning = Meaning::Value { key: key.into(), version, lifetime_ms: None, guards_ms: 0 };
+    let meaning = Meaning::Value {
+        key: key.into(),
+        version: Version(version),
+        lifetime_ms: None,
+        guards_ms: 0,
+    };
     record("keys", version).with_fields(MEANINGS, &meaning.encode())
 }
 
@@ -34,11 +41,11 @@ fn get(writer: &Writer, key: &str) -> io::Result<Option<(u64, u64)>> {
     let Some((position, found)) = writer.log().value("keys", key, now().at) else {
         return Ok(None);
     };
-    Ok(writer.log().load(found)?.map(|stored| (position, number(&stored.record))))
+    Ok(writer.log().load(found)?.map(|stored| (position.0, number(&stored.record))))
 }
 
 fn send_copy(writer: &Writer, id: RumorId, copy: Record) {
-    writer.log().repair(writer.log().wanted_copies(0)[&id], copy);
+    writer.log().repair(writer.log().wanted_copies(Offset(0))[&id], copy);
 }
 
 /// Everything that a watcher gets now, if no copy comes in time.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
+use crate::model::numbers::Version;
 
 fn limited(total: u64) -> Retentions {
     Retentions { total: Some(total), ..Retentions::default() }
@@ -13,7 +14,7 @@ fn push(writer: &mut Writer, record: Record) {
 
 fn change(topic: &str, key: u64, lifetime_ms: Option<u64>, bytes: usize) -> Record {
     let key = key.to_string().into();
-    let meaning = Meaning::Value { key, version: 1, lifetime_ms, guards_ms: 0 };
+    let meaning = Meaning::Value { key, version: Version(1), lifetime_ms, guards_ms: 0 };
     Record::new(topic, TIME_MS, &vec![7; bytes]).with_fields(MEANINGS, &meaning.encode())
 }
 
@@ -75,7 +76,7 @@ fn pinned_data_leaves_messages_half_of_the_total_limit() {
     for key in 0..300 {
         push(&mut writer, change("values", key, None, 100));
         push(&mut writer, change("tombstones", key, Some(0), 0));
-        let removal = Meaning::Clear { upto: Vec::new(), version: 0 }.encode();
+        let removal = Meaning::Clear { upto: Vec::new(), version: Version(0) }.encode();
         push(
             &mut writer,
             Record::new(&key.to_string(), TIME_MS, &[]).with_fields(MEANINGS, &removal),
