@@ -81,7 +81,7 @@ mod usage;
 mod values;
 mod way;
 
-use gossiper_member::format::{codec, record};
+use gossiper_member::format::{codec, packet, record};
 
 pub use admission::{Address, Admission, InvalidAddress, InvalidSecret, Secret, UnknownKey};
 pub use backup::backup;

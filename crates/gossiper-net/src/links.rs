@@ -30,7 +30,7 @@ use self::addresses::advertised;
 use self::peer::Wire;
 use crate::admission::{Address, Admission, UnknownKey, to_key};
 use crate::members::MemberStatus;
-use crate::record::Packet;
+use crate::packet::Packet;
 use crate::stats::Counters;
 
 /// How many unknown nodes may be at their greeting.

@@ -13,7 +13,7 @@ use tokio::time::sleep_until;
 
 use crate::committer::Committer;
 use crate::links::{LinkEvent, Links};
-use crate::record::Packet;
+use crate::packet::Packet;
 use crate::stats::Stats;
 use crate::storage::now;
 

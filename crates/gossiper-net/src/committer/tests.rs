@@ -19,8 +19,9 @@ use tokio::time::timeout;
 use super::*;
 use crate::admission::{Admission, Secret};
 use crate::links::{LinkEvent, Links, Me};
+use crate::packet::Packet;
 use crate::reading::records;
-use crate::record::{Packet, Record};
+use crate::record::Record;
 use crate::run::{Command, Task, has_caught_up};
 use crate::storage;
 
@@ -52,7 +53,7 @@ async fn packets_leave_when_messages_are_on_disk() {
     let (sent, sends) = mpsc::channel();
     let send = move |to, packet: u64| {
         // Each packet follows the message of the same number.
-        assert!(log.end().1 >= packet);
+        assert!(log.end().1.0 >= packet);
         sent.send((to, packet)).unwrap();
     };
     let (mut queue, worker) = Worker::new(writer, send, |_| (), Instant::now());

@@ -49,7 +49,7 @@ impl Node {
     /// The messages of a topic, as they are stored.
     fn records(&self) -> Vec<Record> {
         let log = &self.gossiper.0.log;
-        let Look::Found(found) = log.look("t", 0) else { return Vec::new() };
+        let Look::Found(found) = log.look("t", Default::default()) else { return Vec::new() };
         match log.load_all(found).unwrap() {
             Next::Messages(messages) => messages.into_iter().map(|(_, it)| it.record).collect(),
             _ => Vec::new(),

@@ -16,7 +16,7 @@ use super::peer::{Packets, Shared, Wire, invalid, read_greeting};
 use super::{Links, close};
 use crate::admission::{Secret, to_key};
 use crate::endpoint::WINDOW;
-use crate::record::Packet;
+use crate::packet::Packet;
 
 /// How long a node may take for its greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);

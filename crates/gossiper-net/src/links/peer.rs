@@ -18,8 +18,8 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::Links;
+use crate::packet::Packet;
 use crate::reading;
-use crate::record::Packet;
 
 /// How many bytes from one peer may wait for this node. It must be at least [`PACKET_MAX`].
 const INBOX_BYTES: usize = 16 << 20;

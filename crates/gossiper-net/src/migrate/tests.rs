@@ -13,7 +13,7 @@ use crate::storage::tests::volume::{VOLUME, with_volume};
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/a87fcab/folder");
 
 /// Messages by offset, and notes by name.
-type Content = (BTreeMap<u64, Entry>, BTreeMap<String, Bytes>);
+type Content = (BTreeMap<Offset, Entry>, BTreeMap<String, Bytes>);
 
 fn in_database(path: &Path) -> Content {
     let database = connect(path).unwrap();
@@ -40,7 +40,7 @@ fn in_store(disk: impl Disk + Send + 'static) -> Content {
     for place in places {
         let entry = Entry::decode(store::read(&*store.reader(), place).unwrap()).unwrap();
         let before = entries.insert(entry.offset, entry);
-        assert!(before.is_none_or(|before| before.position == 0), "nothing is there twice");
+        assert!(before.is_none_or(|before| before.position.is_none()), "nothing is there twice");
     }
     let notes = store.notes().map(|(name, value)| (name.to_owned(), value.clone()));
     (entries, notes.collect())
@@ -58,7 +58,7 @@ fn released_database(folder: &Path) -> PathBuf {
 fn an_upgrade_goes_on_after_an_interruption_at_any_step() {
     let folders = tempfile::tempdir().unwrap();
     let expected = in_database(&released_database(&folders.path().join("expected")));
-    assert!(expected.0.len() > 40 && expected.0.values().any(|entry| entry.position == 0));
+    assert!(expected.0.len() > 40 && expected.0.values().any(|entry| entry.position.is_none()));
     for step in 1.. {
         let path = folders.path().join(step.to_string());
         copy_folder(RELEASED.as_ref(), &path);
@@ -192,5 +192,5 @@ fn on_a_volume_that_is_nearly_full() {
     upgrade_opened(&folder, &mut |_| Ok(())).unwrap();
     let (entries, _) = in_store(disk::Folder::new(&folder.log()).unwrap());
     assert!(entries.keys().copied().eq(1..=250));
-    assert!(entries.values().all(|entry| entry.record.payload() == payload(entry.offset)));
+    assert!(entries.values().all(|entry| entry.record.payload() == payload(entry.offset.0)));
 }

@@ -47,7 +47,7 @@ fn nothing_is_acknowledged_in_a_file_that_was_deleted() {
     }
     assert!(crate::backup(&data, folder.path().join("backup")).is_err());
     let id = RumorId { origin: NodeId(1), incarnation: 7, sequence: 1 };
-    writer.add(id, Record::new("t", now().time_ms() as u64, b""), now().at);
+    writer.add(id, Record::new("t", now().wall().0 as u64, b""), now().at);
     assert!(writer.commit().is_err());
     assert!((0..3).any(|_| writer.commit().is_ok()));
     drop(writer);

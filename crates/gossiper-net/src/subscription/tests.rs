@@ -137,9 +137,9 @@ async fn a_subscription_goes_on_where_another_one_is() {
 fn positions_of_other_logs_are_refused() {
     let (first, second) = (in_memory(), in_memory());
     let (starts, offset) = first.log().end();
-    let position = Position { start: starts.number(offset), offset };
+    let position = Position { epoch: starts.number(offset), position: offset };
     assert!(subscribe(&first, Since::After(position)).is_ok());
-    let later = Position { offset: offset + 1, ..position };
+    let later = Position { position: offset.next(), ..position };
     for (writer, position) in [(&second, position), (&first, later)] {
         let refused = subscribe(writer, Since::After(position)).err();
         assert_eq!(refused, Some(SubscribeError::UnknownPosition));
@@ -168,7 +168,7 @@ async fn a_restored_log_does_not_know_positions_that_are_newer_than_the_backup()
 
 #[test]
 fn positions_and_ids_can_be_written_and_read() {
-    let position = Position { start: 0x3f9a, offset: 1234 };
+    let position = Position { epoch: 0x3f9a, position: numbers::Position(1234) };
     assert_eq!(position.to_string(), "3f9a-1234");
     assert_eq!("3f9a-1234".parse(), Ok(position));
     let id = RumorId { origin: NodeId(255), incarnation: 16, sequence: 17 };
