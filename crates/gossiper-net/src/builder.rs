@@ -266,7 +266,7 @@ impl Builder {
         );
         links.change(|links, now| {
             links.set_cluster(cluster);
-            past.resume(&mut links, now);
+            past.resume(links, now);
         });
         let (sender, own) = (links.clone(), reports_in.clone());
         let (committer, worker) = Worker::new(

@@ -191,6 +191,6 @@ fn on_a_volume_that_is_nearly_full() {
     other.set_len(other.metadata().unwrap().len() - megabytes * 1_000_000).unwrap();
     upgrade_opened(&folder, &mut |_| Ok(())).unwrap();
     let (entries, _) = in_store(disk::Folder::new(&folder.log()).unwrap());
-    assert!(entries.keys().copied().eq(1..=250));
+    assert!(entries.keys().map(|it| it.0).eq(1..=250));
     assert!(entries.values().all(|entry| entry.record.payload() == payload(entry.offset.0)));
 }
