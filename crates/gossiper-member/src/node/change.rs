@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use gossiper_core::RumorId;
 
-use super::Node;
+use super::context::Context;
 use crate::format::meaning::{MEANINGS, Meaning, YEAR_MS};
 use crate::format::record::Record;
 use crate::log::Seen;
@@ -15,7 +15,7 @@ use crate::log::write::commit::Publisher;
 use crate::model::numbers::Version;
 
 /// The unit of versions.
-const VERSION_STEP: Duration = Duration::from_millis(1);
+pub(super) const VERSION_STEP: Duration = Duration::from_millis(1);
 
 /// A request has the name of an earlier one, but another payload.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +26,7 @@ pub struct Conflict;
 #[derive(Debug, thiserror::Error)]
 #[error("the topic's keys and tombstones hold {pinned_bytes} bytes, and the node is nearly full")]
 pub struct OverQuota {
+    /// How many bytes the keys and tombstones of the topic hold.
     pub pinned_bytes: u64,
 }
 
@@ -45,94 +46,101 @@ pub(super) struct Changes {
     requests: BTreeMap<(String, Arc<str>), (RumorId, u64)>,
 }
 
+/// The fate of a change.
+pub(super) enum Admitted {
+    /// The node publishes this record now.
+    Now(Record, Publisher),
+    /// It is published when it is [due](Changes::pop_due).
+    Queued,
+    /// Nothing is published, and the publisher gets its answer.
+    Answered,
+}
+
 impl Changes {
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
         self.held_back.front().map(|&(until, ..)| until)
     }
-}
 
-impl Node {
-    pub(super) fn change(&mut self, record: &Record, mut meaning: Meaning, publisher: Publisher) {
+    pub(super) fn admit(
+        &mut self,
+        cx: &mut Context,
+        record: &Record,
+        mut meaning: Meaning,
+        publisher: Publisher,
+    ) -> Admitted {
         let topic = record.topic();
         match &mut meaning {
             Meaning::Value { key, version, lifetime_ms, guards_ms } => {
-                let seen = self.log.seen(topic, key, self.clock.at(self.now.at));
-                self.changes.time = self.changes.time.max(Version(self.now.wall().0 as u64));
-                let least = if *version == Version(0) { self.changes.time } else { *version };
-                *version = least.max(self.lowest_winner(&seen));
+                let seen = cx.log.seen(topic, key, cx.clock.at(cx.now.at));
+                self.time = self.time.max(Version(cx.now.wall().0 as u64));
+                let least = if *version == Version(0) { self.time } else { *version };
+                *version = least.max(Self::lowest_winner(cx, &seen));
                 let is_removal = *lifetime_ms == Some(0);
                 *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
-                let gains = *version > self.changes.time.max(seen.version);
-                let until = if gains { self.now.at + VERSION_STEP } else { self.now.at };
+                let gains = *version > self.time.max(seen.version);
+                let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
                 let record = record.with_fields(MEANINGS, &meaning.encode());
-                if let Err(pinned_bytes) = self.log.check_quota(&record) {
+                if let Err(pinned_bytes) = cx.log.check_quota(&record) {
                     _ = publisher.send(Err(Arc::new(io::Error::other(OverQuota { pinned_bytes }))));
-                    return;
+                    return Admitted::Answered;
                 }
-                self.changes.held_back.push_back((until, record, publisher));
-                return self.publish_values(self.now.at);
+                self.held_back.push_back((until, record, publisher));
+                return Admitted::Queued;
             }
             Meaning::Request { name, hash } => {
-                let pending = || self.changes.requests.get(&(topic.into(), name.clone())).copied();
-                match self.log.request(topic, name).or_else(pending) {
+                let pending = || self.requests.get(&(topic.into(), name.clone())).copied();
+                match cx.log.request(topic, name).or_else(pending) {
                     Some((id, same)) if same == *hash => {
-                        return self.batch.publishers.push((id, publisher));
+                        cx.batch.publishers.push((id, publisher));
+                        return Admitted::Answered;
                     }
                     Some(_) => {
                         _ = publisher.send(Err(Arc::new(io::Error::other(Conflict))));
-                        return;
+                        return Admitted::Answered;
                     }
                     None => {}
                 }
             }
             Meaning::Clear { .. } => {}
         }
-        self.publish(record.with_fields(MEANINGS, &meaning.encode()), publisher);
+        Admitted::Now(record.with_fields(MEANINGS, &meaning.encode()), publisher)
     }
 
     /// The lowest version with which this node's next message beats what it has seen.
-    fn lowest_winner(&self, seen: &Seen) -> Version {
+    fn lowest_winner(cx: &Context, seen: &Seen) -> Version {
         // After a snapshot, the messages of an earlier stream can be published again under higher ids.
         let is_lower = |id: RumorId| {
-            id.origin < self.me || id.origin == self.me && id.incarnation == self.own.incarnation
+            id.origin < cx.me || id.origin == cx.me && id.incarnation == cx.incarnation
         };
         if seen.id.is_some_and(is_lower) { seen.version } else { seen.version.next() }
     }
 
-    /// Publishes the values that aren't held back beyond this time.
-    pub(super) fn publish_values(&mut self, now: Instant) {
-        while self.changes.next_wakeup().is_some_and(|until| until <= now)
-            && let Some((_, record, publisher)) = self.changes.held_back.pop_front()
-        {
-            self.publish(record, publisher);
+    /// Returns the next value that isn't held back beyond this time.
+    pub(super) fn pop_due(&mut self, now: Instant) -> Option<(Record, Publisher)> {
+        if self.next_wakeup()? > now {
+            return None;
         }
-    }
-
-    /// Publishes all values, before the node ends.
-    pub(super) fn flush_values(&mut self) {
-        self.publish_values(self.now.at + VERSION_STEP);
+        self.held_back.pop_front().map(|(_, record, publisher)| (record, publisher))
     }
 
     /// A message has arrived, from a peer or from the application.
-    pub(super) fn note_request(&mut self, id: RumorId, record: &Record) {
+    pub(super) fn on_delivered(&mut self, id: RumorId, record: &Record) {
         match record.meaning() {
             Some(Meaning::Request { name, hash }) => {
-                self.changes.requests.entry((record.topic().into(), name)).or_insert((id, hash));
+                self.requests.entry((record.topic().into(), name)).or_insert((id, hash));
             }
-            Some(Meaning::Clear { .. }) => {
-                self.changes.requests.retain(|it, _| it.0 != record.topic())
-            }
+            Some(Meaning::Clear { .. }) => self.requests.retain(|it, _| it.0 != record.topic()),
             _ => {}
         }
     }
 
     /// Forgets what the log knows by now.
-    pub(super) fn settle_changes(&mut self) {
-        self.changes.requests.retain(|(topic, name), (id, _)| {
-            self.core.holds(*id) && self.log.request(topic, name).is_none()
+    pub(super) fn tick(&mut self, cx: &Context) {
+        self.requests.retain(|(topic, name), (id, _)| {
+            cx.core.holds(*id) && cx.log.request(topic, name).is_none()
         });
-        if self.batch.bytes() + self.backlog().bytes() + self.changes.held_back.len() == 0 {
-            self.changes.time = Version(0);
+        if cx.batch.bytes() + cx.backlog.bytes() + self.held_back.len() == 0 {
+            self.time = Version(0);
         }
     }
 }

@@ -17,8 +17,9 @@ use crate::log::write::commit::Publisher;
 /// Limits that take years to reach. Simulations set others.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// See [`gossiper_core::Node::retire`].
+    /// How many streams without messages stay in digests. See [`gossiper_core::Node::retire`].
     pub spent_streams: usize,
+    /// How many streams a node remembers after they have left the digests.
     pub retired_streams: usize,
     /// After this many messages, a node begins another stream. Sequence numbers have 32 bits.
     pub stream_messages: u64,
@@ -43,28 +44,70 @@ pub enum Input {
     /// A member has come, gone, or changed.
     Member(Event),
     /// A packet has arrived from a member. One that has waited for the disk can be from this node.
-    Received { from: NodeId, packet: Packet },
+    Received {
+        /// The member.
+        from: NodeId,
+        /// The packet.
+        packet: Packet,
+    },
     /// The message at this place in the core can't be read from the disk.
     Unreadable(usize),
     /// Messages were removed.
     Gone(Gone),
     /// The application publishes a message.
-    Publish { record: Record, publisher: Publisher },
+    Publish {
+        /// The message.
+        record: Record,
+        /// Gets the id when the message is stored.
+        publisher: Publisher,
+    },
     /// The application publishes a message with a meaning.
-    Change { record: Record, meaning: Meaning, publisher: Publisher },
+    Change {
+        /// The message.
+        record: Record,
+        /// Its operation.
+        meaning: Meaning,
+        /// Gets the id when the message is stored.
+        publisher: Publisher,
+    },
     /// The application wants to know how many messages each member lacks.
     Lags(oneshot::Sender<Vec<(NodeId, u64)>>),
     /// The application waits until the node has caught up.
     CatchUp(Waiter),
     /// The application wants to know which members have a message. Each answers as soon as it has it.
-    /// It needs `count` answers.
-    Ask { id: RumorId, count: usize, holders: mpsc::UnboundedSender<NodeId> },
+    Ask {
+        /// The message.
+        id: RumorId,
+        /// How many answers the application needs.
+        count: usize,
+        /// Gets each member that has stored it.
+        holders: mpsc::UnboundedSender<NodeId>,
+    },
     /// The application wants to know which of these messages a peer doesn't have on its disk.
-    Audit { peer: NodeId, ids: Vec<RumorId>, topics: Vec<String>, answer: oneshot::Sender<Audited> },
+    Audit {
+        /// The peer to ask.
+        peer: NodeId,
+        /// At most [`AUDITED_MAX`](super::AUDITED_MAX) messages.
+        ids: Vec<RumorId>,
+        /// The topics whose sizes the peer reports.
+        topics: Vec<String>,
+        /// Gets the answer.
+        answer: oneshot::Sender<Audited>,
+    },
     /// The application asks members how they are, or how they got a message. The node numbers the question.
-    Survey { question: Question, answers: mpsc::UnboundedSender<Answer> },
+    Survey {
+        /// The query.
+        question: Question,
+        /// Gets each member's answer.
+        answers: mpsc::UnboundedSender<Answer>,
+    },
     /// The application wants to know how many messages have arrived since each of these times.
-    Arrivals { since: Vec<Instant>, counts: oneshot::Sender<Vec<u64>> },
+    Arrivals {
+        /// The times.
+        since: Vec<Instant>,
+        /// Gets a count for each.
+        counts: oneshot::Sender<Vec<u64>>,
+    },
     /// It is the time that [`next_wakeup`](super::Node::next_wakeup) returned.
     Wakeup,
 }
@@ -74,7 +117,12 @@ pub enum Input {
 #[expect(clippy::large_enum_variant, reason = "nearly all outputs are packets")]
 pub enum Output {
     /// Send a packet to a member.
-    Send { to: NodeId, packet: Packet },
+    Send {
+        /// The member.
+        to: NodeId,
+        /// The packet.
+        packet: Packet,
+    },
     /// The cluster has a message in this format. See [`Links::require`](crate::cluster::links::Links::require).
     Require(u64),
     /// See [`Links::visit`](crate::cluster::links::Links::visit).

@@ -10,8 +10,7 @@ use crate::cluster::links::Links;
 use crate::cluster::members::{self, Absences, Cluster, Fingerprint, Identity, Member};
 use crate::log::Log;
 use crate::log::write::Writer;
-use crate::model::time::Clock;
-use crate::model::time::LogTime;
+use crate::model::time::{Clock, LogTime};
 
 /// The note with the number of the node's last stream.
 pub(crate) const INCARNATION: &str = "incarnation";
@@ -30,6 +29,7 @@ pub(crate) const REQUIRED: &str = "format";
 /// The state of the log at startup.
 #[derive(Debug)]
 pub struct Past {
+    /// The node's name.
     pub name: String,
     /// The node's number in the cluster.
     pub number: NodeId,
@@ -37,10 +37,12 @@ pub struct Past {
     pub incarnation: u64,
     /// The last member list.
     pub members: Vec<Member>,
+    /// For how long each of them has been offline.
     pub absences: Absences,
     /// `None` if the folder is new, or was last used by version 0.4 or earlier.
     identity: Option<Identity>,
     clock: Clock,
+    /// Whether the node connected to only some members.
     pub is_sparse: bool,
     /// See [`Links::require`](crate::cluster::links::Links::require).
     pub required: u64,
@@ -149,7 +151,9 @@ fn identify(
             let ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
             let number =
                 NodeId(ms.wrapping_mul(NUMBERS_PER_MS).wrapping_add(random % NUMBERS_PER_MS));
-            old.into_iter().for_each(|old| members::rename(members, old, name, number));
+            if let Some(old) = old {
+                members::rename(members, old, name, number);
+            }
             let mut note = members::encode(members);
             if let Some(identity) = identity {
                 identity.put_in_note(&mut note);

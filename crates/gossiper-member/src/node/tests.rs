@@ -1,10 +1,11 @@
 //! One node in memory, whose peer is played by the test.
 
-use gossiper_core::{Frame, Payload, Rumor};
+use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
 use tokio::sync::oneshot;
 
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::now;
@@ -48,7 +49,7 @@ impl Host {
     }
 
     fn version(&self) -> i64 {
-        self.node.log.seen("t", "k", LogTime(0)).version.0 as i64
+        self.node.cx.log.seen("t", "k", LogTime(0)).version.0 as i64
     }
 
     /// Sets the key, which takes no time unless the node waits. The change must win.
@@ -62,7 +63,7 @@ impl Host {
                 Err(_) => self.wake_up(),
             }
         };
-        assert_eq!(self.node.log.seen("t", "k", LogTime(0)).id, Some(id));
+        assert_eq!(self.node.cx.log.seen("t", "k", LogTime(0)).id, Some(id));
     }
 
     /// The peer sets the key at once.
@@ -82,7 +83,7 @@ impl Host {
         let frame = Frame { incarnation: 1, rumors: vec![rumor], ..Frame::default() };
         let packet = Packet::Frame { frame, records: vec![Some(record)] };
         self.pass(Input::Received { from: PEER, packet });
-        assert_eq!(self.node.log.seen("t", "k", LogTime(0)).id, Some(id));
+        assert_eq!(self.node.cx.log.seen("t", "k", LogTime(0)).id, Some(id));
     }
 }
 
@@ -108,7 +109,7 @@ fn a_wait_for_a_silent_member_ends_and_names_it() {
     let mut host = Host::new();
     let ((members, mut answer), (stored, _)) = (oneshot::channel(), oneshot::channel());
     host.pass(Input::CatchUp(Waiter { members, stored }));
-    while host.now.at - now().at < search::ANSWERS_IN {
+    while host.now.at - now().at < ask::ANSWERS_IN {
         assert!(answer.try_recv().is_err());
         host.wake_up();
     }

@@ -6,11 +6,12 @@ use std::time::Instant;
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest, Summary};
 use tokio::sync::oneshot;
 
-use super::search::{ANSWERS_IN, CONNECTS_IN};
-use super::{Node, Output};
+use super::{ANSWERS_IN, CONNECTS_IN};
 use crate::format::packet::Packet;
 use crate::log::write::commit::Publisher;
 use crate::model::ranges::{Ranges, StreamId};
+use crate::node::context::Context;
+use crate::node::{Output, TICK};
 
 /// An application that waits.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub struct Waiter {
 pub struct Silent(pub Vec<NodeId>);
 
 /// One wait. It ends when nothing is missing, or when nothing that is missing has come for [`ANSWERS_IN`].
-pub(super) struct CatchUp {
+struct CatchUp {
     waiter: Waiter,
     /// The messages still missing from those that each member had when it first said so.
     digests: BTreeMap<NodeId, Vec<StreamDigest>>,
@@ -38,12 +39,12 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    pub(super) fn new(waiter: Waiter, now: Instant) -> Self {
+    fn new(waiter: Waiter, now: Instant) -> Self {
         let (digests, skipped, asked) = Default::default();
         Self { waiter, digests, skipped, asked, progressed: now }
     }
 
-    pub(super) fn on_frame(&mut self, from: NodeId, frame: &Frame, now: Instant) {
+    fn on_frame(&mut self, from: NodeId, frame: &Frame, now: Instant) {
         if let Some(streams) = &frame.streams
             && !self.digests.contains_key(&from)
         {
@@ -52,7 +53,7 @@ impl CatchUp {
         }
     }
 
-    pub(super) fn on_skipped(&mut self, rumors: &StreamDigest) {
+    fn on_skipped(&mut self, rumors: &StreamDigest) {
         self.skipped.entry((rumors.origin, rumors.incarnation)).or_default().add_all(rumors);
     }
 
@@ -62,17 +63,43 @@ impl CatchUp {
     }
 }
 
-impl Node {
+/// The waits of all applications.
+#[derive(Default)]
+pub(in crate::node) struct CatchUps(Vec<CatchUp>);
+
+impl CatchUps {
+    pub(in crate::node) fn begin(&mut self, cx: &Context, waiter: Waiter) {
+        self.0.push(CatchUp::new(waiter, cx.now.at));
+    }
+
+    pub(in crate::node) fn on_frame(&mut self, cx: &Context, from: NodeId, frame: &Frame) {
+        for catch_up in &mut self.0 {
+            catch_up.on_frame(from, frame, cx.now.at);
+        }
+    }
+
+    /// No member that this node can reach has these messages.
+    pub(in crate::node) fn on_skipped(&mut self, rumors: &StreamDigest) {
+        for catch_up in &mut self.0 {
+            catch_up.on_skipped(rumors);
+        }
+    }
+
+    #[cfg(test)]
+    pub(in crate::node) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Asks members what they have, and answers the applications whose wait is over.
-    pub(super) fn go_on_catching_up(&mut self) {
-        for mut catch_up in std::mem::take(&mut self.catch_ups) {
-            let now = self.now.at;
+    pub(in crate::node) fn resume(&mut self, cx: &mut Context) {
+        for mut catch_up in std::mem::take(&mut self.0) {
+            let now = cx.now.at;
             // A new node doesn't know any member before it has connected to one.
-            let is_joining = self.peers.is_empty() && now - self.started < CONNECTS_IN;
+            let is_joining = cx.peers.is_empty() && now - cx.started < CONNECTS_IN;
             let mut awaited = Vec::new();
-            for (&to, peer) in &self.peers {
+            for (to, peer) in cx.peers.iter() {
                 if let Some(digest) = catch_up.digests.get(&to) {
-                    let missing = digest.iter().filter_map(|rumors| self.core.missing(rumors));
+                    let missing = digest.iter().filter_map(|rumors| cx.core.missing(rumors));
                     let missing = Vec::from_iter(missing.filter(|it| !catch_up.was_skipped(it)));
                     if missing != *digest {
                         catch_up.progressed = now;
@@ -82,28 +109,27 @@ impl Node {
                         continue;
                     }
                 }
-                if peer.is_up || now - peer.since < CONNECTS_IN {
+                if peer.is_up() || now - peer.since < CONNECTS_IN {
                     awaited.push(to);
                 }
-                if peer.is_up && catch_up.asked.get(&to).is_none_or(|&at| now - at >= super::TICK) {
+                if peer.is_up() && catch_up.asked.get(&to).is_none_or(|&at| now - at >= TICK) {
                     catch_up.asked.insert(to, now);
                     // Peers of all versions answer a summary that isn't theirs with a digest.
-                    let (incarnation, summary) =
-                        (self.own.incarnation, Summary { hash: 1, count: 0 });
+                    let (incarnation, summary) = (cx.incarnation, Summary { hash: 1, count: 0 });
                     let frame = Frame { incarnation, summary, asks: true, ..Frame::default() };
                     let packet = Packet::Frame { frame, records: Vec::new() };
-                    self.outputs.push(Output::Send { to, packet });
+                    cx.outputs.push(Output::Send { to, packet });
                 }
             }
             if awaited.is_empty() && !is_joining {
                 let done = catch_up.digests.into_iter().filter(|(_, missing)| missing.is_empty());
                 _ = catch_up.waiter.members.send(Ok(done.map(|(member, _)| member).collect()));
-                let id = RumorId { origin: self.me, incarnation: 0, sequence: 0 };
-                self.batch.publishers.push((id, catch_up.waiter.stored));
+                let id = RumorId { origin: cx.me, incarnation: 0, sequence: 0 };
+                cx.batch.publishers.push((id, catch_up.waiter.stored));
             } else if now - catch_up.progressed >= ANSWERS_IN {
                 _ = catch_up.waiter.members.send(Err(Silent(awaited)));
             } else if !catch_up.waiter.members.is_closed() {
-                self.catch_ups.push(catch_up);
+                self.0.push(catch_up);
             }
         }
     }

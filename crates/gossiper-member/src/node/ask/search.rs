@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
-use super::{Node, Output, TICK};
+use super::{ANSWERS_IN, CONNECTS_IN};
 use crate::format::packet::Packet;
 use crate::log::write::commit::Task;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::model::time::LogTime;
+use crate::node::context::Context;
+use crate::node::{Output, TICK};
 
-/// How long a search waits for a member to connect, and for a connected one to answer.
-pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);
-pub(super) const ANSWERS_IN: Duration = Duration::from_secs(20);
 /// In a large cluster, some member is always away. If it may have the messages, a node asks all members
 /// once more after this time, and then gives up.
 const LAST_CALL: Duration = Duration::from_secs(3_600);
@@ -28,7 +27,7 @@ const GAPS_MAX: usize = 16_384;
 const EVICTED_FOR_MS: i64 = 7 * 24 * 3_600_000;
 
 #[derive(Default)]
-pub(super) struct Search {
+pub(in crate::node) struct Search {
     /// The messages that peers have forgotten, and this node lacks.
     wanted: BTreeMap<StreamId, Ranges>,
     /// The peers that have said so. Only their answers show whether it was for lack of room.
@@ -37,13 +36,29 @@ pub(super) struct Search {
     /// See [`LAST_CALL`].
     last_call: Option<Instant>,
     /// When this node last removed messages for lack of room, by the log's clock.
-    pub(super) evicted_at: Option<LogTime>,
+    evicted_at: Option<LogTime>,
+    /// The messages that no reachable member has, until the node [takes](Self::take_skipped) them.
+    skipped: Vec<StreamDigest>,
 }
 
 impl Search {
+    pub(in crate::node) fn new(evicted_at: Option<LogTime>) -> Self {
+        Self { evicted_at, ..Self::default() }
+    }
+
+    /// This node has removed messages for lack of room.
+    pub(in crate::node) fn on_evicted(&mut self, cx: &Context) {
+        self.evicted_at = Some(cx.clock.at(cx.now.at));
+    }
+
+    /// Returns the messages that were found at no reachable member since the last call.
+    pub(in crate::node) fn take_skipped(&mut self) -> Vec<StreamDigest> {
+        std::mem::take(&mut self.skipped)
+    }
+
     /// A peer has connected. If it was restored meanwhile, it no longer knows why it had removed
     /// messages. So the search ends, and the next comparison begins another one.
-    pub(super) fn on_connected(&mut self, peer: NodeId) {
+    pub(in crate::node) fn on_connected(&mut self, peer: NodeId) {
         if self.tellers.contains(&peer) {
             (self.wanted, self.tellers, self.round) = Default::default();
         }
@@ -65,52 +80,57 @@ struct Round {
     flooded: Option<Instant>,
 }
 
-impl Node {
+impl Search {
     /// A peer has forgotten these messages.
-    pub(super) fn search(&mut self, from: NodeId, forgotten: &[StreamDigest]) {
+    pub(in crate::node) fn on_forgotten(
+        &mut self,
+        cx: &mut Context,
+        from: NodeId,
+        forgotten: &[StreamDigest],
+    ) {
         // If a peer is about to send some, asking again before the next tick would go in circles.
-        let is_new = self.search.wanted.is_empty();
-        for rumors in forgotten.iter().filter_map(|rumors| self.core.missing(rumors)) {
+        let is_new = self.wanted.is_empty();
+        for rumors in forgotten.iter().filter_map(|rumors| cx.core.missing(rumors)) {
             let stream = (rumors.origin, rumors.incarnation);
-            self.search.wanted.entry(stream).or_default().add_all(&rumors);
-            self.search.tellers.insert(from);
+            self.wanted.entry(stream).or_default().add_all(&rumors);
+            self.tellers.insert(from);
         }
         if is_new {
-            self.go_on_searching();
+            self.resume(cx);
         }
     }
 
     /// Begins a round, asks members that have connected since, or ends it.
-    pub(super) fn go_on_searching(&mut self) {
-        let Some(mut round) = self.search.round.take().or_else(|| self.begin_round()) else {
+    pub(in crate::node) fn resume(&mut self, cx: &mut Context) {
+        let Some(mut round) = self.round.take().or_else(|| self.begin_round(cx)) else {
             return;
         };
-        if !self.backlog().takes_packets(self.now.at) {
+        if !cx.backlog.takes_packets(cx.now.at) {
             // Answers may have arrived that the node can't read yet.
-            round.since = self.now.at;
+            round.since = cx.now.at;
         }
         // A peer can leave before it says why it removed the messages. Earlier versions never say why.
-        let mut unanswered = self.search.tellers.difference(&round.answered);
-        let have_expired = !round.has_evicted
-            && unanswered.all(|teller| self.peers.get(teller).is_some_and(|it| it.is_outdated));
+        let mut unanswered = self.tellers.difference(&round.answered);
+        let have_expired =
+            !round.has_evicted && unanswered.all(|&teller| cx.peers.is_outdated(teller));
         let (mut waits, mut is_complete) = (false, true);
-        for (&to, peer) in &self.peers {
-            if round.answered.contains(&to) || peer.is_outdated {
-                is_complete &= !(peer.is_outdated && round.has_evicted);
+        for (to, peer) in cx.peers.iter() {
+            if round.answered.contains(&to) || peer.is_outdated() {
+                is_complete &= !(peer.is_outdated() && round.has_evicted);
                 continue;
             }
-            if peer.is_up && round.asked.insert(to, peer.since) != Some(peer.since) {
+            if peer.is_up() && round.asked.insert(to, peer.since) != Some(peer.since) {
                 let packet = Packet::Search { query: round.query, rumors: round.rumors.clone() };
-                self.outputs.push(Output::Send { to, packet });
+                cx.outputs.push(Output::Send { to, packet });
             }
-            waits |= peer.is_up || self.now.at - peer.since < CONNECTS_IN;
+            waits |= peer.is_up() || cx.now.at - peer.since < CONNECTS_IN;
             is_complete &= have_expired;
         }
-        if self.is_sparse && !waits {
-            (waits, is_complete) = self.search_beyond_peers(&mut round);
+        if cx.peers.is_sparse && !waits {
+            (waits, is_complete) = self.search_beyond_peers(cx, &mut round);
         }
-        if waits && self.now.at - round.since < ANSWERS_IN {
-            self.search.round = Some(round);
+        if waits && cx.now.at - round.since < ANSWERS_IN {
+            self.round = Some(round);
             return;
         }
         is_complete &= !round.has_damaged;
@@ -118,27 +138,25 @@ impl Node {
         let gaps: usize = round.rumors.iter().map(|rumors| rumors.beyond.len()).sum();
         for rumors in &round.rumors {
             if !waits {
-                self.catch_ups.iter_mut().for_each(|catch_up| catch_up.on_skipped(rumors));
+                self.skipped.push(rumors.clone());
             }
-            self.batch.tasks.extend(match !waits && (is_complete || gaps > GAPS_MAX) {
-                true => self.core.give_up(rumors).map(Task::Missed),
-                false => self.core.missing(rumors).map(Task::Skip),
+            cx.batch.tasks.extend(match !waits && (is_complete || gaps > GAPS_MAX) {
+                true => cx.core.give_up(rumors).map(Task::Missed),
+                false => cx.core.missing(rumors).map(Task::Skip),
             });
         }
-        if self.search.wanted.is_empty() {
-            self.search.tellers.clear();
+        if self.wanted.is_empty() {
+            self.tellers.clear();
         }
-        self.go_on_searching();
+        self.resume(cx);
     }
 
     /// Returns whether the round still waits, and whether its result is final.
-    fn search_beyond_peers(&mut self, round: &mut Round) -> (bool, bool) {
-        let now = self.now.at;
-        let have_expired = !round.has_evicted && self.search.tellers.is_subset(&round.answered);
-        self.search.last_call.take_if(|at| now > *at + LAST_CALL);
-        if self.peers.is_empty()
-            || !have_expired && self.search.last_call.is_some_and(|at| now < at)
-        {
+    fn search_beyond_peers(&mut self, cx: &mut Context, round: &mut Round) -> (bool, bool) {
+        let now = cx.now.at;
+        let have_expired = !round.has_evicted && self.tellers.is_subset(&round.answered);
+        self.last_call.take_if(|at| now > *at + LAST_CALL);
+        if cx.peers.is_empty() || !have_expired && self.last_call.is_some_and(|at| now < at) {
             return (false, false);
         }
         if now - round.since < TICK {
@@ -146,21 +164,20 @@ impl Node {
             return (true, false);
         }
         if round.flooded.is_none() {
-            self.ask_members(Packet::Search { query: round.query, rumors: round.rumors.clone() });
+            cx.ask_members(Packet::Search { query: round.query, rumors: round.rumors.clone() });
         }
         let waits = now - *round.flooded.get_or_insert(now) < CONNECTS_IN;
         if !waits && !have_expired {
-            self.search.last_call = self.search.last_call.xor(Some(now + LAST_CALL));
+            self.last_call = self.last_call.xor(Some(now + LAST_CALL));
         }
-        (waits, have_expired || self.search.last_call.is_none())
+        (waits, have_expired || self.last_call.is_none())
     }
 
-    fn begin_round(&mut self) -> Option<Round> {
-        let wanted = std::mem::take(&mut self.search.wanted).into_iter();
-        let rumors = wanted.filter_map(|(stream, it)| self.core.missing(&it.to_digest(stream)));
+    fn begin_round(&mut self, cx: &mut Context) -> Option<Round> {
+        let wanted = std::mem::take(&mut self.wanted).into_iter();
+        let rumors = wanted.filter_map(|(stream, it)| cx.core.missing(&it.to_digest(stream)));
         let rumors = Some(Vec::from_iter(rumors)).filter(|rumors| !rumors.is_empty())?;
-        let (query, since, (asked, answered)) =
-            (self.next_query(), self.now.at, Default::default());
+        let (query, since, (asked, answered)) = (cx.next_query(), cx.now.at, Default::default());
         Some(Round {
             query,
             since,
@@ -173,9 +190,16 @@ impl Node {
         })
     }
 
-    pub(super) fn on_search(&mut self, to: NodeId, query: u64, rumors: &[StreamDigest]) {
-        let has_any = rumors.iter().any(|rumors| self.core.offers_any(rumors));
-        let damaged = self.log.damaged_ids();
+    /// Returns the answer, if the member needs one.
+    pub(in crate::node) fn on_query(
+        &self,
+        cx: &Context,
+        to: NodeId,
+        query: u64,
+        rumors: &[StreamDigest],
+    ) -> Option<Packet> {
+        let has_any = rumors.iter().any(|rumors| cx.core.offers_any(rumors));
+        let damaged = cx.log.damaged_ids();
         let has_damaged = rumors.iter().any(|rumors| {
             let id = |sequence| RumorId {
                 origin: rumors.origin,
@@ -186,42 +210,43 @@ impl Node {
             ranges.any(|&(first, last)| damaged.range(id(first)..=id(last)).next().is_some())
         });
         let packet =
-            Packet::Searched { query, has_any, has_evicted: self.has_evicted(), has_damaged };
-        if has_any || self.is_connected(to) {
-            self.answer(to, packet);
-        }
+            Packet::Searched { query, has_any, has_evicted: self.has_evicted(cx), has_damaged };
+        (has_any || cx.peers.is_connected(to)).then_some(packet)
     }
 
-    pub(super) fn on_searched(
+    pub(in crate::node) fn on_answer(
         &mut self,
+        cx: &mut Context,
         from: NodeId,
         query: u64,
         has_any: bool,
         has_evicted: bool,
         has_damaged: bool,
     ) {
-        let Some(mut round) = self.search.round.take_if(|round| round.query == query) else {
+        let Some(mut round) = self.round.take_if(|round| round.query == query) else {
             return;
         };
         if has_any {
             // The next round asks for what is still missing then.
             for rumors in &round.rumors {
                 let stream = (rumors.origin, rumors.incarnation);
-                self.search.wanted.entry(stream).or_default().add_all(rumors);
+                self.wanted.entry(stream).or_default().add_all(rumors);
             }
-            self.outputs.extend(self.is_sparse.then_some(Output::Visit(from)));
-            self.core.catch_up_with(from, &mut self.outbox);
-            return self.carry_out([]);
+            if cx.peers.is_sparse {
+                cx.outputs.push(Output::Visit(from));
+            }
+            cx.core.catch_up_with(from, &mut cx.outbox);
+            return;
         }
         round.answered.insert(from);
         round.has_evicted |= has_evicted;
         round.has_damaged |= has_damaged;
-        self.search.round = Some(round);
-        self.go_on_searching();
+        self.round = Some(round);
+        self.resume(cx);
     }
 
     /// Whether this node may have forgotten messages that haven't expired.
-    pub(super) fn has_evicted(&self) -> bool {
-        self.search.evicted_at.is_some_and(|ms| self.clock.at(self.now.at) - ms < EVICTED_FOR_MS)
+    pub(in crate::node) fn has_evicted(&self, cx: &Context) -> bool {
+        self.evicted_at.is_some_and(|at| cx.clock.at(cx.now.at) - at < EVICTED_FOR_MS)
     }
 }

@@ -1,0 +1,31 @@
+//! The queries that a node sends to other members, and its answers to theirs.
+//!
+//! Packets get lost and members fall silent, so no query waits without an end:
+//!
+//! | query | asks | is repeated | ends at the latest |
+//! | --- | --- | --- | --- |
+//! | [`search`] | who still has these messages? | on each new connection | after [`ANSWERS_IN`] |
+//! | [`catch_up`] | which messages do you have? | at each tick | after [`ANSWERS_IN`] without progress |
+//! | [`repair`] | send me a copy of these | to all peers, after a tick | after 5 s without a copy |
+//! | [`lag`] | how many messages have you had? | never | after a tick |
+//! | [`reach`] | tell me when you have stored this | at each tick | when the application stops waiting |
+//! | [`audit`] | which of these aren't on your disk? | never | when the application stops waiting |
+//! | [`survey`] | how are you, and how did you get this? | never | when the application stops waiting |
+//!
+//! The [`relay`] carries queries and answers between members that have no connection.
+
+use std::time::Duration;
+
+pub(super) mod audit;
+pub(super) mod catch_up;
+pub(super) mod lag;
+pub(super) mod reach;
+pub(super) mod relay;
+pub(super) mod repair;
+pub(super) mod search;
+pub(super) mod survey;
+
+/// How long a query waits for a member to connect.
+pub(super) const CONNECTS_IN: Duration = Duration::from_secs(5);
+/// How long a query waits for a connected member to answer.
+pub(super) const ANSWERS_IN: Duration = Duration::from_secs(20);

@@ -1,0 +1,324 @@
+//! Which part of the node gets which input, and in which order.
+
+use std::time::Instant;
+use std::{iter, mem};
+
+use bytes::Bytes;
+use gossiper_core::{self as core, DIALECT, Frame, Message, NodeId, Payload, RumorId};
+
+use super::ask::audit::Audits;
+use super::ask::repair::Repair;
+use super::ask::survey;
+use super::change::Admitted;
+use super::past::SPARSE;
+use super::peers::Connection;
+use super::rollback::Rollback;
+use super::trace::Carrier;
+use super::{Input, Node, TICK};
+use crate::cluster::links::Event;
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::log::write::Gone;
+use crate::log::write::commit::{Publisher, Task};
+use crate::model::time::TOLERANCE_MS;
+
+/// The messages of shorter frames are forwarded together with those of the next inputs. Longer ones
+/// could overflow a link's queue.
+const GATHERED_MAX: usize = 8;
+
+/// A message that comes with an input for the core. The core itself only knows its size.
+struct Arrived {
+    /// `None` for a message of the application, which the core has yet to name.
+    id: Option<RumorId>,
+    record: Record,
+    carrier: Carrier,
+}
+
+impl Node {
+    pub(super) fn on_input(&mut self, input: Input) {
+        let cx = &mut self.cx;
+        Rollback::watch_clock(cx, &mut self.stream);
+        match input {
+            Input::Member(event) => self.on_member(event),
+            Input::Received { from, packet } => self.on_packet(from, packet),
+            Input::Unreadable(place) => {
+                self.repair.on_unreadable(cx, place);
+                self.run_core(core::Input::Unreadable(place));
+            }
+            Input::Gone(Gone { expired, evicted }) => {
+                if !evicted.is_empty() {
+                    self.search.on_evicted(cx);
+                }
+                self.run_core(core::Input::Forget([expired, evicted].concat()));
+            }
+            Input::Publish { record, publisher } => self.publish(record, publisher),
+            Input::Change { record, meaning, publisher } => {
+                match self.changes.admit(cx, &record, meaning, publisher) {
+                    Admitted::Now(record, publisher) => self.publish(record, publisher),
+                    Admitted::Queued => self.publish_due(self.cx.now.at),
+                    Admitted::Answered => {}
+                }
+            }
+            Input::Lags(answer) => self.lags.ask(cx, answer),
+            Input::CatchUp(waiter) => self.catch_ups.begin(cx, waiter),
+            Input::Audit { peer, ids, topics, answer } => {
+                self.audits.ask(cx, peer, &ids, topics, answer);
+            }
+            Input::Ask { id, count, holders } => {
+                self.reach.ask(cx, &self.relay, id, count, holders)
+            }
+            Input::Survey { question, answers } => {
+                self.surveys.ask(cx, &self.traces, question, answers);
+            }
+            Input::Arrivals { since, counts } => {
+                _ = counts.send(since.into_iter().map(|at| self.traces.count_since(at)).collect());
+            }
+            Input::Wakeup => self.wake_up(),
+        }
+        for rumors in self.search.take_skipped() {
+            self.catch_ups.on_skipped(&rumors);
+        }
+        self.catch_ups.resume(&mut self.cx);
+    }
+
+    fn wake_up(&mut self) {
+        self.publish_due(self.cx.now.at);
+        self.run_core(core::Input::Wakeup);
+        self.relay.wake_up(&mut self.cx);
+        if self.cx.now.at - self.ticked >= TICK {
+            self.tick();
+        }
+    }
+
+    fn tick(&mut self) {
+        let cx = &mut self.cx;
+        self.ticked = cx.now.at;
+        // Members can move without an event.
+        self.roster.invalidate();
+        self.disk.tick(cx);
+        self.repair.tick(cx);
+        self.reach.tick(cx, &self.relay);
+        self.relay.tick(cx);
+        self.changes.tick(cx);
+        self.lags.answer_if_due(cx);
+        for record in self.rollback.tick(cx, &mut self.stream) {
+            self.broadcast(record);
+        }
+        self.search.resume(&mut self.cx);
+    }
+
+    pub(super) fn on_member(&mut self, event: Event) {
+        let cx = &mut self.cx;
+        match event {
+            Event::Shape(shape) => {
+                cx.peers.is_sparse = shape.is_sparse();
+                let note = Bytes::from_static(if cx.peers.is_sparse { &[1] } else { &[] });
+                cx.batch.notes.push((SPARSE, note));
+                cx.core.set_shape(shape);
+            }
+            Event::Known(peer) => {
+                self.roster.invalidate();
+                self.lags.on_known(cx, peer);
+                self.set_connection(peer, Connection::Down);
+                self.run_core(core::Input::PeerUp(peer));
+            }
+            Event::Left(peer) => {
+                self.lags.on_left(peer);
+                self.frames.forget_request(peer);
+                cx.peers.remove(peer);
+                self.run_core(core::Input::PeerDown(peer));
+            }
+            Event::Up(peer) => {
+                self.set_connection(peer, Connection::Up);
+                self.rollback.on_connected(&mut self.cx, &mut self.stream, peer);
+                self.search.on_connected(peer);
+                self.run_core(core::Input::PeerUp(peer));
+                self.search.resume(&mut self.cx);
+            }
+            Event::Outdated(peer) => self.set_connection(peer, Connection::Outdated),
+            Event::Down(peer) => {
+                self.set_connection(peer, Connection::Down);
+                // The peer's disk may be gone for good.
+                self.cx.batch.tasks.push(Task::StoreHidden);
+                Rollback::on_disconnected(&mut self.cx, &mut self.stream);
+                self.run_core(core::Input::Unreachable(peer));
+            }
+        }
+    }
+
+    fn set_connection(&mut self, peer: NodeId, connection: Connection) {
+        self.cx.peers.set(peer, connection, self.cx.now.at);
+        self.frames.forget_request(peer);
+    }
+
+    fn on_packet(&mut self, from: NodeId, packet: Packet) {
+        let cx = &mut self.cx;
+        match packet {
+            Packet::Frame { frame, records } => self.on_frame(from, frame, records),
+            Packet::Source(source) => cx.log.sources().learn(source, cx.now.at),
+            Packet::Clock(source) => cx.log.sources().adjust(&source, cx.now.at),
+            Packet::Ask { query, id } => self.reach.on_query(cx, &self.relay, from, query, id),
+            Packet::Has { query } => self.reach.on_answer(from, query),
+            Packet::Search { query, rumors } => {
+                if let Some(answer) = self.search.on_query(cx, from, query, &rumors) {
+                    self.answer(from, answer);
+                }
+            }
+            Packet::Searched { query, has_any, has_evicted, has_damaged } => {
+                self.search.on_answer(cx, from, query, has_any, has_evicted, has_damaged);
+                self.carry_out([]);
+            }
+            Packet::Repeat(ranges) => {
+                Repair::on_query(cx, from, &ranges);
+                self.carry_out([]);
+            }
+            Packet::Audit { query, rumors, topics } => {
+                Audits::on_query(cx, from, query, &rumors, &topics);
+            }
+            Packet::Audited { query, lacking, sizes } => {
+                self.audits.on_answer(query, &lacking, sizes)
+            }
+            Packet::Count { count, asks } => self.lags.on_count(cx, from, count, asks),
+            Packet::Survey(question) => {
+                if let Some(report) = survey::report(cx, &self.traces, &question) {
+                    self.answer(from, Packet::Report(report));
+                }
+            }
+            Packet::Report(report) => self.surveys.on_report(cx, from, report),
+            Packet::Flood { origin, number, question } => {
+                if self.relay.on_flood(cx, from, origin, number, &question) {
+                    self.on_packet(origin, *question);
+                }
+            }
+            Packet::Answers { to, answers } if to == cx.me => {
+                for (from, answer) in answers {
+                    self.on_packet(from, answer);
+                }
+            }
+            Packet::Answers { to, answers } => self.relay.gather(cx, to, answers),
+            Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) | Packet::Identity(_) => {}
+        }
+    }
+
+    /// Answers another member's query.
+    fn answer(&mut self, to: NodeId, answer: Packet) {
+        let (to, packet) = self.relay.address(&self.cx, to, answer);
+        self.cx.send(to, packet);
+    }
+
+    fn on_frame(&mut self, from: NodeId, mut frame: Frame, records: Vec<Option<Record>>) {
+        let cx = &mut self.cx;
+        self.rollback.on_frame(cx, &mut self.stream, from, &frame, &records);
+        self.repair.on_frame(cx, &frame, &records);
+        self.catch_ups.on_frame(cx, from, &frame);
+        self.frames.on_frame(cx, from, &frame);
+
+        let forgotten = mem::take(&mut frame.forgotten);
+        let (is_history, count_before) = (frame.is_history(), cx.core.payload_count());
+        let carrier = Carrier::of(from, &frame);
+        let ids = Vec::from_iter(frame.rumors.iter().map(|rumor| rumor.id));
+        let arrived = iter::zip(ids, records)
+            .filter_map(|(id, record)| Some(Arrived { id: Some(id?), record: record?, carrier }));
+        let message = Message::Frame(Box::new(frame));
+        let input = core::Input::Received { from, id: None, dialect: Some(DIALECT), message };
+        self.run_core_with(input, arrived);
+
+        if is_history && self.cx.core.payload_count() > count_before {
+            self.cx.batch.tasks.push(Task::Wait);
+        }
+        if !forgotten.is_empty() {
+            self.search.on_forgotten(&mut self.cx, from, &forgotten);
+        }
+    }
+
+    /// Publishes the changes that aren't held back beyond this time.
+    pub(super) fn publish_due(&mut self, until: Instant) {
+        while let Some((record, publisher)) = self.changes.pop_due(until) {
+            self.publish(record, publisher);
+        }
+    }
+
+    /// Publishes a message of the application, which gets its answer when the message is stored.
+    fn publish(&mut self, record: Record, publisher: Publisher) {
+        if let Some(error) = self.cx.backlog.failure(self.cx.now.at) {
+            _ = publisher.send(Err(error));
+        } else if let Some(id) = self.broadcast(record) {
+            self.cx.batch.publishers.push((id, publisher));
+        }
+    }
+
+    fn broadcast(&mut self, mut record: Record) -> Option<RumorId> {
+        let cx = &mut self.cx;
+        // Peers work out a message's age from the clock of its stream, so the two must agree.
+        let time_ms = cx.now.wall().0;
+        if (record.time_ms() as i64 - time_ms).abs() > TOLERANCE_MS {
+            record = record.at(time_ms as u64);
+        }
+        let sent = self.stream.prepare(cx, &record);
+        let (payload, place) = (Payload::kept(sent.as_bytes().len()), cx.core.payload_count());
+        let arrived = Arrived { id: None, record: sent, carrier: Carrier::application(cx.me) };
+        self.run_core_with(core::Input::Broadcast(payload), [arrived]);
+        let id = self.cx.core.rumor_id(place)?;
+        self.stream.on_published(id);
+        self.rollback.on_published(id, record, self.cx.now.at);
+        Some(id)
+    }
+
+    /// Passes the core an input that has no messages.
+    pub(super) fn run_core(&mut self, input: core::Input) {
+        self.run_core_with(input, []);
+    }
+
+    fn run_core_with(&mut self, input: core::Input, arrived: impl IntoIterator<Item = Arrived>) {
+        let cx = &mut self.cx;
+        let now = core::Instant::START + (cx.now.at - cx.started);
+        let can_wait = match &input {
+            core::Input::Received { message: Message::Frame(frame), .. } => {
+                frame.rumors.len() <= GATHERED_MAX
+            }
+            input => matches!(input, core::Input::Broadcast(_)),
+        };
+        if can_wait {
+            cx.core.gather(now, input, &mut cx.outbox);
+        } else {
+            cx.core.handle(now, input, &mut cx.outbox);
+        }
+        self.carry_out(arrived);
+    }
+
+    /// Empties the core's outbox.
+    fn carry_out(&mut self, arrived: impl IntoIterator<Item = Arrived>) {
+        let (mut outbox, mut arrived) = (mem::take(&mut self.cx.outbox), arrived.into_iter());
+        for output in outbox.drain() {
+            match output {
+                core::Output::Deliver { place } => {
+                    let id = self.cx.core.rumor_id(place).expect("the core names all rumors");
+                    // The core delivers them in the order of their arrival.
+                    let message = arrived.find(|it| it.id.is_none_or(|known| known == id));
+                    self.on_delivered(id, place, message.expect("it has just arrived"));
+                }
+                core::Output::Send { to, message: Message::Frame(frame), .. } => {
+                    let has_evicted = self.search.has_evicted(&self.cx);
+                    self.frames.send(&mut self.cx, to, *frame, has_evicted);
+                }
+                core::Output::Send { .. } => unreachable!("all peers understand frames"),
+                core::Output::Missed { .. } => unreachable!("only a search gives up messages"),
+                core::Output::Undelivered { neighbor, direct, .. } => {
+                    tracing::debug!(%neighbor, direct, "a message had to take another way");
+                }
+            }
+        }
+        self.cx.outbox = outbox;
+    }
+
+    /// A message is new to this node, from a peer or from the application.
+    fn on_delivered(&mut self, id: RumorId, place: usize, message: Arrived) {
+        let (cx, Arrived { record, carrier, .. }) = (&mut self.cx, message);
+        self.admission.on_delivered(cx, &record);
+        self.changes.on_delivered(id, &record);
+        self.traces.on_delivered(cx, carrier, id, place, &record);
+        self.frames.on_delivered(place, record.clone());
+        cx.batch.push(id, record);
+        self.reach.on_delivered(cx, &self.relay, id);
+    }
+}

@@ -1,0 +1,86 @@
+//! The members with which a node exchanges messages directly.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use gossiper_core::NodeId;
+
+/// The state of the connection to a peer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Connection {
+    Down,
+    Up,
+    /// It is up, but the peer answers no queries. See [`Event::Outdated`](crate::cluster::links::Event).
+    Outdated,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer {
+    pub(super) connection: Connection,
+    /// When the connection got into this state.
+    pub(super) since: Instant,
+}
+
+impl Peer {
+    pub(super) fn is_up(&self) -> bool {
+        self.connection != Connection::Down
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.connection == Connection::Outdated
+    }
+
+    pub(super) fn answers_queries(&self) -> bool {
+        self.connection == Connection::Up
+    }
+}
+
+/// The peers, as the [links](crate::cluster::links) have reported them.
+///
+/// The links know this, too. But a host runs them apart from the node, and their events wait in the
+/// same queue as the packets. So this copy always fits the packet that the node is handling.
+#[derive(Default)]
+pub(super) struct Peers {
+    by_number: BTreeMap<NodeId, Peer>,
+    /// Whether the peers are only some of the members.
+    pub(super) is_sparse: bool,
+}
+
+impl Peers {
+    pub(super) fn set(&mut self, number: NodeId, connection: Connection, since: Instant) {
+        self.by_number.insert(number, Peer { connection, since });
+    }
+
+    pub(super) fn remove(&mut self, number: NodeId) {
+        self.by_number.remove(&number);
+    }
+
+    pub(super) fn get(&self, number: NodeId) -> Option<Peer> {
+        self.by_number.get(&number).copied()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_number.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_number.is_empty()
+    }
+
+    /// All peers, in the order of their numbers.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (NodeId, Peer)> {
+        self.by_number.iter().map(|(&number, &peer)| (number, peer))
+    }
+
+    pub(super) fn connected(&self) -> impl Iterator<Item = (NodeId, Peer)> {
+        self.iter().filter(|(_, peer)| peer.is_up())
+    }
+
+    pub(super) fn is_connected(&self, number: NodeId) -> bool {
+        self.get(number).is_some_and(|peer| peer.is_up())
+    }
+
+    pub(super) fn is_outdated(&self, number: NodeId) -> bool {
+        self.get(number).is_some_and(|peer| peer.is_outdated())
+    }
+}
