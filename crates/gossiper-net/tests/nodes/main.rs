@@ -1,5 +1,6 @@
 //! Small clusters on loopback, as applications use them.
 
+mod held_and_exported;
 mod membership;
 mod state;
 mod ways;
