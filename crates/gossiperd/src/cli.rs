@@ -1,5 +1,6 @@
 //! The command line. The comments are the help texts.
 
+mod keys;
 mod serve;
 
 use std::path::PathBuf;
@@ -8,6 +9,10 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Parser, Subcommand};
 
+pub(crate) use self::keys::{
+    ChangeArgs, ExportArgs, GetArgs, HistoryArgs, ImportArgs, KeyArgs, KeysArgs, RemoveArgs,
+    RestoreArgs, SetArgs,
+};
 pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
 
 /// Durable pub/sub and key-value replication, without a broker or a leader
@@ -21,7 +26,8 @@ Exit codes:
   0  success
   1  failure; for `get`, the key has no value
   2  invalid arguments
-  3  `get` has failed, so the key may have a value")]
+  3  `get` has failed, so the key may have a value
+  4  the condition of a write doesn't hold, so nothing has changed")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -51,11 +57,19 @@ pub(crate) enum Command {
     /// Print the value of a key
     ///
     /// The exit code is 1 if the key has no value, and 3 after any failure.
-    Get(KeyArgs),
+    Get(GetArgs),
     /// Print the keys of a topic with their values
     Keys(KeysArgs),
-    /// Remove a key at every node
+    /// Remove a key, or all with a prefix, at every node
     Remove(RemoveArgs),
+    /// Print the changes of a key with their authors and times, newest first
+    History(HistoryArgs),
+    /// Set a key to an earlier value again
+    Restore(RestoreArgs),
+    /// Print the keys of a topic as a file for `import`
+    Export(ExportArgs),
+    /// Set the keys in a file from `export`, and print the changes
+    Import(ImportArgs),
     /// Print the topics with their counts and sizes
     Topics(ListArgs),
     /// Remove all messages and keys of a topic at every node
@@ -113,11 +127,11 @@ pub(crate) struct BackupArgs {
 }
 
 /// How to reach a node.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct Client {
-    /// The node's HTTP API
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8080")]
-    pub(crate) url: String,
+    /// A node's HTTP API; with several, repeated or with commas, the command changes nodes as needed
+    #[arg(long = "url", value_name = "URL", default_value = "http://127.0.0.1:8080")]
+    pub(crate) urls: Vec<String>,
 
     /// A file with the token that the API asks for
     #[arg(long, value_name = "FILE")]
@@ -225,46 +239,6 @@ pub(crate) struct TopicArgs {
 }
 
 #[derive(Args, Debug)]
-pub(crate) struct KeyArgs {
-    /// The topic
-    pub(crate) topic: String,
-
-    /// The key
-    pub(crate) key: String,
-
-    #[command(flatten)]
-    pub(crate) client: Client,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct SetArgs {
-    #[command(flatten)]
-    pub(crate) key: KeyArgs,
-
-    /// The value; without it, all of stdin is the value
-    #[arg(allow_negative_numbers = true)]
-    pub(crate) value: Option<String>,
-
-    /// The TTL: remove the key after this time, such as 30s, unless it is set again
-    #[arg(long, visible_alias = "ttl", value_name = "TIME")]
-    pub(crate) lifetime: Option<humantime::Duration>,
-
-    /// Wait until this many nodes have the change
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RemoveArgs {
-    #[command(flatten)]
-    pub(crate) key: KeyArgs,
-
-    /// Wait until this many nodes have the change
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
-}
-
-#[derive(Args, Debug)]
 pub(crate) struct ListArgs {
     /// Print one JSON object per line
     #[arg(long)]
@@ -272,15 +246,6 @@ pub(crate) struct ListArgs {
 
     #[command(flatten)]
     pub(crate) client: Client,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct KeysArgs {
-    /// The topic
-    pub(crate) topic: String,
-
-    #[command(flatten)]
-    pub(crate) list: ListArgs,
 }
 
 #[derive(Args, Debug)]
@@ -292,6 +257,22 @@ pub(crate) struct WatchArgs {
     /// Begin with the newest values, with the history, or with new messages
     #[arg(long, default_value = "latest", value_parser = ["latest", "start", "now"])]
     pub(crate) from: String,
+
+    /// Only the keys that begin with this
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) prefix: Option<String>,
+
+    /// Leave out values that haven't changed: renewals, and those after a lost connection
+    #[arg(long)]
+    pub(crate) changes: bool,
+
+    /// Also print `live` after the first values, and `current` or `stale` whenever that changes
+    #[arg(long)]
+    pub(crate) status: bool,
+
+    /// Wait for the first connection without a time limit
+    #[arg(long)]
+    pub(crate) wait: bool,
 
     /// Print one JSON object per line
     #[arg(long)]

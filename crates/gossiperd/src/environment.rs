@@ -15,13 +15,23 @@ pub(crate) fn parse() -> Cli {
     let command = Cli::command().mut_subcommands(|command| {
         // An experiment must not end up in the folder of the machine's real node.
         let prefix = if command.get_name() == "dev" { "GOSSIPERD_DEV" } else { "GOSSIPERD" };
-        // Scripts that set `GOSSIPERD_JSON` for other commands expect text from this one.
-        let is_members = command.get_name() == "members";
+        let name = command.get_name().to_owned();
         command.mut_args(|arg| {
-            if is_members && arg.get_id() == "json" { arg } else { with_variable(prefix, arg) }
+            let has_variable = arg.get_long().is_some_and(|flag| has_variable(&name, flag));
+            if has_variable { with_variable(prefix, arg) } else { arg }
         })
     });
     Cli::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+}
+
+/// A variable that was set for one command must not change what another one prints or removes.
+fn has_variable(command: &str, flag: &str) -> bool {
+    match flag {
+        "json" => !matches!(command, "members" | "get"),
+        "idempotency-key" => command == "publish",
+        "prefix" | "prune" | "if-match" | "if-absent" | "changes" | "status" => false,
+        _ => true,
+    }
 }
 
 fn with_variable(prefix: &str, arg: Arg) -> Arg {
@@ -39,7 +49,8 @@ fn with_variable(prefix: &str, arg: Arg) -> Arg {
         _ if is_overridden || value.is_empty() => arg,
         ArgAction::SetTrue if is_off => arg,
         ArgAction::SetTrue => arg.env(name).value_parser(BoolishValueParser::new()),
-        ArgAction::Append => arg.env(name).value_delimiter(delimiter),
+        // URLs can contain the delimiters, so `remote` divides their list.
+        ArgAction::Append if flag != "url" => arg.env(name).value_delimiter(delimiter),
         _ => arg.env(name),
     }
 }

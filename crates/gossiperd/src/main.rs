@@ -46,6 +46,8 @@ const EXIT_FAILED: i32 = 1;
 /// `get` can't tell whether the key has a value. Scripts take 1 for "no value", so that has kept its
 /// code, and the failures have this one.
 const EXIT_UNKNOWN: i32 = 3;
+/// A node has refused a conditional write.
+const EXIT_CONDITION: i32 = 4;
 
 async fn run(command: Command) -> Result<(), Failure> {
     let handles_signals = matches!(
@@ -68,6 +70,10 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Get(args) => client::get(args).await,
         Command::Keys(args) => client::keys(args).await,
         Command::Remove(args) => client::remove(args).await,
+        Command::History(args) => client::history(args).await,
+        Command::Restore(args) => client::restore(args).await,
+        Command::Export(args) => client::export(args).await,
+        Command::Import(args) => client::import(args).await,
         Command::Topics(args) => client::topics(args).await,
         Command::RemoveTopic(args) => client::remove_topic(args).await,
         Command::Watch(args) => client::watch(args).await,
@@ -91,7 +97,13 @@ async fn main() {
                 // A consumer that closes stdout, as `head` does, has seen enough.
                 note(&format!("error: {error}"));
             }
-            if is_get && !client::is_no_value(&error) { EXIT_UNKNOWN } else { EXIT_FAILED }
+            if is_get && !client::is_no_value(&error) {
+                EXIT_UNKNOWN
+            } else if client::is_condition_false(&error) {
+                EXIT_CONDITION
+            } else {
+                EXIT_FAILED
+            }
         }
     };
     // Returning would wait for threads, such as one that asks a name server that doesn't answer.

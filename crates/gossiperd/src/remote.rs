@@ -1,37 +1,46 @@
-//! A node's HTTP API, as the commands see it. Nothing here waits without a time limit.
+//! The HTTP API of one or more nodes, as the commands see it. Nothing here waits without a time limit.
 
 mod credentials;
+mod failover;
+mod node;
+mod status;
 
 use std::error::Error;
 use std::fmt;
 use std::pin::pin;
+use std::sync::Mutex;
 use std::time::Duration;
 
 use humantime::format_duration;
-use reqwest::header::{AUTHORIZATION, LOCATION};
+use reqwest::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{Body, Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::{Body, Method, Request, RequestBuilder, Response, StatusCode, Url};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use self::credentials::{Token, authorities};
+use self::credentials::Token;
+use self::failover::Choice;
+use self::node::Node;
+pub(crate) use self::status::{Status, has_features};
 use crate::cli::Client;
-use crate::guard::is_local;
-use crate::{Failure, note, output};
+use crate::{Failure, output};
 
-/// Servers close a connection that was idle for some seconds or more. A message that is sent at this
-/// moment would be lost.
-const IDLE_MAX: Duration = Duration::from_secs(1);
 /// When a person learns what the command waits for.
 const STATUS_AFTER: Duration = Duration::from_secs(2);
 /// A request gets `--timeout` once more for each part of this size. The progress of an upload hides
 /// in buffers. With the default, this allows for the slowest link that a node does: 14 kbit/s.
 const BYTES_PER_TIMEOUT: usize = 32 << 10;
 
-/// Keeps its connection for the next request.
+/// Version 0.4 refuses these parameters, so a read is repeated without them. Callers check the response.
+const OPTIONAL_PARAMETERS: [&str; 3] = ["heartbeat", "status", "prefix"];
+/// The feature of nodes that honor conditions and idempotency keys on changes of keys.
+pub(crate) const CONDITIONS: &str = "conditions";
+
+/// Keeps its node and its connection for the next request, until they fail.
 pub(crate) struct Remote {
-    client: reqwest::Client,
-    url: Url,
+    /// There is at least one.
+    nodes: Vec<Node>,
+    choice: Mutex<Choice>,
     token: Option<Token>,
     /// How late the node may be.
     timeout: Duration,
@@ -54,6 +63,20 @@ impl fmt::Display for Refused {
 
 impl Error for Refused {}
 
+/// A node has failed to answer, or has answered that it can't serve now. Another one may.
+struct Miss {
+    error: Failure,
+    /// Whether the node may have got the request.
+    was_sent: bool,
+}
+
+/// A new key, which lets a write be repeated at another node.
+pub(crate) fn idempotency_key() -> Result<String, Failure> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| format!("can't get random bytes: {error}"))?;
+    Ok(format!("{:032x}", u128::from_le_bytes(bytes)))
+}
+
 /// The status of the answer, if the error is one.
 pub(crate) fn refusal(error: &Failure) -> Option<StatusCode> {
     error.downcast_ref::<Refused>().map(|refused| refused.status)
@@ -69,35 +92,10 @@ impl Remote {
     }
 
     fn new(args: &Client, redirects: fn() -> Policy) -> Result<Self, Failure> {
-        let url = Url::parse(&args.url).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url =
-            url.ok_or_else(|| format!("--url {}: write it like http://127.0.0.1:8080", args.url))?;
-        // iroh makes reqwest leave this choice to the program. If it was made already, that's fine.
-        #[expect(deprecated, reason = "iroh uses it as well")]
-        let provider = rustls::crypto::ring::default_provider();
-        _ = provider.install_default();
-        let builder = || {
-            let client =
-                reqwest::Client::builder().redirect(redirects()).pool_idle_timeout(IDLE_MAX);
-            // HTTP/2 would put a new stream on the connection that has just gone silent.
-            let client = client.http1_only();
-            // The proxy that `http_proxy` names can't reach this machine's loopback.
-            if is_local(url.authority()) { client.no_proxy() } else { client }
-        };
-        let client = match &args.ca_file {
-            Some(path) => {
-                if url.scheme() == "http" {
-                    note("--ca-file has no effect, and nothing is encrypted: --url isn't https://");
-                }
-                let client = builder().tls_certs_only(authorities(path)?).build();
-                client
-                    .map_err(|error| format!("--ca-file {}: {}", path.display(), cause(&error)))?
-            }
-            // Small containers have no root certificates, and plain HTTP needs none.
-            None => builder().build().or_else(|_| builder().tls_certs_only([]).build())?,
-        };
+        let nodes = Node::all(args, redirects)?;
         let token = args.token_file.as_deref().map(Token::open).transpose()?;
-        Ok(Self { client, url, token, timeout: args.timeout, allowance: Duration::ZERO })
+        let (timeout, allowance) = (args.timeout, Duration::ZERO);
+        Ok(Self { nodes, choice: Mutex::default(), token, timeout, allowance })
     }
 
     /// For requests that make the node wait for others, at most this long.
@@ -109,6 +107,12 @@ impl Remote {
         self.timeout
     }
 
+    /// The scheme, host, and port of the node that has answered last.
+    pub(crate) fn origin(&self) -> String {
+        self.nodes[self.chosen()].origin()
+    }
+
+    /// A request for any of the nodes. Only [`Self::send`] can send it.
     pub(crate) fn request(&self, method: Method, path: &[&str]) -> Result<RequestBuilder, Failure> {
         // The URL would silently lose these characters, and name something else.
         let is_lost = |name: &str| matches!(name, "." | "..") || name.contains(['\t', '\r', '\n']);
@@ -119,9 +123,9 @@ impl Remote {
             let what = if path.get(2) == Some(&"") { "topic" } else { "key" };
             return Err(format!("the {what} has no name").into());
         }
-        let mut url = self.url.clone();
+        let mut url = Url::parse("http://node.invalid")?;
         url.path_segments_mut().expect("it has a host").pop_if_empty().extend(path);
-        let request = self.client.request(method, url);
+        let request = self.nodes[0].client.request(method, url);
         let Some(token) = &self.token else { return Ok(request) };
         Ok(request.header(AUTHORIZATION, token.header()?))
     }
@@ -131,17 +135,86 @@ impl Remote {
         self.json(self.send(request).await?, key).await
     }
 
-    /// Returns a successful answer as soon as its headers are here.
+    /// Returns a successful answer as soon as its headers are here. A write is repeated at another node
+    /// if it has an idempotency key.
     pub(crate) async fn send(&self, request: RequestBuilder) -> Result<Response, Failure> {
+        self.send_needing(request, None).await
+    }
+
+    /// Like [`Self::send`], but a write only goes to a node that has this feature.
+    pub(crate) async fn send_needing(
+        &self,
+        request: RequestBuilder,
+        feature: Option<&str>,
+    ) -> Result<Response, Failure> {
         let request = request.build().map_err(|error| cause(&error))?;
-        let (url, is_write) = (request.url().clone(), request.method() != Method::GET);
+        let headers = request.headers();
+        let response = if request.method().is_safe() {
+            self.read(&request).await?
+        } else if headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH) {
+            self.write(&request, Some(CONDITIONS)).await?
+        } else {
+            self.write(&request, feature).await?
+        };
+        self.success(self.chosen(), response).await
+    }
+
+    /// Like [`Self::call`], but only at the node that has answered last.
+    pub(crate) async fn call_same_node(
+        &self,
+        request: RequestBuilder,
+        key: &str,
+    ) -> Result<Value, Failure> {
+        let (node, request) = (self.chosen(), request.build()?);
+        let response = self.attempt(node, &request).await.map_err(|miss| miss.error)?;
+        self.json(self.success(node, response).await?, key).await
+    }
+
+    async fn success(&self, node: usize, response: Response) -> Result<Response, Failure> {
+        if response.status().is_success() {
+            return Ok(response);
+        }
+        Err(self.refused(node, response).await.into())
+    }
+
+    /// Asks one node. A refusal that the others would repeat counts as an answer.
+    async fn attempt(&self, node: usize, request: &Request) -> Result<Response, Miss> {
+        let mut response = self.execute(node, request, &[]).await?;
+        if response.status() == StatusCode::BAD_REQUEST
+            && !has_features(response.headers())
+            && request.method().is_safe()
+            && request.url().query_pairs().any(|(name, _)| OPTIONAL_PARAMETERS.contains(&&*name))
+        {
+            response = self.execute(node, request, &OPTIONAL_PARAMETERS).await?;
+        }
+        let status = response.status();
+        if status.is_server_error() && status != StatusCode::INSUFFICIENT_STORAGE {
+            let mut refused = self.refused(node, response).await;
+            if self.has_several_nodes() {
+                refused.reason = format!("{}: {}", self.nodes[node].origin(), refused.reason);
+            }
+            return Err(Miss { error: refused.into(), was_sent: true });
+        }
+        Ok(response)
+    }
+
+    async fn execute(
+        &self,
+        node: usize,
+        request: &Request,
+        left_out: &[&str],
+    ) -> Result<Response, Miss> {
+        let node = &self.nodes[node];
+        let request = node.address(request, left_out);
+        let request = request.map_err(|error| Miss { error, was_sent: false })?;
+        let (url, is_write) = (request.url().clone(), !request.method().is_safe());
         // After a connection is made, a node may have got the request.
         let doubt = if is_write { ". The request may still take effect" } else { "" };
         let bytes = request.body().and_then(Body::as_bytes).map_or(0, <[u8]>::len);
-        let parts = u32::try_from(bytes / BYTES_PER_TIMEOUT)?;
+        let parts = (bytes / BYTES_PER_TIMEOUT) as u32;
         let limit = self.timeout * (1 + parts) + self.allowance;
         let answer = async {
-            let mut answer = pin!(self.client.execute(request));
+            let mut answer = pin!(node.client.execute(request));
             if let Ok(answer) = timeout(STATUS_AFTER, &mut answer).await {
                 return answer;
             }
@@ -149,19 +222,23 @@ impl Remote {
             answer.await
         };
         match timeout(limit, answer).await {
-            Ok(Ok(response)) if response.status().is_success() => Ok(response),
-            Ok(Ok(response)) => Err(self.refused(response).await.into()),
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) => {
                 let (url, cause) = (error.url().unwrap_or(&url), cause(&error));
-                let doubt = if error.is_connect() { "" } else { doubt };
-                Err(format!("can't reach {url}: {cause}{doubt}. {}", advice(&cause)).into())
+                let was_sent = !error.is_connect();
+                let doubt = if was_sent { doubt } else { "" };
+                let error = format!("can't reach {url}: {cause}{doubt}. {}", advice(&cause));
+                Err(Miss { error: error.into(), was_sent })
             }
-            Err(_) => Err(format!("{}{doubt}", silent(&url, limit)).into()),
+            Err(_) => {
+                let error = format!("{}{doubt}", silent(&url, limit));
+                Err(Miss { error: error.into(), was_sent: true })
+            }
         }
     }
 
     /// Puts a refusal into words: the node's own, if it has any.
-    async fn refused(&self, response: Response) -> Refused {
+    async fn refused(&self, node: usize, response: Response) -> Refused {
         let (status, url) = (response.status(), response.url().clone());
         if let Some(target) = response.headers().get(LOCATION) {
             let target = String::from_utf8_lossy(target.as_bytes());
@@ -176,9 +253,8 @@ impl Remote {
             reason += ". Is --url right, and is the node as new as this command?";
         }
         // Another server doesn't get the token.
-        if url.origin() != self.url.origin() {
-            // Unlike the URL, its origin has no password.
-            let origin = self.url.origin().ascii_serialization();
+        let origin = self.nodes[node].origin();
+        if url.origin().ascii_serialization() != origin {
             reason += &format!(". {origin} redirects to {url}: change --url to match");
         }
         Refused { status, reason }

@@ -1,26 +1,32 @@
 //! Reads an event stream, and resumes it after a lost connection.
 
+use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::pin::pin;
-use std::time::Duration;
 
-use reqwest::header::CONTENT_TYPE;
-use reqwest::{RequestBuilder, Response, StatusCode};
-use tokio::time::{Instant, sleep, timeout_at};
+use reqwest::{RequestBuilder, StatusCode};
+use serde::Deserialize;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::events::Parser;
+use super::events::Event;
 use super::reader::Reader;
-use super::{RETRY_PAUSE, is_final};
-use crate::remote::{Remote, not_a_node, refusal};
+use super::stream::{Care, Item, Stream};
+use super::{RETRY_PAUSE, is_final, is_hopeless};
+use crate::remote::{Remote, refusal};
 use crate::{Failure, note, output, signals};
 
-/// A node sends something at least this often.
-const HEARTBEAT: Duration = Duration::from_secs(15);
+/// A node sends a long position at least every 256 messages, unless members of version 0.2 are connected.
+const SHOWN_MAX: usize = 4_096;
 
 /// Makes the request for a stream, given the id of the last event.
 pub(super) type Open<'a> = &'a dyn Fn(Option<&str>) -> Result<RequestBuilder, Failure>;
 /// Prints an event, given its kind and its data, and says whether the command is done.
 pub(super) type Show<'a> = &'a mut dyn FnMut(&str, &str) -> Result<ControlFlow<()>, Failure>;
+
+#[derive(Deserialize)]
+struct Identified {
+    id: String,
+}
 
 pub(super) struct Follower<'a> {
     node: &'a Remote,
@@ -29,7 +35,12 @@ pub(super) struct Follower<'a> {
     pub(super) reader: Option<Reader<'a>>,
     /// Fail if the node is gone for as long as `--timeout`, instead of waiting for it.
     pub(super) gives_up: bool,
+    /// Wait for the first connection, instead of failing.
+    pub(super) waits_for_node: bool,
+    /// Where to resume. With several nodes, it is a long position if there has been one.
     last_id: Option<String>,
+    /// The ids of the messages that were shown after `last_id`, and will come again.
+    shown: HashSet<String>,
     /// When the first connection was lost since the last event.
     lost_at: Option<Instant>,
     /// Everything is printed.
@@ -38,8 +49,18 @@ pub(super) struct Follower<'a> {
 
 impl<'a> Follower<'a> {
     pub(super) fn new(node: &'a Remote, open: Open<'a>, show: Show<'a>) -> Self {
-        let (last_id, lost_at) = (None, None);
-        Self { node, open, show, reader: None, gives_up: false, last_id, lost_at, is_done: false }
+        Self {
+            node,
+            open,
+            show,
+            reader: None,
+            gives_up: false,
+            waits_for_node: false,
+            last_id: None,
+            shown: HashSet::new(),
+            lost_at: None,
+            is_done: false,
+        }
     }
 
     /// Runs until `show` is done, stdout is closed, or a signal comes. `waits_for` is shown to a
@@ -76,91 +97,113 @@ impl<'a> Follower<'a> {
     }
 
     async fn follow(&mut self, waits_for: Option<&str>) -> Result<(), Failure> {
-        let mut response = self.connect((self.open)(None)?).await?;
+        let mut stream = match self.connect((self.open)(None)?).await {
+            Err(error) if self.waits_for_node && !is_hopeless(&error) => {
+                self.reconnect(error.to_string(), Instant::now() + RETRY_PAUSE).await?
+            }
+            stream => stream?,
+        };
         if let Some(what) = waits_for {
             output::status(&format!("waiting for {what}"));
         }
         loop {
-            let lost = self.read(response).await?;
+            let lost = self.read(&mut stream).await?;
+            let retry_at = stream.retry_at();
+            drop(stream);
             // A reader's next stream repeats what isn't acknowledged by then.
             if let Some(reader) = &mut self.reader {
                 reader.drain().await?;
             }
             let Some(lost) = lost else { return Ok(()) };
-            response = self.reconnect(lost).await?;
+            stream = self.reconnect(lost, retry_at).await?;
         }
     }
 
-    async fn connect(&self, request: RequestBuilder) -> Result<Response, Failure> {
-        let response = self.node.send(request).await?;
-        let kind = response.headers().get(CONTENT_TYPE);
-        if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
-            return Err(not_a_node(response.url()));
-        }
-        Ok(response)
+    async fn connect(&self, request: RequestBuilder) -> Result<Stream<'a>, Failure> {
+        let care = if self.node.has_several_nodes() { Care::Vigilant } else { Care::Patient };
+        Stream::new(self.node, Stream::open(self.node, request, care).await?, care)
     }
 
     /// Shows the events of one connection. Returns why it was lost, or `None` if `show` is done.
-    async fn read(&mut self, mut response: Response) -> Result<Option<String>, Failure> {
-        let (mut parser, silence_max) = (Parser::default(), HEARTBEAT + self.node.timeout());
-        // Time that is spent on a slow consumer isn't the node's silence.
-        let mut waiting_since = None;
+    async fn read(&mut self, stream: &mut Stream<'a>) -> Result<Option<String>, Failure> {
         while !self.is_done {
             if let Some(reader) = &mut self.reader {
                 reader.tick().await?;
             }
-            if let Some(event) = parser.next()? {
-                if let Some(data) = &event.data {
-                    let kind = event.kind.as_deref().unwrap_or("message");
-                    self.is_done = (self.show)(kind, data)?.is_break();
-                    self.lost_at = None;
-                }
-                if let (Some(reader), Some(id)) = (&mut self.reader, &event.id) {
-                    reader.mark(id);
-                }
-                self.last_id = event.id.or(self.last_id.take());
-                continue;
-            }
-            let silent_at = *waiting_since.get_or_insert_with(Instant::now) + silence_max;
-            let wakeup = self.reader.as_ref().and_then(Reader::next_wakeup);
-            let wakeup = wakeup.map_or(silent_at, |wakeup| wakeup.min(silent_at));
-            match timeout_at(wakeup, response.chunk()).await {
-                Ok(Ok(Some(chunk))) => {
-                    parser.feed(chunk);
-                    waiting_since = None;
-                }
-                Ok(_) => return Ok(Some("the connection is lost".into())),
-                Err(_) if wakeup == silent_at => {
-                    let silence = humantime::format_duration(silence_max);
-                    return Ok(Some(format!("the node has sent no heartbeat for {silence}")));
-                }
-                Err(_) => {}
+            let item = match self.reader.as_ref().and_then(Reader::next_wakeup) {
+                Some(wakeup) => timeout_at(wakeup, stream.next()).await.ok(),
+                None => Some(stream.next().await),
+            };
+            match item.transpose()? {
+                Some(Item::Event(event)) => self.handle(event)?,
+                Some(Item::Lost(reason)) => return Ok(Some(reason)),
+                Some(Item::Status(_)) | None => {}
             }
         }
         Ok(None)
     }
 
+    fn handle(&mut self, event: Event) -> Result<(), Failure> {
+        // Only its own node accepts a short position.
+        let keeps_last_id = self.node.has_several_nodes()
+            && self.shown.len() < SHOWN_MAX
+            && self.last_id.as_ref().is_some_and(|it| it.contains('.'))
+            && event.id.as_ref().is_none_or(|it| !it.contains('.'));
+        if let Some(data) = &event.data {
+            let kind = event.kind.as_deref().unwrap_or("message");
+            let mut is_repeated = false;
+            if kind == "message" && (keeps_last_id || !self.shown.is_empty()) {
+                let Identified { id } = serde_json::from_str(data)?;
+                is_repeated = self.shown.contains(&id);
+                if keeps_last_id {
+                    self.shown.insert(id);
+                }
+            }
+            if !is_repeated {
+                self.is_done = (self.show)(kind, data)?.is_break();
+            }
+            self.lost_at = None;
+        }
+        let Some(id) = event.id else { return Ok(()) };
+        if let Some(reader) = &mut self.reader {
+            reader.mark(&id);
+        }
+        if !keeps_last_id {
+            self.last_id = Some(id);
+            // The next node may still be about to repeat some, so they aren't forgotten at once.
+            if self.shown.len() >= SHOWN_MAX / 2 {
+                self.shown.clear();
+            }
+        }
+        Ok(())
+    }
+
     /// While the node restarts, a proxy in front of it answers with an error or another page. So
     /// only a refusal that will stay ends the command.
-    async fn reconnect(&mut self, mut reason: String) -> Result<Response, Failure> {
+    async fn reconnect(
+        &mut self,
+        mut reason: String,
+        mut retry_at: Instant,
+    ) -> Result<Stream<'a>, Failure> {
         let lost_at = *self.lost_at.get_or_insert_with(Instant::now);
         note(&format!("{reason}; trying again"));
         loop {
             if self.gives_up && lost_at.elapsed() > self.node.timeout() {
                 return Err(format!("the history is incomplete: {reason}").into());
             }
-            sleep(RETRY_PAUSE).await;
+            sleep_until(retry_at).await;
             let request = (self.open)(self.last_id.as_deref())?;
             let error = match self.resume(request).await {
-                Ok(response) => {
-                    output::status("connected again");
-                    return Ok(response);
+                Ok(stream) => {
+                    output::status(&format!("connected to {}", self.node.origin()));
+                    return Ok(stream);
                 }
                 Err(error) => error,
             };
-            if is_final(&error) || refusal(&error) == Some(StatusCode::BAD_REQUEST) {
+            if is_hopeless(&error) {
                 return Err(error);
             }
+            retry_at = Instant::now() + RETRY_PAUSE;
             if reason != error.to_string() {
                 reason = error.to_string();
                 note(&format!("still trying: {reason}"));
@@ -168,7 +211,7 @@ impl<'a> Follower<'a> {
         }
     }
 
-    async fn resume(&mut self, request: RequestBuilder) -> Result<Response, Failure> {
+    async fn resume(&mut self, request: RequestBuilder) -> Result<Stream<'a>, Failure> {
         if let Some(reader) = &mut self.reader
             && let Err(error) = reader.acknowledge().await
         {
@@ -192,5 +235,14 @@ impl<'a> Follower<'a> {
             sleep(RETRY_PAUSE).await;
         }
         Ok(())
+    }
+}
+
+/// Tells a person what an event of a stream of messages means.
+pub(super) fn explain(kind: &str) {
+    match kind {
+        "truncated" => note("some messages have expired before they came here"),
+        "restarted" => note("the node doesn't know the last position, so it begins at the start"),
+        _ => {}
     }
 }

@@ -62,7 +62,7 @@ impl Format {
     }
 }
 
-fn payload(message: &Value) -> Result<Vec<u8>, Failure> {
+pub(super) fn payload(message: &Value) -> Result<Vec<u8>, Failure> {
     match message["payload"].as_str() {
         Some(payload) => Ok(payload.into()),
         None => Ok(BASE64_STANDARD.decode(text(&message["payload_base64"]))?),

@@ -16,6 +16,9 @@ const LEAVE_TIME: Duration = Duration::from_secs(30);
 /// `gossiperd leave`.
 pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
     let node = Remote::for_writes(&args.client)?.allow(LEAVE_TIME);
+    if node.has_several_nodes() {
+        return Err("give only one --url: that of the node that is to leave".into());
+    }
     let request = node.request(Method::POST, &["v1", "leave"])?.query(&[("force", args.force)]);
     let answer = node.call(request, "name").await?;
     print(format!("{} has left the cluster; you can stop it now", text(&answer["name"])))

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::lines::Lines;
 use super::{RETRY_PAUSE, confirm, warn_if_pattern, writer};
 use crate::cli::PublishArgs;
-use crate::remote::{Remote, refusal};
+use crate::remote::{Remote, idempotency_key, refusal};
 use crate::{Failure, note};
 
 /// With this many lines, waiting for the disk takes a small part of the time. It is a guess.
@@ -26,13 +26,20 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
     if args.idempotency_key.as_ref().is_some_and(|key| HeaderValue::try_from(key).is_err()) {
         return Err("--idempotency-key has a control character".into());
     }
-    let publisher = Publisher { node: writer(&args.client, args.reach)?, args: &args };
-    if args.idempotency_key.is_some() && !publisher.has_batches().await? {
+    let (node, key) = (writer(&args.client, args.reach)?, args.idempotency_key.clone());
+    let mut publisher = Publisher { node, key, args: &args };
+    if publisher.key.is_some() && !publisher.has_batches().await? {
         return Err("--idempotency-key needs a newer node: this one would ignore it".into());
+    }
+    if publisher.key.is_none()
+        && publisher.node.has_several_nodes()
+        && publisher.has_batches().await?
+    {
+        publisher.key = Some(idempotency_key()?);
     }
     if let Some(message) = &args.message {
         let mut request = publisher.request("messages")?.body(message.clone());
-        if let Some(key) = &args.idempotency_key {
+        if let Some(key) = &publisher.key {
             request = request.header("idempotency-key", key);
         }
         return confirm(args.reach, &publisher.node.call(request, "id").await?);
@@ -61,6 +68,8 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
 
 struct Publisher<'a> {
     node: Remote,
+    /// The idempotency key. With several nodes, the command makes one up, so that it can change nodes.
+    key: Option<String>,
     args: &'a PublishArgs,
 }
 
@@ -81,7 +90,7 @@ impl Publisher<'_> {
         };
         match refusal(&error) {
             // With a key, there is nothing to fall back on, and the reason matters.
-            Some(StatusCode::FORBIDDEN) if self.args.idempotency_key.is_none() => Ok(false),
+            Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
             Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => Ok(false),
             _ => Err(error),
         }
@@ -89,7 +98,7 @@ impl Publisher<'_> {
 
     /// Returns the node's answer once it has stored the lines.
     async fn send(&self, lines: &[Vec<u8>], offset: usize) -> Result<Value, Failure> {
-        let key = self.args.idempotency_key.as_ref();
+        let key = self.key.as_ref();
         let (route, field, body) = match lines {
             [line] if key.is_none() => ("messages", "id", Bytes::from(line.clone())),
             // The node removes one carriage return, and a line may end with another.

@@ -1,61 +1,38 @@
-//! The commands for keys and topics.
+//! The commands that read keys, and those for topics.
 
-use std::io::{self, IsTerminal as _, Read as _};
 use std::time::{Duration, UNIX_EPOCH};
 
-use reqwest::{Method, RequestBuilder, StatusCode};
-use serde_json::Value;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use reqwest::{Method, StatusCode};
+use serde_json::{Value, json};
 
 use super::format::Format;
-use super::lines::{byte_order_mark, unreadable};
-use super::{confirm, text, warn_if_pattern, writer};
-use crate::api::PAYLOAD_MAX;
-use crate::cli::{Client, KeyArgs, KeysArgs, ListArgs, RemoveArgs, SetArgs, TopicArgs};
+use super::{text, warn_if_pattern, warn_if_stale};
+use crate::cli::{GetArgs, KeysArgs, ListArgs, TopicArgs};
 use crate::remote::{Remote, not_a_node, refusal};
 use crate::{Failure, escape, note, output, print};
 
-fn request(node: &Remote, method: Method, args: &KeyArgs) -> Result<RequestBuilder, Failure> {
-    warn_if_pattern(&args.topic);
-    node.request(method, &["v1", "topics", &args.topic, "keys", &args.key])
-}
-
-/// `gossiperd set`.
-pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
-    let node = writer(&args.key.client, args.reach)?;
-    let request = request(&node, Method::PUT, &args.key)?
-        .query(&[("reach", args.reach)])
-        .query(&[("lifetime", args.lifetime.map(|time| time.to_string()))]);
-    let value = args.value.map_or_else(read_value, |value| Ok(value.into()))?;
-    confirm(args.reach, &node.call(request.body(value), "id").await?)
-}
-
-/// A value can be any file, so it keeps its exact bytes.
-fn read_value() -> Result<Vec<u8>, Failure> {
-    if io::stdin().is_terminal() {
-        note("type the value; Ctrl+D ends it");
-    }
-    let mut value = Vec::new();
-    io::stdin().take(PAYLOAD_MAX as u64 + 1).read_to_end(&mut value).map_err(unreadable)?;
-    if value.len() > PAYLOAD_MAX {
-        return Err(format!("the value has more than {PAYLOAD_MAX} bytes").into());
-    }
-    if byte_order_mark(&value).is_some() {
-        note(
-            "the value begins with a byte order mark, and is stored as it is. If clients expect \
-             plain text, save it as UTF-8 without one",
-        );
-    }
-    Ok(value)
-}
-
 /// `gossiperd get`.
-pub(crate) async fn get(args: KeyArgs) -> Result<(), Failure> {
+pub(crate) async fn get(GetArgs { key: args, json }: GetArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
     let node = Remote::for_reads(&args.client)?;
-    let response = node.send(request(&node, Method::GET, &args)?).await?;
-    if !response.headers().contains_key("gossiper-id") {
-        return Err(not_a_node(response.url()));
+    let request = node.request(Method::GET, &["v1", "topics", &args.topic, "keys", &args.key])?;
+    let response = node.send(request).await;
+    if response.as_ref().err().is_none_or(is_no_value) {
+        warn_if_stale(&node);
     }
+    let response = response?;
+    let id = response.headers().get("gossiper-id").ok_or_else(|| not_a_node(response.url()))?;
+    let mut object = json!({ "id": id.to_str()?, "key": args.key });
     let value = node.body(response).await?;
+    if json {
+        match str::from_utf8(&value) {
+            Ok(text) => object["payload"] = text.into(),
+            Err(_) => object["payload_base64"] = BASE64_STANDARD.encode(&value).into(),
+        }
+        return print(Format::of_stdout().json(&object.to_string()));
+    }
     if Format::of_stdout() == Format::Pipe {
         return output::write(&value);
     }
@@ -71,13 +48,6 @@ pub(crate) async fn get(args: KeyArgs) -> Result<(), Failure> {
 pub(crate) fn is_no_value(error: &Failure) -> bool {
     refusal(error) == Some(StatusCode::NOT_FOUND)
         && error.to_string().starts_with("the key has no value")
-}
-
-/// `gossiperd remove`.
-pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
-    let node = writer(&args.key.client, args.reach)?;
-    let request = request(&node, Method::DELETE, &args.key)?.query(&[("reach", args.reach)]);
-    confirm(args.reach, &node.call(request, "id").await?)
 }
 
 /// `gossiperd remove-topic`.
@@ -107,11 +77,26 @@ pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
             format.summary(entry)?
         })
     };
-    list(&args.list.client, &["v1", "topics", &args.topic, "keys"], "keys", show).await?;
+    each_key(&Remote::for_reads(&args.list.client)?, &args.topic, &args.prefix, show).await?;
     if damaged > 0 {
         return Err(format!("the list is incomplete: it lacks {damaged} of the keys").into());
     }
     Ok(())
+}
+
+/// Visits the entries of the keys that begin with a prefix, and warns if they may be stale.
+pub(super) async fn each_key(
+    node: &Remote,
+    topic: &str,
+    prefix: &str,
+    mut visit: impl FnMut(&Value) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    // Version 0.4 sends all keys.
+    let filter = |entry: &Value| {
+        if text(&entry["key"]).starts_with(prefix) { visit(entry) } else { Ok(()) }
+    };
+    let parameter = Some(prefix).filter(|prefix| !prefix.is_empty());
+    list(node, &["v1", "topics", topic, "keys"], "keys", parameter, filter).await.map(drop)
 }
 
 /// `gossiperd topics`.
@@ -120,7 +105,8 @@ pub(crate) async fn topics(args: ListArgs) -> Result<(), Failure> {
     let show = |topic: &Value| {
         print(if args.json { format.json(&topic.to_string()) } else { topic_line(format, topic) })
     };
-    let page = list(&args.client, &["v1", "topics"], "topics", show).await?;
+    let page =
+        list(&Remote::for_reads(&args.client)?, &["v1", "topics"], "topics", None, show).await?;
     // Older nodes don't say, and neither do others to a token for some topics.
     let pinned = &page["pinned"];
     if pinned.is_object() && format == Format::Terminal && !args.json {
@@ -148,17 +134,17 @@ fn topic_line(format: Format, topic: &Value) -> String {
 
 /// Shows the items of all pages, and returns the last page.
 async fn list(
-    client: &Client,
+    node: &Remote,
     path: &[&str],
     field: &str,
+    prefix: Option<&str>,
     mut show: impl FnMut(&Value) -> Result<(), Failure>,
 ) -> Result<Value, Failure> {
-    let node = Remote::for_reads(client)?;
-    let mut after = String::new();
+    let (mut after, mut has_warned) = (String::new(), false);
     loop {
-        let request =
-            node.request(Method::GET, path)?.query(&[("limit", "1000"), ("after", &after)]);
-        let page = node.call(request, field).await?;
+        let query = [("limit", Some("1000")), ("after", Some(&*after)), ("prefix", prefix)];
+        let page = node.call(node.request(Method::GET, path)?.query(&query), field).await?;
+        has_warned = has_warned || warn_if_stale(node);
         page[field].as_array().into_iter().flatten().try_for_each(&mut show)?;
         if page["more"] != true {
             return Ok(page);

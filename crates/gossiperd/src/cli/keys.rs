@@ -1,0 +1,181 @@
+//! The arguments of the commands for keys. The comments are the help texts.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use gossiper_net::MessageId;
+
+use super::{Client, ListArgs};
+
+#[derive(Args, Debug)]
+pub(crate) struct KeyArgs {
+    /// The topic
+    pub(crate) topic: String,
+
+    /// The key
+    pub(crate) key: String,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}
+
+/// Takes an id, also in the quotes of an `ETag` or of JSON.
+fn id(text: &str) -> Result<MessageId, &'static str> {
+    let id = text.trim().trim_matches('"').parse();
+    id.map_err(|_| "give the id of a change, as `set`, `get --json`, and `history` print it")
+}
+
+/// How a change is made.
+#[derive(Args, Debug, Default)]
+pub(crate) struct ChangeArgs {
+    /// Only if the key's value has this id; this is no lock, because each node checks by itself
+    #[arg(long, value_name = "ID", value_parser = id)]
+    pub(crate) if_match: Option<MessageId>,
+
+    /// Deduplicate: repeating the command with this key doesn't undo a later change
+    #[arg(long, value_name = "KEY")]
+    pub(crate) idempotency_key: Option<String>,
+
+    /// Wait until this many nodes have the change
+    #[arg(long, value_name = "N")]
+    pub(crate) reach: Option<usize>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct SetArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+
+    /// The value; without it, all of stdin is the value
+    #[arg(allow_negative_numbers = true)]
+    pub(crate) value: Option<String>,
+
+    /// The TTL: remove the key after this time, such as 30s, unless it is set again
+    #[arg(long, visible_alias = "ttl", value_name = "TIME")]
+    pub(crate) lifetime: Option<humantime::Duration>,
+
+    /// Only if the key has no value
+    #[arg(long, conflicts_with = "if_match")]
+    pub(crate) if_absent: bool,
+
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct GetArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+
+    /// Print an object with the value and its id, which `set --if-match` takes
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RemoveArgs {
+    /// The topic
+    pub(crate) topic: String,
+
+    /// The key
+    #[arg(required_unless_present = "prefix")]
+    pub(crate) key: Option<String>,
+
+    /// Instead of one key, remove all that begin with this, and print their number
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with_all = ["key", "if_match", "idempotency_key"])]
+    pub(crate) prefix: Option<String>,
+
+    #[command(flatten)]
+    pub(crate) change: ChangeArgs,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct KeysArgs {
+    /// The topic
+    pub(crate) topic: String,
+
+    /// Only the keys that begin with this
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+
+    #[command(flatten)]
+    pub(crate) list: ListArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct HistoryArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+
+    /// Only the newest N changes
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) count: Option<u64>,
+
+    /// Print one JSON object per line, with the whole values
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) key: KeyArgs,
+
+    /// A change that `history` shows; without it, the value before the current one
+    #[arg(value_parser = id)]
+    pub(crate) id: Option<MessageId>,
+
+    /// Wait until this many nodes have the change
+    #[arg(long, value_name = "N")]
+    pub(crate) reach: Option<usize>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ExportArgs {
+    /// The topic
+    pub(crate) topic: String,
+
+    /// Only the keys that begin with this
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = r#"The file has one object per key:
+  {"key":"mode","payload":"on"}
+  {"key":"logo","payload_base64":"iVBORw=="}
+  {"key":"banner","payload":"sale","lifetime_ms":3600000}"#)]
+pub(crate) struct ImportArgs {
+    /// The topic
+    pub(crate) topic: String,
+
+    /// A file from `export`; without it, stdin
+    pub(crate) file: Option<PathBuf>,
+
+    /// Print the changes, but don't make them
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+
+    /// Also remove the keys that the file lacks
+    #[arg(long)]
+    pub(crate) prune: bool,
+
+    /// Only touch the keys that begin with this; any other key in the file is an error
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub(crate) prefix: String,
+
+    /// Wait until this many nodes have each change
+    #[arg(long, value_name = "N")]
+    pub(crate) reach: Option<usize>,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}

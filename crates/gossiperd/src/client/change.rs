@@ -1,0 +1,158 @@
+//! `gossiperd set` and `gossiperd remove`, and the writes of other commands.
+
+use std::io::{self, IsTerminal as _, Read as _};
+use std::time::Duration;
+
+use gossiper_net::MessageId;
+use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use super::lines::{byte_order_mark, unreadable};
+use super::state::each_key;
+use super::{confirm, text, warn_if_pattern, warn_if_stale, writer};
+use crate::api::PAYLOAD_MAX;
+use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
+use crate::remote::{CONDITIONS, Remote, idempotency_key, refusal};
+use crate::{Failure, note, print};
+
+/// A write to a key.
+pub(super) struct Write<'a> {
+    pub(super) topic: &'a str,
+    pub(super) key: &'a str,
+    /// Without one, the key is removed.
+    pub(super) value: Option<Vec<u8>>,
+    pub(super) lifetime: Option<Duration>,
+    pub(super) condition: Option<Condition>,
+    pub(super) idempotency_key: Option<&'a str>,
+    pub(super) reach: Option<usize>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Condition {
+    /// The key's value is that of this change.
+    Matches(MessageId),
+    Absent,
+}
+
+impl<'a> Write<'a> {
+    pub(super) fn new(topic: &'a str, key: &'a str, reach: Option<usize>) -> Self {
+        let (value, lifetime, condition, idempotency_key) = (None, None, None, None);
+        Self { topic, key, value, lifetime, condition, idempotency_key, reach }
+    }
+
+    fn with_flags(topic: &'a str, key: &'a str, flags: &'a ChangeArgs) -> Self {
+        Self {
+            condition: flags.if_match.map(Condition::Matches),
+            idempotency_key: flags.idempotency_key.as_deref(),
+            ..Self::new(topic, key, flags.reach)
+        }
+    }
+
+    /// Returns the node's answer, which has the `id`.
+    pub(super) async fn send(self, node: &Remote) -> Result<Value, Failure> {
+        let method = if self.value.is_some() { Method::PUT } else { Method::DELETE };
+        let lifetime = self.lifetime.map(|time| humantime::format_duration(time).to_string());
+        let mut request = node
+            .request(method, &["v1", "topics", self.topic, "keys", self.key])?
+            .query(&[("reach", self.reach)])
+            .query(&[("lifetime", lifetime)]);
+        if let Some(value) = self.value {
+            request = request.body(value);
+        }
+        if let Some(condition) = self.condition {
+            // Behind a load balancer, the node may be an old one after all, which refuses this.
+            request = request.query(&[("conditional", true)]);
+            request = match condition {
+                Condition::Matches(id) => request.header(IF_MATCH, format!("\"{id}\"")),
+                Condition::Absent => request.header(IF_NONE_MATCH, "*"),
+            };
+        }
+        if let Some(key) = self.idempotency_key {
+            let key = HeaderValue::try_from(key);
+            let key = key.map_err(|_| "--idempotency-key has a control character")?;
+            request = request.header("idempotency-key", key);
+        } else if node.has_several_nodes() {
+            request = request.header("idempotency-key", idempotency_key()?);
+        }
+        let feature = self.idempotency_key.map(|_| CONDITIONS);
+        node.json(node.send_needing(request, feature).await?, "id").await
+    }
+}
+
+/// Whether a node has refused a write, because its condition doesn't hold.
+pub(crate) fn is_condition_false(error: &Failure) -> bool {
+    refusal(error) == Some(StatusCode::PRECONDITION_FAILED)
+}
+
+/// `gossiperd set`.
+pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let node = writer(&args.key.client, args.change.reach)?;
+    let mut write = Write::with_flags(&args.key.topic, &args.key.key, &args.change);
+    // An invalid name fails before anyone types the value.
+    _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
+    write.value = Some(args.value.map_or_else(read_value, |value| Ok(value.into()))?);
+    write.lifetime = args.lifetime.map(Into::into);
+    if args.if_absent {
+        write.condition = Some(Condition::Absent);
+    }
+    let answer = write.send(&node).await?;
+    confirm(args.change.reach, &answer)
+}
+
+/// A value can be any file, so it keeps its exact bytes.
+fn read_value() -> Result<Vec<u8>, Failure> {
+    if io::stdin().is_terminal() {
+        note("type the value; Ctrl+D ends it");
+    }
+    let mut value = Vec::new();
+    io::stdin().take(PAYLOAD_MAX as u64 + 1).read_to_end(&mut value).map_err(unreadable)?;
+    if value.len() > PAYLOAD_MAX {
+        return Err(format!("the value has more than {PAYLOAD_MAX} bytes").into());
+    }
+    if byte_order_mark(&value).is_some() {
+        note(
+            "the value begins with a byte order mark, and is stored as it is. If clients expect \
+             plain text, save it as UTF-8 without one",
+        );
+    }
+    Ok(value)
+}
+
+/// `gossiperd remove`.
+pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = writer(&args.client, args.change.reach)?;
+    let Some(key) = &args.key else { return remove_prefix(&node, &args).await };
+    let answer = Write::with_flags(&args.topic, key, &args.change).send(&node).await?;
+    confirm(args.change.reach, &answer)
+}
+
+async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> {
+    let (prefix, reach) = (args.prefix.as_deref().unwrap_or_default(), args.change.reach);
+    if reach.is_none() {
+        let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
+        match node.call(request.query(&[("prefix", prefix)]), "removed").await {
+            Ok(answer) => {
+                warn_if_stale(node);
+                return print(answer["removed"].to_string());
+            }
+            // Version 0.4 lacks the route.
+            Err(error) if refusal(&error) == Some(StatusCode::METHOD_NOT_ALLOWED) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let mut keys = Vec::new();
+    let collect = |entry: &Value| {
+        keys.push(text(&entry["key"]).to_owned());
+        Ok(())
+    };
+    each_key(node, &args.topic, prefix, collect).await?;
+    for (done, key) in keys.iter().enumerate() {
+        let answer = Write::new(&args.topic, key, reach).send(node).await;
+        let reached = answer.and_then(|answer| super::check_reach(reach, &answer));
+        reached.map_err(|error| format!("stopped at {key:?}, after {done} keys: {error}"))?;
+    }
+    print(keys.len().to_string())
+}

@@ -1,0 +1,164 @@
+//! `gossiperd history` and `gossiperd restore`.
+
+use std::ops::ControlFlow;
+use std::time::{Duration, UNIX_EPOCH};
+
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use super::change::{Condition, Write};
+use super::format::{Format, payload};
+use super::{confirm, text, warn_if_pattern, warn_if_stale, writer};
+use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
+use crate::remote::{Remote, refusal};
+use crate::{Failure, escape, note, output, print};
+
+/// A line of the history shows this many bytes of a value.
+const PREVIEW_BYTES: usize = 60;
+
+/// Visits the changes of a key, newest first.
+async fn each_change(
+    node: &Remote,
+    args: &KeyArgs,
+    mut visit: impl FnMut(Value) -> Result<ControlFlow<()>, Failure>,
+) -> Result<(), Failure> {
+    let mut after = None;
+    loop {
+        let request =
+            node.request(Method::GET, &["v1", "topics", &args.topic, "history", &args.key])?;
+        let mut page = match node.call(request.query(&[("after", &after)]), "changes").await {
+            Err(error)
+                if refusal(&error) == Some(StatusCode::NOT_FOUND) && node.status().is_none() =>
+            {
+                let origin = node.origin();
+                return Err(
+                    format!("{origin} has no history of keys: upgrade it, or check --url").into()
+                );
+            }
+            page => page?,
+        };
+        if after.is_none() {
+            warn_if_stale(node);
+        }
+        for change in page["changes"].as_array_mut().into_iter().flatten() {
+            if visit(change.take())?.is_break() {
+                return Ok(());
+            }
+        }
+        if page["more"] != true {
+            return Ok(());
+        }
+        after = Some(text(&page["next"]).to_owned());
+    }
+}
+
+/// `gossiperd history`.
+pub(crate) async fn history(args: HistoryArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let (node, format, mut count) = (Remote::for_reads(&args.key.client)?, Format::of_stdout(), 0);
+    let show = |change: Value| {
+        print(if args.json { format.json(&change.to_string()) } else { describe(&change)? })?;
+        count += 1;
+        Ok(if args.count == Some(count) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
+    };
+    each_change(&node, &args.key, show).await?;
+    if count == 0 {
+        output::status("the node has no changes of this key");
+    }
+    Ok(())
+}
+
+/// A heading, the beginning of the value, and the conflicts.
+fn describe(change: &Value) -> Result<String, Failure> {
+    let time = UNIX_EPOCH + Duration::from_millis(change["time_ms"].as_u64().unwrap_or_default());
+    let time = humantime::format_rfc3339_seconds(time);
+    let name = |field: &str| Format::Terminal.name(text(&change[field]));
+    let author = match change["author"].as_str() {
+        Some(_) => format!("by {} ", name("author")),
+        None => String::new(),
+    };
+    let mut lines = format!("{}  {time}  {author}at {}", name("id"), name("publisher"));
+    if change["current"] == true {
+        lines += "  (current)";
+    }
+    lines += "\n    ";
+    if change["removed"] == true {
+        lines += "(removed)";
+    } else {
+        lines += &preview(&payload(change)?);
+    }
+    if let Some(ms) = change["lifetime_ms"].as_u64() {
+        lines += &format!("  (TTL {})", humantime::format_duration(Duration::from_millis(ms)));
+    }
+    for other in change["conflict_with"].as_array().into_iter().flatten() {
+        lines += &format!("\n    (conflict with {})", Format::Terminal.name(text(other)));
+    }
+    Ok(lines)
+}
+
+/// The beginning of a value, in one line that is safe to show.
+pub(super) fn preview(value: &[u8]) -> String {
+    if value.is_empty() {
+        return r#""""#.into();
+    }
+    if value.len() <= PREVIEW_BYTES {
+        return escape::field(value, &["(", "…"]);
+    }
+    // The cut doesn't divide a character.
+    let is_start = |end: &usize| value[*end] & 0xc0 != 0x80;
+    let end = (PREVIEW_BYTES - 3..=PREVIEW_BYTES).rev().find(is_start).unwrap_or(PREVIEW_BYTES);
+    format!("{}… ({} bytes)", escape::field(&value[..end], &["(", "…"]), value.len())
+}
+
+/// `gossiperd restore`.
+pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let node = writer(&args.key.client, args.reach)?;
+    let wanted = args.id.map(|id| id.to_string());
+    let (mut current, mut earlier): (Option<Value>, _) = (None, None);
+    let find = |change: Value| {
+        let is_value = change["removed"] != true;
+        if change["current"] == true && is_value {
+            current = Some(change.clone());
+        }
+        let is_wanted = match (&wanted, &current) {
+            (Some(id), _) => change["id"] == **id,
+            // Renewals repeat the current value.
+            (None, Some(current)) => is_value && payload(&change)? != payload(current)?,
+            (None, None) => is_value,
+        };
+        if !is_wanted {
+            return Ok(ControlFlow::Continue(()));
+        }
+        earlier = Some(change);
+        Ok(ControlFlow::Break(()))
+    };
+    each_change(&node, &args.key, find).await?;
+    let earlier = earlier.ok_or_else(|| match &wanted {
+        Some(id) => {
+            format!("the key has no change {id}, or it has expired; see `gossiperd history`")
+        }
+        None => "the key has no earlier value, or it has expired".into(),
+    })?;
+    if earlier["removed"] == true {
+        return Err("that change has removed the key: use `gossiperd remove`".into());
+    }
+    let value = payload(&earlier)?;
+    let shown = preview(&value);
+    let write = Write {
+        value: Some(value),
+        lifetime: earlier["lifetime_ms"].as_u64().map(Duration::from_millis),
+        condition: Some(match current {
+            Some(current) => Condition::Matches(text(&current["id"]).parse()?),
+            None => Condition::Absent,
+        }),
+        ..Write::new(&args.key.topic, &args.key.key, args.reach)
+    };
+    let answer = write.send(&node).await?;
+    note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
+    confirm(args.reach, &answer)
+}

@@ -1,0 +1,175 @@
+//! `gossiperd export` and `gossiperd import`. The library defines the file.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
+use std::time::Duration;
+
+use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
+use reqwest::Method;
+use serde_json::Value;
+
+use super::change::Write;
+use super::format::{Format, payload};
+use super::history::preview;
+use super::state::each_key;
+use super::{check_reach, text, warn_if_pattern, writer};
+use crate::api::PAYLOAD_MAX;
+use crate::cli::{ExportArgs, ImportArgs};
+use crate::remote::Remote;
+use crate::{Failure, note, output, print};
+
+/// An import holds its file in memory a few times.
+const FILE_MAX: u64 = 1 << 30;
+
+/// Returns the values, and the keys whose values are damaged.
+async fn fetch(node: &Remote, topic: &str, prefix: &str) -> Result<(Export, Vec<String>), Failure> {
+    let (mut entries, mut damaged) = (Vec::new(), Vec::new());
+    let collect = |entry: &Value| {
+        let key = text(&entry["key"]);
+        if entry["damaged"] == true {
+            damaged.push(key.to_owned());
+        } else {
+            let lifetime = entry["lifetime_ms"].as_u64().map(Duration::from_millis);
+            entries.push(ExportEntry::new(key, payload(entry)?, lifetime));
+        }
+        Ok(())
+    };
+    each_key(node, topic, prefix, collect).await?;
+    Ok((entries.into_iter().collect(), damaged))
+}
+
+/// `gossiperd export`. It prints nothing until it has all, because a part would look like a whole file.
+pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = Remote::for_reads(&args.client)?;
+    let (export, damaged) = fetch(&node, &args.topic, &args.prefix).await?;
+    if let Some(key) = damaged.first() {
+        let advice = "export at another node, or set the key again";
+        return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
+    }
+    if export.entries().is_empty() {
+        output::status("there are no such keys, so the export is empty");
+    }
+    let format = Format::of_stdout();
+    export.entries().iter().try_for_each(|entry| print(format.json(&entry.to_string())))
+}
+
+/// `gossiperd import`.
+pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = writer(&args.client, args.reach)?;
+    let file = read(&args)?;
+    let (present, damaged) = fetch(&node, &args.topic, &args.prefix).await?;
+    let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
+    let plan = file.plan(&present, &damaged, &options)?;
+    let mut writes = Vec::new();
+    for step in &plan.steps {
+        writes.push(write(&node, &args, step).map_err(unchanged)?);
+    }
+    let before = HashMap::from_iter(present.entries().iter().map(|entry| (&*entry.key, entry)));
+    for (done, (step, write)) in plan.steps.iter().zip(writes).enumerate() {
+        if !args.dry_run {
+            let key = write.key;
+            let stopped = |error| {
+                format!(
+                    "stopped at {key:?}, after {done} of {} changes; another run makes the rest: {error}",
+                    plan.steps.len()
+                )
+            };
+            let answer = write.send(&node).await.map_err(stopped)?;
+            check_reach(args.reach, &answer).map_err(stopped)?;
+        }
+        // A consumer such as `head` must not end an import halfway.
+        if let Err(error) = print(describe(step, &before))
+            && args.dry_run
+        {
+            return Err(error);
+        }
+    }
+    note(&summary(&plan, args.dry_run));
+    Ok(())
+}
+
+fn unchanged(error: Failure) -> Failure {
+    format!("nothing was imported: {error}").into()
+}
+
+fn read(args: &ImportArgs) -> Result<Export, Failure> {
+    let path = args.file.as_ref().filter(|path| *path != "-");
+    let name = path.map_or("stdin".into(), |path| path.display().to_string());
+    let failed = |error: &dyn std::fmt::Display| unchanged(format!("{name}: {error}").into());
+    let input: Box<dyn Read> = match path {
+        Some(path) => Box::new(File::open(path).map_err(|error| failed(&error))?),
+        None => {
+            if io::stdin().is_terminal() {
+                note("type one JSON object per key; Ctrl+D ends");
+            }
+            Box::new(io::stdin())
+        }
+    };
+    let mut bytes = Vec::new();
+    input.take(FILE_MAX + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    if bytes.len() as u64 > FILE_MAX {
+        return Err(failed(&"it has more than 1 GiB: import its prefixes one by one"));
+    }
+    Export::parse(&bytes).map_err(|error| failed(&error))
+}
+
+/// Fails if the API can't take the step.
+fn write<'a>(
+    node: &Remote,
+    args: &'a ImportArgs,
+    step: &'a ImportStep,
+) -> Result<Write<'a>, Failure> {
+    let write = match step {
+        ImportStep::Add(entry) | ImportStep::Change(entry) => {
+            if entry.value.len() > PAYLOAD_MAX {
+                let key = &entry.key;
+                return Err(
+                    format!("the value of {key:?} has more than {PAYLOAD_MAX} bytes").into()
+                );
+            }
+            let (value, lifetime) = (Some(entry.value.to_vec()), entry.lifetime);
+            Write { value, lifetime, ..Write::new(&args.topic, &entry.key, args.reach) }
+        }
+        ImportStep::Remove(key) => Write::new(&args.topic, key, args.reach),
+    };
+    _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
+    Ok(write)
+}
+
+fn describe(step: &ImportStep, before: &HashMap<&str, &ExportEntry>) -> String {
+    let name = |key| Format::Terminal.name(key);
+    let value = |entry: &ExportEntry| match entry.lifetime {
+        Some(ttl) => format!("{} (TTL {})", preview(&entry.value), humantime::format_duration(ttl)),
+        None => preview(&entry.value),
+    };
+    let old = |key: &str| before.get(key).map_or("(damaged)".into(), |entry| value(entry));
+    match step {
+        ImportStep::Add(entry) => format!("+ {}: {}", name(&entry.key), value(entry)),
+        ImportStep::Change(entry) => {
+            format!("~ {}: {} -> {}", name(&entry.key), old(&entry.key), value(entry))
+        }
+        ImportStep::Remove(key) => format!("- {}: {}", name(key), old(key)),
+    }
+}
+
+fn summary(plan: &ImportPlan, is_dry_run: bool) -> String {
+    let (mut added, mut changed, mut removed) = (0, 0, 0);
+    for step in &plan.steps {
+        match step {
+            ImportStep::Add(_) => added += 1,
+            ImportStep::Change(_) => changed += 1,
+            ImportStep::Remove(_) => removed += 1,
+        }
+    }
+    let unchanged = plan.unchanged;
+    if is_dry_run {
+        format!(
+            "dry run: {added} to add, {changed} to change, {removed} to remove, {unchanged} unchanged"
+        )
+    } else {
+        format!("{added} added, {changed} changed, {removed} removed, {unchanged} unchanged")
+    }
+}

@@ -1,0 +1,233 @@
+//! Keeps a stream of values open at the best node, and says when that node has caught up.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use reqwest::{Method, Response};
+use serde_json::Value;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Options;
+use super::entry::{Entry, Removal};
+use super::state::Input;
+use crate::client::events::Event;
+use crate::client::stream::{Care, Item, Stream};
+use crate::client::{RETRY_PAUSE, is_hopeless, text};
+use crate::remote::{Remote, refusal};
+use crate::{Failure, note, output};
+
+/// A node without `--join` that restarts empty takes itself for a whole cluster, until the others find it.
+/// If the view has seen more members, it doesn't believe such a node for this long.
+const ALONE_DOUBT: Duration = Duration::from_secs(10);
+/// No node can place this position, so a stream that resumes there has every tombstone.
+const NOWHERE: &str = "none";
+
+/// Why a connection has ended.
+enum End {
+    Lost(String),
+    /// A node of version 0.4 has caught up. Only a new stream surely has the values that it means.
+    Vouched,
+}
+
+pub(super) struct Link<'a> {
+    remote: &'a Remote,
+    patterns: Vec<String>,
+    options: Options,
+    inputs: &'a mpsc::Sender<Result<Input, Failure>>,
+    position: Option<String>,
+    /// Whether the last node that was believed had other members.
+    had_peers: bool,
+    /// The last problem that stderr has got.
+    problem: Option<String>,
+}
+
+impl<'a> Link<'a> {
+    pub(super) fn new(
+        remote: &'a Remote,
+        patterns: Vec<String>,
+        options: Options,
+        inputs: &'a mpsc::Sender<Result<Input, Failure>>,
+    ) -> Self {
+        Self { remote, patterns, options, inputs, position: None, had_peers: false, problem: None }
+    }
+
+    pub(super) async fn run(mut self) -> Result<Infallible, Failure> {
+        let mut deadline = self.options.first_answer_within.map(|time| Instant::now() + time);
+        let mut vouched_node = None;
+        loop {
+            let mut stream = match self.connect(deadline.take()).await? {
+                Ok(stream) => stream,
+                Err(error) => {
+                    self.report(format!("still trying: {error}"));
+                    vouched_node = None;
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            if self.problem.take().is_some() {
+                output::status(&format!("connected to {}", self.remote.origin()));
+            }
+            let is_vouched = vouched_node.take() == Some(self.remote.chosen());
+            let end = self.read(&mut stream, is_vouched).await?;
+            self.send(Input::Reset).await?;
+            match end {
+                End::Vouched => vouched_node = Some(self.remote.chosen()),
+                End::Lost(reason) => {
+                    self.report(format!("{reason}; trying again"));
+                    sleep_until(stream.retry_at()).await;
+                }
+            }
+        }
+    }
+
+    /// Tries once, or until the `deadline`. The outer error ends the view, and the inner one may pass.
+    async fn connect(
+        &mut self,
+        deadline: Option<Instant>,
+    ) -> Result<Result<Stream<'a>, Failure>, Failure> {
+        loop {
+            let error = match self.open().await {
+                Ok(response) => {
+                    let stream = Stream::new(self.remote, response, Care::Vigilant);
+                    return if deadline.is_some() { stream.map(Ok) } else { Ok(stream) };
+                }
+                Err(error) => error,
+            };
+            let status = refusal(&error);
+            if is_hopeless(&error) {
+                return Err(error);
+            }
+            let Some(deadline) = deadline else { return Ok(Err(error)) };
+            if status.is_some_and(|it| !it.is_server_error()) || Instant::now() >= deadline {
+                return Err(error);
+            }
+            self.report(format!("waiting for a node: {error}"));
+            sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
+        }
+    }
+
+    async fn open(&self) -> Result<Response, Failure> {
+        let mut query = Vec::from_iter(self.patterns.iter().map(|it| ("topic", it.as_str())));
+        query.push(("from", "latest"));
+        if !self.options.prefix.is_empty() {
+            query.push(("prefix", &self.options.prefix));
+        }
+        let mut request = self.remote.request(Method::GET, &["v1", "events"])?.query(&query);
+        let position =
+            if self.options.has_tombstones { Some(NOWHERE) } else { self.position.as_deref() };
+        if let Some(position) = position {
+            request = request.header("last-event-id", position);
+        }
+        Stream::open(self.remote, request, Care::Vigilant).await
+    }
+
+    /// Passes on the events of one connection.
+    async fn read(&mut self, stream: &mut Stream<'a>, is_vouched: bool) -> Result<End, Failure> {
+        let alone_after =
+            Instant::now() + if self.had_peers { ALONE_DOUBT } else { Duration::ZERO };
+        let (remote, needs_vouching) = (self.remote, stream.is_old() && !is_vouched);
+        let mut vouching = pin!(async move {
+            if needs_vouching { vouch(remote, alone_after).await } else { pending().await }
+        });
+        if is_vouched {
+            self.send(Input::CaughtUp(true)).await?;
+        }
+        // The consumer needn't know of the stream that only follows a vouch.
+        let mut hides_restart = is_vouched;
+        let (mut is_live, mut is_doubted) = (false, false);
+        loop {
+            let item = tokio::select! {
+                item = stream.next() => item?,
+                has_peers = &mut vouching, if is_live => {
+                    self.had_peers = has_peers;
+                    return Ok(End::Vouched);
+                }
+                () = sleep_until(alone_after), if is_doubted => {
+                    (is_doubted, self.had_peers) = (false, false);
+                    self.send(Input::CaughtUp(true)).await?;
+                    continue;
+                }
+            };
+            match item {
+                Item::Lost(reason) => return Ok(End::Lost(reason)),
+                Item::Status(status) => {
+                    let is_alone = status.members == 1;
+                    is_doubted = status.is_caught_up() && is_alone && Instant::now() < alone_after;
+                    self.had_peers |= !is_alone;
+                    if status.is_caught_up() {
+                        self.problem = None;
+                    } else {
+                        let origin = self.remote.origin();
+                        self.report(format!("values may be stale: {origin} is {status}"));
+                    }
+                    self.send(Input::CaughtUp(status.is_caught_up() && !is_doubted)).await?;
+                }
+                Item::Event(event) => match self.input(event)? {
+                    Some(Input::Restarted) if hides_restart => hides_restart = false,
+                    Some(input) => {
+                        is_live |= matches!(input, Input::Live);
+                        self.send(input).await?;
+                    }
+                    None => {}
+                },
+            }
+        }
+    }
+
+    fn input(&mut self, event: Event) -> Result<Option<Input>, Failure> {
+        // Every node accepts a position with a dot.
+        if let Some(id) = event.id
+            && (id.contains('.') || self.position.as_ref().is_none_or(|it| !it.contains('.')))
+        {
+            self.position = Some(id);
+        }
+        let Some(data) = event.data else { return Ok(None) };
+        let data: Value = serde_json::from_str(&data)?;
+        let is_wanted = data["key"].as_str().is_some_and(|it| it.starts_with(&self.options.prefix));
+        Ok(match event.kind.as_deref() {
+            None if is_wanted => Some(Input::Value(Entry::parse(data)?)),
+            Some("removed") if is_wanted => Some(Input::Removed(Removal::parse(data))),
+            Some("truncated") if is_wanted => {
+                let (topic, key) = (text(&data["topic"]).into(), text(&data["key"]).into());
+                Some(Input::Damaged { topic, key })
+            }
+            Some("restarted") => Some(Input::Restarted),
+            Some("live") => Some(Input::Live),
+            _ => None,
+        })
+    }
+
+    async fn send(&self, input: Input) -> Result<(), Failure> {
+        Ok(self.inputs.send(Ok(input)).await.map_err(|_| "the view is closed")?)
+    }
+
+    fn report(&mut self, problem: String) {
+        if self.problem.as_ref() != Some(&problem) {
+            note(&problem);
+            self.problem = Some(problem);
+        }
+    }
+}
+
+/// Waits until a node of version 0.4 has caught up, and returns whether it has other members.
+async fn vouch(remote: &Remote, alone_after: Instant) -> bool {
+    let count = |route: &'static str, field: &'static str| async move {
+        let request = remote.request(Method::GET, &["v1", route]).ok()?;
+        Some(remote.call_same_node(request, field).await.ok()?[field].as_array()?.len())
+    };
+    loop {
+        match count("caught-up", "with").await {
+            Some(1..) => return true,
+            Some(0) if Instant::now() >= alone_after => {
+                if count("members", "members").await == Some(1) {
+                    return false;
+                }
+            }
+            _ => {}
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

@@ -1,0 +1,126 @@
+//! One node of `--url`, and the HTTP client for it.
+
+use std::time::Duration;
+
+use reqwest::redirect::Policy;
+use reqwest::{Request, Url};
+
+use super::cause;
+use super::credentials::authorities;
+use crate::cli::Client;
+use crate::guard::is_local;
+use crate::{Failure, note};
+
+/// Servers close a connection that was idle for some seconds or more. A message that is sent at this
+/// moment would be lost.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+
+pub(super) struct Node {
+    pub(super) client: reqwest::Client,
+    url: Url,
+}
+
+impl Node {
+    pub(super) fn all(args: &Client, redirects: fn() -> Policy) -> Result<Vec<Self>, Failure> {
+        let mut nodes: Vec<Self> = Vec::new();
+        for text in args.urls.iter().flat_map(|list| split(list)) {
+            let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+            let url =
+                url.ok_or_else(|| format!("--url {text}: write it like http://127.0.0.1:8080"))?;
+            if args.ca_file.is_some() && url.scheme() == "http" {
+                note("--ca-file has no effect, and nothing is encrypted: --url isn't https://");
+            }
+            // Making a client reads all root certificates.
+            let is_loopback = is_local(url.authority());
+            let client = match nodes.iter().find(|it| is_local(it.url.authority()) == is_loopback) {
+                Some(similar) => similar.client.clone(),
+                None => client(args, redirects, is_loopback)?,
+            };
+            nodes.push(Self { client, url });
+        }
+        Ok(nodes)
+    }
+
+    /// Unlike the URL, its origin has no password.
+    pub(super) fn origin(&self) -> String {
+        self.url.origin().ascii_serialization()
+    }
+
+    /// Copies a request for this node, without the parameters that are `left_out`.
+    pub(super) fn address(&self, request: &Request, left_out: &[&str]) -> Result<Request, Failure> {
+        let (mut url, base) = (self.url.clone(), self.url.path());
+        url.set_path(&[base.strip_suffix('/').unwrap_or(base), request.url().path()].concat());
+        for (name, value) in request.url().query_pairs() {
+            if !left_out.contains(&&*name) {
+                url.query_pairs_mut().append_pair(&name, &value);
+            }
+        }
+        let copy = self.client.request(request.method().clone(), url);
+        let mut copy = copy.headers(request.headers().clone()).build()?;
+        *copy.body_mut() = request.try_clone().and_then(|mut it| it.body_mut().take());
+        Ok(copy)
+    }
+}
+
+/// Divides a list at commas and spaces. A password or a path may contain those, so they only count before
+/// a scheme, or after a bare host.
+fn split(list: &str) -> Vec<&str> {
+    let is_separator = |char: char| char == ',' || char.is_whitespace();
+    let (mut urls, mut start) = (Vec::new(), 0);
+    for (index, separator) in list.match_indices(is_separator) {
+        let rest = list[index + separator.len()..].to_ascii_lowercase();
+        let begins_url = rest.starts_with("http://") || rest.starts_with("https://");
+        let after_scheme = list[start..index].split_once("://").map_or("", |(_, it)| it);
+        let ends_host = !after_scheme.contains('/') && !rest.contains('@');
+        if begins_url || ends_host {
+            urls.push(&list[start..index]);
+            start = index;
+        }
+    }
+    urls.push(&list[start..]);
+    let urls = urls.into_iter().map(|url| url.trim_matches(is_separator));
+    let urls = Vec::from_iter(urls.filter(|url| !url.is_empty()));
+    if urls.is_empty() { vec![list] } else { urls }
+}
+
+fn client(
+    args: &Client,
+    redirects: fn() -> Policy,
+    is_loopback: bool,
+) -> Result<reqwest::Client, Failure> {
+    // iroh makes reqwest leave this choice to the program. If it was made already, that's fine.
+    #[expect(deprecated, reason = "iroh uses it as well")]
+    let provider = rustls::crypto::ring::default_provider();
+    _ = provider.install_default();
+    let builder = || {
+        let client = reqwest::Client::builder().redirect(redirects()).pool_idle_timeout(IDLE_MAX);
+        // HTTP/2 would put a new stream on the connection that has just gone silent.
+        let client = client.http1_only();
+        // The proxy that `http_proxy` names can't reach this machine's loopback.
+        if is_loopback { client.no_proxy() } else { client }
+    };
+    Ok(match &args.ca_file {
+        Some(path) => {
+            let client = builder().tls_certs_only(authorities(path)?).build();
+            client.map_err(|error| format!("--ca-file {}: {}", path.display(), cause(&error)))?
+        }
+        // Small containers have no root certificates, and plain HTTP needs none.
+        None => builder().build().or_else(|_| builder().tls_certs_only([]).build())?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_is_divided_between_urls_and_not_inside_them() {
+        for list in ["http://a:1,https://b", " http://a:1, https://b,", "http://a:1\nhttps://b"] {
+            assert_eq!(split(list), ["http://a:1", "https://b"], "{list:?}");
+        }
+        assert_eq!(split("http://a:1,b:2"), ["http://a:1", "b:2"]);
+        for url in ["http://me:a,b@host", "http://host/a,b c", ""] {
+            assert_eq!(split(url), [url]);
+        }
+    }
+}
