@@ -22,6 +22,7 @@ use crate::gossiper::{Gossiper, Inner};
 use crate::links::{Links, Me};
 use crate::run::Task;
 use crate::stats::Counters;
+use crate::status::Board;
 use crate::storage::{self, now, random};
 use crate::topic::QUEUE_BYTES;
 
@@ -283,7 +284,14 @@ impl Builder {
             Node::new(&past, log.clone(), committer, Limits::default(), Box::new(random), now());
         links.with_members(|members| node.store_members(members));
         let backlog = node.backlog().clone();
-        let task = Task { node, links: links.clone(), committer: Committer::start(worker)? };
+        let board = Arc::new(Board::new(node.status()));
+        let task = Task {
+            node,
+            links: links.clone(),
+            committer: Committer::start(worker)?,
+            board: board.clone(),
+            handled: Instant::now(),
+        };
         tokio::spawn(task.run(events, commands, reports));
         let inner = Inner {
             name,
@@ -294,6 +302,7 @@ impl Builder {
             links,
             log,
             backlog,
+            board,
             counters,
         };
         Ok(Gossiper(Arc::new(inner), None))

@@ -13,10 +13,10 @@ use gossiper_member::format::meaning::MEANINGS;
 use gossiper_member::log::{self, Yield};
 use gossiper_member::model::selection::{self, Selection};
 
-use crate::Gossiper;
 use crate::links::Links;
 use crate::reading::Reading;
 use crate::subscription::{Message, ParseError, Position, Since};
+use crate::{Closed, Gossiper};
 
 /// A position that every node accepts. As text, it has at most 1,000 characters.
 ///
@@ -133,8 +133,12 @@ pub fn literal(topic: &str) -> String {
 /// next message from its disk.
 pub struct Follower {
     reading: Reading,
+    /// At a node without values, a watcher of keys only begins when they are there.
+    delayed: Option<Delayed>,
     links: Links,
 }
+
+type Delayed = Pin<Box<dyn Future<Output = Result<Reading, Closed>> + Send>>;
 
 impl fmt::Debug for Follower {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -161,8 +165,18 @@ impl Gossiper {
     }
 
     pub(crate) fn follower(&self, selection: Selection, begin: Begin) -> Follower {
-        let reading = Reading::new(self.0.log.clone(), selection, begin.0, self.names());
-        Follower { reading, links: self.0.links.clone() }
+        let follows_keys =
+            !matches!(begin.0, log::Begin::Start | log::Begin::Now | log::Begin::After(_));
+        let (log, names) = (self.0.log.clone(), self.names());
+        let start =
+            move || Reading::new(log.clone(), selection.clone(), begin.0.clone(), names.clone());
+        let reading = start();
+        let mut delayed = None;
+        if follows_keys && !self.0.board.has_values() {
+            let values = self.0.board.values();
+            delayed = Some(Box::pin(async move { values.await.map(|()| start()) }) as Delayed);
+        }
+        Follower { reading, delayed, links: self.0.links.clone() }
     }
 }
 
@@ -205,7 +219,14 @@ impl Stream for Follower {
     type Item = io::Result<Update>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let reading = &mut self.get_mut().reading;
+        let Self { reading, delayed, .. } = self.get_mut();
+        if let Some(waiting) = delayed {
+            let Ok(started) = ready!(waiting.as_mut().poll(context)) else {
+                *delayed = Some(Box::pin(async { Err(Closed) }));
+                return Poll::Ready(None);
+            };
+            (*reading, *delayed) = (started, None);
+        }
         Poll::Ready(ready!(reading.poll(context, true)?).map(|next| {
             Ok(match next {
                 Yield::Message(offset, stored) => Update::Message(reading.message(offset, stored)),

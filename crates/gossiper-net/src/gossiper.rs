@@ -20,6 +20,7 @@ use crate::members::MemberStatus;
 use crate::reading::Names;
 use crate::run::Command;
 use crate::stats::{Counters, Stats};
+use crate::status::Board;
 use crate::subscription::MessageId;
 use crate::topic::{Reach, Topic};
 
@@ -41,6 +42,7 @@ pub(crate) struct Inner {
     pub(crate) links: Links,
     pub(crate) log: Log,
     pub(crate) backlog: Arc<Backlog>,
+    pub(crate) board: Arc<Board>,
     pub(crate) counters: Arc<Counters>,
 }
 
@@ -69,13 +71,16 @@ impl Gossiper {
     }
 
     /// Connects to these nodes, and reconnects whenever a connection is lost. One is enough: this
-    /// node learns the others from it.
+    /// node learns the others from it. A new node [waits for their values](Self::wait_for_values).
     ///
     /// # Errors
     ///
     /// If an address has a name, but there is no secret to derive its key from.
     pub fn join(&self, addresses: impl IntoIterator<Item = Address>) -> Result<(), UnknownKey> {
-        self.0.links.join(addresses.into_iter().collect())
+        let addresses = Vec::from_iter(addresses);
+        self.0.links.join(addresses.clone())?;
+        self.expect_nodes_at(addresses);
+        Ok(())
     }
 
     /// Replaces the secrets of a node that has [some](crate::Admission::secrets). Members that have none

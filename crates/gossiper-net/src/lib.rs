@@ -75,6 +75,7 @@ mod run;
 #[cfg(test)]
 mod skip;
 mod stats;
+mod status;
 mod storage;
 mod subscription;
 mod survey;
@@ -99,12 +100,14 @@ pub use gossiper::{Closed, Gossiper};
 pub use gossiper_member::format::codec::ALPN;
 pub use gossiper_member::format::survey::Via;
 pub use gossiper_member::model::retention::Retention;
+pub use gossiper_member::node::Currency;
 pub use hand_over::HandOverError;
 pub use hold::Hold;
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;
 pub use reader::{Reader, ReaderError, ReaderStatus};
 pub use stats::Stats;
+pub use status::{Status, Statuses};
 pub use subscription::{
     Event, Message, MessageId, ParseError, Position, Since, SubscribeError, Subscription,
 };

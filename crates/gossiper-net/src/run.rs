@@ -15,6 +15,7 @@ use crate::committer::Committer;
 use crate::links::{LinkEvent, Links};
 use crate::packet::Packet;
 use crate::stats::Stats;
+use crate::status::Board;
 use crate::storage::now;
 
 /// How many inputs are handled before their messages are stored together.
@@ -26,6 +27,8 @@ pub(crate) enum Command {
     /// With the room that it takes in the queue.
     Input(Input, Option<OwnedSemaphorePermit>),
     Inspect(oneshot::Sender<Stats>),
+    /// See [`Input::Joins`].
+    Joins(usize),
     /// Everything before this command is stored and sent, and then the node ends.
     Stop {
         stopped: oneshot::Sender<()>,
@@ -38,6 +41,9 @@ pub(crate) struct Task {
     pub(crate) node: Node,
     pub(crate) links: Links,
     pub(crate) committer: Committer<Packet>,
+    pub(crate) board: Arc<Board>,
+    /// When the node got its last input.
+    pub(crate) handled: Instant,
 }
 
 impl Task {
@@ -96,6 +102,7 @@ impl Task {
             if self.node.has_work() {
                 self.submit();
             }
+            self.post_status();
             if let Some((stopped, leaves)) = stop {
                 self.stop(leaves).await;
                 _ = stopped.send(());
@@ -107,6 +114,7 @@ impl Task {
 
     /// Stores and sends everything that waits, and closes the connections.
     async fn stop(mut self, leaves: bool) {
+        self.board.close();
         self.node.flush(Instant::now());
         self.carry_out();
         self.links.with_members(|members| self.node.store_members(members));
@@ -119,6 +127,10 @@ impl Task {
         }
     }
 
+    fn post_status(&self) {
+        self.board.post(self.node.status(), self.handled);
+    }
+
     fn submit(&mut self) {
         let batch = self.node.submit(Instant::now());
         self.committer.carry_out(batch);
@@ -129,6 +141,11 @@ impl Task {
         match command {
             Command::Input(input, _room) => self.handle(input),
             Command::Inspect(answer) => _ = answer.send(self.stats()),
+            Command::Joins(count) => {
+                self.handle(Input::Joins(count));
+                self.post_status();
+                self.board.on_joins_heard();
+            }
             Command::Stop { stopped, leaves } => return Some((stopped, leaves)),
         }
         None
@@ -149,7 +166,9 @@ impl Task {
     }
 
     fn handle(&mut self, input: Input) {
-        self.node.handle(input, now());
+        let now = now();
+        self.handled = now.at;
+        self.node.handle(input, now);
         self.carry_out();
     }
 

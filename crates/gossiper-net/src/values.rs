@@ -6,7 +6,7 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_member::format::meaning::Meaning;
-use gossiper_member::model::selection::Selection;
+use gossiper_member::model::selection::{INTERNAL, Selection};
 use gossiper_member::store::is_damage;
 
 use crate::Gossiper;
@@ -178,7 +178,8 @@ impl Topic {
     }
 
     /// Returns the value of a key at this node, without asking others. A value that isn't among the
-    /// recent messages takes one read from the disk, in the calling thread.
+    /// recent messages takes one read from the disk, in the calling thread. At a node that joins for the first
+    /// time, it blocks until the node [has the values](Gossiper::wait_for_values).
     ///
     /// # Errors
     ///
@@ -193,6 +194,25 @@ impl Topic {
     ///
     /// Like [`get`](Self::get).
     pub fn entry(&self, key: &str) -> io::Result<Option<Message>> {
+        if !self.gossiper.0.board.has_values() {
+            // A node reads its own writes at once.
+            let own = self.stored_entry(key)?.filter(|it| *it.publisher == *self.gossiper.name());
+            if own.is_some() {
+                return Ok(own);
+            }
+            self.block_for_values();
+        }
+        self.stored_entry(key)
+    }
+
+    /// Readers have a wait of their own, and metrics must list them at any time.
+    fn block_for_values(&self) {
+        if !self.name.starts_with(INTERNAL) {
+            self.gossiper.0.board.block_for_values();
+        }
+    }
+
+    fn stored_entry(&self, key: &str) -> io::Result<Option<Message>> {
         let log = &self.gossiper.0.log;
         while let Some((offset, found)) = log.value(&self.name, key, Instant::now()) {
             match self.load(offset, found) {
@@ -212,6 +232,7 @@ impl Topic {
     /// The [entries](Self::entry) of all keys after this one, sorted by key. With `""`, that is all.
     /// After the error for a [damaged](Damaged) key, it goes on with the next one.
     pub fn entries(&self, after: &str) -> impl Iterator<Item = io::Result<Message>> + use<> {
+        self.block_for_values();
         let (topic, same) = (self.clone(), self.clone());
         let next = move |key: &str| topic.gossiper.0.log.next_key(&topic.name, key);
         let keys = iter::successors(next(after), move |key| next(key));

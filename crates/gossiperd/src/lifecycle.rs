@@ -10,16 +10,16 @@ use std::time::Duration;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use gossiper_net::Gossiper;
+use gossiper_net::{Currency, Gossiper, Status};
 use tokio::sync::SetOnce;
 use tokio::time::{sleep, timeout};
 
 use crate::api::Refusal;
 use crate::system;
 
-/// After this time, a node is ready even if it is still behind.
+/// After this time, a node is ready even if it still lacks history. It never is without the values.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
-/// How long a new node waits for its first member. The library waits as long for known ones.
+/// How long a node with values waits for its first member. The library waits as long for known ones.
 const JOIN_TIME: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 /// A node whose data folder has this file doesn't join again.
@@ -49,7 +49,8 @@ impl Lifecycle {
             }
         };
         let caught_up = async {
-            _ = timeout(JOIN_TIME, joined).await;
+            let (_, values) = tokio::join!(timeout(JOIN_TIME, joined), gossiper.wait_for_values());
+            values?;
             if gossiper.members().len() == 1 {
                 return Ok(Vec::new());
             }
@@ -59,8 +60,12 @@ impl Lifecycle {
             Ok(Ok(members)) if members.is_empty() => "alone".into(),
             Ok(Ok(members)) => format!("caught up with {}", members.join(", ")),
             Ok(Err(_)) => return,
+            Err(_) if gossiper.status().members_up == 1 => "alone".into(),
             Err(_) => "still catching up".into(),
         };
+        let mut statuses = gossiper.statuses();
+        let lacks_values = |it: Status| !it.has_values || it.state == Currency::CatchingUp;
+        while statuses.next().await.is_some_and(lacks_values) {}
         _ = self.tried.set(());
         while gossiper.storage_error().is_some() {
             sleep(POLL).await;

@@ -38,8 +38,10 @@ impl Node {
     pub(super) fn on_input(&mut self, input: Input) {
         let cx = &mut self.cx;
         Rollback::watch_clock(cx, &mut self.stream);
+        self.values.watch_stalls(cx);
         match input {
             Input::Member(event) => self.on_member(event),
+            Input::Joins(count) => self.values.on_joins(cx, count),
             Input::Received { from, packet } => self.on_packet(from, packet),
             Input::Unreadable(place) => {
                 self.repair.on_unreadable(cx, place);
@@ -78,6 +80,7 @@ impl Node {
         for rumors in self.search.take_skipped() {
             self.catch_ups.on_skipped(&rumors);
         }
+        self.values.resume(&mut self.cx, &mut self.catch_ups);
         self.catch_ups.resume(&mut self.cx);
     }
 
@@ -96,6 +99,7 @@ impl Node {
         // Members can move without an event.
         self.roster.invalidate();
         self.disk.tick(cx);
+        self.values.wake(cx);
         self.repair.tick(cx);
         self.reach.tick(cx, &self.relay);
         self.relay.tick(cx);
@@ -109,6 +113,7 @@ impl Node {
 
     pub(super) fn on_member(&mut self, event: Event) {
         let cx = &mut self.cx;
+        self.values.wake(cx);
         match event {
             Event::Shape(shape) => {
                 cx.peers.is_sparse = shape.is_sparse();
@@ -123,6 +128,7 @@ impl Node {
                 self.run_core(core::Input::PeerUp(peer));
             }
             Event::Left(peer) => {
+                self.roster.invalidate();
                 self.lags.on_left(peer);
                 self.frames.forget_request(peer);
                 cx.peers.remove(peer);
@@ -132,6 +138,7 @@ impl Node {
                 self.set_connection(peer, Connection::Up);
                 self.rollback.on_connected(&mut self.cx, &mut self.stream, peer);
                 self.search.on_connected(peer);
+                self.values.on_connected(&self.cx);
                 self.run_core(core::Input::PeerUp(peer));
                 self.search.resume(&mut self.cx);
             }
@@ -260,6 +267,7 @@ impl Node {
         self.run_core_with(core::Input::Broadcast(payload), [arrived]);
         let id = self.cx.core.rumor_id(place)?;
         self.stream.on_published(id);
+        self.values.on_published(&mut self.cx);
         self.rollback.on_published(id, record, self.cx.now.at);
         Some(id)
     }

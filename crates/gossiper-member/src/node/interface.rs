@@ -43,6 +43,8 @@ impl Default for Limits {
 pub enum Input {
     /// A member has come, gone, or changed.
     Member(Event),
+    /// The node was told to join this many addresses in all that can lead to other nodes.
+    Joins(usize),
     /// A packet has arrived from a member. One that has waited for the disk can be from this node.
     Received {
         /// The member.

@@ -34,6 +34,7 @@ use self::rollback::Rollback;
 use self::roster::Roster;
 use self::stream::OwnStream;
 use self::trace::Traces;
+use self::values::Values;
 use crate::cluster::links::Event;
 use crate::cluster::links::sparse::MESH_MAX;
 use crate::cluster::members::Members;
@@ -57,12 +58,14 @@ mod rollback;
 mod roster;
 mod stream;
 mod trace;
+mod values;
 
 pub use ask::audit::{AUDITED_MAX, Audited};
 pub use ask::catch_up::{Silent, Waiter};
 pub use ask::survey::Answer;
 pub use change::{Conflict, OverQuota};
 pub use interface::{Input, Limits, Output};
+pub use values::status::{Currency, Status};
 
 /// How often a node repeats its queries and gives the disk work.
 const TICK: Duration = Duration::from_secs(1);
@@ -90,6 +93,7 @@ pub struct Node {
     admission: Admission,
     disk: Disk,
     roster: Roster,
+    values: Values,
 
     // Queries to other members.
     audits: Audits,
@@ -157,6 +161,7 @@ impl Node {
             admission: Admission::new(past.required),
             disk: Disk::Works,
             roster: Roster::new(limits),
+            values: Values::new(&cx, past),
             audits: Audits::default(),
             catch_ups: CatchUps::default(),
             lags: Lags::default(),
@@ -173,6 +178,7 @@ impl Node {
         if members.clone().count() < MESH_MAX.0 {
             members.for_each(|member| node.on_member(Event::Known(member.number)));
         }
+        node.values.resume(&mut node.cx, &mut node.catch_ups);
         node
     }
 
@@ -194,7 +200,8 @@ impl Node {
     pub fn next_wakeup(&self) -> Instant {
         let core =
             self.cx.core.next_wakeup().map(|at| self.cx.started + (at - core::Instant::START));
-        let due = [core, self.relay.next_wakeup(), self.changes.next_wakeup()];
+        let due =
+            [core, self.relay.next_wakeup(), self.changes.next_wakeup(), self.values.next_wakeup()];
         due.into_iter().flatten().fold(self.ticked + TICK, Instant::min)
     }
 
@@ -207,6 +214,7 @@ impl Node {
     /// Stores the member list. The host also calls this at the start and at the end.
     pub fn store_members(&mut self, members: &Members) {
         self.roster.store(&mut self.cx, members);
+        self.values.on_members(&self.cx, members);
     }
 
     /// Whether the host must call [`submit`](Self::submit) now.
@@ -236,6 +244,12 @@ impl Node {
         while self.cx.core.is_holding_back() {
             self.run_core(core::Input::Flush);
         }
+    }
+
+    /// How current the node's values are, as of the last input.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.values.status()
     }
 
     /// The counters of the protocol core.

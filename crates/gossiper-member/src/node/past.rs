@@ -26,6 +26,9 @@ pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
+/// The note that says that the node [is new](super::Status::is_new). Folders of earlier releases lack it.
+pub(crate) const JOINING: &str = "joining";
+
 /// The state of the log at startup.
 #[derive(Debug)]
 pub struct Past {
@@ -46,6 +49,8 @@ pub struct Past {
     pub is_sparse: bool,
     /// See [`Links::require`](crate::cluster::links::Links::require).
     pub required: u64,
+    /// See [`Status::is_new`](super::Status::is_new).
+    pub(crate) is_new: bool,
     held: Vec<StreamDigest>,
     /// See [`Writer::evicted_at`].
     pub(crate) evicted_at: Option<LogTime>,
@@ -63,6 +68,11 @@ impl Past {
         let (mut members, absences) = list.unwrap_or_default();
         let identity = writer.note(MEMBERS).cloned().and_then(Identity::from_note);
         let clock = writer.log().sources().clock;
+        let is_empty = writer.note(NUMBER).is_none() && writer.held().is_empty();
+        let is_new = is_empty || writer.note(JOINING).is_some();
+        if is_empty {
+            writer.set_number(JOINING, 1);
+        }
         let number = identify(writer, &mut members, identity.as_ref(), name, random, now)?;
         // A stream's source can get to the disk before the note.
         let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
@@ -84,6 +94,7 @@ impl Past {
             clock,
             is_sparse,
             required,
+            is_new,
             held,
             evicted_at,
         })

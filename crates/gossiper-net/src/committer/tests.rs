@@ -154,7 +154,9 @@ async fn start_node(folder: &Path, disk: mpsc::Receiver<()>) -> Inputs {
     let (admission, stats) = (Admission::secret(secret), Arc::default());
     let links = Links::start(endpoint, admission, me, vec![], log.clone(), events.clone(), stats);
     let node = Node::new(&past, log, queue, Limits::default(), Box::new(|| 0), now());
-    tokio::spawn(Task { node, links, committer }.run(events_out, commands_out, reports_out));
+    let (board, handled) = (Arc::new(crate::status::Board::new(node.status())), now().at);
+    let task = Task { node, links, committer, board, handled };
+    tokio::spawn(task.run(events_out, commands_out, reports_out));
     Inputs { events, commands, reports }
 }
 

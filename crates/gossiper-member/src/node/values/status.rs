@@ -1,0 +1,211 @@
+//! Decides how current the node's values are, and whether it may answer reads of keys.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use crate::cluster::members::Members;
+use crate::node::ask::CONNECTS_IN;
+use crate::node::context::Context;
+use crate::node::past::JOINING;
+
+/// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
+pub(super) const STALL: Duration = Duration::from_secs(3);
+/// How long a node that joins for the first time waits without any member. Then it is a new cluster.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long after its first connection a node waits for the other members. Those that are up dial it at once.
+const OTHERS_CONNECT_IN: Duration = Duration::from_millis(500);
+
+/// How current a node's values are. This says nothing about the history of messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Currency {
+    /// The node has the values of all members that it reaches, and those are at least half of the cluster.
+    CaughtUp,
+    /// A member has values that the node lacks, or the node can't tell yet.
+    CatchingUp,
+    /// The node reaches no other member or fewer than half of all, or it can't store.
+    Isolated,
+}
+
+/// A node's claim about its values.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Status {
+    /// How current they are.
+    pub currency: Currency,
+    /// How many members are up, including this node.
+    pub members_up: usize,
+    /// How many members there are, including this node.
+    pub members: usize,
+    /// Whether the node may answer reads of keys. Without this, a missing key means nothing.
+    pub has_values: bool,
+    /// Whether the node has neither had the values of a cluster, nor founded one. Only such a node can
+    /// lose `has_values`: when it is told to join, or a member finds it.
+    pub is_new: bool,
+}
+
+impl Status {
+    /// The claim that is left when the node last ran `age` ago. A host that answers from another thread
+    /// must ask this, because a frozen node can't take its claim back.
+    #[must_use]
+    pub fn after(mut self, age: Duration) -> Self {
+        if age >= STALL && self.currency == Currency::CaughtUp && self.members > 1 {
+            self.currency = Currency::CatchingUp;
+        }
+        self
+    }
+}
+
+/// How this node's values compare with those of its connected peers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Comparison {
+    /// A peer has changes that this node should have by now.
+    pub(super) is_behind: bool,
+    /// A peer hasn't been compared with yet.
+    pub(super) is_open: bool,
+    /// A peer isn't waiting for its first values itself.
+    pub(super) has_witness: bool,
+    /// The highest number of members that a peer knows.
+    pub(super) members: usize,
+}
+
+/// Whether the node has any connection, and since when.
+#[derive(Clone, Copy, Debug)]
+enum Contact {
+    Alone(Instant),
+    Connected(Instant),
+}
+
+/// Derives the [`Status`] from the connections and the [`Comparison`].
+///
+/// Becoming current takes an answer from every connected peer. Staying current only takes that no peer is
+/// known to be ahead, so a member that connects doesn't disturb the others.
+///
+/// Invariant: a node without values isn't caught up. `is_new` never comes back, not after a restart either.
+pub(super) struct Standing {
+    status: Status,
+    /// How many of the addresses that the node was told to join can lead to other nodes.
+    joins: usize,
+    contact: Contact,
+    /// In a large cluster, the member list knows who is up. Otherwise, the peers are all members.
+    listed_up: usize,
+    listed: usize,
+    /// When the node stops waiting for members to connect.
+    waits_until: Option<Instant>,
+}
+
+impl Standing {
+    pub(super) fn new(is_new: bool, members: usize, now: Instant) -> Self {
+        let currency = Currency::CatchingUp;
+        Self {
+            status: Status { currency, members_up: 1, members, has_values: !is_new, is_new },
+            joins: 0,
+            contact: Contact::Alone(now),
+            listed_up: 1,
+            listed: members,
+            waits_until: None,
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        self.status
+    }
+
+    pub(super) fn next_wakeup(&self) -> Option<Instant> {
+        self.waits_until
+    }
+
+    /// Whether the node was told to join, and still waits for its first values.
+    pub(super) fn is_joining(&self) -> bool {
+        self.status.is_new && self.joins > 0
+    }
+
+    pub(super) fn set_joins(&mut self, joins: usize, now: Instant) {
+        if self.joins == 0 && matches!(self.contact, Contact::Alone(_)) {
+            self.contact = Contact::Alone(now);
+        }
+        self.joins = joins;
+    }
+
+    /// Takes the numbers from the member list. Returns whether they have changed.
+    pub(super) fn count(&mut self, members: &Members) -> bool {
+        let before = (self.listed, self.listed_up);
+        self.listed = members.count();
+        self.listed_up = members.status().filter(|member| member.is_up).count();
+        before != (self.listed, self.listed_up)
+    }
+
+    /// The node must compare with all peers again before it is current.
+    pub(super) fn doubt(&mut self) {
+        self.status.currency = Currency::CatchingUp;
+    }
+
+    /// A new node that waits for nothing founds a cluster with its first message.
+    pub(super) fn on_published(&mut self, cx: &mut Context) {
+        if self.status.is_new && self.status.has_values {
+            self.end_joining(cx);
+        }
+    }
+
+    pub(super) fn update(&mut self, cx: &mut Context, comparison: Comparison) {
+        let (now, connected) = (cx.now.at, cx.peers.connected().count());
+        self.contact = match self.contact {
+            Contact::Alone(_) if connected > 0 => Contact::Connected(now),
+            Contact::Connected(_) if connected == 0 => Contact::Alone(now),
+            same => same,
+        };
+        let known = cx.peers.len() + 1;
+        let members =
+            if cx.peers.is_sparse || connected == 0 { self.listed.max(known) } else { known };
+        let members_up = if cx.peers.is_sparse && connected > 0 {
+            self.listed_up.clamp(connected + 1, members)
+        } else {
+            connected + 1
+        };
+        let others = (members.max(comparison.members) - 1).max(self.joins);
+
+        self.waits_until = None;
+        let is_compared = match self.contact {
+            Contact::Alone(_) => others == 0,
+            Contact::Connected(since) => {
+                let until = since + self.patience(connected < others, comparison.has_witness);
+                self.waits_until = Some(until).filter(|&until| now < until);
+                self.waits_until.is_none() && !comparison.is_open && !comparison.is_behind
+            }
+        };
+        let has_joined = match self.contact {
+            Contact::Alone(since) => others > 0 && now - since >= JOIN_TIMEOUT,
+            Contact::Connected(_) => is_compared,
+        };
+        if self.status.is_new && has_joined {
+            self.end_joining(cx);
+        }
+
+        let has_values = !self.status.is_new || others == 0;
+        let is_cut_off = others > 0 && (connected == 0 || 2 * members_up < members);
+        let stays_current = self.status.currency == Currency::CaughtUp && !comparison.is_behind;
+        let currency = if cx.backlog.failure(now).is_some() || has_values && is_cut_off {
+            Currency::Isolated
+        } else if has_values && (is_compared || stays_current) {
+            Currency::CaughtUp
+        } else {
+            Currency::CatchingUp
+        };
+        self.status = Status { currency, members_up, members, has_values, ..self.status };
+    }
+
+    /// How long after its first connection the node waits for further ones. Nodes that have restarted
+    /// empty together can find each other first, so the word of a joining peer counts for less.
+    fn patience(&self, is_any_missing: bool, has_witness: bool) -> Duration {
+        let is_vouched_for = has_witness || !self.is_joining();
+        match (is_vouched_for, is_any_missing) {
+            (true, false) => Duration::ZERO,
+            (true, true) | (false, false) => OTHERS_CONNECT_IN,
+            (false, true) => CONNECTS_IN,
+        }
+    }
+
+    fn end_joining(&mut self, cx: &mut Context) {
+        self.status.is_new = false;
+        cx.batch.notes.push((JOINING, Bytes::new()));
+    }
+}

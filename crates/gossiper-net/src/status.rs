@@ -1,0 +1,234 @@
+//! How current a node's values are, and the wait for its first ones.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+use std::{fmt, panic};
+
+use gossiper_member::node::{self, Currency};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::sync::watch;
+use tokio::task;
+
+use crate::admission::Address;
+use crate::run::Command;
+use crate::{Closed, Gossiper};
+
+/// A thread stops waiting for values if the node hasn't run for this long. It may be in the node's way.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// How current a node's values are, and how much of the cluster it reaches.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// How current the values are. The history of messages may still be coming.
+    pub state: Currency,
+    /// How many members are up, including this node.
+    pub members_up: usize,
+    /// How many members there are, including this node.
+    pub members: usize,
+    /// Whether reads of keys answer at once. See [`Gossiper::wait_for_values`].
+    pub has_values: bool,
+}
+
+/// The node's last word.
+#[derive(Clone, Copy, Debug)]
+struct Report {
+    status: node::Status,
+    at: Instant,
+    /// How many calls of [`Gossiper::join`] the node hasn't heard of yet.
+    unheard_joins: usize,
+    is_closed: bool,
+}
+
+impl Report {
+    fn status(&self) -> Status {
+        let node::Status { currency, members_up, members, has_values, is_new } =
+            self.status.after(self.at.elapsed());
+        if is_new && self.unheard_joins > 0 {
+            return Status { state: Currency::CatchingUp, members_up, members, has_values: false };
+        }
+        let state = if self.is_closed { Currency::Isolated } else { currency };
+        Status { state, members_up, members, has_values }
+    }
+}
+
+/// Carries the status from the node's task to the application's tasks and threads.
+#[derive(Debug)]
+pub(crate) struct Board {
+    report: watch::Sender<Report>,
+    /// Threads wait here for a change of the report.
+    changed: (Mutex<()>, Condvar),
+    /// The runtime that runs the node.
+    runtime: Handle,
+    /// The addresses to join that can lead to other nodes.
+    joins: Mutex<BTreeSet<String>>,
+}
+
+impl Board {
+    /// Call this in the node's runtime.
+    pub(crate) fn new(status: node::Status) -> Self {
+        let report = Report { status, at: Instant::now(), unheard_joins: 0, is_closed: false };
+        Self {
+            report: watch::Sender::new(report),
+            changed: Default::default(),
+            runtime: Handle::current(),
+            joins: Mutex::default(),
+        }
+    }
+
+    /// The node had this status at this time.
+    pub(crate) fn post(&self, status: node::Status, at: Instant) {
+        self.change(|report| (report.status, report.at) = (status, at));
+    }
+
+    /// The last status reflects one more [`Command::Joins`].
+    pub(crate) fn on_joins_heard(&self) {
+        self.change(|report| report.unheard_joins -= 1);
+    }
+
+    pub(crate) fn close(&self) {
+        self.change(|report| report.is_closed = true);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Report)) {
+        let has_changed = self.report.send_if_modified(|report| {
+            let before = (report.status(), report.status, report.is_closed);
+            change(report);
+            before != (report.status(), report.status, report.is_closed)
+        });
+        if has_changed {
+            let _turn = self.changed.0.lock().unwrap_or_else(PoisonError::into_inner);
+            self.changed.1.notify_all();
+        }
+    }
+
+    pub(crate) fn has_values(&self) -> bool {
+        self.report.borrow().status().has_values
+    }
+
+    /// Ends when the node has the values, or has shut down without them.
+    pub(crate) fn values(&self) -> impl Future<Output = Result<(), Closed>> + use<> {
+        let mut reports = self.report.subscribe();
+        async move {
+            let report = reports.wait_for(|it| it.is_closed || it.status().has_values).await;
+            if report.is_ok_and(|it| it.status().has_values) { Ok(()) } else { Err(Closed) }
+        }
+    }
+
+    /// Blocks this thread until the node has the values, unless that would stop the node.
+    pub(crate) fn block_for_values(&self) {
+        if self.has_values() || self.runtime.runtime_flavor() != RuntimeFlavor::MultiThread {
+            return;
+        }
+        let wait = || {
+            let must_wait = || {
+                let report = *self.report.borrow();
+                !report.is_closed
+                    && !report.status().has_values
+                    && report.at.elapsed() < STUCK_AFTER
+            };
+            let mut turn = self.changed.0.lock().unwrap_or_else(PoisonError::into_inner);
+            while must_wait() {
+                let woken = self.changed.1.wait_timeout(turn, STUCK_AFTER);
+                turn = woken.unwrap_or_else(PoisonError::into_inner).0;
+            }
+        };
+        let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
+        let is_on_worker =
+            task::try_id().is_some() && matches!(flavor, Ok(RuntimeFlavor::MultiThread));
+        // A worker hands its other tasks on first. Tokio refuses that in a `LocalSet`, which is on no worker.
+        let hand_on = panic::AssertUnwindSafe(|| task::block_in_place(wait));
+        if !is_on_worker || panic::catch_unwind(hand_on).is_err() {
+            wait();
+        }
+    }
+}
+
+/// Yields a node's present [`Status`], and then each change. A slow reader skips those that are over.
+pub struct Statuses {
+    reports: watch::Receiver<Report>,
+    last: Option<Status>,
+}
+
+impl fmt::Debug for Statuses {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Statuses").field("last", &self.last).finish_non_exhaustive()
+    }
+}
+
+impl Statuses {
+    /// Waits for the next status. Returns `None` when the node has shut down. This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Status> {
+        loop {
+            let report = *self.reports.borrow_and_update();
+            let status = report.status();
+            if report.is_closed {
+                return None;
+            } else if self.last.replace(status) != Some(status) {
+                return Some(status);
+            }
+            self.reports.changed().await.ok()?;
+        }
+    }
+}
+
+impl Gossiper {
+    /// How current this node's values are. Ask before you read them: the values are at least as new.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        let status = self.0.board.report.borrow().status();
+        // The node itself only looks once a second.
+        match self.storage_error() {
+            Some(_) => Status { state: Currency::Isolated, ..status },
+            None => status,
+        }
+    }
+
+    /// Follows the [status](Self::status).
+    #[must_use]
+    pub fn statuses(&self) -> Statuses {
+        Statuses { reports: self.0.board.report.subscribe(), last: None }
+    }
+
+    /// Waits until a node that [joins](Self::join) for the first time has the values of the members that
+    /// it can reach, or has reached none for 30 seconds. At any other node, it returns at once.
+    ///
+    /// Until then, [`Topic::get`](crate::Topic::get) and the other reads of keys block their thread. On a
+    /// runtime with a single thread, that would stop the node, so they answer from what it has. Call this
+    /// first there.
+    ///
+    /// # Errors
+    ///
+    /// If the node shuts down before.
+    pub async fn wait_for_values(&self) -> Result<(), Closed> {
+        self.0.board.values().await
+    }
+
+    /// Tells the node that it has other nodes to wait for, except at addresses that turn out to be its own.
+    pub(crate) fn expect_nodes_at(&self, addresses: Vec<Address>) {
+        let others = addresses.into_iter().filter(|it| !self.0.links.names_me(it));
+        for address in others {
+            let text = address.to_string();
+            self.change_joins(|joins| joins.insert(text.clone()));
+            let (node, links) = (Arc::downgrade(&self.0), self.0.links.clone());
+            self.0.board.runtime.spawn(async move {
+                if links.leads_only_here(&address.host).await
+                    && let Some(node) = node.upgrade()
+                {
+                    Self(node, None).change_joins(|joins| joins.remove(&text));
+                }
+            });
+        }
+    }
+
+    /// `change` returns whether it has changed anything.
+    fn change_joins(&self, change: impl FnOnce(&mut BTreeSet<String>) -> bool) {
+        let board = &self.0.board;
+        let mut joins = board.joins.lock().unwrap_or_else(PoisonError::into_inner);
+        if change(&mut joins) {
+            board.change(|report| report.unheard_joins += 1);
+            _ = self.command(Command::Joins(joins.len()));
+        }
+    }
+}
