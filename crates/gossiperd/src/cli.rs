@@ -2,6 +2,7 @@
 
 mod keys;
 mod serve;
+mod sync;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,6 +15,7 @@ pub(crate) use self::keys::{
     RestoreArgs, SetArgs,
 };
 pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
+pub(crate) use self::sync::{SyncArgs, WaitApplied};
 
 /// Durable pub/sub and key-value replication, without a broker or a leader
 ///
@@ -78,6 +80,10 @@ pub(crate) enum Command {
     ///
     /// With --from start or --from now, it also prints messages without a key.
     Watch(WatchArgs),
+    /// Keep a folder equal to a topic's keys, and report what is applied
+    ///
+    /// After each change, it runs a check and a reload. If the check fails, the previous files come back.
+    Sync(SyncArgs),
     /// Print the members of the cluster
     Members(MembersArgs),
     /// Take a running node out of its cluster for good

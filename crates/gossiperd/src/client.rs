@@ -1,5 +1,6 @@
 //! The commands that use a node's HTTP API.
 
+mod applied;
 mod change;
 mod events;
 mod follow;
@@ -12,6 +13,7 @@ mod reader;
 mod state;
 mod stream;
 mod subscribe;
+mod sync;
 mod transfer;
 mod view;
 mod watch;
@@ -28,6 +30,7 @@ pub(crate) use self::members::{forget, leave, members};
 pub(crate) use self::publish::publish;
 pub(crate) use self::state::{get, is_no_value, keys, remove_topic, topics};
 pub(crate) use self::subscribe::subscribe;
+pub(crate) use self::sync::sync;
 pub(crate) use self::transfer::{export, import};
 pub(crate) use self::watch::watch;
 use crate::cli::Client;

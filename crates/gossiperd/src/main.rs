@@ -54,6 +54,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         command,
         Command::Serve(_)
             | Command::Dev(_)
+            | Command::Sync(_)
             | Command::Subscribe(SubscribeArgs { reader: Some(_), .. })
     );
     if !handles_signals {
@@ -77,6 +78,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Topics(args) => client::topics(args).await,
         Command::RemoveTopic(args) => client::remove_topic(args).await,
         Command::Watch(args) => client::watch(args).await,
+        Command::Sync(args) => client::sync(args).await,
         Command::Members(args) => client::members(args).await,
         Command::Leave(args) => client::leave(args).await,
         Command::Forget(args) => client::forget(args).await,

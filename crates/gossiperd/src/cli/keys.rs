@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use gossiper_net::MessageId;
 
-use super::{Client, ListArgs};
+use super::{Client, ListArgs, WaitApplied};
 
 #[derive(Args, Debug)]
 pub(crate) struct KeyArgs {
@@ -27,7 +27,7 @@ fn id(text: &str) -> Result<MessageId, &'static str> {
 }
 
 /// How a change is made.
-#[derive(Args, Debug, Default)]
+#[derive(Args, Debug)]
 pub(crate) struct ChangeArgs {
     /// Only if the key's value has this id; this is no lock, because each node checks by itself
     #[arg(long, value_name = "ID", value_parser = id)]
@@ -40,6 +40,9 @@ pub(crate) struct ChangeArgs {
     /// Wait until this many nodes have the change
     #[arg(long, value_name = "N")]
     pub(crate) reach: Option<usize>,
+
+    #[command(flatten)]
+    pub(crate) wait: WaitApplied,
 }
 
 #[derive(Args, Debug)]
@@ -133,6 +136,9 @@ pub(crate) struct RestoreArgs {
     /// Wait until this many nodes have the change
     #[arg(long, value_name = "N")]
     pub(crate) reach: Option<usize>,
+
+    #[command(flatten)]
+    pub(crate) wait: WaitApplied,
 }
 
 #[derive(Args, Debug)]
@@ -175,6 +181,9 @@ pub(crate) struct ImportArgs {
     /// Wait until this many nodes have each change
     #[arg(long, value_name = "N")]
     pub(crate) reach: Option<usize>,
+
+    #[command(flatten)]
+    pub(crate) wait: WaitApplied,
 
     #[command(flatten)]
     pub(crate) client: Client,

@@ -8,6 +8,7 @@ use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
+use super::applied::{self, Waiter, Written};
 use super::lines::{byte_order_mark, unreadable};
 use super::state::each_key;
 use super::{confirm, text, warn_if_pattern, warn_if_stale, writer};
@@ -97,8 +98,10 @@ pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
     if args.if_absent {
         write.condition = Some(Condition::Absent);
     }
+    let waiter = Waiter::open(&args.change.wait, &args.key.client, write.topic).await?;
     let answer = write.send(&node).await?;
-    confirm(args.change.reach, &answer)
+    confirm(args.change.reach, &answer)?;
+    applied::wait(waiter, &[Written::new(&args.key.key, &answer)]).await
 }
 
 /// A value can be any file, so it keeps its exact bytes.
@@ -124,14 +127,21 @@ fn read_value() -> Result<Vec<u8>, Failure> {
 pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.change.reach)?;
-    let Some(key) = &args.key else { return remove_prefix(&node, &args).await };
+    let waiter = Waiter::open(&args.change.wait, &args.client, &args.topic).await?;
+    let Some(key) = &args.key else { return remove_prefix(&node, &args, waiter).await };
     let answer = Write::with_flags(&args.topic, key, &args.change).send(&node).await?;
-    confirm(args.change.reach, &answer)
+    confirm(args.change.reach, &answer)?;
+    applied::wait(waiter, &[Written::new(key, &answer)]).await
 }
 
-async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> {
+async fn remove_prefix(
+    node: &Remote,
+    args: &RemoveArgs,
+    waiter: Option<Waiter>,
+) -> Result<(), Failure> {
     let (prefix, reach) = (args.prefix.as_deref().unwrap_or_default(), args.change.reach);
-    if reach.is_none() {
+    // Waiting needs the id of each tombstone.
+    if reach.is_none() && waiter.is_none() {
         let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
         match node.call(request.query(&[("prefix", prefix)]), "removed").await {
             Ok(answer) => {
@@ -149,10 +159,15 @@ async fn remove_prefix(node: &Remote, args: &RemoveArgs) -> Result<(), Failure> 
         Ok(())
     };
     each_key(node, &args.topic, prefix, collect).await?;
+    let mut written = Vec::new();
     for (done, key) in keys.iter().enumerate() {
         let answer = Write::new(&args.topic, key, reach).send(node).await;
-        let reached = answer.and_then(|answer| super::check_reach(reach, &answer));
+        let reached = answer.and_then(|answer| {
+            written.push(Written::new(key, &answer));
+            super::check_reach(reach, &answer)
+        });
         reached.map_err(|error| format!("stopped at {key:?}, after {done} keys: {error}"))?;
     }
-    print(keys.len().to_string())
+    print(keys.len().to_string())?;
+    applied::wait(waiter, &written).await
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
+use super::applied::{self, Waiter, Written};
 use super::change::{Condition, Write};
 use super::format::{Format, payload};
 use super::{confirm, text, warn_if_pattern, warn_if_stale, writer};
@@ -118,6 +119,7 @@ pub(super) fn preview(value: &[u8]) -> String {
 pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.key.topic);
     let node = writer(&args.key.client, args.reach)?;
+    let waiter = Waiter::open(&args.wait, &args.key.client, &args.key.topic).await?;
     let wanted = args.id.map(|id| id.to_string());
     let (mut current, mut earlier): (Option<Value>, _) = (None, None);
     let find = |change: Value| {
@@ -160,5 +162,6 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     };
     let answer = write.send(&node).await?;
     note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
-    confirm(args.reach, &answer)
+    confirm(args.reach, &answer)?;
+    applied::wait(waiter, &[Written::new(&args.key.key, &answer)]).await
 }

@@ -1,6 +1,6 @@
 //! `gossiperd export` and `gossiperd import`. The library defines the file.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
 use reqwest::Method;
 use serde_json::Value;
 
+use super::applied::{self, Waiter, Written};
 use super::change::Write;
 use super::format::{Format, payload};
 use super::history::preview;
@@ -22,8 +23,13 @@ use crate::{Failure, note, output, print};
 /// An import holds its file in memory a few times.
 const FILE_MAX: u64 = 1 << 30;
 
-/// Returns the values, and the keys whose values are damaged.
-async fn fetch(node: &Remote, topic: &str, prefix: &str) -> Result<(Export, Vec<String>), Failure> {
+/// Returns the values, and the keys whose values are damaged. `visit` gets each value's JSON.
+async fn fetch(
+    node: &Remote,
+    topic: &str,
+    prefix: &str,
+    mut visit: impl FnMut(&str, &Value),
+) -> Result<(Export, Vec<String>), Failure> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
     let collect = |entry: &Value| {
         let key = text(&entry["key"]);
@@ -31,6 +37,7 @@ async fn fetch(node: &Remote, topic: &str, prefix: &str) -> Result<(Export, Vec<
             damaged.push(key.to_owned());
         } else {
             let lifetime = entry["lifetime_ms"].as_u64().map(Duration::from_millis);
+            visit(key, entry);
             entries.push(ExportEntry::new(key, payload(entry)?, lifetime));
         }
         Ok(())
@@ -43,7 +50,7 @@ async fn fetch(node: &Remote, topic: &str, prefix: &str) -> Result<(Export, Vec<
 pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = Remote::for_reads(&args.client)?;
-    let (export, damaged) = fetch(&node, &args.topic, &args.prefix).await?;
+    let (export, damaged) = fetch(&node, &args.topic, &args.prefix, |_, _| {}).await?;
     if let Some(key) = damaged.first() {
         let advice = "export at another node, or set the key again";
         return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
@@ -60,7 +67,15 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.reach)?;
     let file = read(&args)?;
-    let (present, damaged) = fetch(&node, &args.topic, &args.prefix).await?;
+    let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
+    // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
+    let mut awaited = HashMap::new();
+    let visit = |key: &str, entry: &Value| {
+        awaited.insert(key.to_owned(), Written::new(key, entry));
+    };
+    let (present, damaged) = fetch(&node, &args.topic, &args.prefix, visit).await?;
+    let listed = HashSet::<&str>::from_iter(file.entries().iter().map(|entry| &*entry.key));
+    awaited.retain(|key, _| listed.contains(key.as_str()));
     let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
     let plan = file.plan(&present, &damaged, &options)?;
     let mut writes = Vec::new();
@@ -79,6 +94,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
             };
             let answer = write.send(&node).await.map_err(stopped)?;
             check_reach(args.reach, &answer).map_err(stopped)?;
+            awaited.insert(key.to_owned(), Written::new(key, &answer));
         }
         // A consumer such as `head` must not end an import halfway.
         if let Err(error) = print(describe(step, &before))
@@ -88,7 +104,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         }
     }
     note(&summary(&plan, args.dry_run));
-    Ok(())
+    applied::wait(waiter.filter(|_| !args.dry_run), &Vec::from_iter(awaited.into_values())).await
 }
 
 fn unchanged(error: Failure) -> Failure {
