@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 /// Reads numbered files, from any thread.
 pub trait Read {
+    /// Fills `bytes` from a file, beginning at a byte.
     fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()>;
     /// Makes the next read of these bytes go to the device, where the system allows that.
     fn drop_cache(&self, _file: u32, _at: u32, _len: u32) {}
@@ -17,12 +18,15 @@ pub trait Disk: Read {
     fn list(&self) -> io::Result<Vec<(u32, u32)>>;
     /// Creates a file of `len` zeros, with all the room that it needs.
     fn create(&mut self, file: u32, len: u32) -> io::Result<()>;
+    /// Writes all parts in a row, beginning at a byte.
     fn write(&mut self, file: u32, at: u32, parts: &mut [IoSlice<'_>]) -> io::Result<()>;
     /// For readers of the same files.
     fn reader(&self) -> Arc<dyn Read + Send + Sync>;
+    /// Makes the contents of a file last.
     fn sync(&mut self, file: u32) -> io::Result<()>;
     /// Cuts off the end of a file.
     fn cut(&mut self, file: u32, len: u32) -> io::Result<()>;
+    /// Deletes a file.
     fn remove(&mut self, file: u32) -> io::Result<()>;
     /// Gives a file another number and this length. Its old bytes stay: writing over them costs less
     /// than writing to a new file, for which the system has to note where it put them. Returns false

@@ -135,7 +135,7 @@ impl Shape {
     }
 }
 
-/// The checksum of an entry at this place in its file.
+/// The checksum of an entry at this location in its file.
 pub(super) fn checksum<'a>(
     salt: u32,
     start: u32,
@@ -169,8 +169,9 @@ pub(super) fn is_lost(error: &io::Error) -> bool {
 /// Reads the head and the body of an entry. A reader only needs the disk, so it can be another
 /// thread than the writer. If the entry is damaged or isn't there any more, this is an error of the
 /// kind [`InvalidData`](io::ErrorKind::InvalidData). Other errors may be gone the next time.
-pub fn read(disk: &dyn Read, place: Location) -> io::Result<Bytes> {
-    read_exact(disk, place).map_err(|error| if is_lost(&error) { damaged(place) } else { error })
+pub fn read(disk: &dyn Read, location: Location) -> io::Result<Bytes> {
+    read_exact(disk, location)
+        .map_err(|error| if is_lost(&error) { damaged(location) } else { error })
 }
 
 fn damaged(Location { file, start, .. }: Location) -> io::Error {
@@ -179,8 +180,8 @@ fn damaged(Location { file, start, .. }: Location) -> io::Error {
 }
 
 /// Like [`read`], but returns errors of the device as they are. It may succeed later.
-pub(super) fn read_exact(disk: &dyn Read, place: Location) -> io::Result<Bytes> {
-    Span::read(disk, place, place)?.entry(place)
+pub(super) fn read_exact(disk: &dyn Read, location: Location) -> io::Result<Bytes> {
+    Span::read(disk, location, location)?.entry(location)
 }
 
 /// The bytes of a file from one entry to another.
@@ -191,6 +192,7 @@ pub struct Span {
 }
 
 impl Span {
+    /// Reads two entries of one segment, and everything between them.
     pub fn read(disk: &dyn Read, first: Location, last: Location) -> io::Result<Self> {
         // The file could be reused at any moment. As the header is read first, an entry that is already
         // overwritten doesn't match it.
@@ -202,11 +204,11 @@ impl Span {
     }
 
     /// The head and the body of one of its entries. They don't keep the memory of the others.
-    pub fn entry(&self, place: Location) -> io::Result<Bytes> {
-        let bytes = &self.bytes[(place.start - self.start) as usize..][..place.len as usize];
-        let (sum, content) = bytes.split_first_chunk().ok_or_else(|| damaged(place))?;
-        if u32::from_le_bytes(*sum) != checksum(self.salt, place.start, [content]) {
-            return Err(damaged(place));
+    pub fn entry(&self, location: Location) -> io::Result<Bytes> {
+        let bytes = &self.bytes[(location.start - self.start) as usize..][..location.len as usize];
+        let (sum, content) = bytes.split_first_chunk().ok_or_else(|| damaged(location))?;
+        if u32::from_le_bytes(*sum) != checksum(self.salt, location.start, [content]) {
+            return Err(damaged(location));
         }
         let (entry, is_alone) = (&bytes[ENTRY_HEADER as usize..], bytes.len() == self.bytes.len());
         Ok(if is_alone { self.bytes.slice_ref(entry) } else { Bytes::copy_from_slice(entry) })

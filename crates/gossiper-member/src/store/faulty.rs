@@ -54,6 +54,7 @@ impl Content {
     }
 }
 
+/// The contents of the disk, and the faults that it is set to have.
 #[derive(Clone, Debug)]
 pub struct State {
     files: BTreeMap<u32, Content>,
@@ -87,6 +88,7 @@ impl State {
 pub struct Faulty(Arc<Mutex<State>>);
 
 impl Faulty {
+    /// Creates an empty disk with so many bytes of space.
     pub fn new(seed: u64, room: usize) -> Self {
         Self(Arc::new(Mutex::new(State {
             files: BTreeMap::new(),
@@ -100,6 +102,7 @@ impl Faulty {
         })))
     }
 
+    /// Locks the state, to look at it or to change the faults.
     pub fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

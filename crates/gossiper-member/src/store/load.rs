@@ -1,5 +1,5 @@
-//! Reads what is in the folder at the start: of a complete file only its index, and the entries of the
-//! newest file as far as they are whole.
+//! Reads what is in the folder at the start: of a sealed segment only its index, and the entries of the
+//! active segment as far as they are whole.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,7 +9,7 @@ use bytes::Buf as _;
 
 use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
 use super::scan::{Extent, Scan};
-use super::{ALL_NOTES, Count, FILES, Full, Location, MUST_KNOW, NOTE, Store};
+use super::{ALL_NOTES, Count, FILES, Location, MUST_KNOW, NOTE, Sealed, Store};
 
 /// Where a note is, and where its previous value is.
 type Notes = BTreeMap<Box<[u8]>, [Option<Location>; 2]>;
@@ -23,20 +23,20 @@ impl Store {
             let next = files.get(at + 1).map(|next| next.0.previous);
             let promised = next.filter(|next| next.0 == number).map(|next| next.1);
             let (mut live, mut count, mut is_known) = (0, Count::default(), true);
-            let mut take = |place: Location, shape: Shape, head: &[u8]| match shape.kind {
+            let mut take = |location: Location, shape: Shape, head: &[u8]| match shape.kind {
                 _ if shape == Shape::SYNCED => {}
                 NOTE => {
-                    let places = notes.entry(head.into()).or_default();
-                    *places = [Some(place), places[0]];
+                    let locations = notes.entry(head.into()).or_default();
+                    *locations = [Some(location), locations[0]];
                 }
                 ALL_NOTES => {
-                    notes.retain(|_, places| places[0].is_some_and(|at| at.file == number))
+                    notes.retain(|_, locations| locations[0].is_some_and(|at| at.file == number))
                 }
                 kind => {
                     is_known &= kind < MUST_KNOW;
-                    live += place.len;
+                    live += location.len;
                     count.all += 1;
-                    entry(place, kind, head);
+                    entry(location, kind, head);
                 }
             };
             let mut scan = Scan { disk: &*self.disk, header, len, promised, take: &mut take };
@@ -68,7 +68,7 @@ impl Store {
                 // After `kill -9`, some of it may be in memory only.
                 self.disk.sync(number)?;
             }
-            self.full.insert(number, Full { end, len, live, count, is_stuck: false });
+            self.sealed.insert(number, Sealed { end, len, live, count, is_stuck: false });
             self.previous = (number, end);
         }
         self.load_notes(notes)?;
@@ -114,24 +114,24 @@ impl Store {
                 self.damage.push(format!("file {number} is missing"));
                 // It stays in the list until it is compacted like a file without entries. By then, what
                 // this start has noted about the damage is on disk.
-                self.full.insert(number, Full::default());
+                self.sealed.insert(number, Sealed::default());
             }
         }
         Ok(())
     }
 
     fn load_notes(&mut self, notes: Notes) -> io::Result<()> {
-        for (name, places) in notes {
+        for (name, locations) in notes {
             let name = String::from_utf8_lossy(&name).into_owned();
             let mut value = None;
-            for place in places.into_iter().flatten() {
-                match read(&*self.disk, place) {
+            for location in locations.into_iter().flatten() {
+                match read(&*self.disk, location) {
                     Ok(note) => {
                         value = Some(note.slice(name.len()..));
                         break;
                     }
                     Err(error) if error.kind() == io::ErrorKind::InvalidData => {}
-                    Err(error) => return Err(cannot_read(place.file, &error)),
+                    Err(error) => return Err(cannot_read(location.file, &error)),
                 }
             }
             match value {

@@ -1,8 +1,7 @@
-//! Entries in numbered files. Each has a head, which comes back at the start, and a body, which is
-//! read on demand.
+//! An append-only store of entries, in numbered files called segments.
 //!
-//! The store appends to one file at a time. After a power failure, everything is there up to some
-//! entry behind the last sync. `compact` gives back the room of entries that aren't needed any more.
+//! Each entry has a head, which comes back at startup, and a body, which is read on demand. The store
+//! doesn't interpret either. Beside the entries, it keeps *notes*: small metadata records under a name.
 //! There are no threads and no clock.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,6 +17,7 @@ mod entry;
 pub mod faulty;
 mod load;
 mod scan;
+mod segment;
 
 pub use disk::{Disk, Read};
 use entry::{
@@ -25,6 +25,7 @@ use entry::{
 };
 pub use entry::{Span, read};
 pub use scan::{end_of, is_in_use};
+use segment::{Active, Count, Sealed};
 
 /// The kind of notes. The store's users have the kinds from 16. A reader skips unknown kinds below
 /// [`MUST_KNOW`], and refuses the others.
@@ -33,7 +34,7 @@ const NOTE: u8 = 1;
 const ALL_NOTES: u8 = 2;
 /// Version 0.2 also refuses 128, which is known now.
 const MUST_KNOW: u8 = 129;
-/// The note with the numbers of all complete files, so that the next start notices if one is gone.
+/// The note with the numbers of all sealed segments, so that the next start notices if one is gone.
 /// Each file begins with it, and before a file is removed, it is written again.
 const FILES: &str = "files";
 /// The usual size of the entries in a file, in bytes.
@@ -44,8 +45,11 @@ const COPIED_MAX: usize = 2 << 10;
 /// Where an entry is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Location {
+    /// The number of its segment.
     pub file: u32,
+    /// Its first byte in that file.
     pub start: u32,
+    /// Its size, including the header.
     pub len: u32,
 }
 
@@ -62,61 +66,6 @@ impl Location {
     }
 }
 
-/// How many entries a file has, not counting notes, and how many of them are no longer needed.
-#[derive(Clone, Copy, Debug, Default)]
-struct Count {
-    all: u32,
-    forgotten: u32,
-    /// How many bytes those have.
-    garbage: u32,
-}
-
-impl Count {
-    fn forget(&mut self, place: Location) {
-        self.forgotten += 1;
-        self.garbage += place.len;
-    }
-}
-
-/// A file that is complete.
-#[derive(Clone, Copy, Debug, Default)]
-struct Full {
-    /// Where its entries end.
-    end: u32,
-    /// How long it is.
-    len: u32,
-    /// How many bytes of its entries are needed, not counting notes.
-    live: u32,
-    count: Count,
-    /// Whether moving its entries has failed. Then it stays until the next start, unless all expire.
-    is_stuck: bool,
-}
-
-/// The file that takes new entries.
-#[derive(Debug)]
-struct Newest {
-    number: u32,
-    salt: u32,
-    len: u32,
-    /// How far it is written, synced, and filled.
-    written: u32,
-    synced: u32,
-    end: u32,
-    live: u32,
-    live_synced: u32,
-    count: Count,
-    index: Vec<u8>,
-    /// Whether it has entries besides notes after its last [`Shape::SYNCED`].
-    has_unmarked: bool,
-}
-
-impl Newest {
-    /// How many more bytes of entries and their index it has room for.
-    fn rest(&self) -> u32 {
-        self.len.saturating_sub(self.end).saturating_sub(self.index.len() as u32)
-    }
-}
-
 /// Bytes that aren't written yet.
 #[derive(Debug, Default)]
 struct Pending {
@@ -125,18 +74,30 @@ struct Pending {
     long: Vec<(usize, Bytes)>,
 }
 
+/// The segments of a folder.
+///
+/// The store appends to one active segment, and seals it when it is full. Its user
+/// [forgets](Self::forget) entries that it no longer needs, and [compaction](Self::compact) frees their space.
+///
+/// # Invariants
+///
+/// - After a power failure, the folder has every entry up to the last successful [`sync`](Self::sync), and
+///   perhaps some of the following ones, in order.
+/// - A segment is never written after one of its writes or syncs has failed.
+/// - Each segment begins with all notes, so no note keeps an old segment alive.
+/// - Entries are refused unless there is a spare segment. So compaction works on a full volume.
 pub struct Store {
     disk: Box<dyn Disk + Send>,
     /// A random number, so that each start has other checksums.
     seed: u32,
     file_bytes: u32,
-    full: BTreeMap<u32, Full>,
-    newest: Option<Newest>,
+    sealed: BTreeMap<u32, Sealed>,
+    active: Option<Active>,
     /// The next files and their lengths. While there is none, only housekeeping may write.
     spare: VecDeque<(u32, u32)>,
     /// The number of the next new file.
     next: u32,
-    /// The last complete file, and where its entries end.
+    /// The last sealed segment, and where its entries end.
     previous: (u32, u32),
     pending: Pending,
     notes: BTreeMap<String, Bytes>,
@@ -151,7 +112,7 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens a folder. Hands over the place, the kind, and the head of all entries except notes, in
+    /// Opens a folder. Hands over the location, the kind, and the head of all entries except notes, in
     /// the order in which they were written. `seed` is a random number. New files have `file_bytes`
     /// for entries, and no entry can be larger.
     pub fn open(
@@ -164,8 +125,8 @@ impl Store {
             disk,
             seed,
             file_bytes,
-            full: BTreeMap::new(),
-            newest: None,
+            sealed: BTreeMap::new(),
+            active: None,
             spare: VecDeque::new(),
             next: 1,
             previous: (0, 0),
@@ -197,8 +158,8 @@ impl Store {
 
     /// How many bytes all files take, including the spare ones.
     pub fn used_bytes(&self) -> u64 {
-        let complete = self.full.values().map(|full| full.len);
-        let others = self.newest.iter().map(|it| it.len).chain(self.spare.iter().map(|it| it.1));
+        let complete = self.sealed.values().map(|sealed| sealed.len);
+        let others = self.active.iter().map(|it| it.len).chain(self.spare.iter().map(|it| it.1));
         complete.chain(others).map(u64::from).sum()
     }
 
@@ -231,7 +192,7 @@ impl Store {
             return;
         }
         self.notes.insert(name.into(), value.clone());
-        if self.owes_notes && self.newest.is_none() {
+        if self.owes_notes && self.active.is_none() {
             // The next sync tries to begin a file. Trying for each note would take quadratic time.
             return;
         }
@@ -241,6 +202,7 @@ impl Store {
         }
     }
 
+    /// The value of a note.
     pub fn note(&self, name: &str) -> Option<&Bytes> {
         self.notes.get(name).filter(|value| !value.is_empty())
     }
@@ -252,7 +214,7 @@ impl Store {
     }
 
     /// Makes everything last that was added. After an error, all entries since the last successful
-    /// sync must be added again, and their earlier places forgotten.
+    /// sync must be added again, and their earlier locations forgotten.
     pub fn sync(&mut self) -> io::Result<()> {
         if let Some(error) = self.failure.take() {
             return Err(error);
@@ -272,29 +234,29 @@ impl Store {
     /// after a crash, damage to them would look like an interrupted write.
     pub fn mark_synced(&mut self) {
         let needed = Shape::SYNCED.size() + Shape::SYNCED.index_size() + TRAILER;
-        if let Some(newest) = &self.newest
-            && newest.has_unmarked
-            && newest.synced == newest.end
-            && newest.rest() >= needed
+        if let Some(active) = &self.active
+            && active.has_unmarked
+            && active.synced == active.end
+            && active.rest() >= needed
         {
             self.stage(Shape::SYNCED, &[], &Bytes::new());
         }
     }
 
     /// This entry is no longer needed.
-    pub fn forget(&mut self, place: Location) {
-        if let Some(newest) = self.newest.as_mut().filter(|newest| newest.number == place.file) {
-            newest.live -= place.len;
-            newest.count.forget(place);
-            if place.start < newest.synced {
-                newest.live_synced -= place.len;
+    pub fn forget(&mut self, location: Location) {
+        if let Some(active) = self.active.as_mut().filter(|active| active.number == location.file) {
+            active.live -= location.len;
+            active.count.forget(location);
+            if location.start < active.synced {
+                active.live_synced -= location.len;
             }
-        } else if let Some(full) = self.full.get_mut(&place.file)
+        } else if let Some(sealed) = self.sealed.get_mut(&location.file)
             // Otherwise, it was lost.
-            && place.start < full.end
+            && location.start < sealed.end
         {
-            full.live -= place.len;
-            full.count.forget(place);
+            sealed.live -= location.len;
+            sealed.count.forget(location);
         }
     }
 
@@ -334,29 +296,29 @@ impl Store {
         shapes.fold(0, |sum, shape| sum.saturating_add(shape.size() + shape.index_size()))
     }
 
-    /// Makes sure that the newest file has room for an entry and its part of the index.
+    /// Makes sure that the active segment has room for an entry and its part of the index.
     fn make_room(&mut self, kind: u8, head: &[u8], body: &[u8]) -> io::Result<Shape> {
         let shape = Shape::new(kind, head, body).ok_or(io::ErrorKind::FileTooLarge)?;
         let needed = [shape, Shape::SYNCED].map(|shape| shape.size() + shape.index_size());
         let needed = needed.iter().sum::<u32>() + TRAILER;
-        if self.newest.as_ref().is_some_and(|newest| newest.rest() < needed) {
-            self.finish().inspect_err(|error| {
+        if self.active.as_ref().is_some_and(|active| active.rest() < needed) {
+            self.seal().inspect_err(|error| {
                 self.failure = Some(io::Error::new(error.kind(), error.to_string()));
                 self.give_up();
             })?;
         }
-        if self.newest.is_none() {
+        if self.active.is_none() {
             self.begin(needed)?;
         }
-        if self.newest.as_ref().is_some_and(|newest| newest.synced == newest.end) {
+        if self.active.as_ref().is_some_and(|active| active.synced == active.end) {
             self.stage(Shape::SYNCED, &[], &Bytes::new());
         }
         Ok(shape)
     }
 
     fn stage(&mut self, shape: Shape, head: &[u8], body: &Bytes) -> Location {
-        let newest = self.newest.as_mut().expect("there is a newest file");
-        let (start, content) = (newest.end, shape.encode_with_check(head));
+        let active = self.active.as_mut().expect("there is a active file");
+        let (start, content) = (active.end, shape.encode_with_check(head));
 
         let Pending { bytes, long } = &mut self.pending;
         let at = bytes.len();
@@ -365,32 +327,35 @@ impl Store {
         bytes.extend_from_slice(head);
         let (copied, rest) = body.split_at(if body.len() > COPIED_MAX { 0 } else { body.len() });
         bytes.extend_from_slice(copied);
-        long.extend((!rest.is_empty()).then(|| (bytes.len(), body.clone())));
-        let sum = checksum(newest.salt, start, [&bytes[at + 4..], rest]);
-        bytes[at..at + 4].copy_from_slice(&sum.to_le_bytes());
-        newest.index.extend_from_slice(&content);
-        newest.index.extend_from_slice(head);
-        newest.end += shape.size();
-        if !is_note(shape.kind) {
-            newest.live += shape.size();
-            newest.count.all += 1;
-            newest.has_unmarked = true;
-        } else if shape == Shape::SYNCED {
-            newest.has_unmarked = false;
+        if !rest.is_empty() {
+            long.push((bytes.len(), body.clone()));
         }
-        Location { file: newest.number, start, len: shape.size() }
+        let sum = checksum(active.salt, start, [&bytes[at + 4..], rest]);
+        bytes[at..at + 4].copy_from_slice(&sum.to_le_bytes());
+        active.index.extend_from_slice(&content);
+        active.index.extend_from_slice(head);
+        active.end += shape.size();
+        if !is_note(shape.kind) {
+            active.live += shape.size();
+            active.count.all += 1;
+            active.has_unmarked = true;
+        } else if shape == Shape::SYNCED {
+            active.has_unmarked = false;
+        }
+        active.check();
+        Location { file: active.number, start, len: shape.size() }
     }
 
     /// Begins the next file with all notes, so notes never keep an old file alive.
     fn begin(&mut self, needed: u32) -> io::Result<()> {
-        self.notes.insert(FILES.into(), numbers(self.full.keys()));
+        self.notes.insert(FILES.into(), numbers(self.sealed.keys()));
         self.notes.retain(|_, value| !value.is_empty());
         let end = ENTRY_HEADER + INDEX_HEADER;
         self.reserve((FILE_HEADER + end + needed).saturating_add(self.notes_len()))?;
         let (number, len) = self.spare.pop_front().expect("it was reserved");
         let salt = crc32fast::hash(&[self.seed.to_le_bytes(), number.to_le_bytes()].concat());
         FileHeader { number, salt, previous: self.previous }.encode(&mut self.pending.bytes);
-        self.newest = Some(Newest {
+        self.active = Some(Active {
             number,
             salt,
             len,
@@ -413,36 +378,36 @@ impl Store {
         Ok(())
     }
 
-    /// Writes the index of the newest file, which is full.
-    fn finish(&mut self) -> io::Result<()> {
+    /// Writes the index of the active segment, which is full.
+    fn seal(&mut self) -> io::Result<()> {
         // The index must not last without its entries.
         self.persist()?;
-        let newest = self.newest.as_mut().expect("there is a newest file");
-        let mut index = mem::take(&mut newest.index);
-        put_trailer(newest.salt, newest.end, &mut index);
-        let &mut Newest { number, end, live, count, .. } = newest;
+        let active = self.active.as_mut().expect("there is a active file");
+        let mut index = mem::take(&mut active.index);
+        put_trailer(active.salt, active.end, &mut index);
+        let &mut Active { number, end, live, count, .. } = active;
         self.disk.write(number, end, &mut [IoSlice::new(&index)])?;
         let len = end + index.len() as u32;
         self.disk.cut(number, len)?;
         self.disk.sync(number)?;
-        self.complete(number, Full { end, len, live, count, is_stuck: false });
+        self.add_sealed(number, Sealed { end, len, live, count, is_stuck: false });
         Ok(())
     }
 
-    fn complete(&mut self, number: u32, file: Full) {
-        self.full.insert(number, file);
+    fn add_sealed(&mut self, number: u32, file: Sealed) {
+        self.sealed.insert(number, file);
         self.previous = (number, file.end);
-        self.newest = None;
+        self.active = None;
     }
 
     fn persist(&mut self) -> io::Result<()> {
-        if self.owes_notes && self.newest.is_none() {
+        if self.owes_notes && self.active.is_none() {
             self.begin(TRAILER)?;
         }
         self.write()?;
-        if let Some(newest) = self.newest.as_mut().filter(|newest| newest.synced < newest.end) {
-            self.disk.sync(newest.number)?;
-            (newest.synced, newest.live_synced) = (newest.end, newest.live);
+        if let Some(active) = self.active.as_mut().filter(|active| active.synced < active.end) {
+            self.disk.sync(active.number)?;
+            (active.synced, active.live_synced) = (active.end, active.live);
         }
         Ok(())
     }
@@ -450,7 +415,7 @@ impl Store {
     fn write(&mut self) -> io::Result<()> {
         let Pending { bytes, long } = mem::take(&mut self.pending);
         self.pending.bytes.reserve(bytes.len());
-        let Some(newest) = self.newest.as_mut().filter(|_| !bytes.is_empty()) else {
+        let Some(active) = self.active.as_mut().filter(|_| !bytes.is_empty()) else {
             return Ok(());
         };
         let (mut parts, mut done) = (Vec::with_capacity(2 * long.len() + 1), 0);
@@ -459,8 +424,8 @@ impl Store {
             done = *at;
         }
         parts.push(IoSlice::new(&bytes[done..]));
-        self.disk.write(newest.number, newest.written, &mut parts)?;
-        newest.written = newest.end;
+        self.disk.write(active.number, active.written, &mut parts)?;
+        active.written = active.end;
         Ok(())
     }
 
@@ -469,26 +434,26 @@ impl Store {
     fn give_up(&mut self) {
         self.pending = Pending::default();
         self.owes_notes = true;
-        let Some(&Newest { number, synced, live_synced, .. }) = self.newest.as_ref() else {
+        let Some(&Active { number, synced, live_synced, .. }) = self.active.as_ref() else {
             return;
         };
         if synced == 0 {
-            self.newest = None;
+            self.active = None;
             _ = self.disk.remove(number);
         } else {
             _ = self.disk.cut(number, synced);
-            self.complete(
+            self.add_sealed(
                 number,
-                Full { end: synced, len: synced, live: live_synced, ..Full::default() },
+                Sealed { end: synced, len: synced, live: live_synced, ..Sealed::default() },
             );
         }
     }
 }
 
 impl Drop for Store {
-    /// Completes the newest file, so that later damage to one entry doesn't hide those behind it.
+    /// Seals the active segment, so that later damage to one entry doesn't hide those behind it.
     fn drop(&mut self) {
-        if self.newest.is_some() && !thread::panicking() && self.finish().is_err() {
+        if self.active.is_some() && !thread::panicking() && self.seal().is_err() {
             // The next start would take everything for synced that is still in memory.
             self.give_up();
         }

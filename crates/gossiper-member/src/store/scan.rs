@@ -36,7 +36,7 @@ pub(super) struct Scan<'a> {
     pub(super) len: u32,
     /// Where the entries end according to the next file.
     pub(super) promised: Option<u32>,
-    /// Gets the place, the shape, and the head of each entry.
+    /// Gets the location, the shape, and the head of each entry.
     pub(super) take: &'a mut dyn FnMut(Location, Shape, &[u8]),
 }
 
@@ -69,8 +69,8 @@ impl Scan<'_> {
         let (mut rest, mut start) = (&index[..], FILE_HEADER);
         while let Some(shape) = Shape::decode(rest) {
             let (entry, later) = rest.split_at(shape.index_size() as usize);
-            let place = Location { file: header.number, start, len: shape.size() };
-            (self.take)(place, shape, &entry[INDEX_HEADER as usize..]);
+            let location = Location { file: header.number, start, len: shape.size() };
+            (self.take)(location, shape, &entry[INDEX_HEADER as usize..]);
             (rest, start) = (later, start + shape.size());
         }
         Ok(Some(end))
@@ -116,15 +116,17 @@ impl Scan<'_> {
     /// Finds the next [`Shape::SYNCED`] behind an entry that isn't whole.
     fn find_synced(start: u32, bytes: &[u8], header: FileHeader) -> Option<u32> {
         let content = Shape::SYNCED.encode();
-        let mut places = (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
-        let found = places.find(|(place, entry)| {
+        let mut locations =
+            (start..).zip(bytes.get(start as usize..)?.windows(ENTRY_HEADER as usize));
+        let found = locations.find(|(location, entry)| {
             entry.ends_with(&content)
-                && entry.starts_with(&checksum(header.salt, *place, [&content[..]]).to_le_bytes())
+                && entry
+                    .starts_with(&checksum(header.salt, *location, [&content[..]]).to_le_bytes())
         });
-        found.map(|(place, _)| place)
+        found.map(|(location, _)| location)
     }
 
-    /// Hands over the entries from a place up to the first one that isn't whole. Returns where they end.
+    /// Hands over the entries from a location up to the first one that isn't whole. Returns where they end.
     fn read_from(&mut self, mut start: u32, bytes: &[u8]) -> u32 {
         let header = self.header;
         while let Some(rest) = bytes.get(start as usize..)
@@ -133,8 +135,12 @@ impl Scan<'_> {
             && let Some(content) = content.get(..(INDEX_HEADER + shape.len) as usize)
             && u32::from_le_bytes(*sum) == checksum(header.salt, start, [content])
         {
-            let place = Location { file: header.number, start, len: shape.size() };
-            (self.take)(place, shape, &content[INDEX_HEADER as usize..shape.index_size() as usize]);
+            let location = Location { file: header.number, start, len: shape.size() };
+            (self.take)(
+                location,
+                shape,
+                &content[INDEX_HEADER as usize..shape.index_size() as usize],
+            );
             start += shape.size();
         }
         start

@@ -24,15 +24,15 @@ fn id(head: &[u8]) -> u64 {
 
 /// Opens a store, and returns where each entry is.
 fn open(disk: &Faulty, seed: u32) -> (Store, BTreeMap<u64, Location>) {
-    let (mut places, mut surplus) = (BTreeMap::new(), Vec::new());
+    let (mut locations, mut surplus) = (BTreeMap::new(), Vec::new());
     let mut store =
-        Store::open(Box::new(disk.clone()), seed, FILE_BYTES, &mut |place, kind, head| {
+        Store::open(Box::new(disk.clone()), seed, FILE_BYTES, &mut |location, kind, head| {
             assert_eq!(kind, KIND);
-            surplus.extend(places.insert(id(head), place));
+            surplus.extend(locations.insert(id(head), location));
         })
         .unwrap();
-    surplus.into_iter().for_each(|place| store.forget(place));
-    (store, places)
+    surplus.into_iter().for_each(|location| store.forget(location));
+    (store, locations)
 }
 
 fn append(store: &mut Store, id: u64) -> io::Result<Location> {
@@ -40,12 +40,14 @@ fn append(store: &mut Store, id: u64) -> io::Result<Location> {
 }
 
 /// Gives back the room of one file.
-fn compact(store: &mut Store, places: &mut BTreeMap<u64, Location>) -> io::Result<bool> {
+fn compact(store: &mut Store, locations: &mut BTreeMap<u64, Location>) -> io::Result<bool> {
     let Some(file) = store.surplus(store.spare.is_empty()) else { return Ok(false) };
     let mut moves = BTreeMap::new();
-    let needed = &mut |place, _, head: &[u8]| places.get(&id(head)) == Some(&place);
+    let needed = &mut |location, _, head: &[u8]| locations.get(&id(head)) == Some(&location);
     let result = store.compact(file, needed, &mut |old, new| _ = moves.insert(old, new.unwrap()));
-    places.values_mut().for_each(|place| *place = moves.remove(place).unwrap_or(*place));
+    locations
+        .values_mut()
+        .for_each(|location| *location = moves.remove(location).unwrap_or(*location));
     assert!(moves.is_empty());
     result.map(|()| true)
 }
@@ -64,14 +66,14 @@ struct Promises {
 
 impl Promises {
     /// Compares the store with what it has promised. Data that is there after a start stays.
-    fn check(&mut self, store: &mut Store, places: &mut BTreeMap<u64, Location>) {
+    fn check(&mut self, store: &mut Store, locations: &mut BTreeMap<u64, Location>) {
         assert_eq!(store.damage(), [""; 0]);
         for id in &self.kept {
-            assert!(places.contains_key(id), "entry {id} is lost");
+            assert!(locations.contains_key(id), "entry {id} is lost");
         }
-        for (&id, &place) in &*places {
+        for (&id, &location) in &*locations {
             assert!(id <= self.last);
-            assert_eq!(read(&*store.disk, place).unwrap()[8..], body(id));
+            assert_eq!(read(&*store.disk, location).unwrap()[8..], body(id));
         }
         let note = |name| store.note(name).map(|value| id(value));
         let count = note("count").unwrap_or(0);
@@ -80,14 +82,14 @@ impl Promises {
         let odd = note("odd");
         assert!(odd.is_none() || odd == Some(count - 1 + count % 2), "{odd:?} with {count}");
         (self.note, self.note_synced) = (count, count);
-        places.retain(|id, place| {
+        locations.retain(|id, location| {
             let is_kept = !self.forgotten.contains(id);
             if !is_kept {
-                store.forget(*place);
+                store.forget(*location);
             }
             is_kept
         });
-        self.kept.extend(places.keys());
+        self.kept.extend(locations.keys());
     }
 
     fn set_notes(&mut self, store: &mut Store) {
@@ -101,7 +103,7 @@ impl Promises {
     fn add(
         &mut self,
         store: &mut Store,
-        places: &mut BTreeMap<u64, Location>,
+        locations: &mut BTreeMap<u64, Location>,
         random: &mut Random,
     ) -> bool {
         let mut group = Vec::from_iter(self.last + 1..=self.last + 1 + u64::from(random.below(30)));
@@ -118,10 +120,10 @@ impl Promises {
             if store.sync().is_ok() {
                 group.retain(|id| !added.contains_key(id));
                 self.kept.extend(added.keys());
-                places.extend(added);
+                locations.extend(added);
                 self.note_synced = self.note;
             } else {
-                added.into_values().for_each(|place| store.forget(place));
+                added.into_values().for_each(|location| store.forget(location));
             }
         }
         true
@@ -131,13 +133,13 @@ impl Promises {
     fn expire(
         &mut self,
         store: &mut Store,
-        places: &mut BTreeMap<u64, Location>,
+        locations: &mut BTreeMap<u64, Location>,
         random: &mut Random,
     ) {
-        while places.len() > 400 {
+        while locations.len() > 400 {
             let at = if random.chance(10) { random.below(300) } else { random.below(20) };
-            let id = *places.keys().nth(at as usize).unwrap();
-            store.forget(places.remove(&id).unwrap());
+            let id = *locations.keys().nth(at as usize).unwrap();
+            store.forget(locations.remove(&id).unwrap());
             self.kept.remove(&id);
             self.forgotten.insert(id);
         }
@@ -149,26 +151,26 @@ fn play(seed: u64) {
     let disk = Faulty::new(seed, 1_400_000);
     let (mut random, mut promises) = (Random(seed ^ 77), Promises::default());
     for _ in 0..12 {
-        let (mut store, mut places) = open(&disk, random.below(u32::MAX));
-        promises.check(&mut store, &mut places);
+        let (mut store, mut locations) = open(&disk, random.below(u32::MAX));
+        promises.check(&mut store, &mut locations);
         disk.state().fails_one_in = [0, 0, 30, 100][random.below(4) as usize];
         let loses_power = random.chance(2);
         if loses_power {
             disk.state().steps_left = 1 + random.below(300);
         }
         for _ in 0..random.below(60) {
-            if !promises.add(&mut store, &mut places, &mut random) {
+            if !promises.add(&mut store, &mut locations, &mut random) {
                 break;
             }
-            promises.expire(&mut store, &mut places, &mut random);
+            promises.expire(&mut store, &mut locations, &mut random);
             for _ in 0..3 {
-                if !compact(&mut store, &mut places).unwrap_or(false) {
+                if !compact(&mut store, &mut locations).unwrap_or(false) {
                     break;
                 }
             }
         }
         if random.chance(2) {
-            // The process is killed, so it can't complete the newest file.
+            // The process is killed, so it can't complete the active segment.
             disk.state().steps_left = 1;
         }
         drop(store);
@@ -197,27 +199,27 @@ fn nothing_that_was_synced_is_ever_lost() {
 
 /// Opens a store, and returns what it says about damage.
 fn damage(disk: &Faulty) -> (Vec<String>, usize) {
-    let (store, places) = open(disk, 2);
-    let is_whole = |place: &&Location| read(&*store.disk, **place).is_ok();
-    (store.damage().to_vec(), places.values().filter(is_whole).count())
+    let (store, locations) = open(disk, 2);
+    let is_whole = |location: &&Location| read(&*store.disk, **location).is_ok();
+    (store.damage().to_vec(), locations.values().filter(is_whole).count())
 }
 
 #[test]
 fn damage_is_reported_and_costs_only_what_it_hits() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     for id in 1..=2_000 {
-        places.push(append(&mut store, id).unwrap());
+        locations.push(append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
-    let files = store.full.clone();
+    let files = store.sealed.clone();
     drop(store);
     assert_eq!(damage(&disk), (vec![], 2_000));
-    let of_file = |file| places.iter().filter(|place| place.file == file).count();
+    let of_file = |file| locations.iter().filter(|location| location.file == file).count();
 
     // A body: only reading it fails.
-    disk.damage(2, places.iter().find(|place| place.file == 2).unwrap().start + 30);
+    disk.damage(2, locations.iter().find(|location| location.file == 2).unwrap().start + 30);
     assert_eq!(damage(&disk), (vec![], 1_999));
     // An index: the file itself still has everything.
     disk.damage(3, files[&3].len - 1);
@@ -235,20 +237,20 @@ fn damage_is_reported_and_costs_only_what_it_hits() {
 fn damage_to_a_head_after_a_crash_costs_one_batch() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     for id in 1..=12 {
-        places.push(append(&mut store, id).unwrap());
+        locations.push(append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
     disk.state().steps_left = 1;
     drop(store);
     disk.state().steps_left = u32::MAX;
-    let (from, to) = (places[3].start, places[4].start - ENTRY_HEADER);
+    let (from, to) = (locations[3].start, locations[4].start - ENTRY_HEADER);
     disk.damage(1, from + ENTRY_HEADER);
     // With its head intact, it is listed, and a reader finds the damage.
-    disk.damage(1, places[6].start + places[6].len - 1);
+    disk.damage(1, locations[6].start + locations[6].len - 1);
     // This could also be a write that the crash has interrupted.
-    disk.damage(1, places[11].start + 20);
+    disk.damage(1, locations[11].start + 20);
     let lost = format!("file 1 is damaged from byte {from} to {to}");
     for _ in 0..2 {
         assert_eq!(damage(&disk), (vec![lost.clone()], 9));
@@ -265,8 +267,8 @@ fn files_of_a_newer_version_are_refused() {
     store.sync().unwrap();
     drop(store);
     let mut seen = Vec::new();
-    let mut store = Store::open(Box::new(disk.clone()), 2, FILE_BYTES, &mut |place, kind, _| {
-        seen.push((place, kind))
+    let mut store = Store::open(Box::new(disk.clone()), 2, FILE_BYTES, &mut |location, kind, _| {
+        seen.push((location, kind))
     })
     .unwrap();
     assert_eq!(seen, [(skipped, 100)]);
@@ -280,29 +282,29 @@ fn files_of_a_newer_version_are_refused() {
 #[test]
 fn a_full_volume_leaves_room_to_compact() {
     let disk = Faulty::new(1, 20 * FILE_BYTES as usize);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     let mut next = 0;
     for _ in 0..3 {
         // Until the volume is full.
-        while let Ok(place) = append(&mut store, next + 1) {
+        while let Ok(location) = append(&mut store, next + 1) {
             next += 1;
             store.sync().unwrap();
-            places.insert(next, place);
+            locations.insert(next, location);
         }
         store.set_note("full", Bytes::copy_from_slice(&next.to_le_bytes()));
         store.sync().unwrap();
         // Every fourth entry stays, so there is no file without any.
-        places.retain(|id, place| {
+        locations.retain(|id, location| {
             let stays = id % 4 == 0;
             if !stays {
-                store.forget(*place);
+                store.forget(*location);
             }
             stays
         });
-        while compact(&mut store, &mut places).unwrap() {}
+        while compact(&mut store, &mut locations).unwrap() {}
     }
     assert!(next > 2_000);
-    assert!(places.values().all(|place| read(&*store.disk, *place).is_ok()));
+    assert!(locations.values().all(|location| read(&*store.disk, *location).is_ok()));
 }
 
 #[test]
@@ -328,10 +330,10 @@ fn a_start_without_permission_to_read_fails() {
 fn damage_after_a_clean_stop_costs_one_entry() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);
-    let places = Vec::from_iter((1..=12).map(|id| append(&mut store, id).unwrap()));
+    let locations = Vec::from_iter((1..=12).map(|id| append(&mut store, id).unwrap()));
     store.sync().unwrap();
     drop(store);
-    disk.damage(1, places[3].start + 20);
+    disk.damage(1, locations[3].start + 20);
     for _ in 0..2 {
         assert_eq!(damage(&disk), (vec![], 11));
     }
@@ -341,10 +343,10 @@ fn damage_after_a_clean_stop_costs_one_entry() {
 fn a_refused_entry_leaves_room_to_delete() {
     let disk = Faulty::new(1, 6 * FILE_BYTES as usize);
     let (mut store, _) = open(&disk, 1);
-    let mut places = Vec::new();
-    while let Ok(place) = store.append(KIND, &[1; 8], &vec![7; 1_000].into()) {
+    let mut locations = Vec::new();
+    while let Ok(location) = store.append(KIND, &[1; 8], &vec![7; 1_000].into()) {
         store.sync().unwrap();
-        places.push(place);
+        locations.push(location);
     }
     // Housekeeping uses some of its room.
     for value in 0..10 {
@@ -355,7 +357,7 @@ fn a_refused_entry_leaves_room_to_delete() {
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
     // Another program takes what is free.
     disk.state().room = 0;
-    places.into_iter().for_each(|place| store.forget(place));
+    locations.into_iter().for_each(|location| store.forget(location));
     store.set_note("held", vec![99; 3_000].into());
     let file = store.surplus(true).unwrap();
     store.compact(file, &mut |_, _, _| false, &mut |_, _| ()).unwrap();
@@ -365,13 +367,13 @@ fn a_refused_entry_leaves_room_to_delete() {
 fn a_full_volume_has_room_for_a_start() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);
-    let place = append(&mut store, 1).unwrap();
+    let location = append(&mut store, 1).unwrap();
     store.sync().unwrap();
     drop(store);
     // Only a little is free.
     disk.state().room = 2_000;
-    let (mut store, places) = open(&disk, 2);
-    assert_eq!(places, BTreeMap::from([(1, place)]));
+    let (mut store, locations) = open(&disk, 2);
+    assert_eq!(locations, BTreeMap::from([(1, location)]));
     store.set_note("start", Bytes::from_static(b"2"));
     store.sync().unwrap();
     drop(store);
@@ -382,14 +384,14 @@ fn a_full_volume_has_room_for_a_start() {
 #[test]
 fn files_are_used_in_order() {
     let disk = Faulty::new(1, 10_000_000);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     for id in 1..=2_000 {
-        places.insert(id, append(&mut store, id).unwrap());
+        locations.insert(id, append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
-    mem::take(&mut places).into_values().for_each(|place| store.forget(place));
+    mem::take(&mut locations).into_values().for_each(|location| store.forget(location));
     while store.spare.len() < 2 {
-        assert!(compact(&mut store, &mut places).unwrap());
+        assert!(compact(&mut store, &mut locations).unwrap());
     }
     // It needs a longer file than the spare ones.
     store.append(KIND, &[1; 8], &vec![7; 2 * FILE_BYTES as usize].into()).unwrap();
@@ -404,89 +406,89 @@ fn files_are_used_in_order() {
 #[test]
 fn an_unreadable_file_stays_and_does_not_stop_compaction() {
     let disk = Faulty::new(1, 10_000_000);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     for id in 1..=4_000 {
-        places.insert(id, append(&mut store, id).unwrap());
+        locations.insert(id, append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
     // The second file has the least that is needed.
-    places.retain(|id, place| {
-        let stays = id % if place.file == 2 { 20 } else { 10 } == 0;
+    locations.retain(|id, location| {
+        let stays = id % if location.file == 2 { 20 } else { 10 } == 0;
         if !stays {
-            store.forget(*place);
+            store.forget(*location);
         }
         stays
     });
     disk.state().unreadable.insert(2, EIO);
-    assert!(compact(&mut store, &mut places).is_err());
-    while compact(&mut store, &mut places).unwrap() {}
-    assert!(store.full.len() < 10, "{}", store.full.len());
+    assert!(compact(&mut store, &mut locations).is_err());
+    while compact(&mut store, &mut locations).unwrap() {}
+    assert!(store.sealed.len() < 10, "{}", store.sealed.len());
     disk.state().unreadable.clear();
-    assert!(places.values().all(|place| read(&disk, *place).is_ok()));
+    assert!(locations.values().all(|location| read(&disk, *location).is_ok()));
 }
 
 #[test]
 fn large_entries_are_not_moved_for_nothing() {
     let disk = Faulty::new(1, 10_000_000);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     for id in 1..=20_u64 {
         let body = vec![7; FILE_BYTES as usize / 2].into();
-        places.insert(id, store.append(KIND, &id.to_le_bytes(), &body).unwrap());
+        locations.insert(id, store.append(KIND, &id.to_le_bytes(), &body).unwrap());
         store.sync().unwrap();
     }
-    assert!(!compact(&mut store, &mut places).unwrap());
+    assert!(!compact(&mut store, &mut locations).unwrap());
 }
 
 #[test]
 fn a_missing_file_is_damage_until_the_start_is_noted() {
     let mut disk = Faulty::new(1, 10_000_000);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     for id in 1..=2_000 {
-        places.insert(id, append(&mut store, id).unwrap());
+        locations.insert(id, append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
     // The store removes some itself.
-    places.retain(|_, place| {
-        let stays = place.file > 3;
+    locations.retain(|_, location| {
+        let stays = location.file > 3;
         if !stays {
-            store.forget(*place);
+            store.forget(*location);
         }
         stays
     });
-    while compact(&mut store, &mut places).unwrap() {}
+    while compact(&mut store, &mut locations).unwrap() {}
     drop(store);
-    assert_eq!(damage(&disk), (vec![], places.len()));
+    assert_eq!(damage(&disk), (vec![], locations.len()));
 
     disk.remove(5).unwrap();
-    places.retain(|_, place| place.file != 5);
-    let lost = (vec!["file 5 is missing".into()], places.len());
+    locations.retain(|_, location| location.file != 5);
+    let lost = (vec!["file 5 is missing".into()], locations.len());
     assert_eq!(damage(&disk), lost);
-    let (mut store, mut places) = open(&disk, 3);
+    let (mut store, mut locations) = open(&disk, 3);
     assert_eq!(store.damage(), lost.0);
-    while compact(&mut store, &mut places).unwrap() {}
+    while compact(&mut store, &mut locations).unwrap() {}
     drop(store);
-    assert_eq!(damage(&disk), (vec![], places.len()));
+    assert_eq!(damage(&disk), (vec![], locations.len()));
 }
 
 #[test]
 fn a_file_that_is_removed_at_the_second_attempt_is_not_missing() {
     let disk = Faulty::new(1, 10_000_000);
-    let (mut store, mut places) = open(&disk, 1);
+    let (mut store, mut locations) = open(&disk, 1);
     for id in 1..=1_000 {
-        places.insert(id, append(&mut store, id).unwrap());
+        locations.insert(id, append(&mut store, id).unwrap());
         store.sync().unwrap();
     }
-    places.retain(|_, place| {
-        let stays = place.file > 1;
+    locations.retain(|_, location| {
+        let stays = location.file > 1;
         if !stays {
-            store.forget(*place);
+            store.forget(*location);
         }
         stays
     });
     disk.state().fails_one_in = 1;
-    compact(&mut store, &mut places).unwrap_err();
+    compact(&mut store, &mut locations).unwrap_err();
     disk.state().fails_one_in = 0;
-    assert!(compact(&mut store, &mut places).unwrap());
+    assert!(compact(&mut store, &mut locations).unwrap());
     drop(store);
-    assert_eq!(damage(&disk), (vec![], places.len()));
+    assert_eq!(damage(&disk), (vec![], locations.len()));
 }

@@ -1,0 +1,71 @@
+//! The store's account of each segment. A segment is one file.
+
+use super::Location;
+
+/// How many entries a file has, not counting notes, and how many of them are no longer needed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Count {
+    pub(super) all: u32,
+    pub(super) forgotten: u32,
+    /// How many bytes those have.
+    pub(super) garbage: u32,
+}
+
+impl Count {
+    pub(super) fn forget(&mut self, location: Location) {
+        self.forgotten += 1;
+        self.garbage += location.len;
+    }
+}
+
+/// A segment that ends with its index, and is never written again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sealed {
+    /// Where its entries end.
+    pub(super) end: u32,
+    /// How long it is.
+    pub(super) len: u32,
+    /// How many bytes of its entries are needed, not counting notes.
+    pub(super) live: u32,
+    pub(super) count: Count,
+    /// Whether moving its entries has failed. Then it stays until the next start, unless all expire.
+    pub(super) is_stuck: bool,
+}
+
+/// The segment that takes new entries.
+///
+/// An entry is first staged in memory, then written, and then synced. So `synced <= written <= end <= len`.
+/// After a failure, only the part up to `synced` counts.
+#[derive(Debug)]
+pub(super) struct Active {
+    pub(super) number: u32,
+    pub(super) salt: u32,
+    pub(super) len: u32,
+    /// How far it is written, synced, and filled.
+    pub(super) written: u32,
+    pub(super) synced: u32,
+    pub(super) end: u32,
+    pub(super) live: u32,
+    /// The part of `live` that is synced.
+    pub(super) live_synced: u32,
+    pub(super) count: Count,
+    /// The heads of its entries, which are written behind them when it is sealed.
+    pub(super) index: Vec<u8>,
+    /// Whether it has entries besides notes after its last [`Shape::SYNCED`].
+    pub(super) has_unmarked: bool,
+}
+
+impl Active {
+    /// Asserts the invariants, in debug builds.
+    pub(super) fn check(&self) {
+        debug_assert!(
+            self.synced <= self.written && self.written <= self.end && self.end <= self.len
+        );
+        debug_assert!(self.live_synced <= self.live && self.live <= self.end);
+    }
+
+    /// How many more bytes of entries and their index it has room for.
+    pub(super) fn rest(&self) -> u32 {
+        self.len.saturating_sub(self.end).saturating_sub(self.index.len() as u32)
+    }
+}
