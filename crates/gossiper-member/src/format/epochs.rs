@@ -1,76 +1,87 @@
-//! Which positions a log has given out.
-//!
-//! A position names an offset, and the start of the node in which that offset came into use. If a
-//! folder is restored from a backup, later offsets belong to another start than those of the
-//! original. So the restored node doesn't know positions that are newer than the backup, and never
-//! takes them for positions of its own messages. It doesn't matter how the backup was made.
-
-use std::iter;
+//! Epochs, which tell the positions of one log from those of its copies.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
 
 use crate::model::numbers::Position;
 
-/// How many of its last starts a log remembers even if their messages are gone.
+/// How many of its last epochs a log remembers even if their messages are gone.
 const RECENT: usize = 1_024;
 
-/// The starts in which offsets came into use.
+/// The epochs in which a log's positions came into use.
+///
+/// A node begins an epoch, with a random number, at each start and at each sign of a restored snapshot.
+/// Clients get each position together with its epoch. If a folder is restored from a backup, later positions
+/// belong to another epoch than those of the original. So the restored node refuses positions that are newer
+/// than the backup, and never takes them for its own. It doesn't matter how the backup was made.
+///
+/// # Invariants
+///
+/// The epochs are sorted by position, and no two begin at the same one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Epochs {
-    /// The random number of the first start.
+    /// The random number of the first epoch.
     first: u32,
-    /// The other starts: the highest offset from before, and a random number.
-    later: Vec<(Position, u32)>,
+    /// The other epochs.
+    later: Vec<Epoch>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Epoch {
+    /// The last position before it.
+    after: Position,
+    number: u32,
 }
 
 impl Epochs {
-    /// The first start of a log.
+    /// The first epoch of a log.
     pub fn new(number: u32) -> Self {
         Self { first: number, later: Vec::new() }
     }
 
     /// The node has started again, or may have been set back to a snapshot.
-    /// Up to now, `newest` is the highest offset.
+    /// Up to now, `newest` is the highest position.
     pub fn begin(&mut self, newest: Position, number: u32) {
-        // A start without any offset of its own needn't be remembered.
-        self.later.retain(|start| start.0 < newest);
-        self.later.push((newest, number));
+        // An epoch without any position of its own needn't be remembered.
+        self.later.retain(|epoch| epoch.after < newest);
+        self.later.push(Epoch { after: newest, number });
+        debug_assert!(self.later.is_sorted_by(|it, next| it.after < next.after));
     }
 
-    /// Forgets old starts that have no messages left, and neither have their neighbors. Their
-    /// positions become unknown. `has_any` says whether a range of offsets has messages.
+    /// Forgets old epochs that have no messages left, and neither have their neighbors. Their
+    /// positions become unknown. `has_any` says whether a range of positions has messages.
     pub fn prune(&mut self, has_any: impl Fn(Position, Position) -> bool) {
         let (all, mut at) = (self.later.clone(), 0..);
         let is_old = |at| at > 0 && at + RECENT < all.len();
-        let stays = |at: usize| !is_old(at) || has_any(all[at - 1].0, all[at + 2].0);
+        let stays = |at: usize| !is_old(at) || has_any(all[at - 1].after, all[at + 2].after);
         self.later.retain(|_| at.next().is_some_and(stays));
     }
 
-    /// The number of the start in which an offset came into use.
+    /// The number of the epoch in which a position came into use.
     pub fn number(&self, position: Position) -> u32 {
-        let later = self.later.partition_point(|start| start.0 < position);
-        later.checked_sub(1).map_or(self.first, |at| self.later[at].1)
+        let later = self.later.partition_point(|epoch| epoch.after < position);
+        later.checked_sub(1).map_or(self.first, |at| self.later[at].number)
     }
 
+    /// The epochs as a note.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_u32_le(self.first);
-        for &(newest, number) in &self.later {
-            bytes.put_u64_le(newest.0);
+        for &Epoch { after, number } in &self.later {
+            bytes.put_u64_le(after.0);
             bytes.put_u32_le(number);
         }
         bytes.freeze()
     }
 
+    /// Reads the note that [`encode`](Self::encode) returns.
     pub fn decode(mut bytes: Bytes) -> Result<Self, TryGetError> {
         let first = bytes.try_get_u32_le()?;
-        let later = iter::from_fn(|| {
-            let start = |bytes: &mut Bytes| {
-                Ok((Position(bytes.try_get_u64_le()?), bytes.try_get_u32_le()?))
-            };
-            (!bytes.is_empty()).then(|| start(&mut bytes))
-        });
-        Ok(Self { first, later: later.collect::<Result<_, _>>()? })
+        let mut later = Vec::new();
+        while !bytes.is_empty() {
+            let after = Position(bytes.try_get_u64_le()?);
+            later.push(Epoch { after, number: bytes.try_get_u32_le()? });
+        }
+        Ok(Self { first, later })
     }
 }
 

@@ -14,6 +14,7 @@ pub const FIELD_MAX: usize = 8 << 20;
 #[error("the packet is malformed")]
 pub struct Malformed;
 
+/// Appends a number of variable length, without a tag.
 pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -22,6 +23,7 @@ pub fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
+/// Appends bytes after their length, without a tag.
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_number(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -54,7 +56,9 @@ pub fn put_list(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u
 /// A field and its tag.
 #[derive(Debug)]
 pub enum Field {
+    /// A tag and its number.
     Number(u64, u64),
+    /// A tag and its bytes.
     Bytes(u64, Reader),
 }
 
@@ -63,10 +67,12 @@ pub enum Field {
 pub struct Reader(pub Bytes);
 
 impl Reader {
+    /// Whether everything is read.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
+    /// Reads a number of variable length.
     pub fn number(&mut self) -> Result<u64, Malformed> {
         let mut number = 0;
         for (at, &byte) in self.0.iter().enumerate().take(10) {
@@ -85,21 +91,25 @@ impl Reader {
         if len > self.0.len() { Err(Malformed) } else { Ok(self.0.split_to(len)) }
     }
 
+    /// Reads exactly `N` bytes.
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
         let array = *self.0.first_chunk().ok_or(Malformed)?;
         self.0.advance(N);
         Ok(array)
     }
 
+    /// Reads the id of a message.
     pub fn id(&mut self) -> Result<RumorId, Malformed> {
         let (origin, incarnation) = (NodeId(self.number()?), self.number()?);
         Ok(RumorId { origin, incarnation, sequence: self.number()? })
     }
 
+    /// Reads the rest as UTF-8.
     pub fn text(self) -> Result<String, Malformed> {
         std::str::from_utf8(&self.0).map(str::to_owned).map_err(|_| Malformed)
     }
 
+    /// Reads a tag and its value.
     pub fn field(&mut self) -> Result<Field, Malformed> {
         let tag = self.number()?;
         if tag & 1 == 0 {

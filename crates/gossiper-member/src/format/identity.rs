@@ -65,6 +65,7 @@ impl Identity {
         put_with(out, TAG, |out| self.put(out));
     }
 
+    /// Appends its fields.
     pub fn put(&self, out: &mut Vec<u8>) {
         for (fingerprint, used) in &self.secrets {
             put_list(out, 1, [fingerprint.0, used.since_ms as u64, used.is_founding.into()]);
@@ -74,6 +75,7 @@ impl Identity {
         put(out, 4, self.merges.into());
     }
 
+    /// Reads the fields that [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
         let mut identity = Self::default();
         while !reader.is_empty() {

@@ -34,12 +34,17 @@ pub fn is_name(name: &str) -> bool {
 /// makes sure that all nodes choose alike.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Member {
+    /// Rises with each change of the record.
     pub version: u64,
+    /// The name that its operator has given it. The list has one record per name.
     pub name: String,
+    /// Its number in the ids of messages. It changes when the node loses its data.
     pub number: NodeId,
+    /// The key that its connections must prove.
     pub key: Key,
     /// `host:port`, or the address of a relay.
     pub addresses: Vec<String>,
+    /// Whether it has left the cluster, or was removed.
     pub has_left: bool,
     /// Its earlier numbers. Some messages still have them.
     pub former: Vec<NodeId>,
@@ -66,6 +71,7 @@ impl Member {
         }
     }
 
+    /// Appends its fields.
     pub fn put(&self, out: &mut Vec<u8>) {
         fields::put(out, 1, self.version);
         put_with(out, 2, |out| out.extend_from_slice(self.name.as_bytes()));
@@ -83,6 +89,7 @@ impl Member {
         }
     }
 
+    /// Reads the fields that [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
         let (mut version, mut number, mut has_left) = (0, NodeId::GUEST, false);
         let (mut name, mut key) = (String::new(), None);

@@ -12,7 +12,9 @@ use crate::model::ranges::StreamId;
 /// The publisher of a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Source {
+    /// The stream that this is about.
     pub stream: StreamId,
+    /// The name that its publisher had.
     pub name: Arc<str>,
     /// The time on its clock: in a packet now, and otherwise when the log's clock shows 0. Publishers
     /// of earlier versions don't say.
@@ -22,17 +24,21 @@ pub struct Source {
 }
 
 impl Source {
+    /// Appends its fields.
     pub fn put(&self, out: &mut Vec<u8>) {
         put(out, 1, self.stream.0.0);
         put(out, 2, self.stream.1);
         put_with(out, 3, |out| out.extend_from_slice(self.name.as_bytes()));
-        self.clock_ms.into_iter().for_each(|ms| put(out, 4, ms as u64));
+        if let Some(ms) = self.clock_ms {
+            put(out, 4, ms as u64);
+        }
         if let Some(previous) = self.previous {
             put(out, 5, previous.incarnation);
             put(out, 6, previous.sequence);
         }
     }
 
+    /// Reads the fields that [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
         let (mut stream, mut name, mut clock_ms) = ((NodeId::GUEST, 0), String::new(), None);
         let mut previous = None::<Previous>;

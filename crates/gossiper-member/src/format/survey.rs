@@ -27,35 +27,46 @@ pub enum Via {
 
 const VIAS: [Via; 5] = [Via::Published, Via::Tree, Via::Direct, Via::Gossip, Via::CatchUp];
 
+/// Asks a member for its state, and for its trace of a message.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Question {
+    /// The answer repeats this number.
     pub query: u64,
+    /// The message whose trace is wanted.
     pub message: Option<RumorId>,
     /// The members that should answer. If there are none, all do.
     pub members: Vec<NodeId>,
 }
 
+/// A member's answer to a [`Question`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Report {
+    /// The number of the question.
     pub query: u64,
     /// The member's time of day, in microseconds since 1970.
     pub time_us: u64,
     /// How many messages it has ever held.
     pub count: u64,
-    /// How many it has received and published since its start.
+    /// How many it has received since its start, including its own.
     pub delivered: u64,
+    /// How many messages it has published since its start.
     pub published: u64,
+    /// Its parent in the broadcast tree.
     pub uplink: Option<NodeId>,
-    /// Whether it holds the question's message, and how it got it, if it remembers that.
+    /// Whether it holds the question's message.
     pub holds: bool,
+    /// How it got the message, if it remembers that.
     pub step: Option<Step>,
 }
 
 /// The last step of a message's way to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Step {
+    /// The mechanism that brought the message.
     pub via: Via,
+    /// The member that sent it.
     pub from: NodeId,
+    /// How many links it had crossed.
     pub hops: u32,
     /// How long before the report it was, by a clock that doesn't jump.
     pub age_us: u64,

@@ -5,6 +5,7 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 /// The origin and the incarnation of a stream: the messages of one start of one node.
 pub type StreamId = (NodeId, u64);
 
+/// The stream that a message belongs to.
 pub fn stream_of(id: RumorId) -> StreamId {
     (id.origin, id.incarnation)
 }
@@ -56,6 +57,7 @@ impl Ranges {
         digest.ranges().filter(|&range| self.add(range)).count() > 0
     }
 
+    /// Removes one number.
     pub fn remove(&mut self, number: u64) {
         let at = self.0.partition_point(|range| range.1 < number);
         if let Some(&(first, last)) = self.0.get(at).filter(|range| range.0 <= number) {
@@ -70,6 +72,7 @@ impl Ranges {
         range.filter(|range| range.0 <= number).map_or(number, |range| range.1.saturating_add(1))
     }
 
+    /// The same ranges as the messages of a stream.
     pub fn to_digest(&self, (origin, incarnation): StreamId) -> StreamDigest {
         let (upto, beyond) = match self.0.split_first() {
             Some((&(1, upto), beyond)) => (upto, beyond),

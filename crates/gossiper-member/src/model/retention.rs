@@ -34,7 +34,9 @@ impl Default for Retention {
 /// The retention of all topics.
 #[derive(Clone, Debug, Default)]
 pub struct Retentions {
+    /// For the topics that have none of their own.
     pub default: Retention,
+    /// The exceptions, by topic.
     pub topics: BTreeMap<String, Retention>,
     /// How many bytes all messages may have together.
     pub total: Option<u64>,

@@ -7,15 +7,19 @@ pub const INTERNAL: char = '\0';
 /// How many patterns a subscription may have, and how many bytes each.
 const PATTERNS_MAX: (usize, usize) = (256, 512);
 
+/// The topics of a subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Selection {
+    /// One topic, whose name is taken literally.
     Topic(Arc<str>),
+    /// All topics that match any of these patterns.
     Patterns(Vec<Vec<Token>>),
 }
 
 /// A part of a pattern, between dots.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Token {
+    /// Matches exactly this part.
     Text(String),
     /// `*`
     Any,
@@ -42,6 +46,7 @@ impl Selection {
         })
     }
 
+    /// Whether a topic is selected.
     pub fn has(&self, topic: &str) -> bool {
         let matches = |pattern: &Vec<Token>| {
             let mut parts = topic.split('.');

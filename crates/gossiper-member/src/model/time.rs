@@ -1,6 +1,6 @@
 //! Time, as the host gives it, and the clock by which messages age.
 
-use std::ops::{Add, Sub};
+use std::ops::{Add, Range, Sub};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf as _, Bytes};
@@ -9,7 +9,7 @@ use bytes::{Buf as _, Bytes};
 pub const TOLERANCE_MS: i64 = 2_000;
 
 /// The years 2020 and 2100. A clock that shows a time outside of these isn't set.
-pub const PLAUSIBLE_MS: (i64, i64) = (1_577_836_800_000, 4_102_444_800_000);
+pub const PLAUSIBLE_MS: Range<i64> = 1_577_836_800_000..4_102_444_800_000;
 /// How often a clock is stored. A machine without a battery goes on from there.
 const NOTED_EVERY_MS: i64 = 3_600_000;
 
@@ -79,33 +79,48 @@ impl Now {
 }
 
 /// The log's clock. It counts milliseconds like the time of day, but doesn't follow its jumps.
+///
+/// It never goes back while the node runs. Across a restart, it adds the shortest downtime that the time of day
+/// allows, so in doubt, messages stay longer.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     started: Instant,
-    started_ms: i64,
-    /// The clock's reading when it was last stored, and how far the time of day was ahead of it.
-    noted: (i64, i64),
+    /// Its reading at that instant.
+    origin: LogTime,
+    noted: Noted,
+}
+
+/// The reading that was last stored.
+#[derive(Clone, Copy, Debug)]
+struct Noted {
+    time: LogTime,
+    /// How far the time of day was ahead of it.
+    ahead_ms: i64,
+    /// Whether the next note must have the present time.
+    is_stale: bool,
 }
 
 impl Clock {
     /// `note` is what [`encode`](Self::encode) last returned before a restart.
     pub fn start(note: Option<Bytes>, now: Now) -> Self {
         let read = |mut note: Bytes| note.try_get_i64_le().ok().zip(note.try_get_i64_le().ok());
-        let (last, ahead) = note.and_then(read).unwrap_or((PLAUSIBLE_MS.0, 0));
+        let (last, ahead) = note.and_then(read).unwrap_or((PLAUSIBLE_MS.start, 0));
         // Only the time of day says how long the node was down. It may be as wrong as before, or
         // have been set meanwhile. In doubt, messages stay longer.
         let (as_before, as_set) = (now.wall().0 - ahead, now.wall().0);
         let times = [as_before, as_set.min(as_before)].into_iter();
-        let times = times.filter(|time| (last - TOLERANCE_MS..PLAUSIBLE_MS.1).contains(time));
+        let times = times.filter(|time| (last - TOLERANCE_MS..PLAUSIBLE_MS.end).contains(time));
         // If it was set for the first time, the difference says nothing.
-        let is_comparable = last + ahead >= PLAUSIBLE_MS.0 || as_set < PLAUSIBLE_MS.0;
+        let is_comparable = last + ahead >= PLAUSIBLE_MS.start || as_set < PLAUSIBLE_MS.start;
         let started_ms = times.min().filter(|_| is_comparable).unwrap_or(last);
-        Self { started: now.at, started_ms, noted: (started_ms, now.wall().0 - started_ms) }
+        let origin = LogTime(started_ms);
+        let noted = Noted { time: origin, ahead_ms: now.wall().ahead_of(origin), is_stale: false };
+        Self { started: now.at, origin, noted }
     }
 
     /// Reads the clock.
     pub fn at(&self, at: Instant) -> LogTime {
-        LogTime(self.started_ms) + at.saturating_duration_since(self.started).as_millis() as i64
+        self.origin + at.saturating_duration_since(self.started).as_millis() as i64
     }
 
     /// How far the time of day is ahead of this clock.
@@ -115,16 +130,17 @@ impl Clock {
 
     /// The next note has the present time.
     pub fn note_soon(&mut self) {
-        self.noted.0 = 0;
+        self.noted.is_stale = true;
     }
 
     /// The clock as a note. That changes once an hour, and when the time of day jumps.
     pub fn encode(&mut self, now: Now) -> Bytes {
-        let (ms, ahead) = (self.at(now.at).0, self.ahead_ms(now));
-        if ms - self.noted.0 >= NOTED_EVERY_MS || (ahead - self.noted.1).abs() > TOLERANCE_MS {
-            self.noted = (ms, ahead);
+        let (time, ahead_ms) = (self.at(now.at), self.ahead_ms(now));
+        let has_jumped = (ahead_ms - self.noted.ahead_ms).abs() > TOLERANCE_MS;
+        if self.noted.is_stale || time - self.noted.time >= NOTED_EVERY_MS || has_jumped {
+            self.noted = Noted { time, ahead_ms, is_stale: false };
         }
-        [self.noted.0, self.noted.1].map(i64::to_le_bytes).concat().into()
+        [self.noted.time.0, self.noted.ahead_ms].map(i64::to_le_bytes).concat().into()
     }
 }
 

@@ -35,12 +35,18 @@ const DRIFT_PARTS: i64 = 1_000;
 const READINGS_APART_MS: i64 = 2_000;
 
 /// The sources of all streams, and the log's clock.
+///
+/// A source is known before the first message of its stream is visible, and stays until the stream retires.
+/// Where readings of a publisher's clock disagree, the one counts by which its messages are younger. So no
+/// message expires early.
 #[derive(Debug)]
 pub struct Sources {
+    /// The clock by which messages age.
     pub clock: Clock,
     /// When the log last heard the time.
     pub now: Now,
     known: BTreeMap<StreamId, Source>,
+    /// The streams whose notes are out of date.
     unstored: BTreeSet<StreamId>,
     readings: BTreeMap<StreamId, Reading>,
 }
@@ -53,6 +59,7 @@ struct Reading {
 }
 
 impl Sources {
+    /// Reads the sources and the clock from the notes of a store, if there is one.
     pub fn load(store: Option<&Store>, now: Now) -> Self {
         let notes = store.into_iter().flat_map(Store::notes);
         let notes = notes.filter(|(name, _)| name.starts_with(SOURCE));
@@ -67,12 +74,15 @@ impl Sources {
         let mut notes = vec![(CLOCK.to_owned(), self.clock.encode(self.now))];
         for stream in mem::take(&mut self.unstored) {
             let mut note = Vec::new();
-            self.known.get(&stream).into_iter().for_each(|source| source.put(&mut note));
+            if let Some(source) = self.known.get(&stream) {
+                source.put(&mut note);
+            }
             notes.push((format!("{SOURCE}{:x}-{:x}", stream.0.0, stream.1), note.into()));
         }
         notes
     }
 
+    /// The name of a stream's publisher.
     pub fn name(&self, stream: StreamId) -> Option<Arc<str>> {
         self.known.get(&stream).map(|source| source.name.clone())
     }
@@ -82,6 +92,7 @@ impl Sources {
         self.known.range((origin, 0)..=(origin, u64::MAX)).next_back().map(|it| it.0.1)
     }
 
+    /// The message that a stream follows.
     pub fn previous(&self, stream: StreamId) -> Option<Previous> {
         self.known.get(&stream)?.previous
     }
@@ -166,9 +177,12 @@ impl Sources {
         *last = Reading { at, lag_ms };
     }
 
+    /// Forgets a stream that has retired.
     pub fn remove(&mut self, stream: StreamId) {
         self.readings.remove(&stream);
-        self.unstored.extend(self.known.remove(&stream).map(|source| source.stream));
+        if self.known.remove(&stream).is_some() {
+            self.unstored.insert(stream);
+        }
     }
 
     /// The time that the log's clock shows.

@@ -39,7 +39,8 @@ impl Judge<'_> {
         }
         // A clock outside of the plausible years says nothing about that time.
         let now_ms = (EPOCH_MS + self.now) as i64;
-        let was_unset = now_ms + least < PLAUSIBLE_MS.0 || now_ms + ahead - least >= PLAUSIBLE_MS.1;
+        let was_unset =
+            now_ms + least < PLAUSIBLE_MS.start || now_ms + ahead - least >= PLAUSIBLE_MS.end;
         // A clock that is a little behind may just have been corrected. Then less time has passed.
         let log_clock = node.folder.log_clock.map_or(ahead, |it| it + (ahead - least).max(0));
         node.folder.log_clock = Some(log_clock);
