@@ -1,104 +1,250 @@
-//! The meaning of a message for its topic: the fields of format 2.
+//! The fields of a message: its operation on the topic, and its author.
 
+use std::hash::Hasher as _;
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
 use siphasher::sip::SipHasher13;
+use siphasher::sip128::{self, Hasher128 as _};
 
 use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_with};
 use crate::model::numbers::Version;
 
 /// The [format](crate::format::record::FORMAT) of messages with a meaning.
 pub const MEANINGS: u64 = 2;
-/// The most bytes in a key, or in the name of a request.
+/// The most bytes in a key, or in an idempotency key.
 pub const KEY_BYTES_MAX: usize = 1_024;
 /// How many publishers one removal of a topic names. The fields must fit into the head of an entry.
 pub const CLEARED_MAX: usize = 100;
 
+/// An hour in milliseconds.
 pub const HOUR_MS: i64 = 3_600_000;
+/// A leap year in milliseconds.
 pub const YEAR_MS: i64 = 366 * 24 * HOUR_MS;
 
+/// The tags of a message's fields. Version 0.4 skips those from `AUTHOR` on, so they must never decide
+/// which keys exist or win.
+pub(super) mod tag {
+    pub(super) const KEY: u64 = 1;
+    pub(super) const VERSION: u64 = 2;
+    pub(super) const LIFETIME: u64 = 3;
+    pub(super) const GUARDS: u64 = 4;
+    pub(super) const REQUEST: u64 = 5;
+    pub(super) const HASH: u64 = 6;
+    pub(super) const CLEARED: u64 = 7;
+    pub(in crate::format) const AUTHOR: u64 = 8;
+    pub(super) const REPLACES: u64 = 9;
+    pub(super) const GENERATION: u64 = 10;
+    pub(super) const ATTEMPT: u64 = 11;
+}
+
+/// The operation that a message performs on its topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Meaning {
     /// The payload is the value of a key.
     Value {
+        /// The key.
         key: Arc<str>,
         /// The highest one wins. It is the time, but higher than any that the publisher has seen.
         version: Version,
-        /// With 0, the key is removed.
+        /// The TTL. With 0, the key is removed.
         lifetime_ms: Option<u64>,
         /// For how long older values could come back if nodes forgot this one.
         guards_ms: u64,
+        /// More facts about the change.
+        extras: Extras,
     },
-    /// A request with the same name and payload is the same message.
-    Request { name: Arc<str>, hash: u64 },
-    /// The topic is removed: each publisher's messages up to these, and values up to this version.
-    Clear { upto: Vec<RumorId>, version: Version },
+    /// The message has an idempotency key. Another one with the same key and payload is the same message.
+    Request {
+        /// The idempotency key.
+        name: Arc<str>,
+        /// The [hash] of the payload.
+        hash: u64,
+    },
+    /// The topic is removed.
+    Clear {
+        /// This covers each publisher's messages up to these.
+        upto: Vec<RumorId>,
+        /// It covers values up to this version.
+        version: Version,
+    },
+}
+
+/// Facts about a change of a key that version 0.4 skips. They never decide which change wins.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Extras {
+    /// The state that a conditional write has found. Other writes have none.
+    pub replaces: Option<Replaced>,
+    /// Its idempotency key.
+    pub attempt: Option<Attempt>,
+    /// The generation of the reader that the key belongs to.
+    pub generation: Option<u64>,
+}
+
+/// The state of a key at the node that has accepted a conditional write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Replaced {
+    /// The node knew no change of the key.
+    Nothing,
+    /// The newest change that it knew. That can be a tombstone or an expired value.
+    Change(RumorId),
+}
+
+/// One attempt at a write with an idempotency key. All retries of the write have an equal one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Attempt {
+    /// Stands for the idempotency key and its scope: the topic, and for a change also the key.
+    pub key: Digest,
+    /// Stands for the content. Another one under the same key is a mistake of the client.
+    pub hash: u64,
+}
+
+/// A hash that is long enough to stand for its input.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Digest(pub [u8; 16]);
+
+impl Digest {
+    /// The same on every machine and in every version.
+    #[must_use]
+    pub fn of(parts: &[&str]) -> Self {
+        let mut hasher = sip128::SipHasher13::new();
+        for part in parts {
+            hasher.write(&(part.len() as u64).to_le_bytes());
+            hasher.write(part.as_bytes());
+        }
+        Self(hasher.finish128().as_bytes())
+    }
 }
 
 impl Meaning {
     /// A value. The node that publishes it fills in the rest.
+    #[must_use]
     pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {
-        Self::Value { key: key.into(), version: Version(0), lifetime_ms, guards_ms: 0 }
+        Self::versioned(key, Version(0), lifetime_ms)
     }
 
     /// A value that loses against every other one that the node hasn't seen.
+    #[must_use]
     pub fn default_value(key: &str) -> Self {
-        Self::Value { key: key.into(), version: Version(1), lifetime_ms: None, guards_ms: 0 }
+        Self::versioned(key, Version(1), None)
     }
 
+    /// A value with at least this version.
+    #[must_use]
+    pub fn versioned(key: &str, version: Version, lifetime_ms: Option<u64>) -> Self {
+        let extras = Extras::default();
+        Self::Value { key: key.into(), version, lifetime_ms, guards_ms: 0, extras }
+    }
+
+    /// A [value](Self::value) with the idempotency key `name`.
+    #[must_use]
+    pub fn value_once(
+        topic: &str,
+        key: &str,
+        lifetime_ms: Option<u64>,
+        name: &str,
+        payload: &[u8],
+    ) -> Self {
+        let mut hasher = SipHasher13::new();
+        hasher.write(&[u8::from(lifetime_ms.is_some())]);
+        hasher.write(&lifetime_ms.unwrap_or(0).to_le_bytes());
+        hasher.write(payload);
+        let attempt = Attempt { key: Digest::of(&[topic, key, name]), hash: hasher.finish() };
+        let extras = Extras { attempt: Some(attempt), ..Extras::default() };
+        Self::Value { key: key.into(), version: Version(0), lifetime_ms, guards_ms: 0, extras }
+    }
+
+    /// A message with the idempotency key `name`.
+    #[must_use]
     pub fn request(name: &str, payload: &[u8]) -> Self {
         Self::Request { name: name.into(), hash: hash(payload) }
     }
 
-    /// How many bytes the version and the times of a value take. Two values of the same size differ in that.
-    pub fn number_bytes(&self) -> u32 {
-        let Self::Value { version, lifetime_ms, guards_ms, .. } = *self else { return 0 };
-        let field = |number: u64| 2 + number.checked_ilog2().unwrap_or(0) / 7;
-        field(version.0) + lifetime_ms.map_or(0, |ms| field(ms) + field(guards_ms))
+    /// The idempotency key of a message or a change in this topic.
+    #[must_use]
+    pub fn attempt(&self, topic: &str) -> Option<Attempt> {
+        match self {
+            Self::Value { extras, .. } => extras.attempt,
+            Self::Request { name, hash } => {
+                Some(Attempt { key: Digest::of(&[topic, name]), hash: *hash })
+            }
+            Self::Clear { .. } => None,
+        }
     }
 
+    /// How many bytes the fields of a value take, besides its key. Two values of the same size differ in that.
+    #[must_use]
+    pub fn number_bytes(&self) -> u32 {
+        let Self::Value { version, lifetime_ms, guards_ms, extras, .. } = *self else { return 0 };
+        let number = |number: u64| 1 + number.checked_ilog2().unwrap_or(0) / 7;
+        let field = |value: u64| 1 + number(value);
+        let replaces = extras.replaces.map_or(0, |replaced| match replaced {
+            Replaced::Nothing => 2,
+            Replaced::Change(id) => {
+                2 + number(id.origin.0) + number(id.incarnation) + number(id.sequence)
+            }
+        });
+        field(version.0)
+            + lifetime_ms.map_or(0, |ms| field(ms) + field(guards_ms))
+            + replaces
+            + extras.generation.map_or(0, field)
+            + extras.attempt.map_or(0, |_| 2 + size_of::<Attempt>() as u32)
+    }
+
+    /// The fields for a [`Record`](super::record::Record).
+    #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut fields = Vec::new();
         let out = &mut fields;
         match self {
-            Self::Value { key, version, lifetime_ms, guards_ms } => {
-                put_with(out, 1, |out| out.extend_from_slice(key.as_bytes()));
-                put(out, 2, version.0);
+            Self::Value { key, version, lifetime_ms, guards_ms, extras } => {
+                put_with(out, tag::KEY, |out| out.extend_from_slice(key.as_bytes()));
+                put(out, tag::VERSION, version.0);
                 if let Some(lifetime_ms) = lifetime_ms {
-                    put(out, 3, *lifetime_ms);
-                    put(out, 4, *guards_ms);
+                    put(out, tag::LIFETIME, *lifetime_ms);
+                    put(out, tag::GUARDS, *guards_ms);
                 }
+                extras.put(out);
             }
             Self::Request { name, hash } => {
-                put_with(out, 5, |out| out.extend_from_slice(name.as_bytes()));
-                put(out, 6, *hash);
+                put_with(out, tag::REQUEST, |out| out.extend_from_slice(name.as_bytes()));
+                put(out, tag::HASH, *hash);
             }
             Self::Clear { upto, version } => {
-                put(out, 2, version.0);
-                put_ids(out, 7, upto);
+                put(out, tag::VERSION, version.0);
+                put_ids(out, tag::CLEARED, upto);
             }
         }
         fields
     }
 
+    /// Reads the fields of a record. They may have no operation.
+    ///
+    /// # Errors
+    ///
+    /// If they are malformed.
     pub fn decode(mut fields: Reader) -> Result<Option<Self>, Malformed> {
-        let (mut numbers, mut main) = ([None; 7], None);
+        let (mut version, mut lifetime_ms, mut guards_ms, mut hash) = (Version(0), None, 0, 0);
+        let (mut main, mut extras) = (None, Extras::default());
         while !fields.is_empty() {
             match fields.field()? {
-                Field::Number(tag @ ..7, number) => numbers[tag as usize] = Some(number),
-                Field::Bytes(tag @ (1 | 5 | 7), bytes) => main = Some((tag, bytes)),
-                _ => {}
+                Field::Number(tag::VERSION, number) => version = Version(number),
+                Field::Number(tag::LIFETIME, number) => lifetime_ms = Some(number),
+                Field::Number(tag::GUARDS, number) => guards_ms = number,
+                Field::Number(tag::HASH, number) => hash = number,
+                Field::Bytes(tag @ (tag::KEY | tag::REQUEST | tag::CLEARED), bytes) => {
+                    main = Some((tag, bytes));
+                }
+                // Version 0.4 accepts the message whatever these hold, so a malformed one is skipped.
+                field => _ = extras.take(field),
             }
         }
-        let [_, _, version, _, guards_ms, _, hash] = numbers.map(Option::unwrap_or_default);
-        let version = Version(version);
         Ok(Some(match main {
             None => return Ok(None),
-            Some((1, key)) => {
-                Self::Value { key: key.text()?.into(), version, lifetime_ms: numbers[3], guards_ms }
+            Some((tag::KEY, key)) => {
+                Self::Value { key: key.text()?.into(), version, lifetime_ms, guards_ms, extras }
             }
-            Some((5, name)) => Self::Request { name: name.text()?.into(), hash },
+            Some((tag::REQUEST, name)) => Self::Request { name: name.text()?.into(), hash },
             Some((_, mut ids)) => {
                 let mut upto = Vec::new();
                 while !ids.is_empty() {
@@ -110,7 +256,71 @@ impl Meaning {
     }
 }
 
+impl Extras {
+    fn put(&self, out: &mut Vec<u8>) {
+        match self.replaces {
+            None => {}
+            Some(Replaced::Nothing) => put_ids(out, tag::REPLACES, &[]),
+            Some(Replaced::Change(id)) => put_ids(out, tag::REPLACES, &[id]),
+        }
+        if let Some(generation) = self.generation {
+            put(out, tag::GENERATION, generation);
+        }
+        if let Some(Attempt { key, hash }) = self.attempt {
+            put_with(out, tag::ATTEMPT, |out| {
+                out.extend_from_slice(&key.0);
+                out.extend_from_slice(&hash.to_le_bytes());
+            });
+        }
+    }
+
+    fn take(&mut self, field: Field) -> Result<(), Malformed> {
+        match field {
+            Field::Bytes(tag::REPLACES, id) if id.is_empty() => {
+                self.replaces = Some(Replaced::Nothing);
+            }
+            Field::Bytes(tag::REPLACES, mut id) => self.replaces = Some(Replaced::Change(id.id()?)),
+            Field::Number(tag::GENERATION, generation) => self.generation = Some(generation),
+            Field::Bytes(tag::ATTEMPT, mut bytes) => {
+                let (key, hash) = (Digest(bytes.array()?), u64::from_le_bytes(bytes.array()?));
+                self.attempt = Some(Attempt { key, hash });
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 /// The same on every machine and in every version.
+#[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
     SipHasher13::new().hash(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use gossiper_core::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_value_keeps_its_extras_and_knows_their_size() {
+        let id = RumorId { origin: NodeId(u64::MAX), incarnation: 1 << 60, sequence: 300 };
+        for replaces in [None, Some(Replaced::Nothing), Some(Replaced::Change(id))] {
+            let mut meaning = Meaning::value_once("t", "k", Some(5_000), "name", b"on");
+            let Meaning::Value { extras, .. } = &mut meaning else { unreachable!() };
+            (extras.replaces, extras.generation) = (replaces, Some(200));
+            let fields = meaning.encode();
+            assert_eq!(fields.len() - meaning.number_bytes() as usize, 3, "only the key is left");
+            assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(meaning)));
+        }
+    }
+
+    #[test]
+    fn a_malformed_extra_does_not_hide_the_value() {
+        let mut fields = Meaning::value("k", None).encode();
+        put_with(&mut fields, tag::REPLACES, |out| out.push(0x80));
+        put_with(&mut fields, tag::ATTEMPT, |out| out.push(1));
+        assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(Meaning::value("k", None))));
+    }
 }

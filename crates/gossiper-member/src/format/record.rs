@@ -4,12 +4,14 @@ use std::str;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
-use super::fields::{Malformed, Reader};
-use super::meaning::{MEANINGS, Meaning};
+use super::fields::{Field, Malformed, Reader, put_bytes, put_number, put_with};
+use super::meaning::{MEANINGS, Meaning, tag};
 use crate::model::time::WallTime;
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
+/// The longest name of an author, in bytes.
+pub const AUTHOR_BYTES_MAX: usize = 64;
 /// Milliseconds since 1970 fit into 46 bits for 2,200 years.
 const TIME_BYTES: usize = 6;
 /// This bit of the time says that [`Previous`] follows.
@@ -35,6 +37,8 @@ const SHARED_MAX: (usize, usize) = (512, 32);
 pub const FORMAT: u64 = 4;
 /// From this format on, a member says which messages it [lacks](super::packet::Packet::Audit).
 pub const AUDITS: u64 = 4;
+/// From this format on, a member skips fields that it doesn't know.
+pub const SKIPS_FIELDS: u64 = 1;
 /// From this format on, a member doesn't need a full mesh.
 pub const SPARSE: u64 = 3;
 
@@ -232,12 +236,56 @@ impl Record {
         1 + usize::from(self.0[0])
     }
 
-    /// Returns the same message with fields, which readers of this [format](FORMAT) know.
+    /// Returns the same message with more fields, which readers of this [format](FORMAT) know.
+    #[must_use]
     pub fn with_fields(&self, format: u64, fields: &[u8]) -> Self {
-        let mut extras = Vec::new();
-        crate::format::fields::put_number(&mut extras, format);
-        crate::format::fields::put_bytes(&mut extras, fields);
-        self.changed(self.time() | FIELDS, self.payload_start(), &extras)
+        let mut bytes = Vec::with_capacity(self.0.len() + fields.len() + 4);
+        bytes.extend_from_slice(&self.0[..self.format_start()]);
+        put_number(&mut bytes, format.max(self.format()));
+        put_bytes(&mut bytes, &[&self.fields().0, fields].concat());
+        bytes.extend_from_slice(&self.0[self.payload_start()..]);
+        (&mut bytes[self.topic_end()..]).put_uint_le(self.time() | FIELDS, TIME_BYTES);
+        Self(bytes.into())
+    }
+
+    /// Returns the same message without any fields.
+    #[must_use]
+    pub fn without_fields(&self) -> Self {
+        let mut bytes = [&self.0[..self.format_start()], &self.0[self.payload_start()..]].concat();
+        (&mut bytes[self.topic_end()..]).put_uint_le(self.time() & !FIELDS, TIME_BYTES);
+        Self(bytes.into())
+    }
+
+    /// Returns the same message with the name of its author, which has at most [`AUTHOR_BYTES_MAX`] bytes.
+    #[must_use]
+    pub fn with_author(&self, author: &str) -> Self {
+        debug_assert!(author.len() <= AUTHOR_BYTES_MAX);
+        let mut field = Vec::new();
+        put_with(&mut field, tag::AUTHOR, |out| out.extend_from_slice(author.as_bytes()));
+        self.with_fields(SKIPS_FIELDS, &field)
+    }
+
+    /// The person or program for which the publisher has published it, if it says so.
+    #[must_use]
+    pub fn author(&self) -> Option<String> {
+        let mut fields = self.fields();
+        while !fields.is_empty() {
+            if let Field::Bytes(tag::AUTHOR, name) = fields.field().ok()? {
+                return name.text().ok();
+            }
+        }
+        None
+    }
+
+    fn fields(&self) -> Reader {
+        let Extras { fields_len, payload_start, .. } = self.checked_extras();
+        Reader(self.0.slice(payload_start - fields_len..payload_start))
+    }
+
+    /// Where the format and the fields are, or would be.
+    fn format_start(&self) -> usize {
+        let previous_bytes = if self.time() & FOLLOWS == 0 { 0 } else { size_of::<Previous>() };
+        self.topic_end() + TIME_BYTES + previous_bytes
     }
 }
 
@@ -276,6 +324,22 @@ mod tests {
             assert_eq!(record.after(previous).previous(), Some(previous));
         }
         assert_eq!(plain.format(), 0);
+    }
+
+    #[test]
+    fn an_author_needs_no_later_format_than_the_rest_of_the_message() {
+        let (plain, meaning) = (Record::new("flags", 7, b"on"), Meaning::value("k", None));
+        for plain in [plain.clone(), plain.after(Previous { incarnation: 9, sequence: 7 })] {
+            let message = plain.with_author("Zoë");
+            assert_eq!((message.format(), message.meaning()), (SKIPS_FIELDS, None));
+            let change = message.with_fields(MEANINGS, &meaning.encode());
+            assert_eq!((change.format(), change.meaning()), (MEANINGS, Some(meaning.clone())));
+            for record in [message, change] {
+                assert_eq!(record.author().as_deref(), Some("Zoë"));
+                assert_eq!(record.without_fields(), plain);
+            }
+            assert_eq!(plain.author(), None);
+        }
     }
 
     #[test]

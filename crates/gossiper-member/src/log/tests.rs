@@ -174,6 +174,7 @@ fn value(key: u32, version: u64, lifetime_ms: Option<u64>) -> Meaning {
         version: Version(version),
         lifetime_ms,
         guards_ms,
+        extras: Default::default(),
     }
 }
 

@@ -70,7 +70,7 @@ impl Changes {
     ) -> Admitted {
         let topic = record.topic();
         match &mut meaning {
-            Meaning::Value { key, version, lifetime_ms, guards_ms } => {
+            Meaning::Value { key, version, lifetime_ms, guards_ms, .. } => {
                 let seen = cx.log.seen(topic, key, cx.clock.at(cx.now.at));
                 self.time = self.time.max(Version(cx.now.wall().0 as u64));
                 let least = if *version == Version(0) { self.time } else { *version };

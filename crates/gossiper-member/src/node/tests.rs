@@ -74,6 +74,7 @@ impl Host {
             version: Version(version),
             lifetime_ms: None,
             guards_ms: 0,
+            extras: Default::default(),
         };
         let record = Record::new("t", version, b"").with_fields(MEANINGS, &meaning.encode());
         self.received += 1;

@@ -96,7 +96,7 @@ impl State {
         let net_bytes = bytes.saturating_sub(meaning.number_bytes());
         let after = |ms: u64| time_ms.saturating_add_unsigned(ms);
         match meaning {
-            Meaning::Value { key, version, lifetime_ms, guards_ms } => {
+            Meaning::Value { key, version, lifetime_ms, guards_ms, .. } => {
                 let ends_ms =
                     lifetime_ms.map_or(i64::MAX, |ms| if ms == 0 { 0 } else { after(ms) });
                 let needed_ms = ends_ms.saturating_add(HOUR_MS).max(after(guards_ms));

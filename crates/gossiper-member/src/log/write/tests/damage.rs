@@ -18,6 +18,7 @@ fn value(key: &str, version: u64) -> Record {
         version: Version(version),
         lifetime_ms: None,
         guards_ms: 0,
+        extras: Default::default(),
     };
     record("keys", version).with_fields(MEANINGS, &meaning.encode())
 }

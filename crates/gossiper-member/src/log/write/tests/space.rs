@@ -14,7 +14,13 @@ fn push(writer: &mut Writer, record: Record) {
 
 fn change(topic: &str, key: u64, lifetime_ms: Option<u64>, bytes: usize) -> Record {
     let key = key.to_string().into();
-    let meaning = Meaning::Value { key, version: Version(1), lifetime_ms, guards_ms: 0 };
+    let meaning = Meaning::Value {
+        key,
+        version: Version(1),
+        lifetime_ms,
+        guards_ms: 0,
+        extras: Default::default(),
+    };
     Record::new(topic, TIME_MS, &vec![7; bytes]).with_fields(MEANINGS, &meaning.encode())
 }
 
