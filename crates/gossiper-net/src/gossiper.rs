@@ -96,7 +96,7 @@ impl Gossiper {
     /// Returns a topic to publish or subscribe to. Topics needn't be created.
     #[must_use]
     pub fn topic(&self, name: impl Into<Arc<str>>) -> Topic {
-        Topic { gossiper: self.clone(), name: name.into() }
+        Topic { gossiper: self.clone(), name: name.into(), author: None }
     }
 
     /// All members of the cluster, including this node.

@@ -59,6 +59,7 @@ mod builder;
 mod catch_up;
 mod committer;
 mod disk;
+mod edit;
 mod endpoint;
 mod export;
 mod folder;
@@ -90,6 +91,7 @@ pub use admission::{Address, Admission, InvalidAddress, InvalidSecret, Secret, U
 pub use backup::backup;
 pub use builder::{Builder, StartError};
 pub use catch_up::CatchUpError;
+pub use edit::{Author, Edit, InvalidAuthor};
 pub use endpoint::endpoint;
 pub use export::{
     Export, ExportEntry, ImportError, ImportOptions, ImportPlan, ImportStep, InvalidExport,

@@ -93,6 +93,8 @@ pub struct Message {
     pub id: MessageId,
     /// The name of the member that published it.
     pub publisher: Arc<str>,
+    /// The person or program for which it did that. See [`Topic::by`](crate::Topic::by).
+    pub author: Option<Arc<str>>,
     /// The topic.
     pub topic: Arc<str>,
     /// When it was published, by the publisher's clock.
@@ -127,6 +129,7 @@ impl Message {
         Self {
             id: MessageId(id),
             publisher: name.unwrap_or_else(|| names(id.origin)),
+            author: record.author().map(Arc::from),
             topic,
             time: SystemTime::UNIX_EPOCH + Duration::from_millis(record.time_ms()),
             position,

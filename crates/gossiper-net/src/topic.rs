@@ -10,18 +10,23 @@ use bytes::Bytes;
 use gossiper_core::RumorId;
 use gossiper_member::format::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
 use gossiper_member::log::Found;
+use gossiper_member::log::write::commit::Publisher;
 use gossiper_member::model::numbers;
 use gossiper_member::model::selection::INTERNAL;
-use gossiper_member::node::{Conflict, Input, OverQuota};
+use gossiper_member::node::{Condition, Conflict, Input, OverQuota, Unmet};
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::{sleep, timeout};
 
+use crate::edit::Author;
 use crate::gossiper::{Closed, Gossiper};
-use crate::record::{Record, TOPIC_BYTES_MAX};
+use crate::record::{Record, SKIPS_FIELDS, TOPIC_BYTES_MAX};
 use crate::run::Command;
 use crate::subscription::{Message, MessageId, Position, Since, SubscribeError, Subscription};
 
 /// How long [`Sent::reached`] waits.
 const REACH_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the refusal of a conditional write waits for the change that has caused it to be stored.
+const UNMET_WAITS: Duration = Duration::from_secs(1);
 /// How many bytes of messages may wait for the node, and how many each takes besides its own.
 pub(crate) const QUEUE_BYTES: usize = 128 << 20;
 const QUEUED_BYTES: usize = 400;
@@ -31,6 +36,7 @@ const QUEUED_BYTES: usize = 400;
 pub struct Topic {
     pub(crate) gossiper: Gossiper,
     pub(crate) name: Arc<str>,
+    pub(crate) author: Option<Author>,
 }
 
 /// The reason why a message wasn't published.
@@ -61,6 +67,13 @@ pub enum PublishError {
     /// A request of this name was published with another payload.
     #[error("this request was already published with another payload")]
     Conflict,
+    /// The condition of an [edit](crate::Edit) doesn't hold at this node, so nothing was written.
+    #[error("the condition doesn't hold for the key's current value")]
+    #[non_exhaustive]
+    Unmet {
+        /// The id of that value, if the key has one.
+        current: Option<MessageId>,
+    },
     /// [Pinned](crate::Usage) data holds most of the node's space, which is nearly full, and this topic
     /// is among those that hold most. Keys can still be removed, and set to values that aren't larger.
     #[error(
@@ -143,6 +156,31 @@ impl Topic {
         self.enqueue(self.record(payload), meaning, room.ok())?.await
     }
 
+    /// Like [`submit`](Self::submit). After a refusal, a read finds the state that has caused it.
+    pub(crate) async fn submit_if(
+        &self,
+        payload: &[u8],
+        meaning: Meaning,
+        condition: Option<Condition>,
+    ) -> Result<Sent, PublishError> {
+        let Some(condition) = condition else { return self.submit(payload, Some(meaning)).await };
+        let room = self.gossiper.0.queue.clone().acquire_many_owned(self.check(payload)?).await;
+        let record = self.record(payload);
+        let input = |publisher| Input::ChangeIf { record, meaning, condition, publisher };
+        let answer = self.request(MEANINGS, input, room.ok())?.answer.await.map_err(|_| Closed)?;
+        if let Err(error) = &answer
+            && let Some(&Unmet { unstored: Some(id), .. }) = reason(error)
+        {
+            let shown = async {
+                while !self.gossiper.0.log.has_shown(&self.name, id) {
+                    sleep(Duration::from_millis(1)).await;
+                }
+            };
+            _ = timeout(UNMET_WAITS, shown).await;
+        }
+        outcome(&self.gossiper, answer)
+    }
+
     fn enqueue_now(
         &self,
         payload: &[u8],
@@ -166,7 +204,11 @@ impl Topic {
 
     pub(crate) fn record(&self, payload: &[u8]) -> Record {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Record::new(&self.name, now.as_millis() as u64, payload)
+        let record = Record::new(&self.name, now.as_millis() as u64, payload);
+        match &self.author {
+            Some(author) => record.with_author(author.as_str()),
+            None => record,
+        }
     }
 
     pub(crate) fn enqueue(
@@ -175,17 +217,34 @@ impl Topic {
         meaning: Option<Meaning>,
         room: Option<OwnedSemaphorePermit>,
     ) -> Result<Receipt, PublishError> {
-        if let format @ 1.. = if meaning.is_some() { MEANINGS } else { record.format() }
+        let format = match record.format() {
+            _ if meaning.is_some() => MEANINGS,
+            // The node leaves an author out if a member can't skip it.
+            SKIPS_FIELDS if self.author.is_some() => 0,
+            format => format,
+        };
+        let input = |publisher| match meaning {
+            Some(meaning) => Input::Change { record, meaning, publisher },
+            None => Input::Publish { record, publisher },
+        };
+        self.request(format, input, room)
+    }
+
+    /// Gives the node a write that only members of this format can read.
+    fn request(
+        &self,
+        format: u64,
+        input: impl FnOnce(Publisher) -> Input,
+        room: Option<OwnedSemaphorePermit>,
+    ) -> Result<Receipt, PublishError> {
+        if format > 0
             && let outdated = self.gossiper.0.links.outdated(format)
             && !outdated.is_empty()
         {
             return Err(PublishError::Outdated(outdated));
         }
         let (publisher, answer) = oneshot::channel();
-        let input = match meaning {
-            Some(meaning) => Input::Change { record, meaning, publisher },
-            None => Input::Publish { record, publisher },
-        };
+        let input = input(publisher);
         self.gossiper.command(Command::Input(input, room))?;
         Ok(Receipt { gossiper: self.gossiper.clone(), answer })
     }
@@ -262,17 +321,33 @@ impl Future for Receipt {
     type Output = Result<Sent, PublishError>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(match ready!(Pin::new(&mut self.answer).poll(context)).map_err(|_| Closed)? {
-            Ok(id) => Ok(Sent { gossiper: self.gossiper.clone(), id: MessageId(id) }),
-            Err(error) if error.get_ref().is_some_and(|it| it.is::<Conflict>()) => {
-                Err(PublishError::Conflict)
-            }
-            Err(error) => Err(match error.get_ref().and_then(|it| it.downcast_ref()) {
-                Some(&OverQuota { pinned_bytes }) => PublishError::NoSpace { pinned_bytes },
-                None => PublishError::Store(error),
-            }),
-        })
+        let answer = ready!(Pin::new(&mut self.answer).poll(context)).map_err(|_| Closed)?;
+        Poll::Ready(outcome(&self.gossiper, answer))
     }
+}
+
+/// Translates the node's answer to a write.
+fn outcome(
+    gossiper: &Gossiper,
+    answer: Result<RumorId, Arc<io::Error>>,
+) -> Result<Sent, PublishError> {
+    let error = match answer {
+        Ok(id) => return Ok(Sent { gossiper: gossiper.clone(), id: MessageId(id) }),
+        Err(error) => error,
+    };
+    Err(if let Some(Conflict) = reason(&error) {
+        PublishError::Conflict
+    } else if let Some(&OverQuota { pinned_bytes }) = reason(&error) {
+        PublishError::NoSpace { pinned_bytes }
+    } else if let Some(&Unmet { value, .. }) = reason(&error) {
+        PublishError::Unmet { current: value.map(MessageId) }
+    } else {
+        PublishError::Store(error)
+    })
+}
+
+fn reason<T: std::error::Error + 'static>(error: &io::Error) -> Option<&T> {
+    error.get_ref()?.downcast_ref()
 }
 
 /// A published message.

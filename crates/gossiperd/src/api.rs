@@ -2,6 +2,7 @@
 
 mod batch;
 mod cluster;
+mod conditions;
 mod events;
 mod extract;
 mod headers;
@@ -16,6 +17,7 @@ mod readers;
 mod refusal;
 mod search;
 mod sse;
+mod token;
 mod topics;
 mod upload;
 mod wakeup;
@@ -94,6 +96,7 @@ fn router(
         .route("/v1/messages/{id}", get(node::message))
         .route("/v1/messages/{id}/way", get(way::way).layer(questions))
         .route("/v1/cluster", get(cluster::cluster).layer(surveys))
+        .route("/v1/token", get(token::describe))
         .route("/v1/caught-up", get(node::caught_up))
         .route("/v1/openapi.json", get(node::openapi))
         .route("/metrics", get(node::metrics).layer(lifecycle.clone()))

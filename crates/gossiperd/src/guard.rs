@@ -14,6 +14,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::poll_immediate;
+use gossiper_net::Author;
 use tokio::sync::watch;
 
 use crate::Failure;
@@ -74,18 +75,24 @@ impl Guard {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let Some(tokens) = &self.0 else {
             let is_admitted = !is_foreign_page(headers) && text(HOST).is_none_or(is_local);
-            return is_admitted.then(|| Caller { rights: Rights::all().into(), token: None });
+            return is_admitted.then(|| Caller {
+                rights: Rights::all().into(),
+                name: None,
+                token: None,
+            });
         };
         let (hash, tokens) =
             (Tokens::hash(text(AUTHORIZATION).and_then(bearer)?), tokens.subscribe());
         let rights = tokens.borrow().rights(&hash)?.clone();
-        Some(Caller { rights, token: Some((hash, tokens)) })
+        let name = tokens.borrow().name(&hash).cloned();
+        Some(Caller { rights, name, token: Some((hash, tokens)) })
     }
 }
 
 /// A client that the guard admits.
 struct Caller {
     rights: Arc<Rights>,
+    name: Option<Author>,
     token: Option<(blake3::Hash, watch::Receiver<Tokens>)>,
 }
 
@@ -121,6 +128,9 @@ impl Caller {
             return ([(CONNECTION, "close")], refusal).into_response();
         }
         request.extensions_mut().insert(self.rights.clone());
+        if let Some(name) = &self.name {
+            request.extensions_mut().insert(name.clone());
+        }
         let (is_read, upload) = (request.method().is_safe(), Upload::detach(&mut request));
         let checked = check_headers(&request);
         let responded = async {

@@ -11,9 +11,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use gossiper_member::model::selection::{Selection, Token as Part};
+use gossiper_net::Author;
 
 use crate::Failure;
 use crate::api::Refusal;
+
+mod names;
 
 /// The pattern for all topics.
 pub(crate) const ALL: &str = ">";
@@ -31,12 +34,13 @@ pub(crate) enum Right {
 }
 
 impl Right {
+    pub(crate) const ALL: [Self; 4] = [Self::Monitor, Self::Read, Self::Write, Self::Admin];
+
     fn parse(word: &str) -> Option<Self> {
-        let all = [Self::Monitor, Self::Read, Self::Write, Self::Admin];
-        all.into_iter().find(|right| right.word().eq_ignore_ascii_case(word))
+        Self::ALL.into_iter().find(|right| right.word().eq_ignore_ascii_case(word))
     }
 
-    fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Monitor => "monitor",
             Self::Read => "read",
@@ -101,6 +105,7 @@ fn covers(granted: &[Part], wanted: &[Part]) -> bool {
 #[derive(PartialEq, Eq, Debug, Default)]
 pub(crate) struct Tokens {
     rights: HashMap<blake3::Hash, Arc<Rights>>,
+    names: HashMap<blake3::Hash, Author>,
     /// The file has one line, which looks as if it was left over from a list.
     pub(crate) is_fragment: bool,
     /// Lines that are valid, but probably mistakes.
@@ -128,6 +133,10 @@ impl Tokens {
             let warning = "line 1: the file has only comments, so every token is refused";
             tokens.warnings.push(warning.into());
         }
+        let by_line = entries.iter().map(|&(at, token, _)| (at, token)).collect();
+        if line.contains('\n') {
+            tokens.names = names::parse(&text, &by_line, &mut tokens.warnings);
+        }
         for (at, token, rights) in entries {
             if rights.0.is_empty() {
                 return Err(format!(
@@ -151,6 +160,10 @@ impl Tokens {
 
     pub(crate) fn hash(token: &str) -> blake3::Hash {
         blake3::hash(token.as_bytes())
+    }
+
+    pub(crate) fn name(&self, hash: &blake3::Hash) -> Option<&Author> {
+        self.names.get(hash)
     }
 
     pub(crate) fn rights(&self, hash: &blake3::Hash) -> Option<&Arc<Rights>> {

@@ -1,23 +1,30 @@
-//! Publishes messages that have a [`Meaning`].
+//! Decides whether a message with a [`Meaning`] is published, and with which version.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossiper_core::RumorId;
 
+use self::unstored::Unstored;
 use super::context::Context;
-use crate::format::meaning::{MEANINGS, Meaning, YEAR_MS};
+use crate::format::meaning::{Digest, MEANINGS, Meaning, Replaced, YEAR_MS};
 use crate::format::record::Record;
 use crate::log::Seen;
 use crate::log::write::commit::Publisher;
 use crate::model::numbers::Version;
 
+mod condition;
+mod unstored;
+
+pub use condition::{Condition, OneOf, Unmet};
+
 /// The unit of versions.
 pub(super) const VERSION_STEP: Duration = Duration::from_millis(1);
 
-/// A request has the name of an earlier one, but another payload.
+/// A write has the idempotency key of an earlier one, but another content.
 #[derive(Debug, thiserror::Error)]
 #[error("this request was already published with another payload")]
 pub struct Conflict;
@@ -30,117 +37,192 @@ pub struct OverQuota {
     pub pinned_bytes: u64,
 }
 
-/// Chooses versions, and recognizes repeated requests.
+/// A write of the application.
+pub(super) struct Change {
+    pub(super) record: Record,
+    pub(super) meaning: Meaning,
+    /// Only a change of a key can have one.
+    pub(super) condition: Option<Condition>,
+    pub(super) publisher: Publisher,
+}
+
+/// A message that the node must publish now.
+pub(super) struct Accepted {
+    pub(super) record: Record,
+    pub(super) publisher: Publisher,
+}
+
+/// A change of a key that has its version, but no id yet.
+struct HeldBack {
+    until: Instant,
+    /// Stands for its topic and key.
+    target: Digest,
+    accepted: Accepted,
+}
+
+/// Recognizes retries, checks conditions, and chooses versions, in this order.
 ///
-/// A version is the time of day in milliseconds, or higher if it must beat a value that the node has seen.
-/// It never gains on the fastest clock: ids break ties, so most changes need no higher version, and one
-/// that does is held back for as long as its version has advanced.
+/// 1. A retry gets the id of the first attempt, and publishes nothing.
+/// 2. A condition is checked against the log and all earlier writes of this node, stored or not. So of two
+///    writes that expect the same value, one fails.
+/// 3. A version is the time of day in milliseconds, or higher if it must beat a value that the node has seen.
+///    It never gains on the fastest clock: ids break ties, so most changes need no higher version, and one
+///    that does is held back for as long as its version has advanced.
+///
+/// Invariant: changes of keys are decided and published in the order of their arrival.
 #[derive(Default)]
 pub(super) struct Changes {
     /// The latest time of day at which this node has set a key. Changes that follow each other before
     /// the first one is stored keep their order, even if the clock goes back.
     time: Version,
-    /// The values that are held back, in order, and until when. Later values wait behind them.
-    held_back: VecDeque<(Instant, Record, Publisher)>,
-    /// The requests that the log may not show yet, by topic and name.
-    requests: BTreeMap<(String, Arc<str>), (RumorId, u64)>,
-}
-
-/// The fate of a change.
-pub(super) enum Admitted {
-    /// The node publishes this record now.
-    Now(Record, Publisher),
-    /// It is published when it is [due](Changes::pop_due).
-    Queued,
-    /// Nothing is published, and the publisher gets its answer.
-    Answered,
+    /// The first of these needs the id of a change that is held back.
+    undecided: VecDeque<Change>,
+    held_back: VecDeque<HeldBack>,
+    unstored: Unstored,
 }
 
 impl Changes {
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
-        self.held_back.front().map(|&(until, ..)| until)
+        self.held_back.front().map(|change| change.until)
     }
 
-    pub(super) fn admit(
-        &mut self,
-        cx: &mut Context,
-        record: &Record,
-        mut meaning: Meaning,
-        publisher: Publisher,
-    ) -> Admitted {
-        let topic = record.topic();
-        match &mut meaning {
-            Meaning::Value { key, version, lifetime_ms, guards_ms, .. } => {
-                let seen = cx.log.seen(topic, key, cx.clock.at(cx.now.at));
-                self.time = self.time.max(Version(cx.now.wall().0 as u64));
-                let least = if *version == Version(0) { self.time } else { *version };
-                *version = least.max(Self::lowest_winner(cx, &seen));
-                let is_removal = *lifetime_ms == Some(0);
-                *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
-                let gains = *version > self.time.max(seen.version);
-                let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
-                let record = record.with_fields(MEANINGS, &meaning.encode());
-                if let Err(pinned_bytes) = cx.log.check_quota(&record) {
-                    _ = publisher.send(Err(Arc::new(io::Error::other(OverQuota { pinned_bytes }))));
-                    return Admitted::Answered;
-                }
-                self.held_back.push_back((until, record, publisher));
-                return Admitted::Queued;
-            }
-            Meaning::Request { name, hash } => {
-                let pending = || self.requests.get(&(topic.into(), name.clone())).copied();
-                match cx.log.request(topic, name).or_else(pending) {
-                    Some((id, same)) if same == *hash => {
-                        cx.batch.publishers.push((id, publisher));
-                        return Admitted::Answered;
-                    }
-                    Some(_) => {
-                        _ = publisher.send(Err(Arc::new(io::Error::other(Conflict))));
-                        return Admitted::Answered;
-                    }
-                    None => {}
-                }
-            }
-            Meaning::Clear { .. } => {}
-        }
-        Admitted::Now(record.with_fields(MEANINGS, &meaning.encode()), publisher)
-    }
-
-    /// The lowest version with which this node's next message beats what it has seen.
-    fn lowest_winner(cx: &Context, seen: &Seen) -> Version {
-        // After a snapshot, the messages of an earlier stream can be published again under higher ids.
-        let is_lower = |id: RumorId| {
-            id.origin < cx.me || id.origin == cx.me && id.incarnation == cx.incarnation
-        };
-        if seen.id.is_some_and(is_lower) { seen.version } else { seen.version.next() }
-    }
-
-    /// Returns the next value that isn't held back beyond this time.
-    pub(super) fn pop_due(&mut self, now: Instant) -> Option<(Record, Publisher)> {
-        if self.next_wakeup()? > now {
+    /// Takes a write. A change of a key waits until it is [due](Self::pop_due).
+    pub(super) fn admit(&mut self, cx: &mut Context, change: Change) -> Option<Accepted> {
+        if matches!(change.meaning, Meaning::Value { .. }) {
+            self.undecided.push_back(change);
             return None;
         }
-        self.held_back.pop_front().map(|(_, record, publisher)| (record, publisher))
+        debug_assert!(change.condition.is_none());
+        let Change { record, meaning, publisher, .. } = self.unless_retry(cx, change)?;
+        Some(Accepted { record: record.with_fields(MEANINGS, &meaning.encode()), publisher })
+    }
+
+    /// Returns the next change that isn't held back beyond this time. Publish it before the next call.
+    pub(super) fn pop_due(&mut self, cx: &mut Context, until: Instant) -> Option<Accepted> {
+        loop {
+            if self.next_wakeup().is_some_and(|due| due <= until) {
+                return self.held_back.pop_front().map(|change| change.accepted);
+            }
+            if self.must_wait(self.undecided.front()?) {
+                return None;
+            }
+            let change = self.undecided.pop_front()?;
+            if let Some(change) = self.unless_retry(cx, change) {
+                self.decide(cx, change);
+            }
+        }
     }
 
     /// A message has arrived, from a peer or from the application.
-    pub(super) fn on_delivered(&mut self, id: RumorId, record: &Record) {
-        match record.meaning() {
-            Some(Meaning::Request { name, hash }) => {
-                self.requests.entry((record.topic().into(), name)).or_insert((id, hash));
-            }
-            Some(Meaning::Clear { .. }) => self.requests.retain(|it, _| it.0 != record.topic()),
-            _ => {}
+    pub(super) fn on_delivered(&mut self, cx: &Context, id: RumorId, record: &Record) {
+        if let Some(meaning) = record.meaning() {
+            self.unstored.add(cx, id, record.topic(), &meaning);
         }
     }
 
-    /// Forgets what the log knows by now.
     pub(super) fn tick(&mut self, cx: &Context) {
-        self.requests.retain(|(topic, name), (id, _)| {
-            cx.core.holds(*id) && cx.log.request(topic, name).is_none()
-        });
-        if cx.batch.bytes() + cx.backlog.bytes() + self.held_back.len() == 0 {
+        self.unstored.tick(cx);
+        if self.held_back.is_empty() && cx.batch.bytes() + cx.backlog.bytes() == 0 {
             self.time = Version(0);
         }
     }
+
+    /// Conditions and retries refer to ids, so they wait for the held-back changes of their key.
+    fn must_wait(&self, change: &Change) -> bool {
+        let Meaning::Value { key, extras, .. } = &change.meaning else { return false };
+        if self.held_back.is_empty() || change.condition.is_none() && extras.attempt.is_none() {
+            return false;
+        }
+        let target = Digest::of(&[change.record.topic(), key]);
+        self.held_back.iter().any(|earlier| earlier.target == target)
+    }
+
+    /// Rule 1: answers a retry, and returns any other write.
+    fn unless_retry(&self, cx: &mut Context, change: Change) -> Option<Change> {
+        let topic = change.record.topic();
+        let Some(attempt) = change.meaning.attempt(topic) else { return Some(change) };
+        let unstored = self.unstored.first_attempt(attempt.key);
+        match cx.log.first_attempt(topic, &change.meaning).or(unstored) {
+            None => return Some(change),
+            // The answer waits for the disk, because the first attempt may not be there yet.
+            Some((id, hash)) if hash == attempt.hash => {
+                cx.batch.publishers.push((id, change.publisher));
+            }
+            Some(_) => refuse(change.publisher, Conflict),
+        }
+        None
+    }
+
+    /// Rules 2 and 3: refuses a change of a key, or gives it its version and holds it back.
+    fn decide(&mut self, cx: &Context, change: Change) {
+        let Change { record, mut meaning, condition, publisher } = change;
+        let Meaning::Value { key, version, lifetime_ms, guards_ms, extras } = &mut meaning else {
+            unreachable!("only changes of keys wait");
+        };
+        let topic = record.topic();
+        let seen = match condition {
+            None => cx.log.seen(topic, key, cx.clock.at(cx.now.at)),
+            Some(condition) => {
+                let (seen, state) = self.current(cx, topic, key);
+                if !condition.holds(state.value) {
+                    return refuse(publisher, state);
+                }
+                extras.replaces = Some(seen.id.map_or(Replaced::Nothing, Replaced::Change));
+                seen
+            }
+        };
+        self.time = self.time.max(Version(cx.now.wall().0 as u64));
+        let least = if *version == Version(0) { self.time } else { *version };
+        *version = least.max(lowest_winner(cx, &seen));
+        let is_removal = *lifetime_ms == Some(0);
+        *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
+        let gains = *version > self.time.max(seen.version);
+        let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
+        let target = Digest::of(&[topic, key]);
+        let record = record.with_fields(MEANINGS, &meaning.encode());
+        match cx.log.check_quota(&record) {
+            Ok(()) => {
+                let accepted = Accepted { record, publisher };
+                self.held_back.push_back(HeldBack { until, target, accepted });
+            }
+            Err(pinned_bytes) => refuse(publisher, OverQuota { pinned_bytes }),
+        }
+    }
+
+    /// The state that a key will have when all writes of this node are stored.
+    fn current(&mut self, cx: &Context, topic: &str, key: &str) -> (Seen, Unmet) {
+        self.unstored.forget_stored_writes(cx);
+        let now = cx.clock.at(cx.now.at);
+        let (mut seen, mut unstored) = (cx.log.seen(topic, key, now), None);
+        let mut has_value = cx.log.value(topic, key, cx.now.at).is_some();
+        if let Some(write) = self.unstored.write(topic, key)
+            && seen.id.is_none_or(|id| (seen.version, id) < (write.version, write.id))
+            && seen.version <= write.version
+        {
+            (seen.version, seen.id) = (write.version, Some(write.id));
+            has_value = write.has_value(now);
+            unstored = Some(write.id);
+        }
+        if let Some(removal) = self.unstored.removal(topic)
+            && seen.version <= removal.version
+        {
+            (seen.version, seen.id) = (removal.version, None);
+            has_value = false;
+            unstored = Some(removal.id);
+        }
+        (seen, Unmet { value: seen.id.filter(|_| has_value), unstored })
+    }
+}
+
+/// The lowest version with which this node's next message beats what it has seen.
+fn lowest_winner(cx: &Context, seen: &Seen) -> Version {
+    // After a rollback, the messages of an earlier stream can be published again under higher ids.
+    let is_lower =
+        |id: RumorId| id.origin < cx.me || id.origin == cx.me && id.incarnation == cx.incarnation;
+    if seen.id.is_some_and(is_lower) { seen.version } else { seen.version.next() }
+}
+
+fn refuse(publisher: Publisher, reason: impl Error + Send + Sync + 'static) {
+    // The publisher may have stopped waiting.
+    _ = publisher.send(Err(Arc::new(io::Error::other(reason))));
 }

@@ -9,7 +9,7 @@ use gossiper_core::{self as core, DIALECT, Frame, Message, NodeId, Payload, Rumo
 use super::ask::audit::Audits;
 use super::ask::repair::Repair;
 use super::ask::survey;
-use super::change::Admitted;
+use super::change::{Accepted, Change};
 use super::past::SPARSE;
 use super::peers::Connection;
 use super::rollback::Rollback;
@@ -53,13 +53,15 @@ impl Node {
                 }
                 self.run_core(core::Input::Forget([expired, evicted].concat()));
             }
-            Input::Publish { record, publisher } => self.publish(record, publisher),
+            Input::Publish { record, publisher } => {
+                let record = self.admission.make_readable(cx, record);
+                self.publish(record, publisher);
+            }
             Input::Change { record, meaning, publisher } => {
-                match self.changes.admit(cx, &record, meaning, publisher) {
-                    Admitted::Now(record, publisher) => self.publish(record, publisher),
-                    Admitted::Queued => self.publish_due(self.cx.now.at),
-                    Admitted::Answered => {}
-                }
+                self.change(Change { record, meaning, condition: None, publisher });
+            }
+            Input::ChangeIf { record, meaning, condition, publisher } => {
+                self.change(Change { record, meaning, condition: Some(condition), publisher });
             }
             Input::Lags(answer) => self.lags.ask(cx, answer),
             Input::CatchUp(waiter) => self.catch_ups.begin(cx, waiter),
@@ -155,6 +157,7 @@ impl Node {
 
     fn set_connection(&mut self, peer: NodeId, connection: Connection) {
         self.cx.peers.set(peer, connection, self.cx.now.at);
+        self.admission.on_connection(peer, connection);
         self.frames.forget_request(peer);
     }
 
@@ -238,9 +241,16 @@ impl Node {
         }
     }
 
+    fn change(&mut self, change: Change) {
+        match self.changes.admit(&mut self.cx, change) {
+            Some(Accepted { record, publisher }) => self.publish(record, publisher),
+            None => self.publish_due(self.cx.now.at),
+        }
+    }
+
     /// Publishes the changes that aren't held back beyond this time.
     pub(super) fn publish_due(&mut self, until: Instant) {
-        while let Some((record, publisher)) = self.changes.pop_due(until) {
+        while let Some(Accepted { record, publisher }) = self.changes.pop_due(&mut self.cx, until) {
             self.publish(record, publisher);
         }
     }
@@ -323,7 +333,7 @@ impl Node {
     fn on_delivered(&mut self, id: RumorId, place: usize, message: Arrived) {
         let (cx, Arrived { record, carrier, .. }) = (&mut self.cx, message);
         self.admission.on_delivered(cx, &record);
-        self.changes.on_delivered(id, &record);
+        self.changes.on_delivered(cx, id, &record);
         self.traces.on_delivered(cx, carrier, id, place, &record);
         self.frames.on_delivered(place, record.clone());
         cx.batch.push(id, record);

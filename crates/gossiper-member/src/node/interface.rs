@@ -5,7 +5,7 @@ use std::time::Instant;
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Answer, Audited, Waiter};
+use super::{Answer, Audited, Condition, Waiter};
 use crate::cluster::links::Event;
 use crate::format::meaning::Meaning;
 use crate::format::packet::Packet;
@@ -70,6 +70,17 @@ pub enum Input {
         /// Its operation.
         meaning: Meaning,
         /// Gets the id when the message is stored.
+        publisher: Publisher,
+    },
+    /// The application changes a key if a condition holds here.
+    ChangeIf {
+        /// The message.
+        record: Record,
+        /// A [`Meaning::Value`].
+        meaning: Meaning,
+        /// The state that the key must have.
+        condition: Condition,
+        /// Gets the id when the message is stored, or an error with [`Unmet`](super::Unmet).
         publisher: Publisher,
     },
     /// The application wants to know how many messages each member lacks.

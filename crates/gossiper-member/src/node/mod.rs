@@ -63,7 +63,7 @@ mod values;
 pub use ask::audit::{AUDITED_MAX, Audited};
 pub use ask::catch_up::{Silent, Waiter};
 pub use ask::survey::Answer;
-pub use change::{Conflict, OverQuota};
+pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
 pub use interface::{Input, Limits, Output};
 pub use values::status::{Currency, Status};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
-use gossiper_net::{Bookmark, Gossiper, Topic, literal};
+use gossiper_net::{Author, Bookmark, Gossiper, Topic, literal};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -33,7 +33,7 @@ fn rights(parts: &Parts) -> &Rights {
 /// this is the place to decide who may use a topic.
 pub(super) struct Topics<T>(pub(super) T);
 
-/// The topic in the path, taken literally.
+/// The topic in the path, taken literally. Writes to it record the name of the request's token.
 pub(super) struct One {
     pub(super) name: String,
     pub(super) topic: Topic,
@@ -54,7 +54,11 @@ impl FromRequestParts<Gossiper> for Topics<One> {
         let name = admit(topic)?;
         let right = if parts.method.is_safe() { Right::Read } else { Right::Write };
         rights(parts).require(right, &literal(&name))?;
-        Ok(Self(One { topic: node.topic(name.as_str()), name }))
+        let mut topic = node.topic(name.as_str());
+        if let Some(author) = parts.extensions.get::<Author>() {
+            topic = topic.by(author.clone());
+        }
+        Ok(Self(One { name, topic }))
     }
 }
 
@@ -76,7 +80,7 @@ impl FromRequestParts<Gossiper> for Topics<Patterns> {
     }
 }
 
-fn admit(name: String) -> Result<String, Refusal> {
+pub(super) fn admit(name: String) -> Result<String, Refusal> {
     match name.bytes().next() {
         // This is a mistake, such as a shell variable that isn't set.
         None => Err(bad("the topic has no name")),

@@ -1,7 +1,7 @@
 //! Refuses requests whose headers ask for something that the node would silently not do.
 
 use axum::extract::Request;
-use axum::http::header::{CONTENT_TYPE, EXPECT, IF_MATCH, TRANSFER_ENCODING};
+use axum::http::header::{CONTENT_TYPE, EXPECT, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 
 use super::refusal::{Refusal, bad};
@@ -9,14 +9,13 @@ use super::refusal::{Refusal, bad};
 /// Two different values of one of these would leave the choice to the node.
 const SINGLE: [&str; 4] =
     ["Authorization", "Idempotency-Key", "Idempotency-Offset", "Last-Event-ID"];
-const NO_CONDITIONS: &str =
-    "there are no conditional writes (compare-and-set); the last writer wins";
+const ONLY_KEYS: &str = "only the value of a key has an ETag";
 const NO_OVERRIDE: &str = "send the request with the method itself";
 /// Headers that would change what a write does, each with the reason why it can't.
 const NOT_ON_WRITES: [(&str, &str); 7] = [
-    ("If-Match", NO_CONDITIONS),
-    ("If-None-Match", NO_CONDITIONS),
-    ("If-Unmodified-Since", NO_CONDITIONS),
+    ("If-Match", ONLY_KEYS),
+    ("If-None-Match", ONLY_KEYS),
+    ("If-Unmodified-Since", "values have no modification time; send their ETag in If-Match"),
     ("Content-Range", "send the whole body in one request"),
     ("X-HTTP-Method", NO_OVERRIDE),
     ("X-HTTP-Method-Override", NO_OVERRIDE),
@@ -40,20 +39,30 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
         let reason = "Transfer-Encoding: only chunked is supported; use Content-Encoding: gzip";
         return Err(Refusal(StatusCode::NOT_IMPLEMENTED, reason.into()));
     }
+    let has_condition = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
+    let is_key = has_condition && names_key(request.uri().path());
     if request.method().is_safe() {
-        if list(headers, &IF_MATCH).iter().any(|tag| tag != "*") {
-            let reason = "If-Match: responses have no ETag, so none can match";
-            return Err(Refusal(StatusCode::PRECONDITION_FAILED, reason.into()));
+        if !is_key && list(headers, &IF_MATCH).iter().any(|tag| tag != "*") {
+            let reason = format!("If-Match: {ONLY_KEYS}, so none can match");
+            return Err(Refusal(StatusCode::PRECONDITION_FAILED, reason));
         }
         return Ok(());
     }
     let is_overridden = |value: &_| value != request.method().as_str();
     for (name, reason) in NOT_ON_WRITES {
+        if is_key && reason == ONLY_KEYS {
+            continue;
+        }
         if headers.get(name).is_some_and(|value| reason != NO_OVERRIDE || is_overridden(value)) {
             return Err(bad(format!("{name} isn't supported, and nothing was changed: {reason}")));
         }
     }
     Ok(())
+}
+
+fn names_key(path: &str) -> bool {
+    let parts = Vec::from_iter(path.splitn(6, '/'));
+    matches!(parts[..], ["", "v1", "topics", _, "keys", key] if !key.is_empty())
 }
 
 /// A batch is split at each byte 10. That would cut these types into meaningless pieces.

@@ -77,6 +77,9 @@ pub(super) fn message_json(message: &Message) -> Value {
         Ok(text) => json["payload"] = text.into(),
         Err(_) => json["payload_base64"] = BASE64_STANDARD.encode(&message.payload).into(),
     }
+    if let Some(author) = message.author.as_deref() {
+        json["author"] = author.into();
+    }
     if let Some(key) = message.key.as_deref() {
         json["key"] = key.into();
     }

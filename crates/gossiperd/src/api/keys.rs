@@ -5,14 +5,15 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::State;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::{Damaged, Gossiper};
+use gossiper_net::{Damaged, Edit, Gossiper, PublishError};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::extract::{Metered, Nothing, One, Params, Segments, Topics, duration};
+use super::conditions::{instead_of_value, restrict, tagged, unmet};
+use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
 use super::json::{Listing, PAGE_MEMORY, Page};
 use super::publish::{Publishing, answer};
 use super::refusal::{Refusal, bad, not_found};
@@ -36,24 +37,43 @@ pub(super) struct Setting {
     lifetime: Option<String>,
     reach: Option<NonZeroUsize>,
     timeout: Option<String>,
+    /// Older nodes ignore conditions, but refuse this parameter.
+    #[serde(default)]
+    conditional: bool,
+}
+
+/// Like [`Setting`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Removing {
+    reach: Option<NonZeroUsize>,
+    timeout: Option<String>,
+    #[serde(default)]
+    conditional: bool,
 }
 
 pub(super) async fn set(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(Setting { lifetime, reach, timeout }): Params<Setting>,
+    Params(Setting { lifetime, reach, timeout, conditional }): Params<Setting>,
+    request: IdempotencyKey,
+    headers: HeaderMap,
     Payload(value): Payload,
 ) -> Result<Response, Refusal> {
     let wait = Publishing { reach, timeout }.wait()?;
-    let sent = match duration("lifetime", lifetime.as_deref())? {
+    let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
+    let written = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
             return Err(bad("lifetime: it can't be 0; leave it out to keep the value"));
         }
-        Some(lifetime) => topic.set_for(&key, value, lifetime).await?,
-        None => topic.set(&key, value).await?,
+        Some(lifetime) => edit.set_for(value, lifetime).await,
+        None => edit.set(value).await,
     };
-    Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await)
+    match written.map(|sent| sent.id()) {
+        Ok(id) => Ok(tagged(answer(&gossiper, id, wait, StatusCode::OK).await, id)),
+        Err(error) => refuse(error),
+    }
 }
 
 /// This also works for a key without a value, because another node may have one.
@@ -61,16 +81,36 @@ pub(super) async fn remove(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(params): Params<Publishing>,
+    Params(Removing { reach, timeout, conditional }): Params<Removing>,
+    request: IdempotencyKey,
+    headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let wait = params.wait()?;
-    Ok(answer(&gossiper, topic.remove(&key).await?.id(), wait, StatusCode::OK).await)
+    let wait = Publishing { reach, timeout }.wait()?;
+    match restrict(once(topic.edit(&key), request), &headers, conditional)?.remove().await {
+        Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
+        Err(error) => refuse(error),
+    }
+}
+
+fn once(edit: Edit, IdempotencyKey(request): IdempotencyKey) -> Edit {
+    match request {
+        Some(request) => edit.once(&request),
+        None => edit,
+    }
+}
+
+fn refuse(error: PublishError) -> Result<Response, Refusal> {
+    match error {
+        PublishError::Unmet { current, .. } => Ok(unmet(current)),
+        error => Err(error.into()),
+    }
 }
 
 pub(super) async fn get(
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
     _: Params<Nothing>,
+    conditions: HeaderMap,
     exchange: Metered,
 ) -> Result<Response, Refusal> {
     let read = move || {
@@ -81,12 +121,15 @@ pub(super) async fn get(
     };
     let entry = repaired(exchange, PAYLOAD_MAX, read).await??;
     let entry = entry.ok_or_else(|| not_found("the key has no value"))?;
+    if let Some(response) = instead_of_value(&conditions, entry.id) {
+        return Ok(response);
+    }
     let headers = [
         // A browser must never take a value for a page or a script.
         ("content-type", "application/octet-stream"),
         ("gossiper-id", &entry.id.to_string()),
     ];
-    Ok((headers, entry.payload).into_response())
+    Ok(tagged((headers, entry.payload).into_response(), entry.id))
 }
 
 pub(super) async fn list(

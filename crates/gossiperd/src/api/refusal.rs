@@ -49,6 +49,7 @@ impl From<PublishError> for Refusal {
             PublishError::TopicTooLong | PublishError::InvalidKey => StatusCode::BAD_REQUEST,
             PublishError::Outdated(_) => StatusCode::CONFLICT,
             PublishError::NoSpace { .. } => StatusCode::INSUFFICIENT_STORAGE,
+            PublishError::Unmet { .. } => StatusCode::PRECONDITION_FAILED,
             PublishError::Conflict => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

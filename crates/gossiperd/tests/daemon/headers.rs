@@ -61,16 +61,18 @@ fn a_header_that_cannot_be_honored_is_refused() {
     let (batch, single) = ("POST /v1/topics/t/batch", "POST /v1/topics/t/messages");
     node.api.expect(200, &put, "first");
     for (status, request, header, says) in [
-        ("400", &*put, "If-None-Match: *", "compare-and-set"),
-        ("400", &put, "If-Match: \"a\"", "compare-and-set"),
-        ("400", &delete, "If-Match: \"a\"", "compare-and-set"),
+        ("412", &*put, "If-None-Match: *", "condition"),
+        ("400", &put, "If-None-Match: \"*\"", "without quotes"),
+        ("400", single, "If-Match: *", "ETag"),
+        ("412", &delete, "If-Match: \"a\"", "condition"),
         (
             "400",
             "DELETE /v1/topics/t",
             "If-Unmodified-Since: Sat, 01 Jan 2000 00:00:00 GMT",
             "If-Unm",
         ),
-        ("412", &get, "If-Match: \"a\"", "ETag"),
+        ("412", &get, "If-Match: \"a\"", "etag"),
+        ("412", "GET /v1/topics/t/keys", "If-Match: \"a\"", "ETag"),
         ("400", &put, "Content-Range: bytes 0-1/9", "whole body"),
         ("400", single, "X-HTTP-Method-Override: GET", "method itself"),
         ("415", &put, "Content-Encoding: br", "accept-encoding: gzip"),

@@ -152,11 +152,9 @@ impl Loader {
                     WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
                 let (published, ahead_ms) =
                     (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
-                topic.push(
-                    Shown { position, id, bytes, published, ahead_ms, meaning },
-                    times,
-                    messages,
-                );
+                let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
+                index.attempts.on_shown(&name, &shown, times.now);
+                topic.push(shown, times, messages);
             }
             index.topics.insert(name, topic);
         }

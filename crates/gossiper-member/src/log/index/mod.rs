@@ -17,6 +17,7 @@ use crate::model::time::LogTime;
 use crate::model::time::Now;
 use crate::store::{self, Location, Read, Span};
 
+pub(super) mod attempts;
 pub(super) mod damage;
 pub(super) mod entry;
 pub(super) mod load;
@@ -27,6 +28,7 @@ pub(super) mod space;
 pub(super) mod state;
 pub(super) mod topics;
 
+use attempts::Attempts;
 use entry::Entry;
 use load::{Expiry, Loader};
 use messages::{Found, Messages, Removed, Stored};
@@ -98,6 +100,7 @@ pub(crate) struct Index {
     /// They tell positions of this log from others.
     pub(crate) epochs: Arc<Epochs>,
     pub(crate) messages: Messages,
+    pub(crate) attempts: Attempts,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// The topics by their last positions.
     pub(crate) active: BTreeMap<Position, Arc<str>>,
@@ -321,7 +324,7 @@ impl Log {
         let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or_default();
         let is_news = missed > index.missed;
         index.missed = index.missed.max(missed);
-        let Index { messages, topics, active, newest, .. } = &mut *index;
+        let Index { messages, attempts, topics, active, newest, .. } = &mut *index;
         *newest = (*newest).max(missed);
         *newest = entries
             .iter()
@@ -343,6 +346,7 @@ impl Log {
                 let ahead_ms = sources.on_message(stream_of(id), published, times.now);
                 let shown =
                     Shown { position, id, bytes, published, ahead_ms, meaning: record.meaning() };
+                attempts.on_shown(record.topic(), &shown, times.now);
                 topic.push(shown, times, messages);
             }
             news.push(topic.news.clone());
@@ -403,6 +407,7 @@ impl Log {
                 news.notify_waiters();
             }
         }
+        index.attempts.expire(now);
         forget_unused(&mut index, TOPICS_MAX);
         mem::take(&mut index.messages.removed)
     }

@@ -1,0 +1,141 @@
+//! The changes that are on their way to the log.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use gossiper_core::RumorId;
+
+use crate::format::meaning::{Attempt, Digest, Meaning};
+use crate::model::numbers::Version;
+use crate::model::time::LogTime;
+use crate::node::context::Context;
+
+/// A write that this node has published.
+#[derive(Clone, Copy)]
+pub(super) struct OwnWrite {
+    pub(super) id: RumorId,
+    pub(super) version: Version,
+    effect: Effect,
+}
+
+#[derive(Clone, Copy)]
+enum Effect {
+    Removes,
+    Sets,
+    SetsUntil(LogTime),
+}
+
+impl OwnWrite {
+    pub(super) fn has_value(&self, now: LogTime) -> bool {
+        match self.effect {
+            Effect::Removes => false,
+            Effect::Sets => true,
+            Effect::SetsUntil(end) => now < end,
+        }
+    }
+}
+
+/// The first message with an idempotency key.
+struct First {
+    topic: Box<str>,
+    id: RumorId,
+    hash: u64,
+    /// A removal of the topic frees the keys of its messages, but not those of changes.
+    is_change: bool,
+}
+
+/// One of this node's writes in the order of publishing.
+struct Queued {
+    topic: Box<str>,
+    target: Digest,
+    id: RumorId,
+}
+
+/// The log learns of a message only when it is stored and visible. Until then, this part answers for it.
+///
+/// Invariant: each write of this node's current streams, and each idempotency key, is here or in the log.
+/// An entry goes only after the log has shown its message, so look here first, and then in the log.
+#[derive(Default)]
+pub(super) struct Unstored {
+    /// This node's highest write of each key, and its highest removal of each topic.
+    writes: BTreeMap<Digest, OwnWrite>,
+    queue: VecDeque<Queued>,
+    /// The idempotency keys of all publishers.
+    attempts: BTreeMap<Digest, First>,
+}
+
+impl Unstored {
+    /// This node's highest write of a key.
+    pub(super) fn write(&self, topic: &str, key: &str) -> Option<OwnWrite> {
+        self.writes.get(&Digest::of(&[topic, key])).copied()
+    }
+
+    /// This node's highest removal of a topic.
+    pub(super) fn removal(&self, topic: &str) -> Option<OwnWrite> {
+        self.writes.get(&Digest::of(&[topic])).copied()
+    }
+
+    /// The id and the hash of the first message with this idempotency key.
+    pub(super) fn first_attempt(&self, key: Digest) -> Option<(RumorId, u64)> {
+        self.attempts.get(&key).map(|first| (first.id, first.hash))
+    }
+
+    /// A message has arrived, from a peer or from the application.
+    pub(super) fn add(&mut self, cx: &Context, id: RumorId, topic: &str, meaning: &Meaning) {
+        if let Some(Attempt { key, hash }) = meaning.attempt(topic) {
+            let is_change = matches!(meaning, Meaning::Value { .. });
+            let first = || First { topic: topic.into(), id, hash, is_change };
+            self.attempts.entry(key).or_insert_with(first);
+        }
+        if matches!(meaning, Meaning::Clear { .. }) {
+            self.attempts.retain(|_, first| first.is_change || *first.topic != *topic);
+        }
+        if id.origin == cx.me && id.incarnation == cx.incarnation {
+            self.add_own(cx, id, topic, meaning);
+        }
+    }
+
+    fn add_own(&mut self, cx: &Context, id: RumorId, topic: &str, meaning: &Meaning) {
+        let (target, version, effect) = match meaning {
+            Meaning::Value { key, version, lifetime_ms, .. } => {
+                let effect = match *lifetime_ms {
+                    None => Effect::Sets,
+                    Some(0) => Effect::Removes,
+                    Some(ms) => Effect::SetsUntil(
+                        cx.clock.at(cx.now.at) + i64::try_from(ms).unwrap_or(i64::MAX),
+                    ),
+                };
+                (Digest::of(&[topic, key]), *version, effect)
+            }
+            Meaning::Clear { version, .. } => (Digest::of(&[topic]), *version, Effect::Removes),
+            Meaning::Request { .. } => return,
+        };
+        self.forget_stored_writes(cx);
+        if self.writes.get(&target).is_none_or(|earlier| earlier.version <= version) {
+            self.writes.insert(target, OwnWrite { id, version, effect });
+            self.queue.push_back(Queued { topic: topic.into(), target, id });
+        }
+    }
+
+    /// The log shows this node's messages in their order.
+    pub(super) fn forget_stored_writes(&mut self, cx: &Context) {
+        while let Some(Queued { topic, target, id }) = self.queue.front()
+            && is_settled(cx, topic, *id)
+        {
+            if self.writes.get(target).is_some_and(|write| write.id == *id) {
+                self.writes.remove(target);
+            }
+            self.queue.pop_front();
+        }
+        debug_assert!(self.writes.len() <= self.queue.len());
+    }
+
+    pub(super) fn tick(&mut self, cx: &Context) {
+        self.forget_stored_writes(cx);
+        self.attempts.retain(|_, first| !is_settled(cx, &first.topic, first.id));
+    }
+}
+
+/// Whether the log has shown a message, or has even removed it again.
+fn is_settled(cx: &Context, topic: &str, id: RumorId) -> bool {
+    cx.log.has_shown(topic, id) || !cx.core.holds(id)
+}

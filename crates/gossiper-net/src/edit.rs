@@ -1,0 +1,196 @@
+//! Writes with a condition, an idempotency key, or an author.
+
+use std::fmt;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::record::AUTHOR_BYTES_MAX;
+use gossiper_member::node::{Condition, OneOf};
+
+use crate::subscription::MessageId;
+use crate::topic::{PublishError, Sent, Topic, check_key};
+
+/// The name of a person or a program, for [`Topic::by`]. Create it with [`str::parse`].
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Author(Arc<str>);
+
+/// The text can't be the name of an [`Author`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a name has 1 to {AUTHOR_BYTES_MAX} bytes, and no control characters")]
+#[non_exhaustive]
+pub struct InvalidAuthor;
+
+impl FromStr for Author {
+    type Err = InvalidAuthor;
+
+    fn from_str(name: &str) -> Result<Self, InvalidAuthor> {
+        if !(1..=AUTHOR_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
+            return Err(InvalidAuthor);
+        }
+        Ok(Self(name.into()))
+    }
+}
+
+impl Author {
+    /// The name.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for Author {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Topic {
+    /// Returns the same topic, whose messages and changes record this [author](crate::Message::author).
+    ///
+    /// A message without a key leaves the author out until the node has seen that no member is older than
+    /// version 0.3.
+    #[must_use]
+    pub fn by(&self, author: Author) -> Self {
+        Self { author: Some(author), ..self.clone() }
+    }
+
+    /// Begins a write to a key that can have a condition and an idempotency key.
+    ///
+    /// ```no_run
+    /// # use gossiper_net::{PublishError, Topic};
+    /// # async fn example(config: Topic) -> Result<(), Box<dyn std::error::Error>> {
+    /// let old = config.entry("site.conf")?.map(|entry| entry.id);
+    /// match config.edit("site.conf").if_unchanged(old).set("listen 80;").await {
+    ///     Err(PublishError::Unmet { .. }) => println!("someone else has changed it"),
+    ///     result => _ = result?,
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn edit(&self, key: &str) -> Edit {
+        Edit { topic: self.clone(), key: key.into(), condition: None, request: None }
+    }
+}
+
+/// A write to one key. See [`Topic::edit`].
+///
+/// **A condition is no lock.** It is checked at this node only: of two writes that expect the same value
+/// here, one fails. But two nodes can each accept one, and then the last writer wins. The key's history shows
+/// such a conflict.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is written before `set`, `set_for`, or `remove`"]
+pub struct Edit {
+    topic: Topic,
+    key: String,
+    condition: Option<Condition>,
+    request: Option<String>,
+}
+
+impl Edit {
+    /// Writes only if the key's value has one of these [ids](crate::Message::id). This replaces
+    /// [`if_present`](Self::if_present).
+    pub fn if_match(mut self, ids: impl IntoIterator<Item = MessageId>) -> Self {
+        self.condition.get_or_insert_default().if_match = Some(values(ids));
+        self
+    }
+
+    /// Writes only if the key has a value. This replaces [`if_match`](Self::if_match).
+    pub fn if_present(mut self) -> Self {
+        self.condition.get_or_insert_default().if_match = Some(OneOf::Any);
+        self
+    }
+
+    /// Writes only if the key has no value with one of these ids. This replaces
+    /// [`if_absent`](Self::if_absent).
+    pub fn if_none_match(mut self, ids: impl IntoIterator<Item = MessageId>) -> Self {
+        self.condition.get_or_insert_default().if_none_match = Some(values(ids));
+        self
+    }
+
+    /// Writes only if the key has no value. This replaces [`if_none_match`](Self::if_none_match).
+    pub fn if_absent(mut self) -> Self {
+        self.condition.get_or_insert_default().if_none_match = Some(OneOf::Any);
+        self
+    }
+
+    /// Writes only if the key is as a read has found it: with the value of this id, or without a value.
+    pub fn if_unchanged(self, id: Option<MessageId>) -> Self {
+        match id {
+            Some(id) => self.if_match([id]),
+            None => self.if_absent(),
+        }
+    }
+
+    /// Gives the write an idempotency key, so that it can be retried after an error.
+    ///
+    /// For an hour, a node that has the first attempt returns its id and writes nothing, even if the key has
+    /// changed since. Another node accepts the retry as a new write.
+    pub fn once(mut self, request: &str) -> Self {
+        self.request = Some(request.into());
+        self
+    }
+
+    /// Like [`Topic::set`].
+    ///
+    /// # Errors
+    ///
+    /// Also if the condition is [unmet](PublishError::Unmet), or if the idempotency key was used for
+    /// [another write](PublishError::Conflict) to this key.
+    pub async fn set(self, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
+        self.write(None, value.into()).await
+    }
+
+    /// Like [`Topic::set_for`].
+    ///
+    /// # Errors
+    ///
+    /// Like [`set`](Self::set).
+    pub async fn set_for(
+        self,
+        value: impl Into<Bytes>,
+        lifetime: Duration,
+    ) -> Result<Sent, PublishError> {
+        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX).max(1);
+        self.write(Some(lifetime_ms), value.into()).await
+    }
+
+    /// Like [`Topic::remove`].
+    ///
+    /// # Errors
+    ///
+    /// Like [`set`](Self::set).
+    pub async fn remove(self) -> Result<Sent, PublishError> {
+        self.write(Some(0), Bytes::new()).await
+    }
+
+    async fn write(self, lifetime_ms: Option<u64>, payload: Bytes) -> Result<Sent, PublishError> {
+        let Self { topic, key, condition, request } = self;
+        let key = check_key(&key)?;
+        let meaning = match &request {
+            Some(name) => {
+                Meaning::value_once(&topic.name, key, lifetime_ms, check_key(name)?, &payload)
+            }
+            None => Meaning::value(key, lifetime_ms),
+        };
+        if condition.is_some() {
+            topic.gossiper.wait_for_values().await?;
+        }
+        let sent = topic.submit_if(&payload, meaning.clone(), condition).await?;
+        // A retry can find its first attempt only as an idempotency key, without the message.
+        let log = &topic.gossiper.0.log;
+        while !log.has_shown(&topic.name, sent.id().0)
+            && log.first_attempt(&topic.name, &meaning).is_none()
+        {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(sent)
+    }
+}
+
+fn values(ids: impl IntoIterator<Item = MessageId>) -> OneOf {
+    OneOf::Of(ids.into_iter().map(|id| id.0).collect())
+}
