@@ -4,31 +4,55 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use humantime::format_duration;
+use reqwest::Method;
 use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::format::Format;
 use super::sync::report::{Report, Stamp, Verdict, topic_of_reports};
-use super::view::{Options, Update, View};
+use super::view::{Entry, Options, Update, View};
 use crate::cli::{Client, WaitApplied};
+use crate::remote::Remote;
 use crate::{Failure, escape, note, print};
 
 /// A change that the command has made.
 pub(super) struct Written {
     key: String,
     stamp: Stamp,
+    is_removal: bool,
 }
 
 impl Written {
     /// `answer` is the node's answer to the write, or the key's entry in a list.
     pub(super) fn new(key: &str, answer: &Value) -> Self {
         let id = answer["id"].as_str().map(Into::into);
-        Self { key: key.into(), stamp: Stamp { id, version: answer["version"].as_u64() } }
+        Self {
+            key: key.into(),
+            stamp: Stamp { id, version: answer["version"].as_u64() },
+            is_removal: false,
+        }
+    }
+
+    fn verdict<'a>(&self, report: &'a Report) -> Verdict<'a> {
+        match report.verdict(&self.key, &self.stamp) {
+            // An agent at a node of version 0.4 doesn't learn which removal it has applied.
+            Verdict::Pending if self.is_removal => report.verdict(&self.key, &Stamp::default()),
+            verdict => verdict,
+        }
+    }
+
+    pub(super) fn removal(key: &str, answer: &Value) -> Self {
+        Self { is_removal: true, ..Self::new(key, answer) }
     }
 }
 
+/// A value that isn't a report belongs to an agent that never answers.
+fn parse(entry: &Entry) -> Report {
+    serde_json::from_slice(&entry.value).unwrap_or_default()
+}
+
 /// With a waiter, prints a line for each agent. Fails unless there is one, and all have applied all changes.
-pub(super) async fn wait(waiter: Option<Waiter>, changes: &[Written]) -> Result<(), Failure> {
+pub(super) async fn wait(waiter: Option<Waiter>, changes: Vec<Written>) -> Result<(), Failure> {
     match waiter {
         Some(waiter) if !changes.is_empty() => return waiter.wait(changes).await,
         Some(_) => note("there is no change to wait for"),
@@ -40,6 +64,7 @@ pub(super) async fn wait(waiter: Option<Waiter>, changes: &[Written]) -> Result<
 /// Follows the reports. Open it before the write: a token that can't read them then changes nothing.
 pub(super) struct Waiter {
     reports: View,
+    node: Remote,
     topic: String,
     patience: Duration,
     opened: Instant,
@@ -70,20 +95,32 @@ impl Waiter {
             },
         )?;
         let (topic, opened, shown) = (topic.into(), Instant::now(), BTreeSet::new());
-        Ok(Some(Self { reports, topic, patience, opened, shown, unapplied: 0 }))
+        let node = Remote::for_reads(client)?;
+        Ok(Some(Self { reports, node, topic, patience, opened, shown, unapplied: 0 }))
     }
 
-    async fn wait(mut self, changes: &[Written]) -> Result<(), Failure> {
+    async fn wait(mut self, mut changes: Vec<Written>) -> Result<(), Failure> {
         let deadline = Instant::now() + self.patience;
-        let mut silent = self.agents();
-        for agent in silent.clone() {
-            self.judge(&agent, changes, &mut silent)?;
+        let mut silent = BTreeSet::new();
+        for entry in Vec::from_iter(self.reports.entries().cloned()) {
+            if !self.judge(&entry.key, &parse(&entry), &changes)? {
+                silent.insert(entry.key.clone());
+            }
         }
         while !silent.is_empty()
             && let Ok(update) = timeout_at(deadline, self.reports.next()).await
         {
             match update? {
-                Update::Set(report) => self.judge(&report.key, changes, &mut silent)?,
+                Update::Set(entry) if !self.shown.contains(&entry.key) => {
+                    let report = parse(&entry);
+                    // Without the versions, a replaced change ends as "no answer".
+                    _ = timeout_at(deadline, self.learn_versions(&report, &mut changes)).await;
+                    if self.judge(&entry.key, &report, &changes)? {
+                        silent.remove(&entry.key);
+                    } else {
+                        silent.insert(entry.key.clone());
+                    }
+                }
                 Update::Removed(removal) => _ = silent.remove(&removal.key),
                 _ => {}
             }
@@ -94,39 +131,57 @@ impl Waiter {
         self.conclude(&silent)
     }
 
-    fn agents(&self) -> BTreeSet<String> {
-        self.reports.entries().map(|entry| entry.key.clone()).collect()
+    /// If a report has another change of a key, only the versions tell which is later. The answer to a
+    /// write has none, so this asks the key's history. It stops at the first change that is outstanding.
+    async fn learn_versions(
+        &self,
+        report: &Report,
+        changes: &mut [Written],
+    ) -> Result<(), Failure> {
+        for change in changes {
+            let is_open = |change: &Written| change.verdict(report) == Verdict::Pending;
+            if is_open(change)
+                && change.stamp.version.is_none()
+                && report.keys.contains_key(&change.key)
+            {
+                let path = ["v1", "topics", &self.topic, "history", &change.key];
+                let page =
+                    self.node.call(self.node.request(Method::GET, &path)?, "changes").await?;
+                let mut history = page["changes"].as_array().into_iter().flatten();
+                let own = history.find(|it| it["id"].as_str() == change.stamp.id.as_deref());
+                change.stamp.version = own.and_then(|own| own["version"].as_u64());
+            }
+            if is_open(change) {
+                break;
+            }
+        }
+        Ok(())
     }
 
-    /// Prints an agent's line once its report has a verdict. Until then, the agent is `silent`.
+    /// Prints an agent's line if its report has a verdict on each change, and returns whether it has.
     fn judge(
         &mut self,
         agent: &str,
+        report: &Report,
         changes: &[Written],
-        silent: &mut BTreeSet<String>,
-    ) -> Result<(), Failure> {
-        let entry = self.reports.entries().find(|entry| entry.key == agent);
-        let Some(entry) = entry.filter(|_| !self.shown.contains(agent)) else { return Ok(()) };
-        let report: Report = serde_json::from_slice(&entry.value).unwrap_or_default();
+    ) -> Result<bool, Failure> {
         let mut problem = None;
-        for Written { key, stamp } in changes {
-            match report.verdict(key, stamp) {
+        for change in changes {
+            match change.verdict(report) {
                 Verdict::Applied => {}
-                Verdict::Pending => {
-                    silent.insert(agent.into());
-                    return Ok(());
-                }
+                Verdict::Pending => return Ok(false),
                 Verdict::Failed(error) => problem = Some(format!("failed: {error}")),
                 Verdict::Replaced => {
+                    let key = &change.key;
                     problem
                         .get_or_insert_with(|| format!("replaced: it has a later change of {key}"));
                 }
             }
         }
-        silent.remove(agent);
         self.unapplied += usize::from(problem.is_some());
         let applied = || format!("applied after {} ms", self.opened.elapsed().as_millis());
-        self.show(agent, &problem.unwrap_or_else(applied))
+        self.show(agent, &problem.unwrap_or_else(applied))?;
+        Ok(true)
     }
 
     fn show(&mut self, agent: &str, outcome: &str) -> Result<(), Failure> {
@@ -153,10 +208,8 @@ impl Waiter {
         if missing == 0 {
             return Ok(());
         }
-        let mut error = format!(
-            "the change is stored, but only {} of {all} agents have applied it",
-            all - missing
-        );
+        let mut error =
+            format!("the change is stored, but applied by {} of {all} agents", all - missing);
         if !silent.is_empty() {
             error += &format!(". If one is gone for good: gossiperd remove {reports} NAME");
         }

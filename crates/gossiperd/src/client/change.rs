@@ -101,7 +101,7 @@ pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
     let waiter = Waiter::open(&args.change.wait, &args.key.client, write.topic).await?;
     let answer = write.send(&node).await?;
     confirm(args.change.reach, &answer)?;
-    applied::wait(waiter, &[Written::new(&args.key.key, &answer)]).await
+    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
 }
 
 /// A value can be any file, so it keeps its exact bytes.
@@ -131,7 +131,7 @@ pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
     let Some(key) = &args.key else { return remove_prefix(&node, &args, waiter).await };
     let answer = Write::with_flags(&args.topic, key, &args.change).send(&node).await?;
     confirm(args.change.reach, &answer)?;
-    applied::wait(waiter, &[Written::new(key, &answer)]).await
+    applied::wait(waiter, vec![Written::removal(key, &answer)]).await
 }
 
 async fn remove_prefix(
@@ -163,11 +163,11 @@ async fn remove_prefix(
     for (done, key) in keys.iter().enumerate() {
         let answer = Write::new(&args.topic, key, reach).send(node).await;
         let reached = answer.and_then(|answer| {
-            written.push(Written::new(key, &answer));
+            written.push(Written::removal(key, &answer));
             super::check_reach(reach, &answer)
         });
         reached.map_err(|error| format!("stopped at {key:?}, after {done} keys: {error}"))?;
     }
     print(keys.len().to_string())?;
-    applied::wait(waiter, &written).await
+    applied::wait(waiter, written).await
 }

@@ -163,5 +163,5 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let answer = write.send(&node).await?;
     note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
     confirm(args.reach, &answer)?;
-    applied::wait(waiter, &[Written::new(&args.key.key, &answer)]).await
+    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
 }

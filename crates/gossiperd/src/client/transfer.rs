@@ -94,7 +94,11 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
             };
             let answer = write.send(&node).await.map_err(stopped)?;
             check_reach(args.reach, &answer).map_err(stopped)?;
-            awaited.insert(key.to_owned(), Written::new(key, &answer));
+            let written = match step {
+                ImportStep::Remove(_) => Written::removal(key, &answer),
+                _ => Written::new(key, &answer),
+            };
+            awaited.insert(key.to_owned(), written);
         }
         // A consumer such as `head` must not end an import halfway.
         if let Err(error) = print(describe(step, &before))
@@ -104,7 +108,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         }
     }
     note(&summary(&plan, args.dry_run));
-    applied::wait(waiter.filter(|_| !args.dry_run), &Vec::from_iter(awaited.into_values())).await
+    applied::wait(waiter.filter(|_| !args.dry_run), awaited.into_values().collect()).await
 }
 
 fn unchanged(error: Failure) -> Failure {
