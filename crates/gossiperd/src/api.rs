@@ -17,6 +17,7 @@ mod readers;
 mod refusal;
 mod search;
 mod sse;
+mod status;
 mod token;
 mod topics;
 mod upload;
@@ -36,6 +37,7 @@ pub(crate) use self::node::READY_TIMEOUT;
 use self::outage::Outage;
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::sse::HEADERS as STREAM_HEADERS;
+pub(crate) use self::status::Report;
 pub(crate) use self::upload::Upload;
 use self::wakeup::Wakeup;
 use crate::connections::{Exchange, Server};
@@ -102,6 +104,7 @@ fn router(
         .route("/metrics", get(node::metrics).layer(lifecycle.clone()))
         .fallback(refusal::unknown_path)
         .method_not_allowed_fallback(refusal::unknown_method)
+        .layer(middleware::from_fn_with_state(gossiper.clone(), status::describe))
         .layer(middleware::from_fn_with_state(guard, guard::check))
         // The guard only covers the routes above.
         .route("/healthz", get(|| async { "ok\n" }).fallback(refusal::unknown_method))

@@ -9,7 +9,10 @@ const METHODS: &str = "GET, POST, PUT, DELETE";
 /// With the conditional headers, a page gets the node's refusal instead of the browser's.
 const HEADERS: &str = "Authorization, Cache-Control, Content-Encoding, Content-Type, \
                        Idempotency-Key, Idempotency-Offset, If-Match, If-None-Match, Last-Event-ID";
-const EXPOSED: HeaderValue = HeaderValue::from_static("Gossiper-Id, Retry-After, WWW-Authenticate");
+const EXPOSED: HeaderValue = HeaderValue::from_static(
+    "ETag, Gossiper-Features, Gossiper-Id, Gossiper-Members, Gossiper-Members-Up, Gossiper-Status, \
+     Retry-After, WWW-Authenticate",
+);
 /// For how many seconds a browser may reuse a preflight.
 const MAX_AGE: &str = "600";
 

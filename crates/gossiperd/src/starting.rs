@@ -13,7 +13,7 @@ use axum::routing::get;
 use tokio::task;
 
 use crate::Failure;
-use crate::api::{READY_TIMEOUT, Refusal, STREAM_HEADERS};
+use crate::api::{READY_TIMEOUT, Refusal, Report, STREAM_HEADERS};
 
 /// Most starts take far less, and clients wait at least twice as long for a response.
 const HOLD: Duration = Duration::from_secs(5);
@@ -41,7 +41,10 @@ impl Starting {
             .route("/v1/events", get(events))
             .route("/v1/members/events", get(events))
             .fallback(|State(status): State<Status>| async move {
-                Refusal(StatusCode::SERVICE_UNAVAILABLE, status.text())
+                (
+                    Report::STARTING.headers(),
+                    Refusal(StatusCode::SERVICE_UNAVAILABLE, status.text()),
+                )
             })
             .with_state(self.status.clone())
     }
@@ -56,7 +59,7 @@ impl Starting {
 
 /// A stream that ends at once. Clients connect again after that, but many give up after an error.
 async fn events() -> impl IntoResponse {
-    (STREAM_HEADERS, ": the node is starting\n\n")
+    (STREAM_HEADERS, Report::STARTING.headers(), ": the node is starting\n\n")
 }
 
 /// How far the start is.

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::Extension;
 use axum::body::Bytes;
@@ -20,6 +21,7 @@ use super::json::message_json;
 use super::outage::Outage;
 use super::refusal::{Refusal, bad};
 use super::sse::Audience;
+use super::status::Reporter;
 use super::wakeup::Wakeup;
 use super::{blocking, readers, sse};
 use crate::connections::Exchange;
@@ -40,11 +42,26 @@ const CHUNK_MEMORY: usize = 10 << 20;
 pub(super) struct Beginning {
     from: Option<String>,
     reader: Option<String>,
+    heartbeat: Option<String>,
+    status: Option<bool>,
+}
+
+/// The signs of life that a client has asked for.
+struct Pulse {
+    heartbeat: Duration,
+    reporter: Option<Reporter>,
 }
 
 impl Beginning {
     fn is_latest(&self) -> bool {
         self.from.as_deref() == Some("latest")
+    }
+
+    /// Comes before the follower, because the first status must not be newer than that.
+    fn pulse(&self, gossiper: &Gossiper) -> Result<Pulse, Refusal> {
+        let heartbeat = sse::heartbeat(self.heartbeat.as_deref())?;
+        let reporter = (self.status == Some(true)).then(|| Reporter::new(gossiper));
+        Ok(Pulse { heartbeat, reporter })
     }
 
     fn begin(&self, headers: &HeaderMap) -> Result<Begin, Refusal> {
@@ -94,9 +111,10 @@ pub(super) async fn of_topic(
     rights: Caller,
     (exchange, outage): (Metered, Extension<Arc<Outage>>),
 ) -> Result<Response, Refusal> {
+    let pulse = params.pulse(&gossiper)?;
     let follower = params.follow(gossiper, vec![literal(&name)], &method, &headers, rights).await?;
     let is_plain = params.reader.is_none() && !params.is_latest();
-    Ok(Events::response(follower, is_plain, &params, &headers, exchange.0, outage.0))
+    Ok(Events::response(follower, pulse, is_plain, &params, &headers, exchange.0, outage.0))
 }
 
 pub(super) async fn of_patterns(
@@ -115,11 +133,20 @@ pub(super) async fn of_patterns(
             "topic" => {}
             "from" if params.from.is_none() => params.from = Some(value),
             "reader" if params.reader.is_none() => params.reader = Some(value),
-            _ => return Err(bad(format!("{name}: expected `topic`, one `from`, or one `reader`"))),
+            "heartbeat" if params.heartbeat.is_none() => params.heartbeat = Some(value),
+            "status" if params.status.is_none() => {
+                let status = value.parse().map_err(|_| bad("status: expected `true` or `false`"));
+                params.status = Some(status?);
+            }
+            _ => {
+                let once = "`from`, `reader`, `heartbeat`, or `status`";
+                return Err(bad(format!("{name}: expected `topic`, or one {once}")));
+            }
         }
     }
+    let pulse = params.pulse(&gossiper)?;
     let follower = params.follow(gossiper, patterns, &method, &headers, rights).await?;
-    Ok(Events::response(follower, false, &params, &headers, exchange.0, outage.0))
+    Ok(Events::response(follower, pulse, false, &params, &headers, exchange.0, outage.0))
 }
 
 /// Turns a follower's updates into chunks of events.
@@ -132,6 +159,7 @@ struct Events {
     is_plain: bool,
     is_latest: bool,
     audience: Audience,
+    pulse: Pulse,
     exchange: Arc<Exchange>,
     outage: Arc<Outage>,
     /// Why the stream has left out an event. It ends when it has nothing else to send.
@@ -147,6 +175,7 @@ struct Events {
 impl Events {
     fn response(
         mut follower: Follower,
+        pulse: Pulse,
         is_plain: bool,
         params: &Beginning,
         headers: &HeaderMap,
@@ -166,6 +195,7 @@ impl Events {
             is_plain,
             is_latest: params.is_latest(),
             audience: Audience::of(headers),
+            pulse,
             exchange,
             outage,
             doubt: None,
@@ -175,7 +205,8 @@ impl Events {
             has_ended: false,
         };
         sse::response(stream::unfold(events, |mut events| async {
-            Some((sse::or_heartbeat(events.audience, events.chunk()).await?, events))
+            let (audience, period) = (events.audience, events.pulse.heartbeat);
+            Some((sse::or_heartbeat(audience, period, events.chunk()).await?, events))
         }))
     }
 
@@ -190,12 +221,17 @@ impl Events {
                 self.is_idle = false;
             }
             let lease = self.exchange.reserve_events(CHUNK_MEMORY).await;
+            let report = self.pulse.reporter.as_ref().and_then(Reporter::due);
             let mut update = self.ready();
             while update.is_none() && !self.has_ended && self.follower.has_read_ahead() {
                 self.wakeup.wait().await;
                 update = self.ready();
             }
             let mut chunk = String::new();
+            if let (Some(reporter), Some(report)) = (&mut self.pulse.reporter, report) {
+                let is_drained = update.is_none() && !self.has_ended && self.doubt.is_none();
+                reporter.write(&mut chunk, report, is_drained);
+            }
             // A client that loses its connection before the first message also needs a position. But
             // it must not get a new one without learning that messages come again.
             if let Some(start) = self.start.take()
@@ -216,14 +252,18 @@ impl Events {
         None
     }
 
-    /// Waits until the follower may have more, or returns why the client should try another node.
+    /// Waits until there may be more to send, or returns why the client should try another node.
     async fn wait(&mut self) -> Option<String> {
         let doubt = self.doubt.clone();
+        if doubt.is_none() && self.pulse.reporter.as_ref().and_then(Reporter::due).is_some() {
+            return None;
+        }
         tokio::select! {
             biased;
             () = self.wakeup.wait() => None,
             Some(reason) = async { doubt } => Some(reason),
             reason = self.outage.wait() => Some(reason),
+            () = Reporter::changed(self.pulse.reporter.as_mut()) => None,
         }
     }
 

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::extract::{Caller, Metered, Nothing, Params, Segments, duration};
+use super::extract::{Caller, Metered, Params, Segments, duration};
 use super::publish::reach_json;
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, sse};
@@ -54,18 +54,25 @@ pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Value> {
     Json(json!({ "me": gossiper.name(), "members": members }))
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Pulse {
+    heartbeat: Option<String>,
+}
+
 pub(super) async fn member_events(
     State(gossiper): State<Gossiper>,
-    _: Params<Nothing>,
+    Params(Pulse { heartbeat }): Params<Pulse>,
     headers: HeaderMap,
     exchange: Metered,
 ) -> Result<Response, Refusal> {
     exchange.try_grow(MEMBER_BYTES * gossiper.members().len())?;
+    let period = sse::heartbeat(heartbeat.as_deref())?;
     let audience = sse::Audience::of(&headers);
     Ok(sse::response(stream::unfold(gossiper.watch_members(), move |mut events| async move {
         let next =
             async { events.next().await.map(|(change, member)| member_event(change, &member)) };
-        Some((sse::or_heartbeat(audience, next).await?, events))
+        Some((sse::or_heartbeat(audience, period, next).await?, events))
     })))
 }
 

@@ -12,10 +12,14 @@ use futures_util::{Stream, StreamExt as _};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use super::extract::duration;
 use super::headers::list;
+use super::refusal::{Refusal, bad};
 
 /// The HTML standard advises a comment this often, so that proxies keep the connection.
 const HEARTBEAT: Duration = Duration::from_secs(15);
+/// A client may ask for heartbeats this often.
+const HEARTBEAT_MIN: Duration = Duration::from_secs(1);
 /// JSON allows these in strings, but Python and others take them for the end of a line.
 const LINE_ENDS: [(char, &str); 3] =
     [('\u{85}', r"\u0085"), ('\u{2028}', r"\u2028"), ('\u{2029}', r"\u2029")];
@@ -79,19 +83,29 @@ pub(super) fn farewell(reason: &str) -> Bytes {
     format!(": {}\n\n", reason.replace(char::is_control, " ")).into()
 }
 
+/// Reads the parameter `heartbeat`.
+pub(super) fn heartbeat(parameter: Option<&str>) -> Result<Duration, Refusal> {
+    let period = duration("heartbeat", parameter)?.unwrap_or(HEARTBEAT);
+    if !(HEARTBEAT_MIN..=HEARTBEAT).contains(&period) {
+        return Err(bad("heartbeat: give a time from 1s to 15s"));
+    }
+    Ok(period)
+}
+
 /// Returns the next chunk, or a heartbeat if that takes too long. `next` must be cancel safe.
 ///
 /// After a chunk, hyper only polls a body again when the client has room for more. A future that
 /// outlived the heartbeat would keep its memory, or its turn in a pool's queue, for all that time.
 pub(super) async fn or_heartbeat(
     audience: Audience,
+    period: Duration,
     next: impl Future<Output = Option<Bytes>>,
 ) -> Option<Bytes> {
     let heartbeat = match audience {
         Audience::Library => "event: heartbeat\n\n",
         Audience::Script => ":\n\n",
     };
-    timeout(HEARTBEAT, next).await.unwrap_or_else(|_| Some(heartbeat.into()))
+    timeout(period, next).await.unwrap_or_else(|_| Some(heartbeat.into()))
 }
 
 pub(super) fn response(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response {

@@ -19,6 +19,9 @@ use crate::memory::lock;
 use crate::origins::Origin;
 use crate::starting;
 
+/// Tells clients which parameters and headers they may send. Version 0.4 has no such list.
+const FEATURES: HeaderValue = HeaderValue::from_static("status, conditions");
+
 /// The exchange begins before the future is polled, because hyper may first see the end of the input.
 pub(super) fn dispatch(
     connection: &Arc<Connection>,
@@ -44,6 +47,7 @@ async fn respond(
     let origin = Origin::check(&shared.settings.origins, &mut request);
     // A node with too many clients must not look dead.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics");
+    let is_api = request.uri().path().starts_with("/v1/");
     let routed = async {
         if let Some(preflight) = origin.preflight(&request) {
             return Ok(preflight);
@@ -61,6 +65,9 @@ async fn respond(
     let (status, headers) = (response.status(), response.headers_mut());
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    if is_api {
+        headers.insert("gossiper-features", FEATURES);
+    }
     if status == StatusCode::SERVICE_UNAVAILABLE {
         headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
     }
