@@ -1,8 +1,10 @@
 //! The commands, as they are typed in a terminal.
 
+mod editing;
+mod failover;
 pub(crate) mod manual;
 mod readers;
-mod scripts;
+pub(crate) mod scripts;
 mod terminal;
 mod tls;
 

@@ -12,11 +12,11 @@ use serde_json::Value;
 
 use crate::support::{Cluster, GOSSIPERD, Node, Process, TOKEN, run, start, stdout, wait_until};
 
-fn stderr(output: &Output) -> &str {
+pub(super) fn stderr(output: &Output) -> &str {
     str::from_utf8(&output.stderr).unwrap()
 }
 
-fn signal(node: &Node, signal: Signal) {
+pub(crate) fn signal(node: &Node, signal: Signal) {
     kill_process(Pid::from_raw(node.pid() as i32).unwrap(), signal).unwrap();
 }
 

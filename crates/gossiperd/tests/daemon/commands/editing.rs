@@ -1,0 +1,160 @@
+//! Conditions, history, restore, prefixes, export, and import.
+
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+use super::scripts::stderr;
+use crate::support::{Cluster, GOSSIPERD, Node, run};
+
+/// A node, and commands for it.
+struct Shell {
+    node: Node,
+    cluster: Cluster,
+}
+
+impl Shell {
+    fn new() -> Self {
+        let cluster = Cluster::new();
+        Self { node: cluster.node("a", &[]), cluster }
+    }
+
+    fn run(&self, command: &str, input: impl AsRef<[u8]>) -> Output {
+        run(&Vec::from_iter(command.split(' ').chain(["--url", &self.node.api.url()])), input)
+    }
+
+    fn with(&self, command: &str, input: impl AsRef<[u8]>) -> String {
+        let output = self.run(command, input);
+        assert!(output.status.success(), "{command}: {output:?}");
+        String::from_utf8(output.stdout).unwrap().trim_end().into()
+    }
+
+    fn ok(&self, command: &str) -> String {
+        self.with(command, "")
+    }
+
+    fn code(&self, command: &str) -> i32 {
+        self.run(command, "").status.code().unwrap()
+    }
+}
+
+#[test]
+fn a_write_whose_condition_is_false_exits_with_4_and_changes_nothing() {
+    let shell = Shell::new();
+    let first = shell.ok("set t k one --if-absent");
+    let read: Value = shell.ok("get t k --json").parse().unwrap();
+    assert_eq!((&read["id"], &read["payload"]), (&first.as_str().into(), &"one".into()));
+    let second = shell.ok(&format!("set t k two --if-match {}", read["id"]));
+    assert_eq!(shell.code("set t k three --if-absent"), 4);
+    assert_eq!(shell.code(&format!("set t k three --if-match {first}")), 4);
+    assert_eq!(shell.code(&format!("remove t k --if-match {first}")), 4);
+    assert_eq!(shell.code("set t k three --if-match nonsense"), 2);
+    assert_eq!(shell.ok("get t k"), "two");
+    shell.ok(&format!("remove t k --if-match {second}"));
+    assert_eq!(shell.code("get t k"), 1);
+}
+
+#[test]
+fn a_repeated_command_does_not_undo_a_later_change() {
+    let shell = Shell::new();
+    for command in ["set t k first --idempotency-key a", "remove t k --idempotency-key b"] {
+        let id = shell.ok(command);
+        shell.ok("set t k later");
+        assert_eq!((shell.ok(command), shell.ok("get t k")), (id, "later".into()));
+    }
+}
+
+#[test]
+fn variables_for_other_commands_do_not_change_these() {
+    let shell = Shell::new();
+    let script = r#""$0" set t k one && "$0" set t k two && "$0" keys t && "$0" get t k"#;
+    let mut command = Command::new("sh");
+    command.args(["-c", script, GOSSIPERD]).env("GOSSIPERD_URL", shell.node.api.url());
+    let variables = ["GOSSIPERD_IDEMPOTENCY_KEY", "GOSSIPERD_PREFIX", "GOSSIPERD_JSON"];
+    let output = command.envs(variables.map(|name| (name, "1"))).output().unwrap();
+    assert!(output.status.success() && output.stdout.ends_with(b"}\ntwo"), "{output:?}");
+}
+
+#[test]
+fn restore_brings_back_a_value_from_the_history() {
+    let shell = Shell::new();
+    let first = shell.ok("set t a/b one");
+    assert_eq!(shell.code("restore t a/b"), 1);
+    shell.with("set t a/b --ttl 1h", b"two\n\xff");
+    shell.ok("set t a/b three");
+    shell.ok("set t a/b three");
+    let history = shell.ok("history t a/b");
+    let values = history.lines().filter_map(|line| line.strip_prefix("    "));
+    assert!(values.eq(["three", "three", r#""two\n\xff"  (TTL 1h)"#, "one"]), "{history}");
+    assert!(history.lines().next().unwrap().ends_with("at a  (current)"), "{history}");
+
+    let restored = shell.ok("restore t a/b");
+    let newest: Value = shell.ok("history t a/b --count 1 --json").parse().unwrap();
+    assert_eq!((&newest["id"], &newest["lifetime_ms"]), (&restored.into(), &3_600_000.into()));
+    assert_eq!(shell.run("get t a/b", "").stdout, b"two\n\xff");
+    shell.ok(&format!("restore t a/b {first}"));
+    let removal = shell.ok("remove t a/b");
+    assert_eq!(shell.code(&format!("restore t a/b {removal}")), 1);
+    shell.ok("restore t a/b");
+    assert_eq!(shell.ok("get t a/b"), "one");
+}
+
+#[test]
+fn keys_are_listed_and_removed_by_prefix() {
+    let shell = Shell::new();
+    for key in ["a", "a/", "a/1", "b/1", "b/2", "c"] {
+        shell.ok(&format!("set t {key} v"));
+    }
+    assert_eq!(shell.ok("keys t --prefix a/"), "a/=v\na/1=v");
+    assert_eq!([shell.code("remove t --prefix="), shell.code("remove t")], [2, 2]);
+    assert_eq!(shell.ok("remove t --prefix a/"), "2");
+    assert_eq!(shell.ok("remove t --prefix b/ --reach 1"), "2");
+    assert_eq!(shell.ok("keys t"), "a=v\nc=v");
+}
+
+#[test]
+fn an_import_makes_a_topic_match_an_export() {
+    let shell = Shell::new();
+    shell.with("set from logo", b"\xff\0");
+    for command in ["set from mode on", "set from same v", "set from ttl v --ttl 1h"] {
+        shell.ok(command);
+    }
+    for command in ["set to mode off", "set to same v", "set to extra v"] {
+        shell.ok(command);
+    }
+    let (file, before) = (shell.ok("export from"), shell.ok("keys to --json"));
+    let plan = "+ logo: \"\\xff\\u{0}\"\n~ mode: off -> on\n+ ttl: v (TTL 1h)";
+    assert_eq!(shell.with("import to --dry-run --prune", &file), format!("{plan}\n- extra: v"));
+    assert_eq!(shell.ok("keys to --json"), before);
+
+    let windows = format!("\u{feff}{}", file.replace('\n', "\r\n"));
+    let path = shell.cluster.path("keys.jsonl");
+    std::fs::write(&path, Vec::from_iter(windows.encode_utf16().flat_map(u16::to_le_bytes)))
+        .unwrap();
+    assert_eq!(shell.ok(&format!("import to {path}")), plan);
+    assert_eq!(shell.ok("get to extra"), "v");
+    shell.with("import to --prune", shell.ok("keys from --json"));
+    assert_eq!(shell.ok("export to"), file);
+}
+
+#[test]
+fn an_import_with_a_flaw_anywhere_writes_nothing() {
+    let shell = Shell::new();
+    shell.ok("set t kept v");
+    let large = format!(r#"{{"key":"k","payload":"{}"}}"#, "x".repeat((1 << 20) + 1));
+    for (last, reason) in [
+        (r#"{"key":"k","payload":5}"#, "stdin: line 2"),
+        (r#"{"key":"..","payload":"v"}"#, "URLs can't carry"),
+        (&large, "more than 1048576 bytes"),
+    ] {
+        let output =
+            shell.run("import t --prune", format!("{{\"key\":\"a\",\"value\":\"v\"}}\n{last}"));
+        assert!(
+            !output.status.success() && stderr(&output).contains(reason),
+            "{}",
+            stderr(&output)
+        );
+    }
+    assert_eq!(shell.code("import t --prune"), 1);
+    assert_eq!(shell.ok("keys t"), "kept=v");
+}

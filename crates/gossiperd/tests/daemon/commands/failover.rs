@@ -1,0 +1,136 @@
+//! Commands with several URLs, and `watch` while its nodes fail.
+
+use rustix::process::Signal;
+
+use super::scripts::{signal, stderr};
+use crate::support::{Cluster, Node, error_of, free_address, run, start, stdout, wait_until};
+
+fn urls<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
+    Vec::from_iter(nodes.into_iter().map(|node| node.api.url())).join(",")
+}
+
+fn words<'a>(command: &'a str, url: &'a str) -> Vec<&'a str> {
+    command.split(' ').chain(["--url", url]).collect()
+}
+
+#[test]
+fn commands_pass_a_dead_node_and_never_write_to_a_frozen_one() {
+    let cluster = Cluster::new();
+    let (frozen, healthy) = (Cluster::new().node_in_memory("z", &[]), cluster.node("a", &[]));
+    let url = format!("http://{} {}", free_address(), urls([&frozen, &healthy]));
+    signal(&frozen, Signal::STOP);
+    for write in ["set t k v", "set t gone v", "remove t gone", "publish t m", "remove-topic u"] {
+        stdout(&words(write, &url), "");
+    }
+    assert_eq!(stdout(&words("get t k", &url), ""), ["v"]);
+    assert_eq!(stdout(&words("keys t", &url), ""), ["k=v"]);
+    assert_eq!(run(&words("get t gone", &url), "").status.code(), Some(1));
+    assert_eq!(stdout(&words("subscribe t --history", &url), "").last().unwrap(), "m");
+    assert!(error_of(&words("leave", &url)).contains("only one --url"));
+
+    signal(&frozen, Signal::CONT);
+    assert_eq!(frozen.api.get("/v1/topics")["topics"], serde_json::json!([]));
+    drop((frozen, healthy));
+    let output = run(&words("get t k", &url), "");
+    assert_eq!(output.status.code(), Some(3));
+    assert_eq!(stderr(&output).matches("can't reach").count(), 3, "{output:?}");
+}
+
+#[test]
+fn a_subscriber_resumes_at_another_node_without_gaps_or_repeats() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let url = urls(&nodes);
+    let (_process, mut lines) = start(&words("subscribe t --from-start", &url));
+    nodes[0].api.expect(201, "POST /v1/topics/t/batch?reach=2&timeout=100s", "1\n2");
+    assert!(lines.by_ref().take(2).eq(["1", "2"]));
+    nodes[0].kill();
+    assert_eq!(stdout(&words("publish t", &url), "3\n4\n").len(), 2);
+    assert!(lines.take(2).eq(["3", "4"]));
+}
+
+#[test]
+fn watch_leaves_a_frozen_node_and_can_leave_out_renewals() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(3, &[]);
+    let set = |node: &Node, key: &str, value: &str| {
+        node.api.expect(200, &format!("PUT /v1/topics/t/keys/{key}?reach=2&timeout=100s"), value);
+    };
+    set(&nodes[0], "a/kill", "on");
+    set(&nodes[0], "b/other", "left out");
+    let url = urls(&nodes);
+    let (_process, lines) = start(&words("watch t --prefix a/ --changes --status", &url));
+    let mut lines = lines.filter(|line| !matches!(&**line, "current" | "stale"));
+    assert!(lines.by_ref().take(2).eq(["t a/kill=on", "live"]));
+    set(&nodes[0], "a/kill", "on");
+    signal(&nodes[0], Signal::STOP);
+    set(&nodes[1], "a/kill", "off");
+    assert_eq!(lines.next().unwrap(), "t a/kill=off");
+}
+
+#[test]
+fn watch_waits_for_its_node_and_keeps_its_keys_when_that_restarts_empty() {
+    let cluster = Cluster::new();
+    let peer = cluster.node("a", &[]);
+    peer.api.expect(200, "PUT /v1/topics/t/keys/kill", "on");
+    let mut node = cluster.node_in_memory("b", &["--join", &peer.address]);
+    node.kill();
+    let url = node.api.url();
+    let (_process, mut lines) = start(&words("watch t --wait", &url));
+    node.start();
+    assert_eq!(lines.next().unwrap(), "t kill=on");
+
+    signal(&peer, Signal::STOP);
+    node.kill();
+    node.start();
+    signal(&peer, Signal::CONT);
+    wait_until("the node has the value", || {
+        node.api.call("GET /v1/topics/t/keys/kill", "").unwrap().0 == 200
+    });
+    peer.api.expect(200, "PUT /v1/topics/t/keys/last", "end");
+    let between = Vec::from_iter(lines.take_while(|line| line != "t last=end"));
+    assert!(between.iter().all(|line| line == "t kill=on"), "{between:?}");
+}
+
+#[test]
+fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
+    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let (mut nodes, current) = (cluster.nodes(2, &[]), other.node("z", &[]));
+    nodes[0].api.expect(200, "PUT /v1/topics/t/keys/k", "old");
+    current.api.expect(200, "PUT /v1/topics/t/keys/k", "new");
+    let (isolated, both) = (nodes[0].api.url(), urls([&nodes[0], &current]));
+    let (_process, lines) = start(&words("watch t --changes", &both));
+    nodes[1].kill();
+    wait_until("get warns", || stderr(&run(&words("get t k", &isolated), "")).contains("isolated"));
+    for (command, code) in [("get t k", 0), ("get t missing", 1), ("keys t", 0), ("export t", 0)] {
+        let output = run(&words(command, &isolated), "");
+        assert_eq!(output.status.code(), Some(code));
+        assert!(stderr(&output).contains("is isolated, with 1 of 2 members up"), "{output:?}");
+    }
+    let output = run(&words("get t k", &both), "");
+    assert_eq!((&output.stdout[..], stderr(&output)), (&b"new"[..], ""));
+    assert!(lines.into_iter().any(|line| line == "t k=new"));
+}
+
+#[test]
+#[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
+fn the_commands_work_with_nodes_of_version_0_4() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes_of(&std::env::var("GOSSIPERD_5A90ED3").unwrap(), 3, &[]);
+    let url = urls(&nodes);
+    let file =
+        r#"{"key":"a/1","payload":"x"} {"key":"a/2","payload":"y"} {"key":"b","payload":"z"}"#;
+    stdout(&words("import t --reach 3", &url), file);
+    assert_eq!(stdout(&words("keys t --prefix a/", &url), ""), ["a/1=x", "a/2=y"]);
+    for command in ["set t b new --if-absent", "remove t b --idempotency-key k", "history t b"] {
+        assert!(error_of(&words(command, &url)).contains("upgrade"), "{command}");
+    }
+    let (_process, mut lines) = start(&words("watch t --prefix a/ --changes --status", &url));
+    assert!(lines.by_ref().take(5).eq(["t a/1=x", "t a/2=y", "live", "stale", "current"]));
+    nodes[0].kill();
+    assert_eq!(stdout(&words("remove t --prefix a/", &url), ""), ["2"]);
+    let mut removed = Vec::from_iter(lines.filter(|line| line.starts_with("t ")).take(2));
+    removed.sort();
+    assert_eq!(removed, ["t a/1 removed", "t a/2 removed"]);
+    assert_eq!(stdout(&words("keys t", &url), ""), ["b=z"]);
+}
