@@ -1,5 +1,7 @@
 //! Topics that hold state.
 
+mod edits;
+
 use std::thread;
 
 use serde_json::json;

@@ -37,6 +37,8 @@ impl Description {
             (Some("array"), Value::Array(items)) => {
                 items.iter().for_each(|it| self.check(&schema["items"], it))
             }
+            (None, Value::Null | Value::String(_))
+                if schema["type"] == json!(["string", "null"]) => {}
             (Some("string"), Value::String(_))
             | (Some("integer" | "number"), Value::Number(_))
             | (Some("boolean"), Value::Bool(_)) => {}
@@ -75,6 +77,7 @@ impl Description {
                 name @ ("timeout" | "lifetime") => format!("{name}=1h"),
                 name @ ("reach" | "limit") => format!("{name}=1"),
                 "contains" => "contains=".into(),
+                "conditional" => "conditional=false".into(),
                 "from" => "from=start".into(),
                 name => format!("{name}={{topic}}"),
             },

@@ -1,6 +1,7 @@
 //! A cluster of a released version becomes one of this version, node by node. The tests in this file
 //! begin with version 0.1.
 
+mod edits;
 mod interface;
 mod load;
 mod round_trip;

@@ -1,0 +1,57 @@
+//! Authors, conditions, and idempotency keys of changes, beside versions that don't know them.
+
+use super::{released, version_0_4};
+use crate::support::{Cluster, GOSSIPERD, TOKEN, wait_until};
+
+const PUT: &str = "PUT /v1/topics/t/keys/k";
+
+fn named_token(cluster: &Cluster) -> String {
+    cluster.write("token", &format!("token {TOKEN}\n# name: alice\nadmin >\n"));
+    cluster.path("token")
+}
+
+#[test]
+#[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
+fn the_released_version_skips_the_new_fields_and_forwards_them() {
+    let cluster = Cluster::new();
+    let tokens = named_token(&cluster);
+    let mut new = cluster.node("new", &["--token-file", &tokens]);
+    let join = ["--token-file", &tokens, "--join", &new.address];
+    let mut old = cluster.node_of(&version_0_4(), "old", &join);
+    new.api.wait_for_members(2);
+    new.api.publish("t", "message");
+    let headers = "If-None-Match: *\r\nIdempotency-Key: 1\r\n";
+    let first = new.api.expect_with(200, PUT, headers, "first");
+    wait_until("the old node has both", || old.api.payloads("t") == ["message", "first"]);
+    old.api.expect(400, &format!("{PUT}?conditional=true"), "x");
+    let second = old.api.expect(200, &format!("{PUT}?reach=2&timeout=100s"), "second");
+    let condition = format!("If-Match: {}\r\n", second["id"]);
+    new.api.expect_with(200, &format!("{PUT}?reach=2&timeout=100s"), &condition, "third");
+    assert_eq!(old.api.expect(200, "GET /v1/topics/t/keys/k", ""), "third");
+
+    new.stop();
+    new.run(&version_0_4());
+    assert_eq!(new.api.payloads("t"), ["message", "first", "second", "third"]);
+    old.stop();
+    old.run(GOSSIPERD);
+    assert_eq!(old.api.expect_with(200, PUT, headers, "first"), first);
+    let page = old.api.get("/v1/topics/t/messages");
+    let authors = [0, 1, 2, 3].map(|at| page["messages"][at]["author"].as_str());
+    assert_eq!(authors, [Some("alice"), Some("alice"), None, Some("alice")]);
+}
+
+#[test]
+#[ignore = "needs GOSSIPERD_RELEASED"]
+fn an_author_does_not_lock_out_the_first_released_version() {
+    let cluster = Cluster::new();
+    let new = cluster.node("new", &["--token-file", &named_token(&cluster)]);
+    let mut old = cluster.node_of(&released(), "old", &["--join", &new.address]);
+    new.api.wait_for_members(2);
+    new.api.publish("t", "online");
+    old.kill();
+    new.api.wait_for_members(1);
+    new.api.publish("t", "offline");
+    old.start();
+    wait_until("the old node has both", || old.api.payloads("t") == ["online", "offline"]);
+    assert!(new.api.events("t", None).unwrap().take(2).all(|it| it.data["author"].is_null()));
+}
