@@ -10,12 +10,12 @@ use std::{fmt, io};
 use futures_core::Stream;
 use gossiper_member::format::bookmark;
 use gossiper_member::format::meaning::MEANINGS;
-use gossiper_member::log::{self, Yield};
+use gossiper_member::log::{self, Known, Watch, Yield};
 use gossiper_member::model::selection::{self, Selection};
 
 use crate::links::Links;
 use crate::reading::Reading;
-use crate::subscription::{Message, ParseError, Position, Since};
+use crate::subscription::{Message, MessageId, ParseError, Position, Since};
 use crate::{Closed, Gossiper};
 
 /// A position that every node accepts. As text, it has at most 1,000 characters.
@@ -66,6 +66,28 @@ impl Begin {
     /// The same for a subscriber that still has values from an earlier subscription. It first gets
     /// [`Update::Restarted`], and the removed keys that the node remembers.
     pub const LATEST_AGAIN: Self = Self(log::Begin::LatestAgain);
+
+    /// Like [`LATEST_AGAIN`](Self::LATEST_AGAIN), with the last [bookmark](Follower::bookmark) of the earlier
+    /// subscription. It gets only the keys that have ended since, unless the node can't place the bookmark.
+    #[must_use]
+    pub fn latest_after(bookmark: Bookmark) -> Self {
+        Self(log::Begin::Watch(Watch { known: Known::Upto(bookmark.0), ..Watch::default() }))
+    }
+
+    /// Follows the newest values of the keys that begin with a prefix. The first values come sorted by key.
+    ///
+    /// Only the newest values have prefixes, so any other beginning turns into one of those: a bookmark into
+    /// [`latest_after`](Self::latest_after), and the others into [`LATEST`](Self::LATEST).
+    #[must_use]
+    pub fn with_prefix(self, prefix: &str) -> Self {
+        let known = match self.0 {
+            log::Begin::Watch(watch) => watch.known,
+            log::Begin::LatestAgain => Known::Something,
+            log::Begin::After(bookmark) => Known::Upto(bookmark),
+            _ => Known::Nothing,
+        };
+        Self(log::Begin::Watch(Watch { known, prefix: prefix.into() }))
+    }
 }
 
 impl From<Since> for Begin {
@@ -90,7 +112,8 @@ impl From<Bookmark> for Begin {
 pub enum Update {
     /// The next message, or the next value of a key.
     Message(Message),
-    /// Only when following the newest values: a key was removed, or its lifetime has ended.
+    /// Only when following the newest values: a key was removed, or its TTL has ended.
+    /// [`Follower::ending`] says which.
     Removed {
         /// The key's topic.
         topic: Arc<str>,
@@ -116,6 +139,38 @@ pub enum Update {
     Live,
 }
 
+/// Why a key has no value any more. See [`Follower::ending`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Ending {
+    /// Whether its TTL has ended, or it was removed.
+    pub reason: EndReason,
+    /// The [version](Message::version) of the removal, or of the value that has expired.
+    pub version: Option<u64>,
+    /// The id of that change. There is none if the key went with its topic, and then the removal covers all
+    /// changes of this version.
+    pub id: Option<MessageId>,
+}
+
+/// The cause of an [`Ending`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EndReason {
+    /// The value's TTL has ended.
+    Expired,
+    /// The key was removed, by itself or with its topic.
+    Removed,
+}
+
+impl Ending {
+    fn new(ending: log::Ending) -> Self {
+        let reason = match ending.reason {
+            log::EndReason::Expired => EndReason::Expired,
+            log::EndReason::Removed => EndReason::Removed,
+        };
+        Self { reason, version: Some(ending.version.0), id: ending.id.map(MessageId) }
+    }
+}
+
 /// A pattern for topics isn't valid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
@@ -136,6 +191,8 @@ pub struct Follower {
     /// At a node without values, a watcher of keys only begins when they are there.
     delayed: Option<Delayed>,
     links: Links,
+    /// Why the last update has removed a key.
+    ending: Option<Ending>,
 }
 
 type Delayed = Pin<Box<dyn Future<Output = Result<Reading, Closed>> + Send>>;
@@ -176,7 +233,7 @@ impl Gossiper {
             let values = self.0.board.values();
             delayed = Some(Box::pin(async move { values.await.map(|()| start()) }) as Delayed);
         }
-        Follower { reading, delayed, links: self.0.links.clone() }
+        Follower { reading, delayed, links: self.0.links.clone(), ending: None }
     }
 }
 
@@ -193,6 +250,12 @@ impl Follower {
             true => Bookmark(self.reading.cursor.bookmark()),
             false => self.position().into(),
         }
+    }
+
+    /// Why the key has no value any more, if the last update was [`Update::Removed`].
+    #[must_use]
+    pub fn ending(&self) -> Option<Ending> {
+        self.ending
     }
 
     /// Whether it has read events that it hasn't yielded yet, or is reading some from the disk.
@@ -219,7 +282,7 @@ impl Stream for Follower {
     type Item = io::Result<Update>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let Self { reading, delayed, .. } = self.get_mut();
+        let Self { reading, delayed, ending, .. } = self.get_mut();
         if let Some(waiting) = delayed {
             let Ok(started) = ready!(waiting.as_mut().poll(context)) else {
                 *delayed = Some(Box::pin(async { Err(Closed) }));
@@ -228,9 +291,13 @@ impl Stream for Follower {
             (*reading, *delayed) = (started, None);
         }
         Poll::Ready(ready!(reading.poll(context, true)?).map(|next| {
+            *ending = None;
             Ok(match next {
                 Yield::Message(offset, stored) => Update::Message(reading.message(offset, stored)),
-                Yield::Ended { topic, key } => Update::Removed { topic, key },
+                Yield::Ended { topic, key, ending: cause } => {
+                    *ending = Some(Ending::new(cause));
+                    Update::Removed { topic, key }
+                }
                 Yield::Damaged { topic, key } => Update::Damaged { topic, key },
                 Yield::Truncated(_) => Update::Truncated,
                 Yield::Restarted => Update::Restarted,

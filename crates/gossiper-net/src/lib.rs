@@ -66,6 +66,7 @@ mod folder;
 mod follow;
 mod gossiper;
 mod hand_over;
+mod history;
 mod hold;
 mod links;
 mod members;
@@ -97,13 +98,14 @@ pub use export::{
     Export, ExportEntry, ImportError, ImportOptions, ImportPlan, ImportStep, InvalidExport,
 };
 pub use folder::StoreError;
-pub use follow::{Begin, Bookmark, Follower, PatternError, Update, literal};
+pub use follow::{Begin, Bookmark, EndReason, Ending, Follower, PatternError, Update, literal};
 pub use gossiper::{Closed, Gossiper};
 pub use gossiper_member::format::codec::ALPN;
 pub use gossiper_member::format::survey::Via;
 pub use gossiper_member::model::retention::Retention;
 pub use gossiper_member::node::Currency;
 pub use hand_over::HandOverError;
+pub use history::{Change, HistoryPosition, RestoreError};
 pub use hold::Hold;
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;

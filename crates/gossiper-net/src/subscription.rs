@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use std::{fmt, io};
 
 use bytes::Bytes;
@@ -86,7 +86,7 @@ pub enum Since {
 }
 
 /// A message that a subscriber receives.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Eq, Debug)]
 #[non_exhaustive]
 pub struct Message {
     /// Identifies the message in the whole cluster.
@@ -109,6 +109,41 @@ pub struct Message {
     pub lifetime: Option<Duration>,
     /// The name of its [request](crate::Topic::publish_once).
     pub request: Option<Arc<str>>,
+    /// Of a change of a key: all nodes order its changes by this, and then by id. The last one wins.
+    pub version: Option<u64>,
+    /// When this node ends its TTL. A value that was replaced before it was read has none. It depends on the
+    /// moment of the read, so comparisons ignore it.
+    pub expires: Option<Instant>,
+}
+
+impl PartialEq for Message {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            id,
+            publisher,
+            author,
+            topic,
+            time,
+            position,
+            payload,
+            key,
+            lifetime,
+            request,
+            version,
+            expires: _,
+        } = self;
+        (id, publisher, author, topic, time, position)
+            == (
+                &other.id,
+                &other.publisher,
+                &other.author,
+                &other.topic,
+                &other.time,
+                &other.position,
+            )
+            && (payload, key, lifetime, request, version)
+                == (&other.payload, &other.key, &other.lifetime, &other.request, &other.version)
+    }
 }
 
 impl Message {
@@ -121,11 +156,17 @@ impl Message {
     ) -> Self {
         let Stored { id, record } = stored;
         let name = log.sources().name((id.origin, id.incarnation));
-        let (key, lifetime_ms, request) = match record.meaning() {
-            Some(Meaning::Value { key, lifetime_ms, .. }) => (Some(key), lifetime_ms, None),
-            Some(Meaning::Request { name, .. }) => (None, None, Some(name)),
-            Some(Meaning::Clear { .. }) | None => (None, None, None),
+        let (key, version, lifetime_ms, request) = match record.meaning() {
+            Some(Meaning::Value { key, version, lifetime_ms, .. }) => {
+                (Some(key), Some(version.0), lifetime_ms, None)
+            }
+            Some(Meaning::Request { name, .. }) => (None, None, None, Some(name)),
+            Some(Meaning::Clear { .. }) | None => (None, None, None, None),
         };
+        let expires = key.as_ref().filter(|_| lifetime_ms > Some(0)).and_then(|key| {
+            let now = Instant::now();
+            now.checked_add(log.ttl_left(&topic, key, id, now)?)
+        });
         Self {
             id: MessageId(id),
             publisher: name.unwrap_or_else(|| names(id.origin)),
@@ -137,6 +178,8 @@ impl Message {
             key,
             lifetime: lifetime_ms.map(Duration::from_millis),
             request,
+            version,
+            expires,
         }
     }
 }

@@ -26,7 +26,14 @@ pub struct Usage {
 }
 
 impl Gossiper {
-    /// How much of this node's space is pinned. This looks at all topics.
+    /// How many conditional writes have arrived since the start that are in
+    /// [conflict](crate::Change::conflicts) with one that the node had.
+    #[must_use]
+    pub fn write_conflicts(&self) -> u64 {
+        self.0.log.conflict_count()
+    }
+
+    /// How much of this node's space is pinned.
     #[must_use]
     pub fn usage(&self) -> Usage {
         let usage = self.0.log.usage();

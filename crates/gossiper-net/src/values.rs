@@ -132,6 +132,31 @@ impl Topic {
         self.change(Meaning::value(check_key(key)?, Some(0)), Bytes::new()).await
     }
 
+    /// [Removes](Self::remove) each key with a prefix that has a value at this node. Returns how many.
+    ///
+    /// It isn't atomic. Keys that are set meanwhile may stay, and so do those that haven't reached this node.
+    ///
+    /// # Errors
+    ///
+    /// Like [`set`](Self::set), and if the prefix is empty. Some keys may be removed by then.
+    pub async fn remove_prefix(&self, prefix: &str) -> Result<usize, PublishError> {
+        let prefix = check_key(prefix)?;
+        self.gossiper.wait_for_values().await?;
+        // Another client could add keys faster than this removes them.
+        let most = self.gossiper.0.log.key_count(&self.name);
+        let mut tombstones =
+            self.keys(prefix, "").take(most).map(|key| Meaning::value(&key, Some(0)));
+        let mut count = 0;
+        loop {
+            let some = Vec::from_iter(tombstones.by_ref().take(CHANGES_AT_ONCE));
+            if some.is_empty() {
+                return Ok(count);
+            }
+            self.change_all(&some).await?;
+            count += some.len();
+        }
+    }
+
     /// Removes all messages and keys that this node has of the topic, at every node. The topic can be
     /// used again afterwards. Returns whether it had any.
     ///
@@ -233,10 +258,25 @@ impl Topic {
     /// After the error for a [damaged](Damaged) key, it goes on with the next one.
     pub fn entries(&self, after: &str) -> impl Iterator<Item = io::Result<Message>> + use<> {
         self.block_for_values();
-        let (topic, same) = (self.clone(), self.clone());
-        let next = move |key: &str| topic.gossiper.0.log.next_key(&topic.name, key);
-        let keys = iter::successors(next(after), move |key| next(key));
-        keys.filter_map(move |key| same.entry(&key).transpose())
+        self.entries_with_prefix("", after)
+    }
+
+    /// The [entries](Self::entries) whose keys begin with a prefix.
+    pub fn entries_with_prefix(
+        &self,
+        prefix: &str,
+        after: &str,
+    ) -> impl Iterator<Item = io::Result<Message>> + use<> {
+        let topic = self.clone();
+        self.keys(prefix, after).filter_map(move |key| topic.entry(&key).transpose())
+    }
+
+    /// The keys with a value that begin with a prefix, after a key.
+    fn keys(&self, prefix: &str, after: &str) -> impl Iterator<Item = Arc<str>> + use<> {
+        let (log, topic, prefix) =
+            (self.gossiper.0.log.clone(), self.name.clone(), prefix.to_owned());
+        let next = move |key: &str| log.next_key_with_prefix(&topic, &prefix, key);
+        iter::successors(next(after), move |key| next(key))
     }
 
     /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then every change.

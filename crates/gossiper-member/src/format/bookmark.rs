@@ -15,11 +15,14 @@ use gossiper_core::{NodeId, RumorId};
 use crate::format::fields::{Malformed, Reader, put_number};
 use crate::format::meaning::hash;
 use crate::model::numbers::Position;
+use crate::model::time::LogTime;
 
 /// The most characters in a bookmark.
 pub const BOOKMARK_MAX: usize = 1_000;
 /// How many publishers fit by name, without sums and with them. Each takes up to 21 bytes.
 const NAMED_MAX: (usize, usize) = (34, 15);
+/// After more bytes than these, a watcher's time would make the text too long.
+const WATCHED_AFTER_MAX: usize = 700;
 pub const GROUPS: usize = 80;
 /// A sum has 40 bits. A log with a million messages finds a wrong point once in a million times.
 const SUM_BYTES: usize = 5;
@@ -46,6 +49,10 @@ pub struct Read {
     pub named: Vec<RumorId>,
     /// Empty, or one for each group.
     pub sums: Vec<u64>,
+    /// Of a watcher: it knows of the TTLs that had ended by this time, at the log that it comes from.
+    ///
+    /// As text, it is an id with the sequence 0, which covers nothing at nodes that don't know this field.
+    pub watched: Option<LogTime>,
 }
 
 impl Read {
@@ -59,7 +66,7 @@ impl Read {
         } else {
             kept.extend(spent.iter().take(NAMED_MAX.0 - kept.len()));
         }
-        Self { is_ahead, named: kept, sums }
+        Self { is_ahead, named: kept, sums, watched: None }
     }
 }
 
@@ -80,12 +87,16 @@ fn checksum(bytes: &[u8]) -> [u8; 2] {
 impl fmt::Display for Bookmark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}-{}", self.epoch, self.position)?;
-        let Some(Read { is_ahead, named, sums }) = &self.read else { return Ok(()) };
+        let Some(Read { is_ahead, named, sums, watched }) = &self.read else { return Ok(()) };
         let mut out = vec![u8::from(*is_ahead) * IS_AHEAD + u8::from(!sums.is_empty()) * HAS_SUMS];
         sums.iter().for_each(|sum| out.extend_from_slice(&sum.to_le_bytes()[..SUM_BYTES]));
         for id in named {
             out.extend([id.origin.0, id.incarnation].map(u64::to_le_bytes).as_flattened());
             put_number(&mut out, id.sequence);
+        }
+        if let Some(time) = watched.filter(|_| out.len() <= WATCHED_AFTER_MAX) {
+            out.extend([0, time.0].map(i64::to_le_bytes).as_flattened());
+            put_number(&mut out, 0);
         }
         out.extend(checksum(&out));
         write!(f, ".{}", BASE64.encode(out))
@@ -118,7 +129,11 @@ fn parse_read(text: &str) -> Result<Read, Malformed> {
     while !reader.is_empty() {
         let [origin, incarnation] = [reader.array()?, reader.array()?].map(u64::from_le_bytes);
         let sequence = u32::try_from(reader.number()?).map_err(|_| Malformed)?.into();
-        read.named.push(RumorId { origin: NodeId(origin), incarnation, sequence });
+        if sequence == 0 && origin == 0 {
+            read.watched = Some(LogTime(incarnation as i64));
+        } else {
+            read.named.push(RumorId { origin: NodeId(origin), incarnation, sequence });
+        }
     }
     Ok(read)
 }

@@ -11,12 +11,16 @@ pub mod write;
 
 pub use index::damage::Damage;
 pub use index::entry::{Entry, Head};
+pub use index::journal::Ending;
+pub use index::keys::EndReason;
 pub use index::load::{Expiry, Loader};
 pub use index::messages::{Found, Removed, Stored};
 pub use index::sources::Sources;
 pub use index::space::{Pinned, Quota, Usage};
-pub use index::topics::Removals;
+pub use index::topic::Removals;
 pub use index::{Gap, Log, Next};
 pub use read::cursor::{Begin, Cursor, Step, Yield};
+pub use read::feed::{Known, Watch};
+pub use read::history::{Rank, Revision};
 pub use read::scan::Look;
 pub use read::values::{Seen, Summary};

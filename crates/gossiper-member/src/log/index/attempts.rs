@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use gossiper_core::RumorId;
 
 use super::Log;
-use super::topics::Shown;
+use super::topic::Shown;
 use crate::format::meaning::{Attempt, Digest, HOUR_MS, Meaning};
 use crate::model::ranges::{StreamId, stream_of};
 use crate::model::time::LogTime;

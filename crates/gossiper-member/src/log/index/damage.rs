@@ -16,6 +16,7 @@ use std::{io, mem};
 use gossiper_core::RumorId;
 
 use super::entry::record_bytes;
+use super::keys::Key;
 use super::{Entry, Found, Index, Log, Next};
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
@@ -81,16 +82,13 @@ impl Index {
         }
     }
 
-    /// The topic and the key whose newest value is at this position.
-    pub(crate) fn key_at(&self, position: Position) -> Option<(Arc<str>, Arc<str>)> {
-        let mut topics = self.active.range(position..).map(|(_, name)| name);
-        topics.find_map(|name| Some((name.clone(), self.state(name)?.key_at(position)?.clone())))
-    }
-
-    /// Whether a position has the newest value of a key, and its TTL hasn't ended.
-    pub(crate) fn is_alive(&self, position: Position) -> bool {
-        let value = self.key_at(position).and_then(|it| self.state(&it.0)?.value_at(position));
-        value.is_some_and(|value| value.ends_ms > 0)
+    /// The topic and the key that the message at this position decides. This can look at all its keys.
+    pub(crate) fn key_at(&self, position: Position) -> Option<(Arc<str>, Arc<str>, Key)> {
+        self.topics.active_after(position.previous()).find_map(|name| {
+            let topic = self.topics.get(name)?;
+            let (key, state) = topic.changes()?.decided_at(position, topic.timeline()?)?;
+            Some((name.clone(), key, state))
+        })
     }
 
     /// Whether the message at this position is damaged, and has no copy.
@@ -194,7 +192,8 @@ impl Log {
         }
         let positions = index.messages.positions(&offsets);
         let keys = positions.into_iter().filter_map(|position| index.key_at(position));
-        let keys = keys.take(NAMED_MAX).map(|(topic, key)| format!(", key {key:?} of {topic:?}"));
+        let keys =
+            keys.take(NAMED_MAX).map(|(topic, key, _)| format!(", key {key:?} of {topic:?}"));
         tracing::error!(
             "{} messages are damaged, and no member has sent a copy{}: check the disk. The node keeps \
              asking, and a key can be set again",

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
+use super::age::Times;
 use super::entry::{Head, record_bytes};
 use super::messages::{Messages, Names, Slot};
 use super::sources::Sources;
-use super::topics::{Removals, Shown, Times, Topic};
+use super::topic::{Removals, Shown, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
 use crate::model::numbers::{Offset, Position};
@@ -143,30 +144,39 @@ impl Loader {
         for (name, mut items) in self.topics {
             items.sort_unstable_by_key(|item| item.position);
             items.dedup_by_key(|item| item.position);
-            let mut topic = Topic::load(expiry.topics.remove(&*name).unwrap_or_default());
-            for Visible { position, time, bytes } in items {
-                let Some(id) = messages.id(position) else { continue };
-                let (published, meaning) = self.meanings.remove(&position).unzip();
-                // A time after the year 2106 didn't fit. Such a message counts as new.
-                let rough =
-                    WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
-                let (published, ahead_ms) =
-                    (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
-                let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
-                index.attempts.on_shown(&name, &shown, times.now);
-                topic.push(shown, times, messages);
-            }
-            index.topics.insert(name, topic);
+            index.change_topic(&name, times.now, |topic, fx| {
+                topic.removed = expiry.topics.remove(&*name).unwrap_or_default();
+                for Visible { position, time, bytes } in items {
+                    let Some(id) = fx.messages.id(position) else { continue };
+                    let (published, meaning) = self.meanings.remove(&position).unzip();
+                    // A time after the year 2106 didn't fit. Such a message counts as new.
+                    let rough =
+                        WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
+                    let (published, ahead_ms) =
+                        (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
+                    let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
+                    fx.attempts.on_shown(&name, &shown, times.now);
+                    topic.push(shown, times, fx);
+                }
+                restore_losses(topic, expiry.origins.remove(&*name));
+            });
         }
-        let empty = expiry.topics.into_iter();
-        index.topics.extend(empty.map(|(name, removed)| (name.into(), Topic::load(removed))));
-        for (name, topic) in &mut index.topics {
-            for (position, id) in expiry.origins.remove(&**name).unwrap_or_default() {
-                topic.origins.restore(position, id);
-            }
-            topic.last = topic.last.max(topic.removed.last);
-            index.active.insert(topic.last, name.clone());
+        // They were counted when they arrived.
+        index.topics.conflicts = 0;
+        for (name, removed) in expiry.topics {
+            index.change_topic(&name, times.now, |topic, _| {
+                topic.removed = removed;
+                restore_losses(topic, expiry.origins.remove(&name));
+            });
         }
         (index, hidden)
     }
+}
+
+/// After a topic's messages: takes in each publisher's last removed one.
+fn restore_losses(topic: &mut Topic, last_removed: Option<Vec<(Position, RumorId)>>) {
+    for (position, id) in last_removed.unwrap_or_default() {
+        topic.origins.restore(position, id);
+    }
+    topic.last = topic.last.max(topic.removed.last);
 }

@@ -2,10 +2,12 @@
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::Included;
 
 use gossiper_core::RumorId;
 
 use super::damage::Repair;
+use super::packed::PackedSet;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{StreamId, stream_of};
@@ -14,6 +16,8 @@ use crate::store::Location;
 /// How many bytes of messages stay in memory if they are also on disk. Peers and subscribers ask
 /// for most messages soon after they were published.
 const RECENT_BYTES: usize = if cfg!(test) { 16 << 10 } else { 8 << 20 };
+/// See [`spare`].
+const SPARE_MIN: usize = 256;
 /// How much memory a message takes besides its own bytes.
 pub(crate) const OVERHEAD_BYTES: usize = 100;
 
@@ -116,7 +120,7 @@ pub(crate) struct Messages {
     gone: usize,
     /// The offsets of messages that became visible later, by position. All others became visible at
     /// their offsets.
-    delayed: BTreeMap<Position, Offset>,
+    delayed: PackedSet<(Position, Offset)>,
     /// The records of the last slots, unless they are [`GONE`].
     recent: VecDeque<Option<Record>>,
     recent_bytes: usize,
@@ -140,12 +144,17 @@ impl Messages {
         delayed: BTreeMap<Position, Offset>,
         names: Names,
     ) -> Self {
-        Self { slots, delayed, names, ..Self::default() }
+        let mut messages = Self { slots, names, ..Self::default() };
+        for entry in delayed {
+            messages.delayed.add(entry);
+        }
+        messages
     }
 
     /// Gives all messages their places.
     pub(crate) fn number(&mut self) {
         self.slots.retain(|slot| slot.on_disk != GONE);
+        self.slots.shrink_to_fit();
         self.gone = 0;
         for (place, slot) in (0..).zip(&mut self.slots) {
             slot.place = place;
@@ -171,7 +180,11 @@ impl Messages {
     pub(crate) fn has_any(&self, first: Position, last: Position) -> bool {
         let next = self.slots.get(self.slots.partition_point(|slot| slot.offset < first.offset()));
         next.is_some_and(|slot| slot.offset <= last.offset())
-            || self.delayed.range(first..=last).next().is_some()
+            || self
+                .delayed
+                .from(Included(&first))
+                .next()
+                .is_some_and(|(&position, _)| position <= last)
     }
 
     fn at(&self, offset: Offset) -> Option<usize> {
@@ -200,15 +213,17 @@ impl Messages {
 
     /// The offset of the message that became visible at this position.
     pub(crate) fn offset_at(&self, position: Position) -> Offset {
-        self.delayed.get(&position).copied().unwrap_or(position.offset())
+        self.delayed.get(&position).map_or(position.offset(), |&(_, offset)| offset)
     }
 
     /// The reverse, for offsets in rising order. This looks at all messages that became visible late.
     pub(crate) fn positions(&self, offsets: &[Offset]) -> Vec<Position> {
         let mut positions = Vec::from_iter(offsets.iter().map(|offset| offset.position()));
-        let later =
-            offsets.first().into_iter().flat_map(|first| self.delayed.range(first.position()..));
-        for (&position, offset) in later {
+        let later = offsets
+            .first()
+            .into_iter()
+            .flat_map(|first| self.delayed.from(Included(&first.position())));
+        for (&position, (_, offset)) in later {
             if let Ok(at) = offsets.binary_search(offset) {
                 positions[at] = position;
             }
@@ -261,6 +276,9 @@ impl Messages {
         let place = self.arrived as u32;
         self.carries.resize((self.arrived as u64 >> 32) as usize, offset);
         self.arrived += 1;
+        if self.slots.len() == self.slots.capacity() {
+            self.slots.reserve_exact(spare(self.slots.len()));
+        }
         self.slots.push_back(Slot {
             offset,
             place,
@@ -289,13 +307,13 @@ impl Messages {
     /// A message became visible later than it has arrived.
     pub(crate) fn show(&mut self, offset: Offset, position: Position) {
         if position != offset.position() {
-            self.delayed.insert(position, offset);
+            self.delayed.add((position, offset));
         }
     }
 
     /// Removes a visible message.
     pub(crate) fn remove(&mut self, position: Position) {
-        let offset = self.delayed.remove(&position).unwrap_or(position.offset());
+        let offset = self.delayed.remove(&position).map_or(position.offset(), |(_, offset)| offset);
         let Some(at) = self.at(offset) else { return };
         let (slot, record) =
             (self.slots[at], self.recent_at(at).and_then(|at| self.recent[at].take()));
@@ -311,10 +329,21 @@ impl Messages {
             self.gone -= 1;
         }
         self.recent.drain(..self.recent.len().saturating_sub(self.slots.len()));
-        if self.gone > 1_000 && self.gone > self.slots.len() / 2 {
+        if self.gone > spare(self.slots.len()) {
             self.recent.retain(Option::is_some);
             self.slots.retain(|slot| slot.on_disk != GONE);
             self.gone = 0;
         }
+        if self.slots.capacity() > self.slots.len() + 2 * spare(self.slots.len()) {
+            self.slots.shrink_to(self.slots.len() + spare(self.slots.len()));
+        }
+        if self.recent.capacity() > 4 * self.recent.len() + SPARE_MIN {
+            self.recent.shrink_to(2 * self.recent.len());
+        }
     }
+}
+
+/// How many slots may be gone, or allocated in advance. Each time, all slots move.
+fn spare(len: usize) -> usize {
+    (len / 8).max(SPARE_MIN)
 }

@@ -1,6 +1,5 @@
 //! The index of the log, and the handle that the writer and all readers share.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, io, mem};
 
@@ -13,37 +12,43 @@ use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
-use crate::model::time::LogTime;
 use crate::model::time::Now;
 use crate::store::{self, Location, Read, Span};
 
+pub(super) mod age;
 pub(super) mod attempts;
+pub(super) mod changes;
 pub(super) mod damage;
 pub(super) mod entry;
+pub(super) mod history;
+pub(super) mod journal;
+pub(super) mod keys;
 pub(super) mod load;
 pub(super) mod messages;
 pub(super) mod origins;
+pub(super) mod packed;
+pub(super) mod removal;
+pub(super) mod requests;
 pub(super) mod sources;
 pub(super) mod space;
-pub(super) mod state;
+pub(super) mod timeline;
+pub(super) mod topic;
 pub(super) mod topics;
 
+use age::Times;
 use attempts::Attempts;
 use entry::Entry;
+use journal::Journal;
 use load::{Expiry, Loader};
 use messages::{Found, Messages, Removed, Stored};
 use sources::Sources;
 use space::Quota;
-use topics::{Removals, Shown, Times, Topic, forget_unused};
+use topic::{Removals, Shown};
+use topics::{Topics, wake};
 
-/// How long a subscriber may take to learn that a key has ended. Then it gets all values again.
-const ENDED_FOR_MS: i64 = 600_000;
 /// How many recent gaps get a notice of their own. With only one notice at the last gap, a subscriber
 /// could change nodes before it gets there.
 const MISSES_MAX: usize = 16;
-/// How many topics a node remembers. Beyond that, it forgets the ones without messages, the longest
-/// unused first. Their subscribers then don't learn that messages have expired.
-const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
 
 /// Messages of a publisher that its later ones didn't wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -85,30 +90,16 @@ pub enum Next {
     Damaged(Position),
 }
 
-/// A key that has lost its value without a message.
-#[derive(Debug)]
-pub(crate) struct Ended {
-    pub(crate) time: LogTime,
-    /// The end of the log at that time. Its value is before that.
-    pub(crate) position: Position,
-    pub(crate) topic: Arc<str>,
-    pub(crate) key: Arc<str>,
-}
-
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     /// They tell positions of this log from others.
     pub(crate) epochs: Arc<Epochs>,
     pub(crate) messages: Messages,
     pub(crate) attempts: Attempts,
-    pub(crate) topics: BTreeMap<Arc<str>, Topic>,
-    /// The topics by their last positions.
-    pub(crate) active: BTreeMap<Position, Arc<str>>,
+    pub(crate) topics: Topics,
     /// Wakes the subscribers of patterns.
     pub(crate) news: Arc<Notify>,
-    /// The keys that have recently ended without a message, and how many there ever were.
-    pub(crate) ended: VecDeque<Ended>,
-    pub(crate) ended_count: u64,
+    pub(crate) journal: Journal,
     pub(crate) gaps: Vec<Gap>,
     pub(crate) quota: Quota,
     /// Wakes the subscribers that wait for a damaged message.
@@ -129,7 +120,7 @@ pub(crate) struct Index {
 impl Index {
     fn wake_all(&self) {
         self.news.notify_waiters();
-        self.topics.values().for_each(|topic| topic.news.notify_waiters());
+        self.topics.all_news().for_each(|news| news.notify_waiters());
     }
 }
 
@@ -318,13 +309,12 @@ impl Log {
     ///
     /// Readers never go back, so they learn of the [misses](Self::add_miss) before `end` at the same time.
     pub fn add(&self, entries: &[Entry], end: Position) {
-        let mut news: Vec<Arc<Notify>> = Vec::new();
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
         let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or_default();
         let is_news = missed > index.missed;
         index.missed = index.missed.max(missed);
-        let Index { messages, attempts, topics, active, newest, .. } = &mut *index;
+        let newest = &mut index.newest;
         *newest = (*newest).max(missed);
         *newest = entries
             .iter()
@@ -333,30 +323,34 @@ impl Log {
         let is_alike = |it: &Entry, next: &Entry| {
             it.position.is_some() == next.position.is_some() && it.record.has_topic_of(&next.record)
         };
-        for run in entries.chunk_by(is_alike) {
-            let Some(last) = run[run.len() - 1].position else { continue };
-            let name = run[0].record.topic();
-            let topic = find_topic(topics, name);
-            let name = active.remove(&topic.last).unwrap_or_else(|| name.into());
-            active.insert(last, name);
-            for &Entry { offset, position, id, ref record } in run {
-                let position = position.expect("a run is all visible, or all hidden");
-                messages.show(offset, position);
-                let (bytes, published) = (record.as_bytes().len() as u32, record.published());
-                let ahead_ms = sources.on_message(stream_of(id), published, times.now);
-                let shown =
-                    Shown { position, id, bytes, published, ahead_ms, meaning: record.meaning() };
-                attempts.on_shown(record.topic(), &shown, times.now);
-                topic.push(shown, times, messages);
+        for run in entries.chunk_by(is_alike).filter(|run| run[0].position.is_some()) {
+            let has_expired = index.change_topic(run[0].record.topic(), times.now, |topic, fx| {
+                for &Entry { offset, position, id, ref record } in run {
+                    let position = position.expect("a run is all visible, or all hidden");
+                    fx.messages.show(offset, position);
+                    let (bytes, published) = (record.as_bytes().len() as u32, record.published());
+                    let ahead_ms = sources.on_message(stream_of(id), published, times.now);
+                    let shown = Shown {
+                        position,
+                        id,
+                        bytes,
+                        published,
+                        ahead_ms,
+                        meaning: record.meaning(),
+                    };
+                    fx.attempts.on_shown(record.topic(), &shown, times.now);
+                    topic.push(shown, times, fx);
+                }
+            });
+            if has_expired {
+                sources.clock.note_soon();
             }
-            news.push(topic.news.clone());
         }
         if is_news {
-            news = topics.values().map(|topic| topic.news.clone()).collect();
+            index.wake_all();
         }
-        news.extend((is_news || !news.is_empty()).then(|| index.news.clone()));
-        drop((sources, index));
-        news.iter().for_each(|topic| topic.notify_waiters());
+        drop(sources);
+        wake(index);
     }
 
     pub fn id(&self, offset: Offset) -> Option<RumorId> {
@@ -385,31 +379,15 @@ impl Log {
     /// Removes what has expired.
     pub fn expire(&self, retentions: &Retentions) -> Removed {
         let (mut sources, mut index) = (self.sources(), self.lock());
-        let now = sources.log_time();
-        let Index { messages, topics, ended, ended_count, news, newest, .. } = &mut *index;
-        let numbers = *ended_count - ended.len() as u64 + 1..;
-        for (Ended { topic: name, .. }, number) in
-            ended.drain(..ended.partition_point(|it| it.time + ENDED_FOR_MS < now)).zip(numbers)
-        {
-            if let Some(state) = topics.get_mut(&name).and_then(|topic| topic.state.as_mut()) {
-                state.ended_forgotten = number;
-            }
+        if index.expire(retentions, sources.log_time()) {
+            // Otherwise, a key whose TTL has ended could come back after a start without the time of day.
+            sources.clock.note_soon();
         }
-        for (name, topic) in topics.iter_mut() {
-            topic.expire(now, &retentions.of(name), messages);
-            if let Some(state) = topic.state.as_mut().filter(|state| !state.ended.is_empty()) {
-                // Otherwise, the key could come back after a start without the time of day.
-                sources.clock.note_soon();
-                *ended_count += state.ended.len() as u64;
-                let end = |key| Ended { time: now, position: *newest, topic: name.clone(), key };
-                ended.extend(mem::take(&mut state.ended).into_iter().map(end));
-                topic.news.notify_waiters();
-                news.notify_waiters();
-            }
-        }
-        index.attempts.expire(now);
-        forget_unused(&mut index, TOPICS_MAX);
-        mem::take(&mut index.messages.removed)
+        index.attempts.expire(sources.log_time());
+        let removed = mem::take(&mut index.messages.removed);
+        drop(sources);
+        wake(index);
+        removed
     }
 
     /// Which messages have expired, for each topic in which any have.
@@ -442,14 +420,4 @@ impl Log {
     pub(super) fn lock(&self) -> MutexGuard<'_, Index> {
         self.0.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-pub(super) fn find_topic<'a>(
-    topics: &'a mut BTreeMap<Arc<str>, Topic>,
-    name: &str,
-) -> &'a mut Topic {
-    if !topics.contains_key(name) {
-        topics.insert(name.into(), Topic::default());
-    }
-    topics.get_mut(name).expect("it is there")
 }

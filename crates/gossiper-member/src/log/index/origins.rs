@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use gossiper_core::{NodeId, RumorId};
 
+use super::age::Second;
 use crate::model::numbers::Position;
 
 /// To find each publisher's last message before a position, it is enough to look at this many
@@ -29,7 +30,7 @@ pub(crate) struct Origin {
     pub(crate) ends: Vec<RumorId>,
     pub(crate) count: usize,
     /// The second of its last message, by the log's clock.
-    pub(crate) time: u32,
+    pub(crate) time: Second,
     /// The positions of the messages after which the next one isn't near.
     marks: VecDeque<Position>,
 }
@@ -54,7 +55,14 @@ impl Origins {
             self.0.reserve_exact(1);
             self.0.insert(
                 at,
-                Origin { last, removed: None, ends: Vec::new(), count: 0, time: 0, marks },
+                Origin {
+                    last,
+                    removed: None,
+                    ends: Vec::new(),
+                    count: 0,
+                    time: Second::FIRST,
+                    marks,
+                },
             );
             at
         });

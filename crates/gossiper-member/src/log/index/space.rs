@@ -5,9 +5,9 @@
 
 use std::iter::Sum;
 use std::mem;
-use std::ops::AddAssign;
+use std::ops::{AddAssign, SubAssign};
 
-use super::topics::Topic;
+use super::topic::Topic;
 use super::{Index, Log, Removed};
 use crate::format::meaning::Meaning;
 use crate::format::record::Record;
@@ -27,6 +27,7 @@ pub struct Pinned {
 }
 
 impl Pinned {
+    /// All of its bytes.
     pub fn bytes(&self) -> u64 {
         self.values + self.tombstones + self.removals
     }
@@ -41,6 +42,15 @@ impl AddAssign for Pinned {
     }
 }
 
+impl SubAssign for Pinned {
+    fn sub_assign(&mut self, other: Self) {
+        self.values -= other.values;
+        self.tombstones -= other.tombstones;
+        self.removals -= other.removals;
+        self.count -= other.count;
+    }
+}
+
 impl Sum for Pinned {
     fn sum<I: Iterator<Item = Self>>(parts: I) -> Self {
         let mut sum = Self::default();
@@ -52,11 +62,13 @@ impl Sum for Pinned {
 /// The space in use that the lists of topics don't show.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Usage {
-    /// In the topics of applications, and in the node's own.
+    /// In the topics of applications.
     pub pinned: Pinned,
+    /// In the node's own topics.
     pub internal_pinned: Pinned,
     /// The bytes of the other messages in the node's own topics.
     pub internal_messages: u64,
+    /// The limits on pinned data.
     pub quota: Quota,
 }
 
@@ -72,33 +84,31 @@ pub struct Quota {
 impl Log {
     /// The data that no limit removes.
     pub fn pinned(&self) -> Pinned {
-        self.lock().topics.values().map(Topic::pinned).sum()
+        self.lock().topics.held().iter().map(|held| held.pinned).sum()
     }
 
     /// How many bytes the other visible messages have.
     pub fn bytes(&self) -> u64 {
-        self.lock().topics.values().map(Topic::evictable_bytes).sum()
+        self.lock().topics.held().iter().map(|held| held.evictable).sum()
     }
 
+    /// How the space is used.
     pub fn usage(&self) -> Usage {
         let index = self.lock();
-        let mut usage = Usage { quota: index.quota, ..Usage::default() };
-        for (name, topic) in &index.topics {
-            if name.starts_with(INTERNAL) {
-                usage.internal_pinned += topic.pinned();
-                usage.internal_messages += topic.evictable_bytes();
-            } else {
-                usage.pinned += topic.pinned();
-            }
+        let [held, internal] = index.topics.held();
+        Usage {
+            pinned: held.pinned,
+            internal_pinned: internal.pinned,
+            internal_messages: internal.evictable,
+            quota: index.quota,
         }
-        usage
     }
 
     /// Sets the share of pinned data. With a `limit`, the topics that hold most can't grow, so that all
     /// together would stay within it. Returns whether such a limit was in force before.
     pub fn set_quota(&self, share: Option<u64>, limit: Option<u64>) -> bool {
         let mut index = self.lock();
-        let sizes = || index.topics.values().map(|topic| topic.pinned().bytes()).collect();
+        let sizes = || index.topics.iter().map(|(_, topic)| topic.pinned().bytes()).collect();
         let topic_max = limit.map(|limit| fair_size(sizes(), limit));
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
     }
@@ -114,53 +124,59 @@ impl Log {
         let Some(meaning @ Meaning::Value { key, lifetime_ms, .. }) = &record.meaning() else {
             return Ok(());
         };
-        let state = index.state(record.topic());
-        let held = state.map_or(0, |state| state.size.bytes());
-        let old = state.and_then(|state| state.keys.get(key));
+        let topic = index.topics.get(record.topic());
+        let held = topic.map_or(0, |topic| topic.pinned().bytes());
+        let old = topic.and_then(Topic::keys).and_then(|keys| keys.get(key));
         // A reader must always be able to acknowledge, and its position has a small limit.
-        if record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.ends_ms > 0)
+        if record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.is_value())
             || *lifetime_ms == Some(0) && old.is_some()
         {
             return Ok(());
         }
-        let net_bytes = record.as_bytes().len() as u32 - meaning.number_bytes();
-        let growth = net_bytes.saturating_sub(old.map_or(0, |old| old.net_bytes));
+        // The client doesn't choose the author's name. Its tag and its length take two bytes.
+        let author_bytes = record.author().map_or(0, |name| name.len() + 2);
+        let net_bytes = (record.as_bytes().len() - author_bytes) as u32 - meaning.number_bytes();
+        let growth = net_bytes.saturating_sub(old.map_or(0, |old| old.change().net_bytes()));
         if growth == 0 || held + u64::from(growth) <= max { Ok(()) } else { Err(held) }
     }
 
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
     /// It frees less than one message more than it must.
     pub fn shrink(&self, max: u64) -> Removed {
+        let now = self.sources().log_time();
         let mut index = self.lock();
-        let Index { messages, topics, .. } = &mut *index;
-        let mut total: u64 = topics.values().map(Topic::evictable_bytes).sum();
-        if total <= max {
+        let total = |index: &Index| index.topics.held().iter().map(|it| it.evictable).sum::<u64>();
+        if total(&index) <= max {
             return Removed::default();
         }
-        let fair = fair_size(topics.values().map(Topic::evictable_bytes).collect(), max);
+        let sizes = || index.topics.iter().map(|(name, topic)| (name, topic.evictable_bytes()));
+        let fair = fair_size(sizes().map(|(_, size)| size).collect(), max);
+        let large = Vec::from_iter(sizes().filter(|it| it.1 > fair).map(|(name, _)| name.clone()));
         // First, each topic loses the messages that lie wholly above the fair size.
         let mut above = Vec::new();
-        for topic in topics.values_mut() {
-            while topic.evictable_bytes() > fair
-                && let Some(oldest) = topic.oldest_evictable(messages)
-            {
-                if topic.evictable_bytes() - oldest.bytes() < fair {
-                    above.push((oldest.age_order(), topic));
-                    break;
+        for name in large {
+            index.change_topic(&name, now, |topic, fx| {
+                while topic.evictable_bytes() > fair
+                    && let Some(oldest) = topic.oldest_evictable(fx)
+                {
+                    if topic.evictable_bytes() - oldest.bytes() < fair {
+                        above.push((oldest.age_order(), name.clone()));
+                        break;
+                    }
+                    topic.evict_oldest(fx);
                 }
-                total -= topic.evict_oldest(messages);
-            }
+            });
         }
         // Each of these is above it by a part of one message. Only the oldest of those must go.
-        above.sort_unstable_by_key(|&(order, _)| order);
-        for (_, topic) in above {
-            if total <= max {
+        above.sort_unstable();
+        for (_, name) in above {
+            if total(&index) <= max {
                 break;
             }
-            total -= topic.evict_oldest(messages);
+            index.change_topic(&name, now, Topic::evict_oldest);
         }
-        debug_assert!(total <= max, "no topic is above the fair size");
-        mem::take(&mut messages.removed)
+        debug_assert!(total(&index) <= max, "no topic is above the fair size");
+        mem::take(&mut index.messages.removed)
     }
 }
 

@@ -3,25 +3,21 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use tokio::sync::futures::OwnedNotified;
 
+use super::feed::{Feed, Known, Watch};
 use super::scan::{Frontier, Look, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
-use crate::format::meaning::Meaning;
-use crate::log::index::Ended;
-use crate::log::index::topics::Topic;
+use crate::log::index::journal::Ending;
 use crate::log::{Found, Gap, Log, Next, Stored};
 use crate::model::numbers::Position;
-use crate::model::selection::{INTERNAL, Selection};
+use crate::model::selection::Selection;
 
 /// After this many positions, a cursor asks the log again which publishers still have messages.
 const FRONTIER_LASTS: u64 = 4_096;
-/// How many keys it looks at in one go.
-const KEYS_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
 
 /// Where a subscription begins.
 #[derive(Clone, Debug)]
@@ -33,6 +29,8 @@ pub enum Begin {
     Latest,
     /// The same for a subscriber that has older values. It also gets the removed keys.
     LatestAgain,
+    /// The same with a prefix, or for a subscriber that knows how old its values are.
+    Watch(Watch),
 }
 
 /// An item that a subscriber gets.
@@ -41,7 +39,7 @@ pub enum Yield {
     /// A message and its position.
     Message(Position, Stored),
     /// A key no longer has a value.
-    Ended { topic: Arc<str>, key: Arc<str> },
+    Ended { topic: Arc<str>, key: Arc<str>, ending: Ending },
     /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
     Damaged { topic: Arc<str>, key: Arc<str> },
     /// Messages up to this position are missing.
@@ -72,12 +70,8 @@ pub struct Cursor {
     ready: VecDeque<Yield>,
     /// Where the history ends, until the subscriber knows that it is over.
     history_end: Option<Position>,
-    /// How many keys had ended when it last looked.
-    ended: u64,
-    /// While it lists the removed keys: the topic and the key that it has last looked at.
-    tombstones: Option<(Arc<str>, Arc<str>)>,
-    /// The positions of the damaged values that it still owes the subscriber.
-    owed: Vec<Position>,
+    /// Of a watcher. It takes the steps, and the cursor only makes the bookmarks.
+    feed: Option<Box<Feed>>,
     /// The bookmark of another node at which it began, until it has yielded something.
     foreign: Option<Bookmark>,
     /// For bookmarks, with the position at which the log was asked.
@@ -87,11 +81,10 @@ pub struct Cursor {
 impl Cursor {
     /// If the log can't use a bookmark, the subscription begins with [`Yield::Restarted`].
     pub fn new(log: Log, selection: Selection, begin: Begin) -> Self {
-        let ended = log.lock().ended_count;
         let (epochs, newest) = log.end();
         let view = View { selection, wants: Wants::All, covered: BTreeMap::new() };
         let (ready, history_end) = (VecDeque::new(), Some(newest));
-        let (owed, foreign, frontier) = (Vec::new(), None, None);
+        let (foreign, frontier) = (None, None);
         let mut cursor = Self {
             log,
             epochs,
@@ -99,9 +92,7 @@ impl Cursor {
             after: Position::START,
             ready,
             history_end,
-            ended,
-            tombstones: None,
-            owed,
+            feed: None,
             foreign,
             frontier,
         };
@@ -117,14 +108,17 @@ impl Cursor {
                 let may_skip_unread = cursor.foreign.is_some() && cursor.may_skip_unread(newest);
                 cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(Position::START)));
             }
-            Begin::Latest => cursor.view.wants = Wants::Newest(newest),
+            Begin::Latest => cursor.watch(Watch::default()),
             Begin::LatestAgain => {
-                cursor.view.wants = Wants::Newest(newest);
-                cursor.ready.push_back(Yield::Restarted);
-                cursor.tombstones = Some(Default::default());
+                cursor.watch(Watch { known: Known::Something, ..Watch::default() })
             }
+            Begin::Watch(watch) => cursor.watch(watch),
         }
         cursor
+    }
+
+    fn watch(&mut self, watch: Watch) {
+        self.feed = Some(Box::new(Feed::new(self.log.clone(), self.view.selection.clone(), watch)));
     }
 
     /// Whether the log knows too little of a publisher to tell which of its messages were read elsewhere.
@@ -160,39 +154,28 @@ impl Cursor {
     }
 
     pub fn step(&mut self) -> Step {
+        if let Some(feed) = &mut self.feed {
+            let step = feed.step();
+            self.epochs = self.log.end().0;
+            return match step {
+                Step::Yield(next @ Yield::Message(..)) => Step::Yield(self.pass(next)),
+                step => step,
+            };
+        }
         loop {
             let is_past =
                 |end| matches!(self.ready.front(), Some(Yield::Message(at, _)) if *at > end);
-            if self.view.wants == Wants::All && self.history_end.is_some_and(is_past) {
+            if self.history_end.is_some_and(is_past) {
                 self.history_end = None;
                 return Step::Yield(Yield::Live);
             }
             if let Some(next) = self.ready.pop_front() {
                 return Step::Yield(self.pass(next));
             }
-            if self.tombstones.is_some() {
-                self.take_tombstones();
-                continue;
-            }
-            // A subscriber that is always a little behind must learn of these, too.
-            if self.view.wants == Wants::Changes && self.take_ended(self.after) {
-                continue;
-            }
-            // This begins to wait before the repairs are looked at, so that it misses none.
-            let look = self.scan();
-            if let Some(repaired) = self.next_repaired() {
-                return Step::Load(vec![repaired]);
-            }
-            match look {
+            match self.scan() {
                 Look::Found(found) => return Step::Load(found),
                 Look::Removed(upto) => self.loaded(Next::Removed(upto)),
-                _ if self.view.wants != Wants::All && self.take_ended(Position::END) => {}
-                _ if self.owed.is_empty() && self.history_end.take().is_some() => {
-                    if self.view.wants != Wants::All {
-                        self.view.wants = Wants::Changes;
-                    }
-                    return Step::Yield(Yield::Live);
-                }
+                _ if self.history_end.take().is_some() => return Step::Yield(Yield::Live),
                 Look::Closed => return Step::Closed,
                 Look::Nothing(news) => {
                     // Thousands of subscribers may be waiting, each after a long history.
@@ -213,6 +196,9 @@ impl Cursor {
     }
 
     pub fn loaded(&mut self, next: Next) {
+        if let Some(feed) = &mut self.feed {
+            return feed.loaded(next);
+        }
         match next {
             Next::Messages(messages) => {
                 self.after = self
@@ -221,63 +207,18 @@ impl Cursor {
                 self.ready
                     .extend(messages.into_iter().map(|(at, stored)| Yield::Message(at, stored)));
             }
-            Next::Removed(upto) => {
+            Next::Removed(upto) | Next::Damaged(upto) => {
                 self.after = self.after.max(upto);
-                self.ready
-                    .extend((self.view.wants == Wants::All).then_some(Yield::Truncated(upto)));
-            }
-            Next::Damaged(position) if self.view.wants == Wants::All => {
-                self.loaded(Next::Removed(position));
-            }
-            Next::Damaged(position) => {
-                self.after = self.after.max(position);
-                if let Some((topic, key)) = self.log.lock().key_at(position) {
-                    self.owed.push(position);
-                    self.ready.push_back(Yield::Damaged { topic, key });
-                }
+                self.ready.push_back(Yield::Truncated(upto));
             }
             Next::Repairing(_) => {}
         }
     }
 
-    /// Looks at the next keys for removed ones. A stalled subscriber must not hold them all.
-    fn take_tombstones(&mut self) {
-        let Some((last_topic, last_key)) = self.tombstones.take() else { return };
-        let (index, selection) = (self.log.lock(), &self.view.selection);
-        let topics = match selection {
-            Selection::Topic(name) => (Included(&**name), Included(&**name)),
-            _ => (Included(&*last_topic), Unbounded),
-        };
-        let topics = index.topics.range::<str, _>(topics).filter(|(name, _)| selection.has(name));
-        let keys = topics.flat_map(|(topic, it)| {
-            let after = if *topic == last_topic { Excluded(&*last_key) } else { Unbounded };
-            let keys =
-                it.state.iter().flat_map(move |it| it.keys.range::<str, _>((after, Unbounded)));
-            keys.map(move |(key, value)| (topic, key, value))
-        });
-        for (topic, key, value) in keys.take(KEYS_AT_ONCE) {
-            self.tombstones = Some((topic.clone(), key.clone()));
-            if value.ends_ms == 0 && !key.starts_with(INTERNAL) {
-                self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
-            }
-        }
-    }
-
-    /// An owed value that can be read again. Those that are replaced or have ended are no longer owed.
-    fn next_repaired(&mut self) -> Option<(Position, Found)> {
-        if self.owed.is_empty() {
-            return None;
-        }
-        let index = self.log.lock();
-        self.owed.retain(|&position| index.is_alive(position));
-        let position = self.owed.extract_if(.., |position| !index.lacks_copy(*position)).next()?;
-        Some((position, index.messages.find_visible(position)?))
-    }
-
     /// The subscriber gets this now.
     fn pass(&mut self, next: Yield) -> Yield {
         self.foreign = None;
-        let &Yield::Message(position, Stored { id, ref record }) = &next else {
+        let &Yield::Message(position, Stored { id, .. }) = &next else {
             self.frontier = None;
             return next;
         };
@@ -285,44 +226,12 @@ impl Cursor {
             let last = frontier.get(&id.origin).map_or(id, |it| it.1.max(id));
             frontier.insert(id.origin, (position, last, true));
         }
-        match (self.view.wants != Wants::All).then(|| record.meaning()).flatten() {
-            Some(Meaning::Value { key, lifetime_ms: Some(0), .. }) => {
-                Yield::Ended { topic: record.topic().into(), key }
-            }
-            _ => next,
-        }
-    }
-
-    /// Looks for keys that have ended without a message, before the log went beyond a position. Returns
-    /// whether there is something to yield.
-    fn take_ended(&mut self, upto: Position) -> bool {
-        let index = self.log.lock();
-        let new = (index.ended_count - self.ended) as usize;
-        let has_missed =
-            |(_, it): &(_, &Topic)| it.state.iter().any(|it| it.ended_forgotten > self.ended);
-        if new > index.ended.len()
-            && index.selected(&self.view.selection, Position::START).iter().any(has_missed)
-        {
-            drop(index);
-            *self = Self::new(self.log.clone(), self.view.selection.clone(), Begin::LatestAgain);
-            return true;
-        }
-        let seen = index.ended.len().saturating_sub(new);
-        let end = index.ended.partition_point(|it| it.position <= upto).max(seen);
-        self.ended = index.ended_count - (index.ended.len() - end) as u64;
-        let due = index.ended.range(seen..end).filter(|it| self.view.selection.has(&it.topic));
-        for Ended { topic, key, .. } in due {
-            let value = index.state(topic).and_then(|state| state.keys.get(key));
-            if value.is_none_or(|value| value.ends_ms == 0) {
-                self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone() });
-            }
-        }
-        !self.ready.is_empty()
+        next
     }
 
     /// Whether the next step yields something without reading the log.
     pub fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        !self.ready.is_empty() || self.feed.as_ref().is_some_and(|feed| feed.has_ready())
     }
 
     /// About how many messages are still to come.
@@ -340,6 +249,9 @@ impl Cursor {
 
     /// Everything up to this position was yielded.
     pub fn position(&self) -> Position {
+        if let Some(feed) = &self.feed {
+            return feed.position();
+        }
         match self.ready.front() {
             Some(Yield::Message(position, _)) => position.previous(),
             _ => self.after,
@@ -380,7 +292,8 @@ impl Cursor {
         lasts.sort_unstable_by_key(|&last| Reverse(last));
         let ids =
             |are_kept| Vec::from_iter(lasts.iter().filter(|it| it.2 == are_kept).map(|it| it.1));
-        let read = Some(Read::new(ids(true), &ids(false), is_ahead));
+        let watched = self.feed.as_ref().and_then(|feed| feed.watched());
+        let read = Some(Read { watched, ..Read::new(ids(true), &ids(false), is_ahead) });
         Bookmark { epoch: self.epoch_of(position), position, read }
     }
 }

@@ -7,7 +7,7 @@ use gossiper_core::RumorId;
 
 use crate::format::packet::Size;
 use crate::log::Log;
-use crate::log::index::topics::Topic;
+use crate::log::index::topic::Topic;
 use crate::model::numbers::Offset;
 
 impl Log {
@@ -29,7 +29,7 @@ impl Log {
     pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
         let index = self.lock();
         let mut edge = BTreeMap::new();
-        for (name, topic) in &index.topics {
+        for (name, topic) in index.topics.iter() {
             let ids = topic.edge().into_iter().filter_map(|position| index.messages.id(position));
             edge.extend(ids.map(|id| (id, name.clone())));
         }
@@ -39,6 +39,6 @@ impl Log {
     /// One of the oldest messages of each topic. A node that has it has most of the topic.
     pub fn samples(&self) -> Vec<RumorId> {
         let index = self.lock();
-        index.topics.values().filter_map(|topic| index.messages.id(topic.sample()?)).collect()
+        index.topics.iter().filter_map(|(_, topic)| index.messages.id(topic.sample()?)).collect()
     }
 }

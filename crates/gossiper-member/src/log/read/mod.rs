@@ -1,6 +1,8 @@
 //! Subscriptions and queries.
 
 pub(super) mod cursor;
+pub(super) mod feed;
+pub(super) mod history;
 mod holdings;
 pub(super) mod scan;
 pub(super) mod values;

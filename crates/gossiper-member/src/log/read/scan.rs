@@ -10,9 +10,10 @@ use gossiper_core::{NodeId, RumorId};
 use tokio::sync::futures::OwnedNotified;
 
 use crate::format::bookmark::{GROUPS, Read, group, summand};
+use crate::log::index::Index;
 use crate::log::index::origins::NEAR;
-use crate::log::index::topics::{Item, Topic};
-use crate::log::index::{Index, find_topic};
+use crate::log::index::timeline::Item;
+use crate::log::index::topic::Topic;
 use crate::log::{Found, Log, Sources};
 use crate::model::numbers::Position;
 use crate::model::ranges::{StreamId, stream_of};
@@ -48,8 +49,6 @@ pub(crate) struct View {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wants {
     All,
-    /// The newest value of each key, and removals after this position.
-    Newest(Position),
     /// Messages that have changed the value of a key.
     Changes,
 }
@@ -68,7 +67,7 @@ impl Index {
         if let Selection::Topic(name) = selection {
             return Vec::from_iter(find(name));
         }
-        let active = self.active.range(after.next()..).map(|(_, name)| name);
+        let active = self.topics.active_after(after);
         active.filter(|name| selection.has(name)).filter_map(find).collect()
     }
 }
@@ -113,7 +112,7 @@ impl Filter<'_> {
 
     fn was_read(&self, topic: &Topic, item: &Item) -> bool {
         !self.view.covered.is_empty()
-            && match topic.state.as_ref().and_then(|state| state.request_at(item.position)) {
+            && match topic.requests().and_then(|requests| requests.at(item.position)) {
                 Some(request) => request.ids.iter().any(|&id| self.covers(id)),
                 None => self.index.messages.id(item.position).is_some_and(|id| self.covers(id)),
             }
@@ -124,11 +123,6 @@ impl Filter<'_> {
             _ if item.has(Item::IS_SILENT) => false,
             Wants::All => !self.was_read(topic, item),
             Wants::Changes => item.has(Item::IS_CHANGE),
-            Wants::Newest(end) => {
-                let value = topic.state.as_ref().and_then(|state| state.value_at(item.position));
-                let counts = value.is_some_and(|value| value.ends_ms > 0 || item.position > end);
-                counts && item.has(Item::IS_CHANGE)
-            }
         }
     }
 
@@ -204,14 +198,14 @@ impl Log {
                 _ if count == SCAN_MAX => continue,
                 (Some(notice), _) => return Look::Removed(notice),
                 _ if index.is_closed => return Look::Closed,
-                (_, Selection::Topic(name)) => &find_topic(&mut index.topics, name).news,
+                (_, Selection::Topic(name)) => index.topics.news(name),
                 (_, Selection::Patterns(_)) => {
-                    *after = index.active.last_key_value().map_or(*after, |it| *it.0.max(after));
-                    &index.news
+                    *after = index.topics.last_active().map_or(*after, |last| last.max(*after));
+                    index.news.clone()
                 }
             };
             // Created before the lock is released, so no news gets lost.
-            return Look::Nothing(news.clone().notified_owned());
+            return Look::Nothing(news.notified_owned());
         }
     }
 

@@ -1,28 +1,34 @@
 //! Questions about keys, requests, and topics.
 
-use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Bound::Unbounded;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossiper_core::RumorId;
 
+use super::feed::start_of;
 use crate::format::meaning::{CLEARED_MAX, Meaning, YEAR_MS};
 use crate::log::index::Index;
-use crate::log::index::state::State;
+use crate::log::index::age::Needed;
+use crate::log::index::keys::{Key, Keys};
+use crate::log::index::topic::Topic;
 use crate::log::{Found, Log};
 use crate::model::numbers::{Position, Version};
-use crate::model::selection::INTERNAL;
-use crate::model::time::TOLERANCE_MS;
-use crate::model::time::{LogTime, WallTime};
+use crate::model::progress::Progress;
+use crate::model::time::{LogTime, TOLERANCE_MS, WallTime};
 
 /// The contents of a topic.
 #[derive(Clone, Debug)]
 pub struct Summary {
+    /// The topic's name.
     pub name: Arc<str>,
+    /// How many messages subscribers get.
     pub messages: usize,
+    /// The size of all its messages.
     pub bytes: u64,
-    /// How many of them are [pinned](crate::log::Pinned).
+    /// How many of those bytes are [pinned](crate::log::Pinned).
     pub pinned_bytes: u64,
+    /// How many keys have a value.
     pub keys: usize,
     /// The age of its newest message.
     pub age: Duration,
@@ -31,16 +37,19 @@ pub struct Summary {
 /// The newest change of a key that a node has seen.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Seen {
+    /// A new change must beat this.
     pub version: Version,
     /// It breaks a tie. Without one, the version is that of the topic's removal or of a forgotten key.
     pub id: Option<RumorId>,
+    /// Whether that change is a value whose TTL hasn't ended.
+    pub has_value: bool,
     /// For how long older values could still come back.
     pub needed_ms: u64,
 }
 
 impl Index {
-    pub(crate) fn state(&self, topic: &str) -> Option<&State> {
-        self.topics.get(topic)?.state.as_deref()
+    pub(crate) fn keys(&self, topic: &str) -> Option<&Keys> {
+        self.topics.get(topic)?.keys()
     }
 }
 
@@ -49,56 +58,80 @@ impl Log {
     pub fn value(&self, topic: &str, key: &str, now: Instant) -> Option<(Position, Found)> {
         let now = self.sources().clock.at(now);
         let index = self.lock();
-        let value = index.state(topic)?.keys.get(key).filter(|value| value.ends_ms > now.0)?;
-        Some((value.position, index.messages.find_visible(value.position)?))
+        let state = index.keys(topic)?.get(key).filter(|state| has_value(state, now))?;
+        let position = state.change().position;
+        Some((position, index.messages.find_visible(position)?))
+    }
+
+    /// How much of its TTL a value has left. `None` if it has none, or is replaced.
+    pub fn ttl_left(&self, topic: &str, key: &str, id: RumorId, now: Instant) -> Option<Duration> {
+        let now = self.sources().clock.at(now);
+        let index = self.lock();
+        let state = index.keys(topic)?.get(key)?;
+        if !state.has_ttl() || index.messages.id(state.change().position) != Some(id) {
+            return None;
+        }
+        let left_ms = match state {
+            Key::Value(value) => value.ends? - now,
+            Key::Tombstone(_) => 0,
+        };
+        Some(Duration::from_millis(left_ms.max(0) as u64))
     }
 
     /// How many keys of a topic have a value.
     pub fn key_count(&self, topic: &str) -> usize {
-        self.lock().state(topic).map_or(0, |state| state.alive)
+        self.lock().keys(topic).map_or(0, Keys::value_count)
     }
 
     /// The first key with a value after this one.
     pub fn next_key(&self, topic: &str, after: &str) -> Option<Arc<str>> {
+        self.next_key_with_prefix(topic, "", after)
+    }
+
+    /// The same among the keys that begin with a prefix.
+    pub fn next_key_with_prefix(&self, topic: &str, prefix: &str, after: &str) -> Option<Arc<str>> {
         let index = self.lock();
-        let mut keys = index.state(topic)?.keys.range::<str, _>((Excluded(after), Unbounded));
-        keys.find(|(_, value)| value.ends_ms > 0).map(|(key, _)| key.clone())
+        let (key, _) = index.keys(topic)?.values(start_of(prefix, Some(after))).next()?;
+        key.starts_with(prefix).then(|| key.clone())
     }
 
     /// The version that a change of a key must beat.
     pub fn seen(&self, topic: &str, key: &str, now: LogTime) -> Seen {
         let index = self.lock();
-        let Some(state) = index.state(topic) else { return Seen::default() };
-        match state.keys.get(key) {
-            Some(value) => Seen {
-                version: value.version,
-                id: Some(value.id),
-                needed_ms: (value.needed_ms - now.0).clamp(0, YEAR_MS) as u64,
-            },
-            None => Seen {
-                version: state.cleared_version.max(state.forgotten_version),
-                ..Seen::default()
-            },
-        }
+        let Some(topic) = index.topics.get(topic) else { return Seen::default() };
+        let Some(state) = topic.keys().and_then(|keys| keys.get(key)) else {
+            let version = topic.removal().version().max(topic.keys().map(Keys::forgotten_version));
+            return Seen { version: version.unwrap_or_default(), ..Seen::default() };
+        };
+        let (version, id) = state.change().rank(&index.messages);
+        let needed_ms = match state.change().needed {
+            Needed::Through(second) => (second.start() - now).clamp(0, YEAR_MS),
+            Needed::Indefinitely => YEAR_MS,
+        };
+        Seen { version, id, has_value: has_value(&state, now), needed_ms: needed_ms as u64 }
     }
 
     /// The id of a request, and the hash of its payload.
     pub fn request(&self, topic: &str, name: &str) -> Option<(RumorId, u64)> {
-        self.lock().state(topic)?.requests.get(name).map(|request| (request.ids[0], request.hash))
+        let index = self.lock();
+        index.topics.get(topic)?.requests()?.get(name).map(|request| (request.ids[0], request.hash))
     }
 
-    /// Whether subscribers of a topic have got this message of this node, or a later one.
+    /// Whether a topic has taken in this message of this node, or a later one.
     pub fn has_shown(&self, topic: &str, id: RumorId) -> bool {
         let index = self.lock();
-        let mut origins = index.topics.get(topic).into_iter().flat_map(|topic| &topic.origins.0);
-        index.is_closed || origins.any(|it| it.last.1.origin == id.origin && it.last.1 >= id)
+        let has_shown = |topic: &Topic| {
+            topic.removal().covers(id)
+                || last_ids(topic, &index).any(|last| last.origin == id.origin && last >= id)
+        };
+        index.is_closed || index.topics.get(topic).is_some_and(has_shown)
     }
 
     /// The tombstones that must come before the [removal](Self::clearing) of a topic.
     pub fn removals_ahead(&self, name: &str, time: WallTime) -> Vec<Meaning> {
         let index = self.lock();
-        let keys = index.state(name).into_iter().flat_map(|state| &state.keys);
-        let ahead = keys.filter(|(_, it)| it.ends_ms > 0 && is_ahead(it.version, time));
+        let values = index.keys(name).into_iter().flat_map(|keys| keys.values(Unbounded));
+        let ahead = values.filter(|(_, value)| is_ahead(value.change.version, time));
         ahead.map(|(key, _)| Meaning::value(key, Some(0))).collect()
     }
 
@@ -108,34 +141,58 @@ impl Log {
     /// stays near `time`, the time of day, and keys with later ones need tombstones of their own.
     pub fn clearing(&self, name: &str, time: WallTime) -> Vec<Meaning> {
         let index = self.lock();
-        let Some(topic) = index.topics.get(name).filter(|it| it.len() > 0) else {
+        let Some(topic) = index.topics.get(name).filter(|it| !it.is_empty()) else {
             return Vec::new();
         };
-        let values = index.state(name).into_iter().flat_map(|state| state.keys.values());
-        let versions = values.map(|value| value.version).filter(|&it| !is_ahead(it, time));
-        let version = versions.max().unwrap_or_default();
-        let ids = Vec::from_iter(topic.origins.0.iter().map(|origin| origin.last.1));
+        let mut versions = Vec::from_iter(topic.removal().version());
+        if let Some(keys) = topic.keys() {
+            let values = keys.values(Unbounded).map(|(_, it)| it.change.version);
+            let tombstones = keys.tombstones(Unbounded).map(|(_, it)| it.change.version);
+            versions.extend(values.chain(tombstones).filter(|&it| !is_ahead(it, time)).max());
+        }
+        let version = versions.into_iter().max().unwrap_or_default();
+        // It replaces the earlier removals, as far as it can without needing another message.
+        let mut upto = Progress::from_iter(last_ids(topic, &index));
+        for part in topic.removal().parts() {
+            let mut both = upto.clone();
+            both.merge(&part.upto);
+            if both.len().div_ceil(CLEARED_MAX) <= upto.len().div_ceil(CLEARED_MAX) {
+                upto = both;
+            }
+        }
         let clear = |ids: &[RumorId]| Meaning::Clear { upto: ids.to_vec(), version };
-        ids.chunks(CLEARED_MAX).map(clear).collect()
+        if upto.is_empty() {
+            // The topic has only previews.
+            return vec![clear(&[])];
+        }
+        upto.ids().chunks(CLEARED_MAX).map(clear).collect()
     }
 
     /// The first topic with messages after this one.
     pub fn next_topic(&self, after: Option<&str>, now: Instant) -> Option<Summary> {
         let now = self.sources().clock.at(now);
         let index = self.lock();
-        let mut topics =
-            index.topics.range::<str, _>((after.map_or(Unbounded, Excluded), Unbounded));
-        let (name, topic) =
-            topics.find(|(name, it)| it.len() > 0 && !name.starts_with(INTERNAL))?;
+        let (name, topic) = index.topics.next_listed(after)?;
         Some(Summary {
             name: name.clone(),
             messages: topic.len(),
             bytes: topic.bytes(),
             pinned_bytes: topic.pinned().bytes(),
-            keys: topic.state.as_ref().map_or(0, |state| state.alive),
-            age: Duration::from_millis((now - topic.newest).max(0) as u64),
+            keys: topic.keys().map_or(0, Keys::value_count),
+            age: Duration::from_millis((now - topic.newest().unwrap_or(now)).max(0) as u64),
         })
     }
+}
+
+/// The last message of each publisher in a topic, and the messages that have removed it.
+fn last_ids(topic: &Topic, index: &Index) -> impl Iterator<Item = RumorId> {
+    let removals = topic.removal().parts().iter().filter_map(|it| index.messages.id(it.position));
+    topic.origins.0.iter().map(|origin| origin.last.1).chain(removals)
+}
+
+/// The index only ends a TTL at the next tick.
+fn has_value(state: &Key, now: LogTime) -> bool {
+    matches!(state, Key::Value(value) if value.ends.is_none_or(|ends| ends > now))
 }
 
 fn is_ahead(version: Version, time: WallTime) -> bool {

@@ -1,0 +1,385 @@
+//! Decides which change of a key wins, and which messages must stay for that.
+
+use std::cmp::Ordering;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use super::age::{Needed, Second};
+use super::history::{Earlier, History, KeyHash, Previous};
+use super::journal::{Ending, Event};
+use super::keys::{Change, EndReason, Key, Keys, Tombstone, Value};
+use super::messages::Messages;
+use super::packed::PackedSet;
+use super::removal::Removal;
+use super::timeline::{Item, Role, Timeline};
+use super::topic::{Effects, Shown};
+use crate::format::meaning::{Extras, HOUR_MS, Meaning};
+use crate::model::numbers::{Position, Version};
+use crate::model::time::LogTime;
+
+/// A start computes the end of each TTL again, and can find one this much earlier than the node did before.
+const RESTART_SLACK_MS: i64 = 60_000;
+
+/// A change of a key that has just arrived.
+pub(crate) struct Offer {
+    key: Arc<str>,
+    /// The key's state if it wins.
+    pub(crate) state: Key,
+    extras: Extras,
+    is_preview: bool,
+}
+
+impl Offer {
+    /// `None` if the message changes no key. It was published at `time`.
+    pub(crate) fn of(shown: &Shown, time: LogTime, now: LogTime, is_preview: bool) -> Option<Self> {
+        let meaning = shown.meaning.as_ref()?;
+        let Meaning::Value { key, version, lifetime_ms, guards_ms, extras } = meaning else {
+            return None;
+        };
+        let after = |ms: u64| LogTime(time.0.saturating_add_unsigned(ms));
+        let ends = lifetime_ms.map(after);
+        let needed = match ends {
+            Some(ends) => Needed::through((ends + HOUR_MS).max(after(*guards_ms))),
+            None => Needed::Indefinitely,
+        };
+        let change =
+            Change::new(*version, shown.position, needed, shown.bytes, meaning.number_bytes());
+        let tombstone = |reason, ended| {
+            let ended = Second::of(if is_preview { now } else { ended });
+            Key::Tombstone(Tombstone { change, reason, ended })
+        };
+        let state = match ends {
+            Some(_) if *lifetime_ms == Some(0) => tombstone(EndReason::Removed, LogTime(0)),
+            Some(ends) if ends <= now => tombstone(EndReason::Expired, ends + RESTART_SLACK_MS),
+            _ => Key::Value(Value { change, since: shown.position, ends }),
+        };
+        Some(Self { key: key.clone(), state, extras: *extras, is_preview })
+    }
+}
+
+/// The fate of an [`Offer`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    /// It decides the key, and watchers get its message.
+    Changed,
+    /// It decides the key, and watchers learn of it from the journal, or have done so.
+    Decides,
+    /// It has lost, and is the value before the current one.
+    Previous,
+    Lost,
+    /// The removal of the topic covers it.
+    Covered,
+}
+
+impl Outcome {
+    pub(crate) fn decides(self) -> bool {
+        matches!(self, Self::Changed | Self::Decides)
+    }
+
+    /// Sets the flags of its message.
+    pub(crate) fn mark(self, item: &mut Item) {
+        if self == Self::Changed {
+            item.set(Item::IS_CHANGE);
+        }
+        item.set_role(match self {
+            Self::Changed | Self::Decides => Role::Deciding,
+            Self::Previous => Role::Previous,
+            Self::Lost | Self::Covered => Role::Ordinary,
+        });
+    }
+}
+
+impl Tombstone {
+    /// Describes it for watchers.
+    pub(crate) fn ending(&self, messages: &Messages) -> Ending {
+        let (version, id) = self.change.rank(messages);
+        Ending { reason: self.reason, version, id }
+    }
+}
+
+/// The keys of a topic and their history. It gives the messages of the timeline their [roles](Role).
+///
+/// The change with the highest [rank](Change::rank) decides a key, in whichever order changes arrive. It is
+/// [needed](Needed) for as long as any change that it has beaten.
+///
+/// Invariant: the change of each key is either in `previews`, or an item with [`Role::Deciding`]. Each
+/// previous value is an item with [`Role::Previous`]. No other item has a role.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    keys: Keys,
+    history: History,
+    /// The position and the size of each preview that decides a key.
+    previews: PackedSet<(Position, u32)>,
+}
+
+impl Changes {
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    pub(crate) fn history(&self) -> &History {
+        &self.history
+    }
+
+    pub(crate) fn previews_after(&self, after: Position) -> impl Iterator<Item = (Position, u32)> {
+        self.previews.from(Excluded(&after)).map(|(_, preview)| *preview)
+    }
+
+    fn is_preview(&self, position: Position) -> bool {
+        self.previews.get(&position).is_some()
+    }
+
+    /// The key that the message at a position decides. This can look at all keys, so it is only for damage.
+    pub(crate) fn decided_at(
+        &self,
+        position: Position,
+        timeline: &Timeline,
+    ) -> Option<(Arc<str>, Key)> {
+        if let Some((key, value)) = self.keys.value_since(position) {
+            return Some((key.clone(), Key::Value(*value)));
+        }
+        let role = timeline.get(position).map(Item::role);
+        if role != Some(Role::Deciding) && !self.is_preview(position) {
+            return None;
+        }
+        let values = self.keys.values(Unbounded).map(|(key, it)| (&**key, Key::Value(*it)));
+        let tombstones =
+            self.keys.tombstones(Unbounded).map(|(key, it)| (key, Key::Tombstone(*it)));
+        let (key, state) =
+            tombstones.chain(values).find(|(_, it)| it.change().position == position)?;
+        Some((key.into(), state))
+    }
+
+    /// Takes in a change. Its message isn't in the timeline yet.
+    pub(crate) fn offer(
+        &mut self,
+        mut offer: Offer,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) -> Outcome {
+        let new = offer.state.change();
+        if !offer.is_preview
+            && self.history.add_condition(&offer.key, &offer.extras, new.position, fx.messages)
+        {
+            *fx.conflicts += 1;
+        }
+        if let Some(old) = self.keys.get(&offer.key) {
+            let needed = new.needed.max(old.change().needed);
+            self.keys.extend(&offer.key, needed);
+            offer.state.change_mut().needed = needed;
+            match new.rank(fx.messages).cmp(&old.change().rank(fx.messages)) {
+                Ordering::Less | Ordering::Equal if offer.is_preview => return Outcome::Lost,
+                Ordering::Less => return self.lose(&offer, old, timeline, fx),
+                Ordering::Equal if self.is_preview(old.change().position) => {
+                    return self.take_over(&offer, old, timeline, fx);
+                }
+                Ordering::Equal | Ordering::Greater => self.replace(&offer, old, timeline, fx),
+            }
+        }
+        self.keys.set(&offer.key, offer.state);
+        if offer.is_preview {
+            self.previews.add((new.position, new.bytes()));
+        }
+        match offer.state {
+            Key::Value(value) if offer.is_preview => fx.tell_watchers(|| Event::Set(value.since)),
+            Key::Tombstone(it) if offer.is_preview || it.reason == EndReason::Expired => {
+                tell_end(&offer.key, &it, fx);
+            }
+            _ => return Outcome::Changed,
+        }
+        Outcome::Decides
+    }
+
+    /// The original of the preview that decides a key has arrived.
+    fn take_over(
+        &mut self,
+        offer: &Offer,
+        mut preview: Key,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) -> Outcome {
+        let (from, original) = (preview.change().position, offer.state.change());
+        *preview.change_mut() = original;
+        self.keys.set(&offer.key, preview);
+        self.history.move_replacer(from, original.position);
+        self.demote(from, timeline, fx);
+        Outcome::Decides
+    }
+
+    /// An offer has lost against the change that decides its key.
+    fn lose(
+        &mut self,
+        offer: &Offer,
+        current: Key,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) -> Outcome {
+        let (key, new) = (KeyHash::of(&offer.key), offer.state.change());
+        let value = Earlier { key, version: new.version, position: new.position };
+        self.history.add(value);
+        let rank = |it: Earlier| (it.version, fx.messages.id(it.position));
+        let replacer = current.change().position;
+        let is_previous = is_lasting(&offer.state)
+            && !current.has_ttl()
+            && !timeline.is_passed(replacer)
+            && self.history.previous(key).is_none_or(|it| rank(it.value) < rank(value));
+        if !is_previous {
+            return Outcome::Lost;
+        }
+        self.release_previous(key, timeline, fx);
+        self.history.keep(Previous { value, replacer });
+        Outcome::Previous
+    }
+
+    /// An offer has won against the change that decided its key.
+    fn replace(&mut self, offer: &Offer, old: Key, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+        let (key, Change { version, position, .. }) = (KeyHash::of(&offer.key), old.change());
+        let (value, replacer) = (Earlier { key, version, position }, offer.state.change().position);
+        let was_preview = self.is_preview(position);
+        if was_preview {
+            self.history.move_replacer(position, replacer);
+        } else {
+            self.history.add(value);
+        }
+        let has_ttl = old.has_ttl() || offer.state.has_ttl();
+        let is_previous = !has_ttl && old.is_value() && !was_preview;
+        if has_ttl || is_previous {
+            self.release_previous(key, timeline, fx);
+        }
+        if is_previous {
+            self.history.keep(Previous { value, replacer });
+            set_role(position, Role::Previous, timeline, fx);
+        } else {
+            self.demote(position, timeline, fx);
+        }
+    }
+
+    /// A message no longer decides its key.
+    fn demote(&mut self, position: Position, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+        if self.previews.remove(&position).is_some() {
+            self.release_replaced_by(position, timeline, fx);
+            fx.messages.remove(position);
+        } else {
+            set_role(position, Role::Ordinary, timeline, fx);
+        }
+    }
+
+    /// The previous value of a key becomes an ordinary message.
+    pub(crate) fn release_previous(
+        &mut self,
+        key: KeyHash,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) {
+        if let Some(previous) = self.history.release(key) {
+            set_role(previous.value.position, Role::Ordinary, timeline, fx);
+        }
+    }
+
+    fn release_replaced_by(
+        &mut self,
+        replacer: Position,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) {
+        if let Some(previous) = self.history.replaced_by(replacer) {
+            self.release_previous(previous.value.key, timeline, fx);
+        }
+    }
+
+    /// Retention has passed the message of a change.
+    pub(crate) fn on_passed(&mut self, item: Item, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+        self.release_replaced_by(item.position, timeline, fx);
+        if item.role() == Role::Deciding && self.keys.value_since(item.position).is_none() {
+            self.keys.sweep_by(Some(fx.now));
+        }
+    }
+
+    /// The message of a change has left the topic.
+    pub(crate) fn on_gone(&mut self) {
+        self.history.on_gone();
+    }
+
+    /// Frees what it has kept of messages that are gone.
+    pub(crate) fn sweep(&mut self, messages: &Messages) {
+        self.history.sweep(messages);
+    }
+
+    /// Ends TTLs, and forgets the tombstones that neither retention nor other nodes need.
+    pub(crate) fn expire(&mut self, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+        while let Some((key, tombstone)) = self.keys.expire_next(fx.now) {
+            tell_end(&key, &tombstone, fx);
+        }
+        let previews = &self.previews;
+        let is_retained = |at| !timeline.is_passed(at) && previews.get(&at).is_none();
+        for position in self.keys.forget_old(fx.now, is_retained) {
+            self.demote(position, timeline, fx);
+        }
+    }
+
+    /// Removes the keys up to a version, because the topic is removed.
+    ///
+    /// Returns the sorted positions of the *spent* tombstones: the removal covers their messages, but their
+    /// versions are higher. Subscribers no longer get them, and they still keep older values from coming back.
+    pub(crate) fn clear(
+        &mut self,
+        version: Version,
+        removal: &mut Removal,
+        timeline: &mut Timeline,
+        fx: &mut Effects<'_>,
+    ) -> Vec<Position> {
+        let covers = |at, removal: &Removal, fx: &Effects<'_>| {
+            fx.messages.id(at).is_some_and(|id| removal.covers(id))
+        };
+        let previous = self.history.all_previous().map(|it| it.value);
+        let previous =
+            previous.filter(|it| it.version <= version || covers(it.position, removal, fx));
+        for value in Vec::from_iter(previous) {
+            self.release_previous(value.key, timeline, fx);
+        }
+
+        let (mut covered, mut spent) = (Vec::new(), Vec::new());
+        let values = self.keys.values(Unbounded).filter(|(_, it)| it.change.version <= version);
+        covered.extend(values.map(|(key, value)| (key.clone(), value.change)));
+        for (key, tombstone) in self.keys.tombstones(Unbounded) {
+            let position = tombstone.change.position;
+            if tombstone.change.version <= version {
+                covered.push((key.into(), tombstone.change));
+            } else if covers(position, removal, fx)
+                && timeline.get(position).is_some_and(|item| !item.has(Item::IS_SILENT))
+            {
+                _ = timeline.change(position, |item| item.set(Item::IS_SILENT));
+                spent.push(position);
+                // A watcher may not have read it yet.
+                tell_end(&key.into(), tombstone, fx);
+            }
+        }
+        let ending = Ending { reason: EndReason::Removed, version, id: None };
+        for (key, change) in covered {
+            removal.extend(change.needed);
+            self.keys.remove(&key);
+            self.demote(change.position, timeline, fx);
+            fx.tell_watchers(|| Event::Ended(key, ending));
+        }
+        spent.sort_unstable();
+        spent
+    }
+}
+
+/// Whether it is a value without a TTL.
+fn is_lasting(state: &Key) -> bool {
+    state.is_value() && !state.has_ttl()
+}
+
+fn set_role(position: Position, role: Role, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+    debug_assert!(timeline.get(position).is_some(), "only visible messages have roles");
+    if let Some(item) = timeline.change(position, |item| item.set_role(role)) {
+        fx.released.push(item);
+    }
+}
+
+fn tell_end(key: &Arc<str>, tombstone: &Tombstone, fx: &mut Effects<'_>) {
+    let ending = tombstone.ending(fx.messages);
+    fx.has_expired |= ending.reason == EndReason::Expired;
+    fx.tell_watchers(|| Event::Ended(key.clone(), ending));
+}

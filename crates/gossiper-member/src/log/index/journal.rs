@@ -1,0 +1,112 @@
+//! The changes of keys that have no visible message.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use gossiper_core::RumorId;
+
+use super::keys::EndReason;
+use crate::model::numbers::{Position, Version};
+use crate::model::time::LogTime;
+
+/// How long a watcher may take to read an entry. Then it gets all values again.
+const KEPT_MS: i64 = 600_000;
+
+/// Why a key has no value any more, and which change says so.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ending {
+    /// Whether its TTL has ended, or it was removed.
+    pub reason: EndReason,
+    /// The version of the removal, or of the value that has expired. No change up to it comes back.
+    pub version: Version,
+    /// The id of that change. There is none if the key went with its topic.
+    pub id: Option<RumorId>,
+}
+
+/// A change of a key.
+#[derive(Clone, Debug)]
+pub(crate) enum Event {
+    /// A preview has set a value, which took effect at this position.
+    Set(Position),
+    Ended(Arc<str>, Ending),
+}
+
+#[derive(Debug)]
+pub(crate) struct Logged {
+    pub(crate) time: LogTime,
+    /// The end of the log at that time. A watcher gets the messages up to there first.
+    pub(crate) end: Position,
+    pub(crate) topic: Arc<str>,
+    pub(crate) event: Event,
+}
+
+/// Counts the entries of the journal since the start of the process.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(crate) struct Serial(u64);
+
+impl Serial {
+    pub(crate) fn next(self) -> Self {
+        Self(self.0 + 1)
+    }
+}
+
+/// While one of these exists, the journal records.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Watching(Arc<()>);
+
+/// Tells watchers what no visible message does: the ends of TTLs, the keys of removed topics, and previews.
+///
+/// It has the last ten minutes of all topics, and is empty while there is no watcher.
+///
+/// Invariant: times and positions rise.
+#[derive(Debug, Default)]
+pub(crate) struct Journal {
+    entries: VecDeque<Logged>,
+    /// The serial of the first entry.
+    first: Serial,
+    watching: Watching,
+}
+
+impl Journal {
+    pub(crate) fn watch(&self) -> Watching {
+        self.watching.clone()
+    }
+
+    fn is_watched(&self) -> bool {
+        Arc::strong_count(&self.watching.0) > 1
+    }
+
+    pub(crate) fn first(&self) -> Serial {
+        self.first
+    }
+
+    /// The serial of the next entry.
+    pub(crate) fn end(&self) -> Serial {
+        Serial(self.first.0 + self.entries.len() as u64)
+    }
+
+    pub(crate) fn get(&self, serial: Serial) -> Option<&Logged> {
+        self.entries.get(serial.0.checked_sub(self.first.0)? as usize)
+    }
+
+    pub(crate) fn record(&mut self, entry: impl FnOnce() -> Logged) {
+        if self.is_watched() {
+            let entry = entry();
+            debug_assert!(self.entries.back().is_none_or(|last| last.end <= entry.end));
+            self.entries.push_back(entry);
+        }
+    }
+
+    /// Drops the first entry if no watcher needs it any more. Returns its serial and its topic.
+    pub(crate) fn drop_next(&mut self, now: LogTime) -> Option<(Serial, Arc<str>)> {
+        if self.is_watched() && now <= self.entries.front()?.time + KEPT_MS {
+            return None;
+        }
+        let (serial, entry) = (self.first, self.entries.pop_front()?);
+        self.first = serial.next();
+        if self.entries.len() <= self.entries.capacity() / 4 {
+            self.entries.shrink_to(2 * self.entries.len());
+        }
+        Some((serial, entry.topic))
+    }
+}

@@ -1,0 +1,309 @@
+//! The newest change of each key of a topic.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{self, Excluded, Unbounded};
+use std::sync::Arc;
+
+use gossiper_core::RumorId;
+
+use super::age::{Needed, Second};
+use super::messages::Messages;
+use super::packed::PackedNames;
+use super::space::Pinned;
+use crate::model::numbers::{Position, Version};
+use crate::model::time::LogTime;
+
+/// Each step of the search for old tombstones passes over one part in so many of those that stay.
+const SWEEP_PARTS: usize = 64;
+/// The least and the most tombstones in such a step.
+const SWEEP_MIN: usize = 64;
+const SWEEP_MAX: usize = 8_192;
+
+/// Why a key has no value any more.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum EndReason {
+    /// Its TTL has ended.
+    Expired,
+    /// It was removed, by itself or with its topic.
+    Removed,
+}
+
+/// The message that decides a key. Its id is in [`Messages`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Change {
+    pub(crate) version: Version,
+    pub(crate) position: Position,
+    pub(crate) needed: Needed,
+    /// The size of its record. The upper byte says how much of that its numbers take.
+    size: u32,
+}
+
+/// A key that has a value.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Value {
+    pub(crate) change: Change,
+    /// The position at which it took effect. That stays when the original replaces a preview.
+    pub(crate) since: Position,
+    /// When its TTL ends.
+    pub(crate) ends: Option<LogTime>,
+}
+
+/// A key that has no value any more. It keeps older values from coming back.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Tombstone {
+    pub(crate) change: Change,
+    pub(crate) reason: EndReason,
+    /// A watcher that has passed its position, and was current after this second, knows of it.
+    pub(crate) ended: Second,
+}
+
+/// The state of a key.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Key {
+    Value(Value),
+    Tombstone(Tombstone),
+}
+
+impl Change {
+    const BYTES_MAX: u32 = (1 << 24) - 1;
+
+    /// For `number_bytes`, see [`Meaning::number_bytes`](crate::format::meaning::Meaning::number_bytes).
+    pub(crate) fn new(
+        version: Version,
+        position: Position,
+        needed: Needed,
+        bytes: u32,
+        number_bytes: u32,
+    ) -> Self {
+        Self { version, position, needed, size: bytes.min(Self::BYTES_MAX) | number_bytes << 24 }
+    }
+
+    pub(crate) fn bytes(&self) -> u32 {
+        self.size & Self::BYTES_MAX
+    }
+
+    /// Its size without the numbers, in which two equally large values differ.
+    pub(crate) fn net_bytes(&self) -> u32 {
+        self.bytes().saturating_sub(self.size >> 24)
+    }
+
+    /// Of two changes of a key, the higher rank wins at every node.
+    pub(crate) fn rank(&self, messages: &Messages) -> (Version, Option<RumorId>) {
+        (self.version, messages.id(self.position))
+    }
+}
+
+impl Key {
+    pub(crate) fn change(&self) -> Change {
+        match self {
+            Self::Value(Value { change, .. }) | Self::Tombstone(Tombstone { change, .. }) => {
+                *change
+            }
+        }
+    }
+
+    pub(crate) fn change_mut(&mut self) -> &mut Change {
+        match self {
+            Self::Value(Value { change, .. }) | Self::Tombstone(Tombstone { change, .. }) => change,
+        }
+    }
+
+    pub(crate) fn is_value(&self) -> bool {
+        matches!(self, Self::Value(_))
+    }
+
+    /// Whether it has a TTL, or had one.
+    pub(crate) fn has_ttl(&self) -> bool {
+        match self {
+            Self::Value(value) => value.ends.is_some(),
+            Self::Tombstone(tombstone) => tombstone.reason == EndReason::Expired,
+        }
+    }
+}
+
+/// The search for tombstones that are no longer needed. It replaces a timer for each of them, which would
+/// take more memory than they may have.
+#[derive(Debug, Default)]
+struct Sweep {
+    /// When the next round must begin.
+    due: Option<LogTime>,
+    /// During a round: the last key that it has looked at.
+    after: Option<String>,
+}
+
+/// The keys of a topic.
+///
+/// They follow from the messages alone, so nodes with the same messages agree, and a start computes them
+/// again. A key begins with a value. It becomes a tombstone when it is removed or its TTL ends, and is
+/// forgotten when that is no longer [needed](Needed).
+///
+/// Invariants: no key is both a value and a tombstone. Each value is in `by_position`, and in `ttls` if it
+/// has a TTL. The message of each key exists. Tombstones are apart from the values, so a list of values
+/// never passes over them.
+#[derive(Debug, Default)]
+pub(crate) struct Keys {
+    values: BTreeMap<Arc<str>, Value>,
+    /// The keys of the values, by [`Value::since`].
+    by_position: BTreeMap<Position, Arc<str>>,
+    /// When each TTL ends, with [`Value::since`].
+    ttls: BTreeSet<(LogTime, Position)>,
+    tombstones: PackedNames<Tombstone>,
+    sweep: Sweep,
+    value_bytes: u64,
+    tombstone_bytes: u64,
+    /// The highest version of the forgotten keys. Other nodes may still remember them.
+    forgotten: Version,
+}
+
+impl Keys {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.values.is_empty() && self.tombstones.is_empty()
+    }
+
+    pub(crate) fn size(&self) -> Pinned {
+        Pinned {
+            values: self.value_bytes,
+            tombstones: self.tombstone_bytes,
+            removals: 0,
+            count: (self.values.len() + self.tombstones.len()) as u64,
+        }
+    }
+
+    pub(crate) fn value_count(&self) -> usize {
+        self.values.len()
+    }
+
+    pub(crate) fn forgotten_version(&self) -> Version {
+        self.forgotten
+    }
+
+    pub(crate) fn get(&self, key: &str) -> Option<Key> {
+        let value = self.values.get(key).copied().map(Key::Value);
+        value.or_else(|| self.tombstones.get(key).copied().map(Key::Tombstone))
+    }
+
+    /// The values from a key on, sorted by key.
+    pub(crate) fn values<'a>(
+        &'a self,
+        start: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Value)> + use<'a> {
+        self.values.range::<str, _>((start, Unbounded))
+    }
+
+    /// The tombstones from a key on, sorted by key.
+    pub(crate) fn tombstones<'a>(
+        &'a self,
+        start: Bound<&str>,
+    ) -> impl Iterator<Item = (&'a str, &'a Tombstone)> + use<'a> {
+        self.tombstones.from(start)
+    }
+
+    /// The next position after this one at which a current value took effect.
+    pub(crate) fn next_since(&self, after: Position) -> Option<Position> {
+        self.by_position.range(after.next()..).next().map(|(&since, _)| since)
+    }
+
+    /// The current value that took effect at a position.
+    pub(crate) fn value_since(&self, since: Position) -> Option<(&Arc<str>, &Value)> {
+        self.values.get_key_value(self.by_position.get(&since)?)
+    }
+
+    /// Sets the state of a key, whatever it was.
+    pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
+        self.remove(key);
+        match state {
+            Key::Value(value) => {
+                self.value_bytes += u64::from(value.change.bytes());
+                self.by_position.insert(value.since, key.clone());
+                if let Some(ends) = value.ends {
+                    self.ttls.insert((ends, value.since));
+                }
+                self.values.insert(key.clone(), value);
+            }
+            Key::Tombstone(tombstone) => {
+                self.tombstone_bytes += u64::from(tombstone.change.bytes());
+                self.tombstones.insert(key, tombstone);
+                self.sweep_by(tombstone.change.needed.end());
+            }
+        }
+        debug_assert_eq!(self.values.len(), self.by_position.len());
+    }
+
+    /// Makes a key stay at least as long as a change that has lost against it.
+    pub(crate) fn extend(&mut self, key: &str, needed: Needed) {
+        let value = self.values.get_mut(key).map(|it| &mut it.change);
+        if let Some(change) = value.or_else(|| Some(&mut self.tombstones.get_mut(key)?.change)) {
+            change.needed = change.needed.max(needed);
+        }
+    }
+
+    pub(crate) fn remove(&mut self, key: &str) {
+        if let Some(value) = self.values.remove(key) {
+            self.value_bytes -= u64::from(value.change.bytes());
+            self.by_position.remove(&value.since);
+            if let Some(ends) = value.ends {
+                self.ttls.remove(&(ends, value.since));
+            }
+        } else if let Some(tombstone) = self.tombstones.remove(key) {
+            self.tombstone_bytes -= u64::from(tombstone.change.bytes());
+        }
+    }
+
+    /// Turns the next value whose TTL has ended into a tombstone, and returns that.
+    pub(crate) fn expire_next(&mut self, now: LogTime) -> Option<(Arc<str>, Tombstone)> {
+        let &(_, since) = self.ttls.first().filter(|(ends, _)| *ends <= now)?;
+        let (key, value) = self.value_since(since).expect("each TTL belongs to a value");
+        let (key, change) = (key.clone(), value.change);
+        let tombstone = Tombstone { change, reason: EndReason::Expired, ended: Second::of(now) };
+        self.set(&key, Key::Tombstone(tombstone));
+        Some((key, tombstone))
+    }
+
+    /// Makes sure that a round of the search for old tombstones begins by this time.
+    pub(crate) fn sweep_by(&mut self, time: Option<LogTime>) {
+        if !self.tombstones.is_empty() {
+            self.sweep.due = self.sweep.due.into_iter().chain(time).min();
+        }
+    }
+
+    /// Takes a step in the search for old tombstones. Returns the positions of those that it has forgotten.
+    ///
+    /// A tombstone stays while its message `is_retained`. The caller must [say](Self::sweep_by) when that
+    /// ends.
+    pub(crate) fn forget_old(
+        &mut self,
+        now: LogTime,
+        is_retained: impl Fn(Position) -> bool,
+    ) -> Vec<Position> {
+        let Sweep { due, after } = &mut self.sweep;
+        if after.is_none() && due.take_if(|due| *due <= now).is_none() {
+            return Vec::new();
+        }
+        let mut staying = (self.tombstones.len() / SWEEP_PARTS).clamp(SWEEP_MIN, SWEEP_MAX);
+        let mut old = Vec::new();
+        for (key, it) in self.tombstones.from(after.take().as_deref().map_or(Unbounded, Excluded)) {
+            let Change { needed, position, .. } = it.change;
+            if needed.is_over(now) && !is_retained(position) {
+                old.push((key.to_owned(), it.change));
+            } else {
+                *due = due.iter().copied().chain(needed.end().filter(|&end| end > now)).min();
+                staying -= 1;
+            }
+            if staying == 0 || old.len() == SWEEP_MAX {
+                *after = Some(key.to_owned());
+                break;
+            }
+        }
+        for (key, change) in &old {
+            self.remove(key);
+            self.forgotten = self.forgotten.max(change.version);
+        }
+        old.iter().map(|(_, change)| change.position).collect()
+    }
+
+    /// When a TTL ends, or a tombstone may be old.
+    pub(crate) fn next_due(&self) -> Option<LogTime> {
+        let sweep = if self.sweep.after.is_some() { Some(LogTime(0)) } else { self.sweep.due };
+        self.ttls.first().map(|&(ends, _)| ends).into_iter().chain(sweep).min()
+    }
+}

@@ -1,0 +1,378 @@
+//! A sorted map that takes little more memory than its entries.
+
+use std::ops::Bound;
+
+/// The most entries in a chunk. An insertion moves up to so many.
+const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 128 };
+
+/// A sorted map for entries that stay for long, such as tombstones.
+///
+/// A `BTreeMap` leaves up to half of each node empty, and allocates each name by itself. This map is a
+/// list of chunks whose capacity follows their length, so it wastes about a tenth.
+///
+/// Invariant: no chunk is empty, and keys rise within and across chunks.
+#[derive(Debug)]
+pub(crate) struct Packed<C> {
+    chunks: Vec<C>,
+    len: usize,
+}
+
+/// A [`Packed`] map whose values contain their keys.
+pub(crate) type PackedSet<T> = Packed<Vec<T>>;
+/// A [`Packed`] map from names to values.
+pub(crate) type PackedNames<V> = Packed<Named<V>>;
+
+/// A few neighboring entries of a [`Packed`] map.
+pub(crate) trait Chunk: Default {
+    type Key: Ord + ?Sized;
+    type Value;
+
+    fn key(&self, at: usize) -> &Self::Key;
+    fn values(&self) -> &[Self::Value];
+    fn values_mut(&mut self) -> &mut [Self::Value];
+    fn insert_at(&mut self, at: usize, key: &Self::Key, value: Self::Value);
+    fn remove_at(&mut self, at: usize) -> Self::Value;
+    fn split_at(&mut self, at: usize) -> Self;
+    fn join(&mut self, next: Self);
+
+    fn count(&self) -> usize {
+        self.values().len()
+    }
+}
+
+/// A value that contains its key.
+pub(crate) trait Keyed {
+    type Key: Ord + Clone;
+
+    fn key(&self) -> &Self::Key;
+}
+
+impl<K: Ord + Clone, V> Keyed for (K, V) {
+    type Key = K;
+
+    fn key(&self) -> &K {
+        &self.0
+    }
+}
+
+/// Where an entry is, or would be.
+#[derive(Clone, Copy, Debug)]
+struct Spot {
+    chunk: usize,
+    at: usize,
+}
+
+impl<C> Default for Packed<C> {
+    fn default() -> Self {
+        Self { chunks: Vec::new(), len: 0 }
+    }
+}
+
+impl<C: Chunk> Packed<C> {
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// The spot of the first entry that isn't `before`. It can be the end of the last chunk.
+    fn seek(&self, before: impl Fn(&C::Key) -> bool) -> Spot {
+        let chunk = self.chunks.partition_point(|it| before(it.key(it.count() - 1)));
+        let Some(entries) = self.chunks.get(chunk) else {
+            let at = self.chunks.last().map_or(0, C::count);
+            return Spot { chunk: chunk.saturating_sub(1), at };
+        };
+        let (mut low, mut high) = (0, entries.count());
+        while low < high {
+            let middle = low.midpoint(high);
+            if before(entries.key(middle)) { low = middle + 1 } else { high = middle }
+        }
+        Spot { chunk, at: low }
+    }
+
+    fn find(&self, key: &C::Key) -> Result<Spot, Spot> {
+        let spot = self.seek(|it| it < key);
+        match self.chunks.get(spot.chunk) {
+            Some(chunk) if spot.at < chunk.count() && chunk.key(spot.at) == key => Ok(spot),
+            _ => Err(spot),
+        }
+    }
+
+    pub(crate) fn get(&self, key: &C::Key) -> Option<&C::Value> {
+        self.find(key).ok().map(|it| &self.chunks[it.chunk].values()[it.at])
+    }
+
+    /// The caller must not change the key.
+    pub(crate) fn get_mut(&mut self, key: &C::Key) -> Option<&mut C::Value> {
+        self.find(key).ok().map(|it| &mut self.chunks[it.chunk].values_mut()[it.at])
+    }
+
+    /// Adds an entry, or replaces the one with this key.
+    pub(crate) fn insert(&mut self, key: &C::Key, value: C::Value) {
+        let Spot { mut chunk, mut at } = match self.find(key) {
+            Ok(it) => return self.chunks[it.chunk].values_mut()[it.at] = value,
+            Err(spot) => spot,
+        };
+        if self.chunks.is_empty() {
+            self.chunks = vec![C::default()];
+        } else if self.chunks[chunk].count() >= CHUNK_MAX {
+            // Rising keys leave full chunks behind.
+            let cut = if at == self.chunks[chunk].count() { at } else { CHUNK_MAX / 2 };
+            let next = self.chunks[chunk].split_at(cut);
+            self.chunks.insert(chunk + 1, next);
+            if at >= cut {
+                (chunk, at) = (chunk + 1, at - cut);
+            }
+        }
+        self.chunks[chunk].insert_at(at, key, value);
+        self.len += 1;
+    }
+
+    pub(crate) fn remove(&mut self, key: &C::Key) -> Option<C::Value> {
+        let Spot { chunk, at } = self.find(key).ok()?;
+        let value = self.chunks[chunk].remove_at(at);
+        self.len -= 1;
+        let fit_together = |first: usize| match self.chunks.get(first..first + 2) {
+            Some([first, next]) => first.count() + next.count() <= CHUNK_MAX / 2,
+            _ => false,
+        };
+        if self.chunks[chunk].count() == 0 {
+            self.chunks.remove(chunk);
+        } else if let Some(first) = (chunk.saturating_sub(1)..=chunk).find(|&it| fit_together(it)) {
+            let next = self.chunks.remove(first + 1);
+            self.chunks[first].join(next);
+        }
+        if self.chunks.len() <= self.chunks.capacity() / 4 {
+            self.chunks.shrink_to_fit();
+        }
+        Some(value)
+    }
+
+    fn seek_start(&self, start: Bound<&C::Key>) -> Spot {
+        self.seek(|key| match start {
+            Bound::Included(start) => key < start,
+            Bound::Excluded(start) => key <= start,
+            Bound::Unbounded => false,
+        })
+    }
+
+    /// The entries from a key on, in order.
+    pub(crate) fn from<'a>(
+        &'a self,
+        start: Bound<&C::Key>,
+    ) -> impl Iterator<Item = (&'a C::Key, &'a C::Value)> + use<'a, C> {
+        let start = self.seek_start(start);
+        self.chunks.iter().enumerate().skip(start.chunk).flat_map(move |(number, chunk)| {
+            let first = if number == start.chunk { start.at } else { 0 };
+            (first..chunk.count()).map(|at| (chunk.key(at), &chunk.values()[at]))
+        })
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&C::Key, &C::Value)> {
+        self.from(Bound::Unbounded)
+    }
+
+    /// The values before a key, the last one first.
+    pub(crate) fn back_from<'a>(
+        &'a self,
+        end: &C::Key,
+    ) -> impl Iterator<Item = &'a C::Value> + use<'a, C> {
+        let end = self.seek(|key| key < end);
+        let earlier = self.chunks[..end.chunk].iter().map(C::values);
+        let last = self.chunks.get(end.chunk).map(|chunk| &chunk.values()[..end.at]);
+        earlier.chain(last).rev().flat_map(|values| values.iter().rev())
+    }
+
+    /// How many entries come after a key.
+    pub(crate) fn count_after(&self, key: &C::Key) -> usize {
+        let start = self.seek_start(Bound::Excluded(key));
+        self.chunks[start.chunk..].iter().map(C::count).sum::<usize>() - start.at
+    }
+}
+
+impl<T: Keyed> PackedSet<T> {
+    /// Adds a value, or replaces the one with its key.
+    pub(crate) fn add(&mut self, value: T) {
+        self.insert(&value.key().clone(), value);
+    }
+}
+
+/// How much a full list of this length grows by, and how much spare capacity it may keep twice of.
+fn step(len: usize) -> usize {
+    len / 16 + 1
+}
+
+fn insert_tightly<T>(list: &mut Vec<T>, at: usize, value: T) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(step(list.len()));
+    }
+    list.insert(at, value);
+}
+
+fn remove_tightly<T>(list: &mut Vec<T>, at: usize) -> T {
+    let value = list.remove(at);
+    if list.capacity() - list.len() > 2 * step(list.len()) {
+        list.shrink_to_fit();
+    }
+    value
+}
+
+fn split_tightly<T>(list: &mut Vec<T>, at: usize) -> Vec<T> {
+    let next = list.split_off(at);
+    list.shrink_to_fit();
+    next
+}
+
+fn join_tightly<T>(list: &mut Vec<T>, next: Vec<T>) {
+    list.reserve_exact(next.len());
+    list.extend(next);
+}
+
+impl<T: Keyed> Chunk for Vec<T> {
+    type Key = T::Key;
+    type Value = T;
+
+    fn key(&self, at: usize) -> &T::Key {
+        self[at].key()
+    }
+
+    fn values(&self) -> &[T] {
+        self
+    }
+
+    fn values_mut(&mut self) -> &mut [T] {
+        self
+    }
+
+    fn insert_at(&mut self, at: usize, _: &T::Key, value: T) {
+        insert_tightly(self, at, value);
+    }
+
+    fn remove_at(&mut self, at: usize) -> T {
+        remove_tightly(self, at)
+    }
+
+    fn split_at(&mut self, at: usize) -> Self {
+        split_tightly(self, at)
+    }
+
+    fn join(&mut self, next: Self) {
+        join_tightly(self, next);
+    }
+}
+
+/// A chunk whose names share one allocation.
+#[derive(Debug)]
+pub(crate) struct Named<V> {
+    names: String,
+    /// Where each name ends.
+    ends: Vec<u32>,
+    values: Vec<V>,
+}
+
+impl<V> Default for Named<V> {
+    fn default() -> Self {
+        Self { names: String::new(), ends: Vec::new(), values: Vec::new() }
+    }
+}
+
+impl<V> Named<V> {
+    fn start(&self, at: usize) -> usize {
+        at.checked_sub(1).map_or(0, |before| self.ends[before] as usize)
+    }
+}
+
+impl<V> Chunk for Named<V> {
+    type Key = str;
+    type Value = V;
+
+    fn key(&self, at: usize) -> &str {
+        &self.names[self.start(at)..self.ends[at] as usize]
+    }
+
+    fn values(&self) -> &[V] {
+        &self.values
+    }
+
+    fn values_mut(&mut self) -> &mut [V] {
+        &mut self.values
+    }
+
+    fn insert_at(&mut self, at: usize, name: &str, value: V) {
+        let start = self.start(at);
+        self.names.reserve_exact(name.len());
+        self.names.insert_str(start, name);
+        insert_tightly(&mut self.ends, at, start as u32);
+        for end in &mut self.ends[at..] {
+            *end += name.len() as u32;
+        }
+        insert_tightly(&mut self.values, at, value);
+    }
+
+    fn remove_at(&mut self, at: usize) -> V {
+        let name = self.start(at)..remove_tightly(&mut self.ends, at) as usize;
+        for end in &mut self.ends[at..] {
+            *end -= name.len() as u32;
+        }
+        self.names.replace_range(name, "");
+        self.names.shrink_to_fit();
+        remove_tightly(&mut self.values, at)
+    }
+
+    fn split_at(&mut self, at: usize) -> Self {
+        let start = self.start(at);
+        let names = self.names.split_off(start);
+        self.names.shrink_to_fit();
+        let mut ends = split_tightly(&mut self.ends, at);
+        for end in &mut ends {
+            *end -= start as u32;
+        }
+        Self { names, ends, values: split_tightly(&mut self.values, at) }
+    }
+
+    fn join(&mut self, mut next: Self) {
+        for end in &mut next.ends {
+            *end += self.names.len() as u32;
+        }
+        self.names.reserve_exact(next.names.len());
+        self.names.push_str(&next.names);
+        join_tightly(&mut self.ends, next.ends);
+        join_tightly(&mut self.values, next.values);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::model::random::Random;
+
+    #[test]
+    fn it_behaves_like_a_sorted_map() {
+        let (mut random, mut model) = (Random(1), BTreeMap::new());
+        let (mut names, mut set) = (PackedNames::default(), PackedSet::default());
+        for step in 0..4_000_u32 {
+            let key = "ä".repeat(random.below(3) as usize) + &random.below(60).to_string();
+            // The map fills and empties in turn.
+            if random.below(10) < [8, 1][step as usize / 1_000 % 2] {
+                names.insert(key.as_str(), step);
+                set.add((key.clone(), step));
+                model.insert(key.clone(), step);
+            } else {
+                let value = model.remove(&key);
+                assert_eq!(names.remove(key.as_str()), value);
+                assert_eq!(set.remove(&key).map(|it| it.1), value);
+            }
+            assert_eq!((names.len(), names.get(key.as_str())), (model.len(), model.get(&key)));
+            let after = || model.range::<str, _>((Bound::Excluded(&*key), Bound::Unbounded));
+            let expected = after().map(|(key, value)| (key.as_str(), value));
+            assert!(names.from(Bound::Excluded(&key)).eq(expected));
+            assert_eq!(set.count_after(&key), after().count());
+            let before = model.range(..key.clone()).rev().map(|(_, value)| value);
+            assert!(set.back_from(&key).map(|it| &it.1).eq(before));
+        }
+    }
+}

@@ -1,0 +1,416 @@
+//! One topic: how a message enters it, and how it leaves.
+
+use std::mem;
+use std::sync::Arc;
+
+use gossiper_core::RumorId;
+
+use super::age::{Claim, Dated, Needed, Times};
+use super::attempts::Attempts;
+use super::changes::{Changes, Offer, Outcome};
+use super::history::KeyHash;
+use super::journal::{Event, Journal, Logged};
+use super::keys::Keys;
+use super::messages::Messages;
+use super::origins::Origins;
+use super::removal::{Part, Removal};
+use super::requests::Requests;
+use super::space::Pinned;
+use super::timeline::{Item, Role, Timeline};
+use crate::format::meaning::{Meaning, YEAR_MS};
+use crate::model::numbers::{Position, Version};
+use crate::model::progress::Progress;
+use crate::model::retention::Retention;
+use crate::model::time::{LogTime, WallTime};
+
+mod read;
+
+/// The messages of a topic, and what follows from them.
+///
+/// The rules:
+///
+/// 1. A message that becomes visible enters the [`Timeline`], unless the topic's [`Removal`] covers it.
+/// 2. Retention passes the oldest message while the topic exceeds a limit. So does eviction.
+/// 3. A passed message stays while it has a [`Role`], which [`Changes`] gives and takes.
+/// 4. Any other passed message is *discarded*: the topic records the loss, so that subscribers learn of it.
+///    It is then gone from the log, unless it lingers for its [request](Requests).
+///
+/// A start replays the messages on disk in the order of their positions. Some of them were passed before,
+/// which [`removed`](Self::removed) tells, and those are passed again at once.
+///
+/// A node can have very many topics that are removed or empty. So each part is allocated only while needed.
+#[derive(Debug, Default)]
+pub(crate) struct Topic {
+    contents: Option<Box<Contents>>,
+    removal: Removal,
+    pub(crate) origins: Origins,
+    /// The last position at which anything has happened in it.
+    pub(crate) last: Position,
+    pub(crate) removed: Removals,
+}
+
+/// The parts of a topic that has messages.
+#[derive(Debug, Default)]
+struct Contents {
+    timeline: Timeline,
+    changes: Option<Box<Changes>>,
+    requests: Option<Box<Requests>>,
+    /// When its newest message was published.
+    newest: LogTime,
+    /// See [`Times::date`].
+    floor: LogTime,
+}
+
+/// Which positions a topic has discarded.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Removals {
+    /// Retention has passed all up to this one.
+    pub all: Position,
+    /// This one, and none after it.
+    pub last: Position,
+}
+
+/// A message that becomes visible, or a preview of one.
+pub(crate) struct Shown {
+    pub(crate) position: Position,
+    pub(crate) id: RumorId,
+    pub(crate) bytes: u32,
+    /// By its publisher's clock, and how far that is ahead.
+    pub(crate) published: WallTime,
+    pub(crate) ahead_ms: Option<i64>,
+    pub(crate) meaning: Option<Meaning>,
+}
+
+/// The parts of the log that a change of a topic affects.
+pub(crate) struct Effects<'a> {
+    pub(crate) messages: &'a mut Messages,
+    pub(super) attempts: &'a mut Attempts,
+    pub(super) journal: &'a mut Journal,
+    /// Counts the conditional writes that have arrived in a conflict.
+    pub(super) conflicts: &'a mut u64,
+    pub(super) topic: &'a Arc<str>,
+    pub(super) now: LogTime,
+    /// The end of the log.
+    pub(super) end: Position,
+    /// Whether a TTL has ended.
+    pub(super) has_expired: bool,
+    /// The passed messages that have lost their roles. The topic discards them before it returns.
+    pub(super) released: Vec<Item>,
+}
+
+impl Effects<'_> {
+    pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
+        let (time, end, topic) = (self.now, self.end, self.topic);
+        self.journal.record(|| Logged { time, end, topic: topic.clone(), event: event() });
+    }
+}
+
+/// The next message that eviction removes.
+#[derive(Clone, Copy)]
+enum Victim {
+    Lingering,
+    Previous(KeyHash),
+    Oldest,
+}
+
+impl Topic {
+    /// Takes in a message that becomes visible.
+    pub(crate) fn push(&mut self, shown: Shown, times: Times, fx: &mut Effects<'_>) {
+        let Shown { position, id, bytes, .. } = shown;
+        if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
+            return self.take_removal(shown, times, false, fx);
+        }
+        self.last = self.last.max(position);
+        let contents = self.contents.get_or_insert_default();
+        let origin = self.origins.add(position, id);
+        let publisher_last = (origin.last.1 == id).then_some(&mut origin.time);
+        let claim = Claim { published: shown.published, ahead_ms: shown.ahead_ms };
+        let dated = times.date(claim, &mut contents.floor, publisher_last, &contents.timeline);
+        contents.newest = contents.newest.max(dated.exact);
+
+        let mut item = Item::new(position, dated.second, bytes);
+        let is_covered = match Offer::of(&shown, dated.exact, times.now, false) {
+            Some(offer) => {
+                item.set(Item::IS_VALUE);
+                let outcome = self.offer(offer, fx);
+                outcome.mark(&mut item);
+                outcome == Outcome::Covered
+            }
+            None => self.removal.covers(id),
+        };
+        let contents = self.contents.get_or_insert_default();
+        if let Some(Meaning::Request { name, hash }) = shown.meaning
+            && !is_covered
+            && contents.requests.get_or_insert_default().add(position, id, name, hash, dated.exact)
+        {
+            item.set(Item::IS_SILENT);
+        }
+        let was_passed = position <= self.removed.all || position == self.removed.last;
+        if is_covered || was_passed {
+            self.pass(item, fx);
+        } else {
+            contents.timeline.push(dated.run, item);
+        }
+        self.settle(fx);
+    }
+
+    /// Takes in the copy of a change or a removal whose original hasn't arrived yet.
+    ///
+    /// It affects only keys and watchers. It is removed when it no longer decides, or the original comes.
+    #[allow(dead_code, reason = "previews follow")]
+    pub(crate) fn preview(&mut self, shown: Shown, times: Times, fx: &mut Effects<'_>) {
+        if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
+            return self.take_removal(shown, times, true, fx);
+        }
+        self.last = self.last.max(shown.position);
+        let time = self.date_alone(&shown, times).exact;
+        let outcome = Offer::of(&shown, time, times.now, true).map(|offer| self.offer(offer, fx));
+        if !outcome.is_some_and(Outcome::decides) {
+            fx.messages.remove(shown.position);
+        }
+        self.settle(fx);
+    }
+
+    /// Dates a message that doesn't enter the timeline.
+    fn date_alone(&mut self, shown: &Shown, times: Times) -> Dated {
+        let Contents { timeline, floor, newest, .. } = &mut **self.contents.get_or_insert_default();
+        let claim = Claim { published: shown.published, ahead_ms: shown.ahead_ms };
+        let dated = times.date(claim, floor, None, timeline);
+        *newest = dated.exact.max(*newest);
+        dated
+    }
+
+    fn offer(&mut self, offer: Offer, fx: &mut Effects<'_>) -> Outcome {
+        let change = offer.state.change();
+        if Some(change.version) <= self.removal.version() {
+            self.removal.extend(change.needed);
+            return Outcome::Covered;
+        }
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
+        changes.get_or_insert_default().offer(offer, timeline, fx)
+    }
+
+    /// Takes in a removal of the topic, and discards what it covers.
+    fn take_removal(&mut self, shown: Shown, times: Times, is_preview: bool, fx: &mut Effects<'_>) {
+        let needed = Needed::through(self.date_alone(&shown, times).exact + YEAR_MS);
+        let Shown { position, id, bytes, meaning, .. } = shown;
+        let Some(Meaning::Clear { upto, version }) = meaning else { return };
+        self.last = self.last.max(position);
+        let surplus = match self.removal.find(id, fx.messages).filter(|it| it.version == version) {
+            Some(_) if is_preview => vec![position],
+            Some(preview) => vec![mem::replace(&mut preview.position, position)],
+            None => {
+                let part =
+                    Part { upto: Progress::from_iter(upto), version, position, bytes, needed };
+                self.removal.add(part, fx.messages)
+            }
+        };
+        for position in surplus {
+            fx.messages.remove(position);
+        }
+        self.clear(version, fx);
+    }
+
+    /// Discards what the removal covers, now that it has a part with this version.
+    fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
+        let mut spent = Vec::new();
+        if let Some(changes) = changes {
+            spent = changes.clear(version, &mut self.removal, timeline, fx);
+        }
+        let covered = timeline.take_all(|item| {
+            if item.has(Item::IS_VALUE) {
+                item.role() == Role::Ordinary || spent.binary_search(&item.position).is_ok()
+            } else {
+                fx.messages.id(item.position).is_some_and(|id| self.removal.covers(id))
+            }
+        });
+        for item in covered {
+            self.pass(item, fx);
+        }
+        while self.forget_request(fx) {}
+        self.settle(fx);
+    }
+
+    /// Retention has passed a message, which is in no run any more.
+    fn pass(&mut self, item: Item, fx: &mut Effects<'_>) {
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
+        if let Some(changes) = changes.as_mut().filter(|_| item.has(Item::IS_VALUE)) {
+            changes.on_passed(item, timeline, fx);
+        }
+        if item.role() == Role::Ordinary {
+            self.discard(item, fx);
+        } else {
+            timeline.keep(item);
+        }
+    }
+
+    /// A message leaves the topic.
+    fn discard(&mut self, item: Item, fx: &mut Effects<'_>) {
+        self.record_loss(item.position, fx.messages);
+        let Contents { changes, requests, .. } = &mut **self.contents.get_or_insert_default();
+        if let Some(changes) = changes.as_mut().filter(|_| item.has(Item::IS_VALUE)) {
+            changes.on_gone();
+        }
+        if !requests.as_mut().is_some_and(|requests| requests.linger(item)) {
+            fx.messages.remove(item.position);
+        }
+    }
+
+    /// Notes that subscribers who haven't read a message will never get it.
+    fn record_loss(&mut self, position: Position, messages: &Messages) {
+        if let Some(id) = messages.id(position) {
+            self.origins.remove(position, id);
+        }
+        let first = self.timeline().and_then(Timeline::first_position).unwrap_or(Position::END);
+        let Removals { all, last } = &mut self.removed;
+        *last = position.max(*last);
+        // `all` stays before every run. During a replay, it also stays before the messages to come.
+        let furthest = self.last.min(*last);
+        if furthest < first {
+            *all = furthest.max(*all);
+        } else if position < first {
+            *all = position.max(*all);
+        }
+    }
+
+    /// Ends each operation: discards the released messages, and frees the parts that are empty.
+    fn settle(&mut self, fx: &mut Effects<'_>) {
+        for item in mem::take(&mut fx.released) {
+            self.discard(item, fx);
+        }
+        let Some(contents) = &mut self.contents else { return };
+        if let Some(changes) = &mut contents.changes {
+            changes.sweep(fx.messages);
+        }
+        // The version of the removal stands in for that of the forgotten keys.
+        let covered = self.removal.version().unwrap_or_default();
+        let is_blank = |keys: &Keys| keys.is_empty() && keys.forgotten_version() <= covered;
+        contents.changes.take_if(|changes| is_blank(changes.keys()));
+        contents.requests.take_if(|requests| requests.is_empty());
+        if contents.timeline.is_empty() && contents.changes.is_none() && contents.requests.is_none()
+        {
+            self.contents = None;
+        }
+    }
+
+    /// Forgets the oldest lingering request. Returns whether there was one.
+    fn forget_request(&mut self, fx: &mut Effects<'_>) -> bool {
+        let requests = self.contents.as_mut().and_then(|it| it.requests.as_mut());
+        let Some(item) = requests.and_then(|it| it.forget_oldest()) else { return false };
+        fx.messages.remove(item.position);
+        true
+    }
+
+    /// Removes what has expired, and ends TTLs.
+    pub(crate) fn expire(&mut self, retention: &Retention, fx: &mut Effects<'_>) {
+        while let Some(timeline) = self.timeline()
+            && let Some(oldest) = timeline.oldest()
+            && let limited = timeline.sums().limited
+            && (limited.count > retention.count
+                || limited.bytes > retention.bytes
+                || expiry(oldest, retention) <= fx.now)
+        {
+            self.remove(self.replaced_by(oldest).map_or(Victim::Oldest, |it| it.0), fx);
+        }
+        while self.requests().and_then(Requests::next_due).is_some_and(|due| due <= fx.now) {
+            self.forget_request(fx);
+        }
+        if let Some(Contents { timeline, changes: Some(changes), .. }) =
+            self.contents.as_deref_mut()
+        {
+            changes.expire(timeline, fx);
+        }
+        for position in self.removal.forget_old(fx.now) {
+            fx.messages.remove(position);
+        }
+        self.settle(fx);
+    }
+
+    /// When [`expire`](Self::expire) next has something to do, unless messages come before.
+    pub(crate) fn next_due(&self, retention: &Retention) -> Option<LogTime> {
+        let times = [
+            self.timeline().and_then(Timeline::oldest).map(|item| expiry(item, retention)),
+            self.keys().and_then(Keys::next_due),
+            self.requests().and_then(Requests::next_due),
+            self.removal.next_due(),
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    /// The previous value that only stays because retention hasn't passed this message.
+    fn replaced_by(&self, replacer: Item) -> Option<(Victim, Item)> {
+        let history = self.changes().filter(|_| replacer.has(Item::IS_VALUE))?.history();
+        let (value, timeline) = (history.replaced_by(replacer.position)?.value, self.timeline()?);
+        let mut item =
+            *timeline.get(value.position).filter(|it| timeline.is_passed(it.position))?;
+        item.time = replacer.time;
+        Some((Victim::Previous(value.key), item))
+    }
+
+    fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
+        match (victim, changes) {
+            (Victim::Lingering, _) => _ = self.forget_request(fx),
+            (Victim::Previous(key), Some(changes)) => changes.release_previous(key, timeline, fx),
+            (Victim::Previous(_), None) => unreachable!("a previous value belongs to a key"),
+            (Victim::Oldest, _) => {
+                let item = timeline.take_oldest().expect("the caller has seen it");
+                self.pass(item, fx);
+            }
+        }
+        for item in mem::take(&mut fx.released) {
+            self.discard(item, fx);
+        }
+    }
+
+    /// Finds the oldest message that isn't pinned. It passes those with a role in front of it, which stay.
+    fn next_victim(&mut self, fx: &mut Effects<'_>) -> Option<(Victim, Item)> {
+        if let Some(&item) = self.requests().and_then(|it| it.lingering().next()) {
+            return Some((Victim::Lingering, item));
+        }
+        while let Some(oldest) = self.timeline()?.oldest() {
+            if let Some(previous) = self.replaced_by(oldest) {
+                return Some(previous);
+            }
+            if oldest.role() == Role::Ordinary {
+                return Some((Victim::Oldest, oldest));
+            }
+            self.remove(Victim::Oldest, fx);
+        }
+        // Previews have replaced these.
+        let value = self.changes()?.history().all_previous().next()?.value;
+        Some((Victim::Previous(value.key), *self.timeline()?.get(value.position)?))
+    }
+
+    /// The message that [`evict_oldest`](Self::evict_oldest) removes.
+    pub(crate) fn oldest_evictable(&mut self, fx: &mut Effects<'_>) -> Option<Item> {
+        self.next_victim(fx).map(|(_, item)| item)
+    }
+
+    /// Removes the oldest message that isn't pinned, and forgets its request.
+    pub(crate) fn evict_oldest(&mut self, fx: &mut Effects<'_>) {
+        let Some((victim, _)) = self.next_victim(fx) else { return };
+        self.remove(victim, fx);
+        if matches!(victim, Victim::Oldest) {
+            self.forget_request(fx);
+        }
+        self.settle(fx);
+    }
+
+    /// The data that no limit removes.
+    pub(crate) fn pinned(&self) -> Pinned {
+        self.keys().map(Keys::size).into_iter().chain([self.removal.size()]).sum()
+    }
+
+    /// The bytes of its other messages.
+    pub(crate) fn evictable_bytes(&self) -> u64 {
+        let visible = self.timeline().map_or(0, |timeline| timeline.sums().evictable_bytes);
+        visible + self.requests().map_or(0, Requests::lingering_bytes)
+    }
+}
+
+/// When a message is older than the retention allows. Its time is rounded down, so it gets a second more.
+fn expiry(item: Item, retention: &Retention) -> LogTime {
+    item.time.start() + 1000 + i64::try_from(retention.age.as_millis()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,134 @@
+//! Questions about one topic.
+
+use std::collections::VecDeque;
+use std::iter::{self, Peekable};
+
+use gossiper_core::RumorId;
+
+use super::Topic;
+use crate::log::index::changes::Changes;
+use crate::log::index::keys::Keys;
+use crate::log::index::messages::Messages;
+use crate::log::index::removal::Removal;
+use crate::log::index::requests::Requests;
+use crate::log::index::timeline::{Item, Role, Timeline};
+use crate::model::numbers::Position;
+use crate::model::time::{LogTime, TOLERANCE_MS};
+
+/// Two nodes can disagree on the order of messages whose ages differ by less than this.
+const EDGE_MS: i64 = 2 * TOLERANCE_MS;
+
+impl Topic {
+    pub(crate) fn timeline(&self) -> Option<&Timeline> {
+        Some(&self.contents.as_ref()?.timeline)
+    }
+
+    pub(crate) fn changes(&self) -> Option<&Changes> {
+        self.contents.as_ref()?.changes.as_deref()
+    }
+
+    pub(crate) fn keys(&self) -> Option<&Keys> {
+        self.changes().map(Changes::keys)
+    }
+
+    pub(crate) fn requests(&self) -> Option<&Requests> {
+        self.contents.as_ref()?.requests.as_deref()
+    }
+
+    pub(crate) fn removal(&self) -> &Removal {
+        &self.removal
+    }
+
+    /// When its newest message was published.
+    pub(crate) fn newest(&self) -> Option<LogTime> {
+        Some(self.contents.as_ref()?.newest)
+    }
+
+    /// How many messages subscribers get.
+    pub(crate) fn len(&self) -> usize {
+        self.timeline().map_or(0, |timeline| timeline.sums().shown)
+    }
+
+    /// Whether it has neither a message for subscribers nor a value.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.len() == 0 && self.keys().is_none_or(|keys| keys.value_count() == 0)
+    }
+
+    /// How many bytes all of its messages have.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.evictable_bytes() + self.pinned().bytes()
+    }
+
+    /// The messages after a position, in several sequences with rising positions.
+    pub(crate) fn runs_after(
+        &self,
+        after: Position,
+    ) -> impl Iterator<Item = Box<dyn Iterator<Item = &Item> + '_>> {
+        self.timeline().into_iter().flat_map(move |timeline| timeline.after(after))
+    }
+
+    /// The last message before a position.
+    pub(crate) fn last_before(&self, end: Position) -> Option<&Item> {
+        self.timeline()?.last_before(end)
+    }
+
+    pub(crate) fn count_after(&self, after: Position) -> usize {
+        self.timeline().map_or(0, |timeline| timeline.count_after(after))
+    }
+
+    /// The position, the id, and the size of each message after a position that decides a key or removes
+    /// the topic, including previews. Positions rise.
+    #[allow(dead_code, reason = "previews follow")]
+    pub(crate) fn deciding_after<'a>(
+        &'a self,
+        after: Position,
+        messages: &'a Messages,
+    ) -> impl Iterator<Item = (Position, RumorId, u32)> {
+        type Sizes<'a> = Box<dyn Iterator<Item = (Position, u32)> + 'a>;
+        let parts = self.removal.parts().iter().map(|part| (part.position, part.bytes));
+        let mut parts = Vec::from_iter(parts.filter(|&(position, _)| position > after));
+        parts.sort_unstable();
+        let mut lists: Vec<Sizes<'_>> = vec![Box::new(parts.into_iter())];
+        if let Some(changes) = self.changes() {
+            lists.push(Box::new(changes.previews_after(after)));
+            for run in self.runs_after(after) {
+                let deciding = run.filter(|item| item.role() == Role::Deciding);
+                lists.push(Box::new(deciding.map(|item| (item.position, item.bytes() as u32))));
+            }
+        }
+        let mut lists: Vec<Peekable<Sizes<'_>>> =
+            lists.into_iter().map(Iterator::peekable).collect();
+        let merged = iter::from_fn(move || {
+            let heads = lists.iter_mut().filter_map(|list| Some((*list.peek()?, list)));
+            heads.min_by_key(|(head, _)| *head)?.1.next()
+        });
+        merged.filter_map(|(position, bytes)| Some((position, messages.id(position)?, bytes)))
+    }
+
+    /// Each run, and how many of its messages another node with the same retention may have removed.
+    fn edge_of_runs(&self) -> impl Iterator<Item = (&VecDeque<Item>, usize)> {
+        let runs = self.timeline().map_or(&[][..], Timeline::runs);
+        let oldest = self.timeline().and_then(Timeline::oldest);
+        let oldest = oldest.filter(|_| self.removed.last > Position::START);
+        let end = oldest.map(|item| item.time.start() + EDGE_MS);
+        runs.iter().map(move |run| (run, run.partition_point(|it| Some(it.time.start()) < end)))
+    }
+
+    /// The positions of the messages that another node with the same retention may have removed.
+    pub(crate) fn edge(&self) -> Vec<Position> {
+        let lingering = self.requests().into_iter().flat_map(Requests::lingering);
+        let edge = self.edge_of_runs().flat_map(|(run, len)| run.range(..len)).chain(lingering);
+        let edge = edge.filter(|item| item.role() != Role::Deciding).map(|item| item.position);
+        // Nodes before version 0.5 don't keep these.
+        let previous = self.changes().into_iter().flat_map(|it| it.history().all_previous());
+        let is_passed =
+            |&position: &Position| self.timeline().is_some_and(|it| it.is_passed(position));
+        edge.chain(previous.map(|it| it.value.position).filter(is_passed)).collect()
+    }
+
+    /// The position of the oldest message behind the edge, but within the oldest tenth.
+    pub(crate) fn sample(&self) -> Option<Position> {
+        let firsts = self.edge_of_runs().map(|(run, len)| run[len.min(run.len() / 10)]);
+        firsts.min_by_key(Item::age_order).map(|item| item.position)
+    }
+}

@@ -1,0 +1,370 @@
+//! The feed of a watcher: the value of each key, and then the changes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{self, Excluded, Included};
+use std::sync::Arc;
+
+use tokio::sync::Notify;
+
+use super::cursor::{Step, Yield};
+use super::scan::{Look, View, Wants};
+use crate::format::bookmark::Bookmark;
+use crate::format::meaning::Meaning;
+use crate::log::index::Index;
+use crate::log::index::journal::{Ending, Event, Serial, Watching};
+use crate::log::index::keys::{EndReason, Key};
+use crate::log::{Log, Next, Stored};
+use crate::model::numbers::Position;
+use crate::model::selection::Selection;
+use crate::model::time::LogTime;
+
+mod listing;
+
+use listing::Listing;
+
+/// How many entries of the journal it looks at while it holds the log's lock.
+const ENTRIES_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
+
+/// The request of a watcher.
+#[derive(Clone, Debug, Default)]
+pub struct Watch {
+    /// The values that it has from an earlier subscription.
+    pub known: Known,
+    /// Only keys that begin with this.
+    pub prefix: Arc<str>,
+}
+
+/// The values that a watcher has from an earlier subscription.
+///
+/// If it has anything, it first gets [`Yield::Restarted`] and the keys that have ended.
+#[derive(Clone, Debug, Default)]
+pub enum Known {
+    /// It is new.
+    #[default]
+    Nothing,
+    /// It has values of unknown age, so it gets all keys that the node remembers as ended.
+    Something,
+    /// It gets the keys that have ended since this bookmark, or all if the log can't place that.
+    Upto(Bookmark),
+}
+
+/// A watcher knows of all keys that have ended up to a position, and before a time.
+///
+/// It takes both, because a TTL ends without taking a position.
+#[derive(Clone, Copy, Debug)]
+struct Mark {
+    position: Position,
+    time: LogTime,
+}
+
+/// A message that the watcher is about to get.
+#[derive(Clone, Debug)]
+enum Wanted {
+    /// The value that took effect at a position, if it is still current. It can move meanwhile.
+    Value { topic: Arc<str>, since: Position },
+    /// A change, even if another one has replaced it.
+    Change(Position),
+}
+
+impl Wanted {
+    /// Where its message is now.
+    fn position(&self, index: &Index) -> Option<Position> {
+        match self {
+            Self::Value { topic, since } => {
+                Some(index.keys(topic)?.value_since(*since)?.1.change.position)
+            }
+            Self::Change(position) => Some(*position),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Phase {
+    /// It lists the keys as of its beginning.
+    Listing(Box<Listing>),
+    /// It gets the newest change of each key that has changed since then.
+    Closing,
+    /// It has yielded [`Yield::Live`], and gets every change.
+    Live,
+}
+
+/// A subscription to the newest values, without I/O.
+///
+/// It first [lists](Listing) the keys. Then it merges two sources by position: the visible messages that
+/// have changed a key, and the [journal](crate::log::index::journal::Journal) of the changes without one.
+///
+/// A key never goes back: an entry of the journal, or a change before [`Yield::Live`], is only passed on
+/// while it still decides its key. A stalled watcher holds no more than one batch.
+#[derive(Clone, Debug)]
+pub(crate) struct Feed {
+    log: Log,
+    view: View,
+    prefix: Arc<str>,
+    phase: Phase,
+    /// It has looked at the messages up to this position, and at the journal before this entry.
+    after: Position,
+    serial: Serial,
+    /// It only moves while nothing is wanted or ready. `None` while it lists all ended keys.
+    mark: Option<Mark>,
+    wanted: VecDeque<Wanted>,
+    ready: VecDeque<Yield>,
+    /// The damaged values that it still owes the watcher.
+    owed: Vec<Wanted>,
+    /// They make the log keep what this watcher needs.
+    _watching: (Watching, Option<Arc<Notify>>),
+}
+
+impl Feed {
+    pub(crate) fn new(log: Log, selection: Selection, watch: Watch) -> Self {
+        let old_mark = match &watch.known {
+            Known::Upto(it) if log.knows(it.epoch, it.position) => {
+                let time = it.read.as_ref().and_then(|read| read.watched);
+                time.map(|time| Mark { position: it.position, time })
+            }
+            _ => None,
+        };
+        let now = log.sources().log_time();
+        let mut index = log.lock();
+        let begin = Mark { position: index.newest, time: now };
+        let news = match &selection {
+            Selection::Topic(name) => Some(index.topics.news(name)),
+            Selection::Patterns(_) => None,
+        };
+        let (serial, watching) = (index.journal.end(), index.journal.watch());
+        drop(index);
+        let is_new = matches!(watch.known, Known::Nothing);
+        let listing = Listing::new(begin.position, !is_new, old_mark);
+        Self {
+            log,
+            view: View { selection, wants: Wants::Changes, covered: BTreeMap::new() },
+            prefix: watch.prefix,
+            phase: Phase::Listing(Box::new(listing)),
+            after: begin.position,
+            serial,
+            mark: if is_new { Some(begin) } else { old_mark },
+            wanted: VecDeque::new(),
+            ready: if is_new { VecDeque::new() } else { [Yield::Restarted].into() },
+            owed: Vec::new(),
+            _watching: (watching, news),
+        }
+    }
+
+    /// The watcher knows of all keys that have ended up to this position.
+    pub(crate) fn position(&self) -> Position {
+        self.mark.map_or(Position::START, |mark| mark.position)
+    }
+
+    /// The same as a time, if it knows of any.
+    pub(crate) fn watched(&self) -> Option<LogTime> {
+        self.mark.map(|mark| mark.time)
+    }
+
+    /// Whether the next step yields something without reading the log.
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
+    pub(crate) fn step(&mut self) -> Step {
+        loop {
+            if let Some(next) = self.ready.pop_front() {
+                let is_through = self.ready.is_empty() && self.wanted.is_empty();
+                if let (true, Phase::Live, Some(mark)) = (is_through, &self.phase, &mut self.mark) {
+                    mark.position = self.after;
+                }
+                return Step::Yield(next);
+            }
+            if let Some(load) = self.load_wanted() {
+                return load;
+            }
+            if let Phase::Listing(listing) = &mut self.phase {
+                let (index, selection) = (self.log.lock(), &self.view.selection);
+                if !listing.step(&index, selection, &self.prefix, &mut self.ready, &mut self.wanted)
+                {
+                    self.phase = Phase::Closing;
+                }
+            } else if let Some(step) = self.follow() {
+                return step;
+            }
+        }
+    }
+
+    /// Asks the host for the wanted messages that are still there.
+    fn load_wanted(&mut self) -> Option<Step> {
+        if self.wanted.is_empty() {
+            return None;
+        }
+        let (index, mut found) = (self.log.lock(), Vec::new());
+        self.wanted.retain(|wanted| {
+            let message =
+                wanted.position(&index).and_then(|at| Some((at, index.messages.find_visible(at)?)));
+            message.map(|message| found.push(message)).is_some()
+        });
+        (!found.is_empty()).then_some(Step::Load(found))
+    }
+
+    /// Takes the next changes. Returns a step if there are none.
+    fn follow(&mut self) -> Option<Step> {
+        let (before, now) = (self.after, self.log.sources().log_time());
+        // Later entries may follow messages that this scan doesn't find.
+        let scanned = self.log.lock().journal.end();
+        // This begins to wait before the journal and the repairs are looked at, so that it misses none.
+        let look = self.log.scan(&self.view, &mut self.after);
+        let log = self.log.clone();
+        let index = log.lock();
+        if self.has_fallen_behind(&index) {
+            drop(index);
+            let watch = Watch { known: Known::Something, prefix: self.prefix.clone() };
+            *self = Self::new(log, self.view.selection.clone(), watch);
+            return None;
+        }
+        self.serial = self.serial.max(index.journal.first());
+        let time = index.journal.get(self.serial).map_or(now, |entry| entry.time);
+        self.mark = Some(Mark { position: before, time });
+
+        let changes = match &look {
+            Look::Found(found) => &found[..],
+            _ => &[],
+        };
+        let first_change = changes.first().map_or(Position::END, |&(position, _)| position);
+        let bound = self.take_journal(&index, scanned, first_change);
+        for &(position, _) in changes.iter().take_while(|(position, _)| *position <= bound) {
+            self.wanted.push_back(Wanted::Change(position));
+            self.after = position;
+        }
+        self.take_repaired(&index);
+        if bound < Position::END || !self.wanted.is_empty() || !self.ready.is_empty() {
+            return None;
+        }
+        self.mark = Some(Mark { position: self.after, time: now });
+        if matches!(self.phase, Phase::Closing) && self.owed.is_empty() {
+            self.phase = Phase::Live;
+            return Some(Step::Yield(Yield::Live));
+        }
+        // Thousands of watchers may be waiting, each after a long list.
+        self.ready.shrink_to(4);
+        self.wanted.shrink_to(4);
+        match look {
+            Look::Closed => Some(Step::Closed),
+            Look::Nothing(news) => Some(Step::Wait(news)),
+            Look::Found(_) | Look::Removed(_) => None,
+        }
+    }
+
+    /// Whether the journal has dropped entries that the watcher needs.
+    fn has_fallen_behind(&self, index: &Index) -> bool {
+        self.serial < index.journal.first()
+            && match &self.view.selection {
+                Selection::Topic(name) => index.topics.has_dropped(name, self.serial),
+                Selection::Patterns(_) => true,
+            }
+    }
+
+    /// Takes the journal's entries before both a serial and a position. Returns the position up to which the watcher
+    /// may get messages without overtaking the next entry.
+    fn take_journal(&mut self, index: &Index, end: Serial, before: Position) -> Position {
+        for _ in 0..ENTRIES_AT_ONCE {
+            let Some(entry) = index.journal.get(self.serial) else { return Position::END };
+            let is_selected = self.view.selection.has(&entry.topic);
+            let is_due = self.serial < end && entry.end < before;
+            if is_selected && !is_due {
+                return entry.end;
+            }
+            let keys = index.keys(&entry.topic);
+            match &entry.event {
+                _ if !is_selected => {}
+                &Event::Set(since) => {
+                    let value = keys.and_then(|keys| keys.value_since(since));
+                    if value.is_some_and(|(key, _)| key.starts_with(&*self.prefix)) {
+                        self.wanted.push_back(Wanted::Value { topic: entry.topic.clone(), since });
+                    }
+                }
+                // It must not overtake the values before it, which aren't read yet.
+                Event::Ended(..) if !self.wanted.is_empty() => break,
+                Event::Ended(key, ending) => {
+                    let has_value =
+                        keys.and_then(|keys| keys.get(key)).is_some_and(|it| it.is_value());
+                    if !has_value && key.starts_with(&*self.prefix) {
+                        let (topic, key, ending) = (entry.topic.clone(), key.clone(), *ending);
+                        self.ready.push_back(Yield::Ended { topic, key, ending });
+                    }
+                }
+            }
+            self.serial = self.serial.next();
+        }
+        Position::START
+    }
+
+    /// Asks again for the owed values that can be read. Those that are no longer current aren't owed.
+    fn take_repaired(&mut self, index: &Index) {
+        self.owed.retain(|owed| match owed.position(index) {
+            Some(position) if index.lacks_copy(position) => true,
+            Some(_) => {
+                self.wanted.push_back(owed.clone());
+                false
+            }
+            None => false,
+        });
+    }
+
+    /// Takes the result of a [`Step::Load`]. What it lacks is asked for again.
+    pub(crate) fn loaded(&mut self, next: Next) {
+        match next {
+            Next::Messages(messages) => {
+                self.wanted.drain(..messages.len());
+                for (position, stored) in messages {
+                    self.take_change(position, stored);
+                }
+            }
+            Next::Damaged(position) => {
+                self.wanted.pop_front();
+                self.take_damaged(position);
+            }
+            Next::Removed(_) | Next::Repairing(_) => {}
+        }
+    }
+
+    fn take_change(&mut self, position: Position, stored: Stored) {
+        let Some(Meaning::Value { key, version, lifetime_ms, .. }) = stored.record.meaning() else {
+            return;
+        };
+        let topic = stored.record.topic();
+        let decides = || {
+            let index = self.log.lock();
+            let state = index.keys(topic).and_then(|keys| keys.get(&key));
+            state.is_some_and(|it| it.change().rank(&index.messages) == (version, Some(stored.id)))
+        };
+        if !key.starts_with(&*self.prefix) || matches!(self.phase, Phase::Closing) && !decides() {
+            return;
+        }
+        self.ready.push_back(if lifetime_ms == Some(0) {
+            let ending = Ending { reason: EndReason::Removed, version, id: Some(stored.id) };
+            Yield::Ended { topic: topic.into(), key, ending }
+        } else {
+            Yield::Message(position, stored)
+        });
+    }
+
+    /// No peer has sent a copy of a change in time. If it still decides its key, the index knows which.
+    fn take_damaged(&mut self, position: Position) {
+        let index = self.log.lock();
+        let Some((topic, key, state)) = index.key_at(position) else { return };
+        if !key.starts_with(&*self.prefix) {
+            return;
+        }
+        self.ready.push_back(match state {
+            Key::Value(value) => {
+                self.owed.push(Wanted::Value { topic: topic.clone(), since: value.since });
+                Yield::Damaged { topic, key }
+            }
+            Key::Tombstone(it) => Yield::Ended { topic, key, ending: it.ending(&index.messages) },
+        });
+    }
+}
+
+/// Where the keys with a prefix begin, or resume after a key.
+pub(super) fn start_of<'a>(prefix: &'a str, after: Option<&'a str>) -> Bound<&'a str> {
+    match after {
+        Some(after) if after >= prefix => Excluded(after),
+        _ => Included(prefix),
+    }
+}

@@ -1,0 +1,207 @@
+//! The first part of a watcher's feed: the keys that have ended, and the values.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use super::{Mark, Wanted, start_of};
+use crate::log::Yield;
+use crate::log::index::Index;
+use crate::log::index::age::Second;
+use crate::log::index::keys::{Keys, Tombstone, Value};
+use crate::log::index::messages::OVERHEAD_BYTES;
+use crate::model::numbers::Position;
+use crate::model::selection::Selection;
+
+/// How many topics and keys a step looks at, while it holds the log's lock.
+const LOOKS_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
+/// About how many bytes a step hands to the watcher.
+const BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
+
+/// How much a step may still do.
+struct Budget {
+    looks: usize,
+    bytes: usize,
+}
+
+impl Budget {
+    fn is_spent(&self) -> bool {
+        self.looks == 0 || self.bytes == 0
+    }
+
+    fn look(&mut self) {
+        self.looks = self.looks.saturating_sub(1);
+    }
+
+    fn hand_over(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes + OVERHEAD_BYTES);
+    }
+}
+
+/// How far the walk through the topics has come.
+#[derive(Clone, Debug)]
+enum Walk {
+    /// It looks for the first selected topic after this one.
+    After(Option<Arc<str>>),
+    /// It lists the tombstones of a topic, or its values, after a key.
+    Tombstones {
+        topic: Arc<str>,
+        after: Option<Arc<str>>,
+    },
+    Values {
+        topic: Arc<str>,
+        after: Option<Arc<str>>,
+    },
+    Done,
+}
+
+/// Lists the keys that were decided at a position, in steps of bounded work.
+///
+/// It walks the selected topics by name, and lists the ended keys of each. The values follow in the order of
+/// their positions, which is that of their publishers. With a prefix, they come by name instead, so that the
+/// other keys cost nothing. It leaves out keys that change meanwhile, because the feed gets those next.
+#[derive(Clone, Debug)]
+pub(super) struct Listing {
+    end: Position,
+    /// Whether the watcher has earlier values, and how current those are.
+    lists_ended: bool,
+    mark: Option<Mark>,
+    walk: Walk,
+    /// The position of the next value of each topic that the walk has passed.
+    turns: BTreeMap<Position, Arc<str>>,
+}
+
+impl Listing {
+    pub(super) fn new(end: Position, lists_ended: bool, mark: Option<Mark>) -> Self {
+        Self { end, lists_ended, mark, walk: Walk::After(None), turns: BTreeMap::new() }
+    }
+
+    /// Lists some more. Returns `false` if it had nothing left.
+    pub(super) fn step(
+        &mut self,
+        index: &Index,
+        selection: &Selection,
+        prefix: &str,
+        ended: &mut VecDeque<Yield>,
+        values: &mut VecDeque<Wanted>,
+    ) -> bool {
+        if matches!(self.walk, Walk::Done) && self.turns.is_empty() {
+            return false;
+        }
+        let budget = &mut Budget { looks: LOOKS_MAX, bytes: BYTES_MAX };
+        while !budget.is_spent() {
+            budget.look();
+            self.walk = match self.walk.clone() {
+                Walk::After(name) => next_topic(index, selection, name.as_deref()),
+                Walk::Tombstones { topic, after } => {
+                    let keys = index.keys(&topic).filter(|_| self.lists_ended);
+                    let all = keys
+                        .iter()
+                        .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())));
+                    let last = walk(all, prefix, budget, |key, tombstone, budget| {
+                        if self.is_news(tombstone) {
+                            let ending = tombstone.ending(&index.messages);
+                            ended.push_back(Yield::Ended {
+                                topic: topic.clone(),
+                                key: key.into(),
+                                ending,
+                            });
+                            budget.hand_over(key.len());
+                        }
+                    });
+                    match last {
+                        Some(key) => Walk::Tombstones { topic, after: Some(key) },
+                        None => Walk::Values { topic, after: None },
+                    }
+                }
+                Walk::Values { topic, .. } if prefix.is_empty() => {
+                    self.take_turn(index.keys(&topic), topic.clone(), Position::START);
+                    Walk::After(Some(topic))
+                }
+                Walk::Values { topic, after } => {
+                    let keys = index.keys(&topic);
+                    let all =
+                        keys.iter().flat_map(|it| it.values(start_of(prefix, after.as_deref())));
+                    let last = walk(
+                        all.map(|(key, it)| (&**key, it)),
+                        prefix,
+                        budget,
+                        |_, value, budget| {
+                            if value.since <= self.end {
+                                want(&topic, value, budget, values);
+                            }
+                        },
+                    );
+                    match last {
+                        Some(key) => Walk::Values { topic, after: Some(key) },
+                        None => Walk::After(Some(topic)),
+                    }
+                }
+                Walk::Done => {
+                    let Some((since, topic)) = self.turns.pop_first() else { break };
+                    let keys = index.keys(&topic);
+                    if let Some((_, value)) = keys.and_then(|keys| keys.value_since(since)) {
+                        want(&topic, value, budget, values);
+                    }
+                    self.take_turn(keys, topic, since);
+                    Walk::Done
+                }
+            };
+        }
+        true
+    }
+
+    /// Whether the watcher may not know that a key has ended.
+    fn is_news(&self, tombstone: &Tombstone) -> bool {
+        let Tombstone { change, ended, .. } = *tombstone;
+        self.mark
+            .is_none_or(|mark| change.position > mark.position || ended >= Second::of(mark.time))
+    }
+
+    /// Notes the next value of a topic after a position.
+    fn take_turn(&mut self, keys: Option<&Keys>, topic: Arc<str>, after: Position) {
+        if let Some(since) =
+            keys.and_then(|keys| keys.next_since(after)).filter(|&it| it <= self.end)
+        {
+            self.turns.insert(since, topic);
+        }
+    }
+}
+
+/// Moves on to the next topic, which may not be selected.
+fn next_topic(index: &Index, selection: &Selection, after: Option<&str>) -> Walk {
+    let start = match (selection, after) {
+        (Selection::Topic(_), Some(_)) => return Walk::Done,
+        (Selection::Topic(name), None) => Included(&**name),
+        (Selection::Patterns(_), after) => after.map_or(Unbounded, Excluded),
+    };
+    match index.topics.from(start).next() {
+        Some((name, topic)) if topic.keys().is_some() && selection.has(name) => {
+            Walk::Tombstones { topic: name.clone(), after: None }
+        }
+        Some((name, _)) => Walk::After(Some(name.clone())),
+        None => Walk::Done,
+    }
+}
+
+/// Visits the keys with a prefix. Returns the last one if the budget ends before they do.
+fn walk<'a, T>(
+    keys: impl Iterator<Item = (&'a str, T)>,
+    prefix: &str,
+    budget: &mut Budget,
+    mut visit: impl FnMut(&str, T, &mut Budget),
+) -> Option<Arc<str>> {
+    for (key, state) in keys.take_while(|(key, _)| key.starts_with(prefix)) {
+        budget.look();
+        visit(key, state, budget);
+        if budget.is_spent() {
+            return Some(key.into());
+        }
+    }
+    None
+}
+
+fn want(topic: &Arc<str>, value: &Value, budget: &mut Budget, values: &mut VecDeque<Wanted>) {
+    values.push_back(Wanted::Value { topic: topic.clone(), since: value.since });
+    budget.hand_over(value.change.bytes() as usize);
+}
