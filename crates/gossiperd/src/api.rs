@@ -15,6 +15,7 @@ mod outage;
 mod publish;
 mod readers;
 mod refusal;
+mod revisions;
 mod search;
 mod sse;
 mod status;
@@ -86,7 +87,8 @@ fn router(
         .route("/v1/topics/{topic}/batch", post(batch::publish))
         .route("/v1/topics/{topic}/newest", get(search::newest))
         .route("/v1/topics/{topic}/events", get(events::of_topic).layer(outage.clone()))
-        .route("/v1/topics/{topic}/keys", get(keys::list))
+        .route("/v1/topics/{topic}/keys", get(keys::list).delete(keys::remove_prefix))
+        .route("/v1/topics/{topic}/history/{*key}", get(revisions::page))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
         .route("/v1/events", get(events::of_patterns).layer(outage))
         .route("/v1/readers", get(readers::list))

@@ -79,6 +79,12 @@ impl Metrics {
         self.gauge("gossiper_internal_bytes", help, usage.internal_messages);
     }
 
+    pub(crate) fn conflicts(&mut self, count: u64) {
+        let help =
+            "Conditional writes that expected the same value as one that another node accepted.";
+        self.figure("counter", "gossiper_write_conflicts_total", help, count);
+    }
+
     pub(crate) fn disk(&mut self, data: &Path) {
         let used = file_bytes(data) + file_bytes(&data.join("log"));
         self.gauge("gossiper_disk_used_bytes", "The space that the node's files take.", used);

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use super::conditions::{instead_of_value, restrict, tagged, unmet};
 use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
-use super::json::{Listing, PAGE_MEMORY, Page};
+use super::json::{PAGE_MEMORY, Page};
 use super::publish::{Publishing, answer};
 use super::refusal::{Refusal, bad, not_found};
 use super::search::Search;
@@ -132,13 +132,46 @@ pub(super) async fn get(
     Ok(tagged((headers, entry.payload).into_response(), entry.id))
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Prefix {
+    #[serde(default)]
+    prefix: String,
+}
+
+pub(super) async fn remove_prefix(
+    Topics(One { topic, .. }): Topics<One>,
+    Params(Prefix { prefix }): Params<Prefix>,
+) -> Result<Json<Value>, Refusal> {
+    // This is a mistake, such as a shell variable that isn't set.
+    if prefix.is_empty() {
+        return Err(bad(
+            "prefix: name the keys to remove, as in ?prefix=old/, or remove the whole topic",
+        ));
+    }
+    Ok(Json(json!({ "removed": topic.remove_prefix(&prefix).await? })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Listing {
+    #[serde(default)]
+    after: String,
+    limit: Option<usize>,
+    #[serde(default)]
+    contains: String,
+    #[serde(default)]
+    prefix: String,
+}
+
 pub(super) async fn list(
     Topics(One { topic, .. }): Topics<One>,
-    Params(Listing { after, limit, contains }): Params<Listing>,
+    Params(Listing { after, limit, contains, prefix }): Params<Listing>,
     exchange: Metered,
 ) -> Result<Json<Value>, Refusal> {
     let read = move || {
-        let (mut page, mut entries) = (Page::new(limit), topic.entries(&after));
+        let (mut page, mut entries) =
+            (Page::new(limit), topic.entries_with_prefix(&prefix, &after));
         let (mut search, mut last, mut is_repairing) = (Search::new(&contains), None, false);
         while !page.is_full()
             && !search.is_over()

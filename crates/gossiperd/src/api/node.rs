@@ -176,6 +176,7 @@ pub(super) async fn metrics(
     }
     blocking(move || {
         metrics.usage(&gossiper.usage());
+        metrics.conflicts(gossiper.write_conflicts());
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);
         }

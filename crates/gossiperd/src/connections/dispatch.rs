@@ -20,7 +20,7 @@ use crate::origins::Origin;
 use crate::starting;
 
 /// Tells clients which parameters and headers they may send. Version 0.4 has no such list.
-const FEATURES: HeaderValue = HeaderValue::from_static("status, conditions");
+const FEATURES: HeaderValue = HeaderValue::from_static("status, conditions, history, prefix");
 
 /// The exchange begins before the future is polled, because hyper may first see the end of the input.
 pub(super) fn dispatch(

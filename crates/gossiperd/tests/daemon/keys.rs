@@ -1,6 +1,7 @@
 //! Topics that hold state.
 
 mod edits;
+mod history;
 
 use std::thread;
 
