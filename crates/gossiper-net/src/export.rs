@@ -213,15 +213,12 @@ impl Topic {
     ///
     /// Like [`get`](Self::get), so an export never lacks a key silently.
     pub fn export(&self, prefix: &str) -> io::Result<Export> {
+        self.gossiper.0.board.block_for_values();
         self.exported(prefix).collect()
     }
 
     fn exported(&self, prefix: &str) -> impl Iterator<Item = io::Result<ExportEntry>> {
-        let is_wanted = move |entry: &io::Result<crate::Message>| match entry {
-            Ok(message) => message.key.as_ref().is_some_and(|key| key.starts_with(prefix)),
-            Err(error) => crate::Damaged::of(error).is_none_or(|it| it.key.starts_with(prefix)),
-        };
-        self.entries("").filter(is_wanted).map(|message| {
+        self.entries_with_prefix(prefix, "").map(|message| {
             let message = message?;
             let key = message.key.as_deref().unwrap_or_default();
             Ok(ExportEntry::new(key, message.payload, message.lifetime))
@@ -255,6 +252,8 @@ impl Topic {
             let reason = format!("has a value of more than {max} bytes");
             return Err(ImportError::Key { key: entry.key.clone(), reason });
         }
+        let waited = self.gossiper.wait_for_values().await;
+        waited.map_err(|closed| ImportError::Read(io::Error::other(closed)))?;
         let (mut present, mut damaged) = (Export::default(), Vec::new());
         for entry in self.exported(&options.prefix) {
             match entry {

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::extract::{Caller, Metered, One, Params, Patterns, Topics, position};
-use super::json::message_json;
+use super::json::{message_json, removal_json};
 use super::outage::Outage;
 use super::refusal::{Refusal, bad};
 use super::sse::Audience;
@@ -44,6 +44,7 @@ pub(super) struct Beginning {
     reader: Option<String>,
     heartbeat: Option<String>,
     status: Option<bool>,
+    prefix: Option<String>,
 }
 
 /// The signs of life that a client has asked for.
@@ -65,14 +66,24 @@ impl Beginning {
     }
 
     fn begin(&self, headers: &HeaderMap) -> Result<Begin, Refusal> {
-        Ok(match (last_event_id(headers).as_deref(), self.from.as_deref()) {
-            (Some(_), Some("latest")) => Begin::LATEST_AGAIN,
+        let begin = match (last_event_id(headers).as_deref(), self.from.as_deref()) {
+            (Some(last), Some("latest")) => {
+                last.parse().map_or(Begin::LATEST_AGAIN, Begin::latest_after)
+            }
             (Some(last), _) => position("Last-Event-ID", last)?.into(),
             (None, Some("latest")) => Begin::LATEST,
             (None, Some("start")) => Since::Start.into(),
             (None, Some("now") | None) => Since::Now.into(),
             (None, Some(from)) => position("from", from)?.into(),
+        };
+        Ok(match self.prefix() {
+            Some(prefix) => begin.with_prefix(prefix),
+            None => begin,
         })
+    }
+
+    fn prefix(&self) -> Option<&str> {
+        self.prefix.as_deref().filter(|prefix| !prefix.is_empty())
     }
 
     async fn follow(
@@ -83,6 +94,9 @@ impl Beginning {
         headers: &HeaderMap,
         rights: Caller,
     ) -> Result<Follower, Refusal> {
+        if self.prefix().is_some() && !self.is_latest() {
+            return Err(bad("prefix: it only works with from=latest"));
+        }
         let Some(name) = &self.reader else {
             let begin = self.begin(headers)?;
             return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
@@ -133,13 +147,14 @@ pub(super) async fn of_patterns(
             "topic" => {}
             "from" if params.from.is_none() => params.from = Some(value),
             "reader" if params.reader.is_none() => params.reader = Some(value),
+            "prefix" if params.prefix.is_none() => params.prefix = Some(value),
             "heartbeat" if params.heartbeat.is_none() => params.heartbeat = Some(value),
             "status" if params.status.is_none() => {
                 let status = value.parse().map_err(|_| bad("status: expected `true` or `false`"));
                 params.status = Some(status?);
             }
             _ => {
-                let once = "`from`, `reader`, `heartbeat`, or `status`";
+                let once = "`from`, `reader`, `prefix`, `heartbeat`, or `status`";
                 return Err(bad(format!("{name}: expected `topic`, or one {once}")));
             }
         }
@@ -182,14 +197,13 @@ impl Events {
         exchange: Arc<Exchange>,
         outage: Arc<Outage>,
     ) -> Response {
+        let resumes_values = params.is_latest() && last_event_id(headers).is_some();
         // The client may have newer values than this node, and would get the old ones at each attempt.
-        if params.is_latest()
-            && last_event_id(headers).is_some()
-            && let Some(reason) = outage.lasting_failure()
-        {
+        if resumes_values && let Some(reason) = outage.lasting_failure() {
             return sse::response(stream::iter([sse::farewell(&reason)]));
         }
-        let (start, wakeup) = (Some(follower.bookmark().to_string()), Arc::default());
+        // Such a client keeps its position until `restarted`, which a new node only sends with its values.
+        let start = (!resumes_values).then(|| follower.bookmark().to_string());
         let events = Self {
             follower,
             is_plain,
@@ -199,7 +213,7 @@ impl Events {
             exchange,
             outage,
             doubt: None,
-            wakeup,
+            wakeup: Arc::default(),
             start,
             is_idle: false,
             has_ended: false,
@@ -319,7 +333,9 @@ impl Events {
         let (end, mut is_long) = (chunk.len() + BURST_BYTES, false);
         for count in 1..=BURST_EVENTS {
             let bookmark = (!is_long).then(|| self.follower.bookmark().to_string());
-            let bookmark = bookmark.filter(|it| it.len() <= ID_MAX || self.follower.is_ahead());
+            // Only a bookmark says up to when a watcher knows the removed keys.
+            let bookmark = bookmark
+                .filter(|it| it.len() <= ID_MAX || self.is_latest || self.follower.is_ahead());
             is_long = bookmark.is_none();
             let id = bookmark.unwrap_or_else(|| self.follower.position().to_string());
             if update == Update::Live && self.outage.lasting_failure().is_some() {
@@ -354,7 +370,7 @@ impl Events {
                 (None, data)
             }
             Update::Removed { topic, key } => {
-                (Some("removed"), json!({ "topic": *topic, "key": *key }))
+                (Some("removed"), removal_json(&topic, &key, self.follower.ending()))
             }
             // Every client knows this kind of event.
             Update::Damaged { topic, key } => {

@@ -1,10 +1,10 @@
 //! Messages and pages, as answers show them.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use gossiper_net::Message;
+use gossiper_net::{EndReason, Ending, Message};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -83,10 +83,34 @@ pub(super) fn message_json(message: &Message) -> Value {
     if let Some(key) = message.key.as_deref() {
         json["key"] = key.into();
     }
+    if let Some(version) = message.version {
+        json["version"] = version.into();
+    }
+    if let Some(expires) = message.expires {
+        let left = expires.saturating_duration_since(Instant::now());
+        json["expires_in_ms"] = u64::try_from(left.as_millis()).unwrap_or(u64::MAX).into();
+    }
     match message.lifetime.map(|time| time.as_millis() as u64) {
         Some(0) => json["removed"] = true.into(),
         Some(time) => json["lifetime_ms"] = time.into(),
         None => {}
+    }
+    json
+}
+
+/// The data of a `removed` event.
+pub(super) fn removal_json(topic: &str, key: &str, ending: Option<Ending>) -> Value {
+    let mut json = json!({ "topic": topic, "key": key });
+    let Some(Ending { reason, version, id, .. }) = ending else { return json };
+    json["reason"] = Value::from(match reason {
+        EndReason::Expired => "expired",
+        EndReason::Removed => "removed",
+    });
+    if let Some(version) = version {
+        json["version"] = version.into();
+    }
+    if let Some(id) = id {
+        json["id"] = id.to_string().into();
     }
     json
 }

@@ -1,5 +1,7 @@
 //! The rules of HTTP, and the mistakes that clients make.
 
+mod status;
+
 use crate::support::{Api, Cluster, TOKEN, error_of};
 
 fn answer(api: &Api, request: &str, headers: &str) -> String {
