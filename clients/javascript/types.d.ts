@@ -9,7 +9,7 @@ export interface Options {
   timeout?: number;
   /** How long requests and `history()` retry. The default is 30 seconds. */
   retryFor?: number;
-  /** A silent subscription reconnects after this time. The default is 35 seconds. */
+  /** A silent subscription to messages reconnects after this time. The default is 35 seconds. */
   idleTimeout?: number;
   /** Beyond this many requests at a time, further ones queue. The default is 32. */
   maxRequests?: number;
@@ -32,20 +32,63 @@ export interface WriteOptions extends Abortable {
 }
 
 export interface PublishOptions extends WriteOptions {
-  /** Publishing again with the same key adds no message. The default is a random key. */
+  /** Repeating a write with the same key has no effect. The default is a random key. */
   idempotencyKey?: string | undefined;
 }
 
-export interface RemoveOptions extends WriteOptions {
-  /** A retry may write the change again. With `false`, there is only one attempt. */
+export interface RemoveOptions extends PublishOptions {
+  /** With `false`, there is only one attempt. */
   retry?: boolean;
+  /** Throws a `ConflictError` unless the value has this id. Each node checks that by itself. */
+  ifMatch?: string | undefined;
 }
 
 export interface SetOptions extends RemoveOptions {
+  /** Throws a `ConflictError` if the key has a value. Each node checks that by itself. */
+  ifAbsent?: boolean | undefined;
   /** Removes the key after this many milliseconds. */
-  ttl?: number;
+  ttl?: number | undefined;
   /** Another name for `ttl`. */
   lifetime?: number;
+}
+
+export interface PrefixOptions extends Abortable {
+  /** Selects the keys that begin with this. */
+  prefix?: string | undefined;
+}
+
+export interface ViewOptions extends PrefixOptions {
+  /** A file from which the view starts if no node answers. Only in Node. */
+  cache?: string | URL | undefined;
+}
+
+export interface HoldOptions extends Abortable {
+  /** The key expires this many milliseconds after its last renewal. */
+  ttl: number;
+}
+
+export interface RevisionsOptions extends Abortable {
+  limit?: number | undefined;
+}
+
+export interface RestoreOptions extends WriteOptions {
+  /** The id of a revision. The default is the previous value. */
+  id?: string | undefined;
+}
+
+export interface ImportOptions extends PrefixOptions {
+  /** Also removes the keys that the file lacks. */
+  prune?: boolean | undefined;
+  /** Only returns the plan. */
+  dryRun?: boolean | undefined;
+}
+
+/** The keys of an import, by what it does with them. */
+export interface ImportPlan {
+  added: string[];
+  changed: string[];
+  removed: string[];
+  unchanged: string[];
 }
 
 export interface HistoryOptions extends Abortable {
@@ -86,6 +129,8 @@ export interface Message {
   text: string;
   /** The node that accepted the message. */
   publisher: string;
+  /** The name of the token that wrote it, if that has one. */
+  author?: string | undefined;
   time: Date;
   key: string | undefined;
   /** Whether the message removes its key. */
@@ -96,7 +141,22 @@ export interface Message {
   position: string;
 }
 
-export interface Entry {
+/** The write that has set a value. */
+export interface Details {
+  /** Pass this as `ifMatch` to replace only this value. */
+  id: string;
+  /** Of two changes of a key, the higher version wins. Nodes of version 0.4 don't say. */
+  version: number | undefined;
+  time: Date;
+  /** The node that accepted the write. */
+  publisher: string;
+  /** The name of the token that made the write, if that has one. */
+  author: string | undefined;
+  /** The TTL in milliseconds, as it was set. */
+  ttl: number | undefined;
+}
+
+export interface Entry extends Details {
   topic: string;
   key: string;
   /** The payload, decoded as UTF-8. */
@@ -104,8 +164,56 @@ export interface Entry {
   payload: Uint8Array;
 }
 
+/** A key that is gone. */
+export interface Removal {
+  topic: string;
+  key: string;
+  value: undefined;
+  payload: undefined;
+  /** Whether its TTL has ended. */
+  expired: boolean;
+}
+
 /** The new value of a key. `value` and `payload` are undefined if the key is gone. */
-export type Change = Entry | { topic: string; key: string; value: undefined; payload: undefined };
+export type Change = Entry | Removal;
+
+/** A change in the history of a key. `value` and `payload` are undefined for a removal. */
+export interface Revision extends Details {
+  value: string | undefined;
+  payload: Uint8Array | undefined;
+  /** Whether this change decides the key. */
+  isCurrent: boolean;
+  /** The ids of conditional writes that other nodes accepted for the same value. */
+  conflictWith: string[];
+}
+
+/** Keys and their values as text. It reads like a `Map`, without I/O, and stays current. */
+export interface View extends Iterable<[string, string]> {
+  /** Whether the view follows a node that has caught up. If not, values may be stale. */
+  readonly isCurrent: boolean;
+  readonly size: number;
+  get(key: string): string | undefined;
+  has(key: string): boolean;
+  /** Returns a value with its bytes, id, version, time, publisher, and author. */
+  entry(key: string): Entry | undefined;
+  keys(): IterableIterator<string>;
+  values(): IterableIterator<string>;
+  entries(): IterableIterator<[string, string]>;
+  toJSON(): Record<string, string>;
+  /** Calls `callback` with each later change, in order. Returns a function that undoes this. */
+  onChange(callback: (change: Change) => unknown): () => void;
+  /** Stops following. The view keeps its values, and is no longer current. */
+  close(): Promise<void>;
+}
+
+/** A key that the client renews. It is no lock. */
+export interface Hold {
+  readonly key: string;
+  /** Whether a node has stored a renewal whose TTL hasn't ended. */
+  readonly isHeld: boolean;
+  /** Removes the key. If no node answers, it expires instead. */
+  close(): Promise<void>;
+}
 
 export interface Member {
   name: string;
@@ -127,6 +235,15 @@ export interface Subscription<T> extends AsyncIterable<T> {
   close(): Promise<void>;
 }
 
+/** The value of each key, and then every change. */
+export interface Latest extends Subscription<Change> {
+  /** Whether the changes so far were all that a caught-up node had sent. */
+  readonly isCurrent: boolean;
+  ready(): Promise<Latest>;
+  /** Waits until the first values are complete, and returns those that weren't yielded yet. */
+  initial(): Promise<Change[]>;
+}
+
 /** Messages and keys under one name. */
 export interface Topic {
   readonly name: string;
@@ -139,13 +256,29 @@ export interface Topic {
   get(key: string, options?: Abortable): Promise<string | undefined>;
   getBytes(key: string, options?: Abortable): Promise<Uint8Array | undefined>;
   /** Returns all keys with their values, sorted by key. */
-  entries(options?: Abortable): Promise<Entry[]>;
+  entries(options?: PrefixOptions): Promise<Entry[]>;
+  /** Returns the value of a key with its id, time, and author. */
+  entry(key: string, options?: Abortable): Promise<Entry | undefined>;
+  /** Removes the keys that begin with `prefix`, and returns how many the node had. */
+  removePrefix(prefix: string, options?: Abortable): Promise<number>;
+  /** Returns the history of a key, newest first. */
+  revisions(key: string, options?: RevisionsOptions): Promise<Revision[]>;
+  /** Sets a key to an earlier value. Throws a `RangeError` if its history has no such value. */
+  restore(key: string, options?: RestoreOptions): Promise<Receipt>;
+  /** Returns the keys as JSON Lines, like `gossiperd export`. */
+  exportKeys(options?: PrefixOptions): Promise<string>;
+  /** Sets the keys of an export. An invalid one throws a `TypeError` before any write. */
+  importKeys(content: Payload, options?: ImportOptions): Promise<ImportPlan>;
+  /** Returns when the values are complete. Aborting the signal later closes the view. */
+  view(options?: ViewOptions): Promise<View>;
+  /** Sets a key with a TTL, and renews it until the hold is closed or its signal aborts. */
+  hold(key: string, value: Payload, options: HoldOptions): Promise<Hold>;
   /** Follows the topic, by default from now on. */
   messages(options?: MessagesOptions): Subscription<Message>;
   /** Yields the stored messages, and then ends. */
   history(options?: HistoryOptions): Subscription<Message>;
   /** Yields the value of each key, and then every change. */
-  latest(options?: Abortable): Subscription<Change>;
+  latest(options?: PrefixOptions): Latest;
 }
 
 /** A client for one or more nodes of a cluster. */
@@ -156,11 +289,11 @@ export class Gossiper {
   /** Like {@link Topic.messages}, for patterns such as `orders.*` and `config.>`. */
   messages(patterns: string | readonly string[], options?: MessagesOptions): Subscription<Message>;
   history(patterns: string | readonly string[], options?: HistoryOptions): Subscription<Message>;
-  latest(patterns: string | readonly string[], options?: Abortable): Subscription<Change>;
+  latest(patterns: string | readonly string[], options?: PrefixOptions): Latest;
   members(options?: Abortable): Promise<Member[]>;
   /** Makes the cluster forget a reader and its position. */
   removeReader(name: string, options?: Abortable): Promise<void>;
-  /** Ends all subscriptions and requests. */
+  /** Ends all subscriptions, views, holds, and requests. */
   close(): Promise<void>;
 }
 
@@ -174,8 +307,14 @@ export class RefusedError extends GossiperError {
   status: number;
 }
 
+/** The condition of a write doesn't hold: the key has changed since it was read. */
+export class ConflictError extends RefusedError {
+  /** The id of the key's value at that node, if it has one. */
+  currentId: string | undefined;
+}
+
 /** No node answered in time. A write may still take effect. */
 export class UnavailableError extends GossiperError {
-  /** If publishing has failed, this key makes it safe to try again. */
+  /** If a write has failed, this key makes it safe to try again. */
   idempotencyKey: string | undefined;
 }

@@ -21,7 +21,32 @@ export function contentOf(data) {
 /** @param {string} topic @param {any} data @returns {import("../types.js").Entry} */
 export function entryOf(topic, data) {
   const { text, payload } = contentOf(data);
-  return { topic, key: data.key, value: text, payload };
+  return { topic, key: data.key, value: text, payload, ...detailsOf(data) };
+}
+
+/** @param {any} data @returns {import("../types.js").Change} */
+export function changeOf(data) {
+  if (!data.removed) return entryOf(data.topic, data);
+  const { topic, key, reason } = data;
+  return { topic, key, value: undefined, payload: undefined, expired: reason === "expired" };
+}
+
+/** @param {any} data @returns {import("../types.js").Revision} */
+export function revisionOf(data) {
+  const { text, payload } = data.removed ? {} : contentOf(data);
+  const { current: isCurrent = false, conflict_with: conflictWith = [] } = data;
+  return { value: text, payload, ...detailsOf(data), isCurrent, conflictWith };
+}
+
+/** @param {any} data */
+function detailsOf({ id, version, time_ms, publisher, author, lifetime_ms }) {
+  return { id, version, time: new Date(time_ms), publisher, author, ttl: lifetime_ms };
+}
+
+/** @param {unknown} prefix */
+export function prefixOf(prefix = "") {
+  if (typeof prefix === "string") return prefix;
+  throw new TypeError("a prefix must be a string");
 }
 
 /** @param {string} name */
@@ -43,6 +68,12 @@ export function patternsOf(patterns) {
 export function milliseconds(what, time, least = 0) {
   if (typeof time === "number" && time >= least) return time;
   throw new TypeError(`${what} must be a number of milliseconds, at least ${least}`);
+}
+
+/** @param {string} what @param {number} time */
+export function duration(what, time, least = 0) {
+  if (time === Infinity) throw new TypeError(`${what} must be finite`);
+  return `${Math.ceil(milliseconds(what, time, least))}ms`;
 }
 
 /** `fetch` sends one byte per character. @param {string} what @param {string} value */

@@ -13,6 +13,12 @@ export class RefusedError extends GossiperError {
   }
 }
 
+export class ConflictError extends RefusedError {
+  name = "ConflictError";
+  /** @type {string | undefined} */
+  currentId;
+}
+
 export class UnavailableError extends GossiperError {
   name = "UnavailableError";
   /** @type {string | undefined} */

@@ -1,2 +1,2 @@
 export { Gossiper } from "./client.js";
-export { GossiperError, RefusedError, UnavailableError } from "./errors.js";
+export { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";

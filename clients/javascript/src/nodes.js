@@ -1,8 +1,9 @@
 // Sends requests to one node until it fails, and then to the next.
 
 import { header, milliseconds, search } from "./encoding.js";
-import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
-import { onAbort } from "./signals.js";
+import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { TIMER_MAX, onAbort } from "./signals.js";
+import { featuresOf } from "./status.js";
 import { PrivateCa, isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 
@@ -11,10 +12,14 @@ const JSON_TYPE = "application/json";
 // The first and the longest pause between attempts. Both are guesses.
 const PAUSE_MIN = 50;
 const PAUSE_MAX = 2000;
-// Longer timers would fire at once.
-const TIMER_MAX = 2 ** 31 - 1;
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
+const PRECONDITION_FAILED = 412;
+export const NOT_IMPLEMENTED = 501;
+export const MEMBERS = { path: "/v1/members", field: "members" };
+
+/** @typedef {{ close(): Promise<void> }} Closable */
+/** @typedef {{ status: number, body: any, headers: Headers, hasOptional?: boolean }} Answer */
 
 /**
  * @typedef {object} Request
@@ -31,14 +36,28 @@ const INSUFFICIENT_STORAGE = 507;
  * @property {AbortSignal} [signal]
  * @property {boolean} [retry]
  * @property {number} [retryFor]
+ * @property {number} [timeout] A limit for one attempt, if it is below the client's.
+ * @property {import("./encoding.js").Query} [optional] More of the query. If a node of version 0.4
+ *   refuses it, the request is sent without it.
+ * @property {string} [needs] The request only goes to a node that has shown this feature.
  */
 
+/** The node lacks a feature, and has done nothing. Another one may have it. */
+class TooOldError extends UnavailableError {}
+
+/** The refusals that came from nodes of version 0.4 or earlier. @type {WeakSet<object>} */
+const fromOldNodes = new WeakSet();
+
 export class Nodes {
+  /** The features in each node's last answer. @type {Map<string, string[]>} */
+  features = new Map();
   #urls;
   /** @type {Record<string, string>} */
   #headers = {};
   /** @type {Set<AbortController>} */
   #running = new Set();
+  /** It lasts until a request succeeds. A load balancer may fail every second one. */
+  #refusesOptional = new Set();
   #isClosed = false;
   #turns;
   /** For writes that wait for other nodes, so that they can't hold up the other requests. */
@@ -80,6 +99,14 @@ export class Nodes {
     return this.#urls[0];
   }
 
+  get urls() {
+    return this.#urls;
+  }
+
+  get isClosed() {
+    return this.#isClosed;
+  }
+
   get count() {
     return this.#urls.length;
   }
@@ -100,7 +127,7 @@ export class Nodes {
     const start = performance.now();
     const end = start + (request.retryFor ?? this.retryFor);
     const turns = request.wait ? this.#slowTurns : this.#turns;
-    const untrusted = new Set();
+    const [untrusted, tooOld] = [new Set(), new Set()];
     for (let failures = 1; ; failures++) {
       const mustWait = turns.isFull;
       /** @type {string | undefined} */
@@ -114,6 +141,12 @@ export class Nodes {
           return this.send(url, request);
         });
       } catch (error) {
+        if (error instanceof TooOldError) {
+          if (tooOld.add(url).size === this.count) {
+            throw new RefusedError(error.message, NOT_IMPLEMENTED);
+          }
+          if (failures < this.count) continue;
+        }
         if (!(error instanceof UnavailableError) || request.retry === false || !url) throw error;
         if (isUntrusted(error)) untrusted.add(url);
         if (untrusted.size === this.count) throw error;
@@ -132,11 +165,43 @@ export class Nodes {
   /**
    * Makes one attempt. The caller must cancel the body of an event stream.
    * @param {string} url @param {Request} request
-   * @returns {Promise<{ status: number, body: any }>}
+   * @returns {Promise<Answer>}
    */
-  send(url, request) {
+  async send(url, request) {
+    const { needs, optional, signal } = request;
+    if (needs && !this.features.get(url)?.includes(needs)) {
+      await this.#send(url, { ...MEMBERS, signal });
+      this.#require(url, needs);
+    }
+    try {
+      if (!(optional && this.#refusesOptional.has(url))) {
+        const query = { ...request.query, ...optional };
+        return { ...(await this.#send(url, { ...request, query })), hasOptional: true };
+      }
+    } catch (error) {
+      if (!(error instanceof RefusedError) || !fromOldNodes.has(error)) throw error;
+      // A load balancer has chosen another node, or the node was downgraded.
+      if (needs && [400, 404, 405].includes(error.status)) this.#require(url, needs);
+      if (!optional || error.status !== 400) throw error;
+      this.#refusesOptional.add(url);
+    }
+    const answer = await this.#send(url, request);
+    this.#refusesOptional.delete(url);
+    return answer;
+  }
+
+  /** @param {string} url @param {string} feature */
+  #require(url, feature) {
+    if (this.features.get(url)?.includes(feature)) return;
+    this.avoid(url);
+    throw new TooOldError(`${url} lacks the feature "${feature}": upgrade the node`);
+  }
+
+  /** @param {string} url @param {Request} request @returns {Promise<Answer>} */
+  #send(url, request) {
     const { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0 } = request;
-    return this.attempt(url, this.timeout + wait, request.signal, async (signal) => {
+    const time = Math.min(this.timeout, request.timeout ?? Infinity) + wait;
+    return this.attempt(url, time, request.signal, async (signal) => {
       const response = await this.#fetch(url + path + search(query), {
         method,
         body,
@@ -148,24 +213,30 @@ export class Nodes {
         cache: (method ?? "GET") === "GET" ? "no-store" : "default",
       });
       const { ok, status } = response;
+      const head = { status, headers: response.headers };
+      const features = featuresOf(response.headers);
       if (!ok) {
         const reason = (await response.json().catch(() => null))?.error;
-        if (reason && reason === request.tolerates) return { status, body: undefined };
-        throw errorOf(url, response, reason);
+        if (reason) this.features.set(url, features);
+        if (reason && reason === request.tolerates) return { ...head, body: undefined };
+        const error = errorOf(url, response, reason);
+        if (reason && features.length === 0) fromOldNodes.add(error);
+        throw error;
       }
       const type = response.headers.get("content-type")?.toLowerCase() ?? "";
       if (expects ? !type.startsWith(expects) : status !== 204) {
         response.body?.cancel().catch(() => {});
         throw errorOf(url, response);
       }
-      if (expects === EVENTS) return { status, body: response.body?.getReader() };
+      this.features.set(url, features);
+      if (expects === EVENTS) return { ...head, body: response.body?.getReader() };
       if (expects === JSON_TYPE) {
         const body = await response.json();
-        if (request.field && !body?.[request.field]) throw errorOf(url, response);
+        if (request.field && (body?.[request.field] ?? null) === null) throw errorOf(url, response);
         request.check?.(body);
-        return { status, body };
+        return { ...head, body };
       }
-      return { status, body: new Uint8Array(await response.arrayBuffer()) };
+      return { ...head, body: new Uint8Array(await response.arrayBuffer()) };
     });
   }
 
@@ -199,6 +270,11 @@ export class Nodes {
   /** @param {number} failures @param {AbortSignal} [signal] */
   async pause(failures, signal) {
     const time = Math.min(PAUSE_MIN * 2 ** (failures - 1), PAUSE_MAX) * (1 - Math.random() / 2);
+    await this.sleep(time, signal);
+  }
+
+  /** @param {number} time @param {AbortSignal} [signal] */
+  async sleep(time, signal) {
     await this.#within(time, signal, () => new Promise(() => {})).catch(() => this.check(signal));
   }
 
@@ -219,7 +295,10 @@ export class Nodes {
     this.check(signal);
     const controller = new AbortController();
     const abort = () => controller.abort();
-    const timer = setTimeout(abort, Math.min(time, TIMER_MAX));
+    const after = (/** @type {number} */ share, /** @type {() => void} */ callback) =>
+      setTimeout(callback, Math.min(share * time, TIMER_MAX));
+    // If the process stalls beyond the first step, the second one still reads what has arrived.
+    let timer = after(0.9, () => (timer = after(0.1, abort)));
     const stopListening = onAbort(signal, abort);
     this.#running.add(controller);
     try {
@@ -265,13 +344,17 @@ function describe(error) {
 }
 
 /** @param {string} url @param {Response} response @param {unknown} [error] The body's `error`. */
-function errorOf(url, { ok, status, statusText }, error) {
+function errorOf(url, { ok, status, statusText, headers }, error) {
   // HTTP/2 has no status text.
   const reason = typeof error === "string" ? error : statusText || "no reason given";
   if (ok) return new GossiperError(`${url} doesn't answer like a node`);
   if (status < 400) return new GossiperError(`${url} redirects: use the final URL`);
   if ((status >= 500 && status !== INSUFFICIENT_STORAGE) || status === 408 || status === 429) {
     return new UnavailableError(`${reason} (HTTP ${status})`);
+  }
+  if (status === PRECONDITION_FAILED && reason === error) {
+    const currentId = headers.get("etag")?.replace(/^W\/|"/g, "");
+    return Object.assign(new ConflictError(reason, status), { currentId });
   }
   return new RefusedError(reason === error ? reason : `${url}: ${reason}`, status);
 }

@@ -8,16 +8,24 @@ const KNOWN = {
   topic: [],
   messages: ["since", "reader", "autoConfirm", "signal"],
   history: ["since", "signal"],
-  latest: ["signal"],
+  latest: ["prefix", "signal"],
+  view: ["prefix", "cache", "signal"],
+  hold: ["ttl", "signal"],
   members: ["signal"],
   removeReader: ["signal"],
   publish: ["idempotencyKey", ...WRITE],
   publishBatch: ["idempotencyKey", ...WRITE],
-  set: ["ttl", "lifetime", "retry", ...WRITE],
-  remove: ["retry", ...WRITE],
+  set: ["ttl", "lifetime", "retry", "ifMatch", "ifAbsent", "idempotencyKey", ...WRITE],
+  remove: ["retry", "ifMatch", "idempotencyKey", ...WRITE],
+  removePrefix: ["signal"],
   get: ["signal"],
   getBytes: ["signal"],
-  entries: ["signal"],
+  entry: ["signal"],
+  entries: ["prefix", "signal"],
+  revisions: ["limit", "signal"],
+  restore: ["id", ...WRITE],
+  exportKeys: ["prefix", "signal"],
+  importKeys: ["prefix", "prune", "dryRun", "signal"],
 };
 
 // A program that passes its data as options could otherwise cause new warnings without end.
@@ -61,6 +69,17 @@ export class OptionChecker {
       }
     }
     return options;
+  }
+
+  /**
+   * Like `check`, but it throws instead of warning.
+   * @template T
+   * @param {keyof typeof KNOWN} method @param {[T?, ...unknown[]]} rest
+   */
+  require(method, rest) {
+    return new OptionChecker((warning) => {
+      throw new TypeError(warning.replace("ignores", "doesn't take"));
+    }).check(method, rest);
   }
 
   /** @param {string} warning */

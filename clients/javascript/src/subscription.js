@@ -5,15 +5,14 @@ import { onAbort } from "./signals.js";
 import { Stream } from "./stream.js";
 
 /** @import { Message } from "../types.js" */
-/** @import { Cursor, Event } from "./cursors.js" */
-/** @import { Nodes } from "./nodes.js" */
+/** @import { Event, MessageCursor } from "./cursors.js" */
+/** @import { Closable, Nodes } from "./nodes.js" */
 /** @import { Reader } from "./reader.js" */
 
 // The functions by which Node's streams read from an iterable. They fill their buffers at once.
 const NODE_STREAMS =
   /node:internal\/streams\/from:|pump\w* \(node:internal\/streams\/pipeline:|FromIterable \(node:internal\/webstreams\//;
 
-/** @template T */
 export class Subscription {
   #nodes;
   #active;
@@ -31,7 +30,7 @@ export class Subscription {
   #closing;
 
   /**
-   * @param {Nodes} nodes @param {Set<Subscription<any>>} active @param {Cursor<T>} cursor
+   * @param {Nodes} nodes @param {Set<Closable>} active @param {MessageCursor} cursor
    * @param {{ reader?: Reader, isHistory?: boolean, signal?: AbortSignal }} options
    */
   constructor(nodes, active, cursor, { reader, isHistory = false, signal }) {
@@ -100,7 +99,7 @@ export class Subscription {
     }
   }
 
-  /** @param {Cursor<T>} cursor @param {boolean} isHistory @returns {AsyncGenerator<T, void>} */
+  /** @param {MessageCursor} cursor @param {boolean} isHistory @returns {AsyncGenerator<Message, void>} */
   async *#deliver(cursor, isHistory) {
     const { signal } = this.#stop;
     try {
@@ -110,7 +109,7 @@ export class Subscription {
           signal.throwIfAborted();
           if (isHistory && event.kind === "live") return await this.close();
           const items = cursor.handle(event);
-          this.#reader?.track(/** @type {Message[]} */ (items));
+          this.#reader?.track(items);
           for (const item of items) {
             yield item;
             // An abort may have cut the work short. Otherwise, asking for more means it is done.

@@ -41,7 +41,9 @@ export class PrivateCa {
     const head = {
       status,
       statusText,
-      headers: { "content-type": incoming.headers["content-type"] ?? "" },
+      headers: Object.fromEntries(
+        Object.entries(incoming.headers).map(([name, value]) => [name, `${value}`]),
+      ),
     };
     if (![204, 205, 304].includes(status)) return new Response(bodyOf(incoming), head);
     incoming.resume();

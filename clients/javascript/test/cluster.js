@@ -17,17 +17,23 @@ export const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 const GOSSIPERD = process.env.GOSSIPERD ?? `${PACKAGE}../../target/debug/gossiperd`;
 // The run against the oldest daemon uses this one to test what that lacks.
 const NEWEST = process.env.GOSSIPERD_NEWEST ?? GOSSIPERD;
+/** A daemon of version 0.4, if there is one. */
+export const OLDEST = process.env.GOSSIPERD_OLDEST;
 const env = { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, RUST_LOG: "error" };
 // The system doesn't hand out these ports, so they stay free while a node restarts.
 let nextPort = Number(process.env.FIRST_PORT ?? 16_000) + randomInt(3500);
 
 /** Gives the test a cluster. The timeout only ends tests that hang. */
-export function test(name, body) {
-  nodeTest(name, { timeout: 300_000 }, (context) => {
-    const cluster = new Cluster();
-    context.after(() => cluster.close());
-    return body(cluster);
-  });
+export function test(name, body, options) {
+  nodeTest(
+    name,
+    { timeout: Number(process.env.TEST_TIMEOUT ?? 300_000), ...options },
+    (context) => {
+      const cluster = new Cluster();
+      context.after(() => cluster.close());
+      return body(cluster);
+    },
+  );
 }
 
 /** Returns one field of the next items. */
@@ -80,6 +86,11 @@ class Server {
     });
   }
 
+  /** Removes the data of a node that doesn't run. */
+  erase() {
+    rmSync(this.flags.at(-1), { recursive: true });
+  }
+
   async kill() {
     this.process.kill("SIGKILL");
     await this.ended;
@@ -106,6 +117,10 @@ class Cluster {
 
   newestNode(...flags) {
     return this.#node(NEWEST, flags);
+  }
+
+  oldestNode(...flags) {
+    return this.#node(OLDEST, flags);
   }
 
   async #node(program, flags) {

@@ -22,6 +22,8 @@ CLIENTS = Path(__file__).parents[2]
 GOSSIPERD = os.environ.get("GOSSIPERD", str(CLIENTS.parent / "target/debug/gossiperd"))
 # The run against the oldest daemon uses this one to test what that lacks.
 NEWEST = os.environ.get("GOSSIPERD_NEWEST", GOSSIPERD)
+# A daemon of version 0.4, if there is one.
+OLDEST = os.environ.get("GOSSIPERD_OLDEST")
 # The system doesn't hand out these ports, so they stay free while a node restarts.
 FIRST_PORT = int(os.environ.get("FIRST_PORT", 12_000))
 PORTS = iter(random.sample(range(FIRST_PORT, FIRST_PORT + 1_000), 1_000))
@@ -63,6 +65,10 @@ class Server:
         self.process.kill()
         self.process.wait()
 
+    def erase(self) -> None:
+        """Removes the data of a node that doesn't run."""
+        shutil.rmtree(self._command[-1].removeprefix("--data="))
+
     def _answers(self) -> bool:
         assert self.process.poll() is None, f"{self._command} has ended"
         with suppress(httpx.TransportError):
@@ -76,14 +82,20 @@ class Cluster(ExitStack):
         self.folder = folder
         subprocess.run([GOSSIPERD, "secret", folder / "secret"], check=True)
 
-    def node(self, *flags: str, program: str = GOSSIPERD, ca: Path | None = None) -> Server:
+    def node(
+        self,
+        *flags: str,
+        program: str = GOSSIPERD,
+        ca: Path | None = None,
+        data: Path | None = None,
+    ) -> Server:
         """Without `--join`, the node is cut off from all others."""
         address = free_address()
         name = "n" + address.partition(":")[2]
         command = [program, "serve", "--name", name, "--listen", address, "--http", address]
         command += [f"--secret-file={self.folder}/secret", *flags]
         if "--in-memory" not in flags:
-            command.append(f"--data={self.folder}/{name}")
+            command.append(f"--data={data or self.folder / name}")
         return self._start(address, command, ca)
 
     def make_certificates(self) -> None:
@@ -94,10 +106,10 @@ class Cluster(ExitStack):
         flags = [f"--tls-cert={self.folder}/node.pem", f"--tls-key={self.folder}/node.key"]
         return self.node(*flags, program=NEWEST, ca=self.folder / "ca.pem")
 
-    def nodes(self, count: int) -> list[Server]:
+    def nodes(self, count: int, program: str = GOSSIPERD) -> list[Server]:
         nodes: list[Server] = []
         for _ in range(count):
-            nodes.append(self.node(*(f"--join={node.address}" for node in nodes)))
+            nodes.append(self.node(*(f"--join={node.address}" for node in nodes), program=program))
         clients = [self.client(node) for node in nodes]
         wait_until(lambda: sum(m.connected for it in clients for m in it.members()) == count**2)
         return nodes

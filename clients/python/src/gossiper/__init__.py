@@ -1,20 +1,29 @@
 """A client for gossiperd. `gossiper.sync` has the same API without `async`."""
 
 from ._client import Gossiper, Topic
-from ._errors import GossiperError, RefusedError, UnavailableError
-from ._models import BatchReceipt, Change, Member, Message, Receipt
+from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError
+from ._hold import Hold
+from ._latest import Latest
+from ._models import BatchReceipt, Change, ImportPlan, Member, Message, Receipt, Revision
 from ._subscription import Subscription
+from ._view import View
 
 __all__ = [
     "BatchReceipt",
     "Change",
+    "ConflictError",
     "Gossiper",
     "GossiperError",
+    "Hold",
+    "ImportPlan",
+    "Latest",
     "Member",
     "Message",
     "Receipt",
     "RefusedError",
+    "Revision",
     "Subscription",
     "Topic",
     "UnavailableError",
+    "View",
 ]

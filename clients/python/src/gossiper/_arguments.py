@@ -30,6 +30,21 @@ def patterns_of(patterns: tuple[str, ...]) -> list[str]:
     return list(patterns)
 
 
+def prefix_of(prefix: str) -> str:
+    if not isinstance(prefix, str):
+        raise TypeError(f"a prefix must be str, but got {type(prefix).__name__}")
+    return prefix
+
+
+def condition(if_match: str | None, if_absent: bool) -> dict[bytes, bytes]:
+    if if_absent and if_match is not None:
+        raise ValueError("a write takes if_match or if_absent, not both")
+    if if_match is None:
+        return {b"If-None-Match": b"*"} if if_absent else {}
+    id = header("if_match", if_match).strip(b'"')
+    return {b"If-Match": id if id == b"*" else b'"%s"' % id}
+
+
 def encode(payload: str | bytes) -> bytes:
     if not isinstance(payload, str | bytes):
         raise TypeError(f"expected str or bytes, but got {type(payload).__name__}")

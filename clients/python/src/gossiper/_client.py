@@ -5,27 +5,55 @@ import os
 import re
 import ssl
 import uuid
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Iterable, Sequence
+from contextlib import aclosing, suppress
+from functools import partial
 from typing import Any, Self
 
 import httpx
 
-from ._arguments import duration, encode, header, patterns_of, seconds, segment
-from ._cursors import LatestCursor, MessageCursor
+from . import _export
+from ._arguments import (
+    condition,
+    duration,
+    encode,
+    header,
+    patterns_of,
+    prefix_of,
+    seconds,
+    segment,
+)
+from ._cache import Cache
+from ._cursors import MessageCursor
 from ._errors import GossiperError, RefusedError, UnavailableError
-from ._models import BatchReceipt, Change, Member, Message, Receipt, payload_of
-from ._nodes import Nodes, Request
+from ._follower import Follower
+from ._hold import Hold
+from ._latest import Latest
+from ._models import (
+    BatchReceipt,
+    Change,
+    ImportPlan,
+    Member,
+    Message,
+    Receipt,
+    Revision,
+    change_of,
+    revision_of,
+)
+from ._nodes import NOT_IMPLEMENTED, Nodes, Request
+from ._opening import Opening
 from ._reader import Reader
 from ._routes import Routes
+from ._stream import Stream
 from ._subscription import Subscription
+from ._view import View
 
 
 class Gossiper:
     """A client for one or more nodes of a cluster. All times are in seconds.
 
     `timeout` limits one attempt, and `retry_for` how long a request is retried. A subscription
-    reconnects after `idle_timeout` without data; nodes send a heartbeat every 15 seconds.
+    to messages reconnects after `idle_timeout` without data; it gets a heartbeat every 15 seconds.
     `ca_file` has the PEM certificates of a private CA. With `trust_env=False`, the client ignores
     the variables for proxies and certificates. Beyond `max_requests` at a time, requests queue.
 
@@ -62,7 +90,7 @@ class Gossiper:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Ends all subscriptions, and closes the connections."""
+        """Ends all subscriptions, views, and holds, and closes the connections."""
         await self._nodes.pools.aclose(self._nodes.timeout)
 
     def topic(self, name: str) -> "Topic":
@@ -83,16 +111,18 @@ class Gossiper:
             since = "now" if reader is None else "start"
         cursor = MessageCursor(patterns_of(patterns), since, reader)
         named = None if reader is None else Reader(self._nodes, reader, cursor, auto_confirm)
-        return Subscription(self._nodes, cursor, reader=named)
+        stream = Stream(self._nodes, cursor, math.inf)
+        return Subscription(self._nodes, cursor, stream, reader=named)
 
     def history(self, *patterns: str, since: str = "start") -> Subscription[Message]:
         """Like `Topic.history`, for patterns."""
         cursor = MessageCursor(patterns_of(patterns), since)
-        return Subscription(self._nodes, cursor, is_history=True)
+        stream = Stream(self._nodes, cursor, self._nodes.retry_for)
+        return Subscription(self._nodes, cursor, stream, is_history=True)
 
-    def latest(self, *patterns: str) -> Subscription[Change]:
+    def latest(self, *patterns: str, prefix: str = "") -> Latest:
         """Like `Topic.latest`, for patterns."""
-        return Subscription(self._nodes, LatestCursor(patterns_of(patterns)))
+        return Latest(self._nodes, patterns_of(patterns), prefix_of(prefix))
 
     async def members(self) -> list[Member]:
         """Returns all nodes of the cluster."""
@@ -126,7 +156,7 @@ class Topic:
     ) -> Receipt:
         """Publishes a message. Subscribers get it once, however many attempts it takes."""
         request = self._write("POST", "messages", encode(payload), reach, reach_timeout)
-        return _receipt(await self._publish(request, idempotency_key))
+        return _receipt(await self._send_once(request, idempotency_key))
 
     async def publish_batch(
         self,
@@ -145,7 +175,7 @@ class Topic:
         # The node strips one CRLF, so a CR at the end of a payload survives.
         body = b"".join(line + b"\r\n" for line in lines)
         request = self._write("POST", "batch", body, reach, reach_timeout)
-        response = await self._publish(request, idempotency_key)
+        response = await self._send_once(request, idempotency_key)
         return BatchReceipt(*_outcome(response, "ids"))
 
     async def set(
@@ -158,10 +188,14 @@ class Topic:
         reach: int | None = None,
         reach_timeout: float = 5,
         retry: bool = True,
+        if_match: str | None = None,
+        if_absent: bool = False,
+        idempotency_key: str | None = None,
     ) -> Receipt:
-        """Sets a key, forever or for `ttl` seconds. A retry may write the value again.
+        """Sets a key, forever or for `ttl` seconds. `lifetime` is another name for `ttl`.
 
-        `lifetime` is another name for `ttl`.
+        It raises `ConflictError` unless the value has the id `if_match`, or with `if_absent` if
+        there is a value. Each node checks that by itself, so it is no lock.
         """
         if ttl is not None and lifetime is not None:
             raise TypeError("ttl and lifetime are the same option: pass one of them")
@@ -170,14 +204,38 @@ class Topic:
             request.query["lifetime"] = duration("ttl", ttl)
         elif lifetime is not None:
             request.query["lifetime"] = duration("lifetime", lifetime)
-        return _receipt(await self._nodes.request(request, retry=retry))
+        _add_condition(request, condition(if_match, if_absent))
+        return _receipt(await self._send_once(request, idempotency_key, retry))
 
     async def remove(
-        self, key: str, *, reach: int | None = None, reach_timeout: float = 5, retry: bool = True
+        self,
+        key: str,
+        *,
+        reach: int | None = None,
+        reach_timeout: float = 5,
+        retry: bool = True,
+        if_match: str | None = None,
+        idempotency_key: str | None = None,
     ) -> Receipt:
-        """Removes a key, whether or not it has a value. A retry may remove it again."""
+        """Removes a key, whether or not it has a value, or only the value `if_match` names."""
         request = self._write("DELETE", f"keys/{segment(key)}", None, reach, reach_timeout)
-        return _receipt(await self._nodes.request(request, retry=retry))
+        _add_condition(request, condition(if_match, False))
+        return _receipt(await self._send_once(request, idempotency_key, retry))
+
+    async def remove_prefix(self, prefix: str) -> int:
+        """Removes the keys that begin with `prefix`, and returns how many the node had."""
+        if not prefix_of(prefix):
+            raise ValueError("the prefix is empty, which would remove all keys")
+        request = Request("DELETE", f"{self._path}/keys", {"prefix": prefix}, needs="prefix")
+        try:
+            return int(_json(await self._nodes.request(request), "removed")["removed"])
+        except RefusedError as error:
+            if error.status != NOT_IMPLEMENTED:
+                raise
+        entries = await self.entries(prefix=prefix)
+        for entry in entries:
+            await self.remove(entry.key)
+        return len(entries)
 
     async def get(self, key: str) -> str | None:
         """Returns the value of a key as text, or `None`."""
@@ -196,16 +254,95 @@ class Topic:
                 return None
             raise
 
-    async def entries(self) -> list[Change]:
-        """Returns all keys with their values, sorted by key."""
-        entries: list[Change] = []
-        request = Request("GET", f"{self._path}/keys", {"limit": 1000}, check=_check_page)
-        while True:
-            page = _json(await self._nodes.request(request), "keys")
-            entries += (Change(self.name, it["key"], payload_of(it)) for it in page["keys"])
-            if not page["more"]:
-                return entries
-            request.query["after"] = page["next"]
+    async def entry(self, key: str) -> Change | None:
+        """Returns the value of a key with its id, time, and author, or `None`."""
+        segment(key)
+        # A key is the first of those that begin with it.
+        async with aclosing(self._list(key, limit=1)) as entries:
+            entry = await anext(entries, None)
+        return entry if entry and entry.key == key else None
+
+    async def entries(self, *, prefix: str = "") -> list[Change]:
+        """Returns the keys that begin with `prefix`, with their values, sorted by key."""
+        return [entry async for entry in self._list(prefix_of(prefix), limit=1000)]
+
+    async def revisions(self, key: str, *, limit: int | None = None) -> list[Revision]:
+        """Returns the history of a key, newest first."""
+        if limit is not None and (not isinstance(limit, int) or limit < 1):
+            raise ValueError(f"limit must be a positive integer, but got {limit!r}")
+        async with aclosing(self._revisions(key, min(limit or 1000, 1000))) as revisions:
+            found = []
+            async for revision in revisions:
+                found.append(revision)
+                if len(found) == limit:
+                    break
+            return found
+
+    async def restore(
+        self, key: str, id: str | None = None, *, reach: int | None = None, reach_timeout: float = 5
+    ) -> Receipt:
+        """Sets a key to the value of the revision `id`, or else to its previous value.
+
+        It raises `LookupError` if the history has no such value, and `ConflictError` if the key
+        changes meanwhile.
+        """
+        present = await self.entry(key)
+        async with aclosing(self._revisions(key, 100)) as revisions:
+            async for it in revisions:
+                is_wanted = it.id == id if id else it.payload is not None and not it.is_current
+                if is_wanted and it.payload is not None:
+                    return await self.set(
+                        key,
+                        it.payload,
+                        ttl=it.ttl,
+                        reach=reach,
+                        reach_timeout=reach_timeout,
+                        if_match=present.id if present else None,
+                        if_absent=present is None,
+                    )
+        wanted = f"value with the id {id}" if id else "earlier value"
+        raise LookupError(f"the history of the key {key!r} has no {wanted}")
+
+    async def export_keys(self, *, prefix: str = "") -> str:
+        """Returns the keys as JSON Lines, like `gossiperd export`. Save them as UTF-8."""
+        return _export.export(await self.entries(prefix=prefix))
+
+    async def import_keys(
+        self, content: str | bytes, *, prefix: str = "", prune: bool = False, dry_run: bool = False
+    ) -> ImportPlan:
+        """Sets the keys of an export. An invalid one raises `ValueError` before any write.
+
+        With `prune`, it also removes the other keys that begin with `prefix`. With `dry_run`, it
+        only returns what it would do. It isn't atomic: after an error, run it again.
+        """
+        items = _export.parse(content, prefix_of(prefix))
+        plan = _export.plan(items, await self.entries(prefix=prefix), prune)
+        if dry_run:
+            return plan
+        unchanged = frozenset(plan.unchanged)
+        for key, payload, lifetime_ms in items:
+            if key not in unchanged:
+                request = self._write("PUT", f"keys/{segment(key)}", payload, None, 0)
+                request.query = {"lifetime": f"{lifetime_ms}ms"} if lifetime_ms else {}
+                await self._send_once(request, None)
+        for key in plan.removed:
+            await self.remove(key)
+        return plan
+
+    def view(
+        self, *, prefix: str = "", cache: str | os.PathLike[str] | None = None
+    ) -> Opening[View]:
+        """Returns the keys that begin with `prefix`, as a mapping in memory that stays current.
+
+        It waits until the values are complete. If no node answers, it starts from the file `cache`,
+        or else raises `UnavailableError` after `retry_for`.
+        """
+        return Opening(View(self._nodes, self._follower(prefix, cache))._open)
+
+    def hold(self, key: str, value: str | bytes, *, ttl: float) -> Opening[Hold]:
+        """Sets a key for `ttl` seconds, renews it in the background, and removes it at the end."""
+        path = f"{self._path}/keys/{segment(key)}"
+        return Opening(Hold(self._nodes, path, key, encode(value), ttl)._open)
 
     def messages(
         self,
@@ -228,9 +365,41 @@ class Topic:
         """Yields the stored messages, and then ends."""
         return self._gossiper.history(self._pattern, since=since)
 
-    def latest(self) -> Subscription[Change]:
-        """Yields the value of each key, and then every change."""
-        return self._gossiper.latest(self._pattern)
+    def latest(self, *, prefix: str = "") -> Latest:
+        """Yields the value of each key that begins with `prefix`, and then every change."""
+        return self._gossiper.latest(self._pattern, prefix=prefix)
+
+    def _follower(self, prefix: str, cache: str | os.PathLike[str] | None) -> Follower:
+        file = None if cache is None else Cache(cache, self.name, prefix)
+        return Follower(self._nodes, self._pattern, prefix_of(prefix), file)
+
+    async def _list(self, prefix: str, limit: int) -> AsyncGenerator[Change, None]:
+        """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
+        request = Request("GET", f"{self._path}/keys", {"limit": limit})
+        request.check = partial(_check_page, prefix)
+        if prefix:
+            request.optional["prefix"], request.query["after"] = prefix, _before(prefix)
+        while True:
+            page = _json(await self._nodes.request(request), "keys")
+            for data in page["keys"]:
+                if data["key"].startswith(prefix):
+                    yield change_of(self.name, data)
+                elif data["key"] > prefix:
+                    return
+            if not page["more"]:
+                return
+            request.query["after"] = page["next"]
+
+    async def _revisions(self, key: str, limit: int) -> AsyncGenerator[Revision, None]:
+        path = f"{self._path}/history/{segment(key)}"
+        request = Request("GET", path, {"limit": limit}, needs="history")
+        while True:
+            page = _json(await self._nodes.request(request), "changes")
+            for data in page["changes"]:
+                yield revision_of(data)
+            if not page["more"]:
+                return
+            request.query["after"] = page["next"]
 
     def _write(
         self, method: str, path: str, body: bytes | None, reach: int | None, wait: float
@@ -241,11 +410,14 @@ class Topic:
             request.wait = wait
         return request
 
-    async def _publish(self, request: Request, key: str | None) -> httpx.Response:
+    async def _send_once(
+        self, request: Request, key: str | None, retry: bool = True
+    ) -> httpx.Response:
+        """Sends a write with an idempotency key, so that all attempts count as one."""
         key = uuid.uuid4().hex if key is None else key
         request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
         try:
-            return await self._nodes.request(request)
+            return await self._nodes.request(request, retry=retry)
         except UnavailableError as error:
             error.idempotency_key = key
             raise
@@ -260,10 +432,27 @@ def _json(response: httpx.Response, field: str) -> dict[str, Any]:
     raise GossiperError(f"{response.url} doesn't answer like a node")
 
 
-def _check_page(response: httpx.Response) -> None:
+def _add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
+    if headers:
+        request.headers |= headers
+        request.needs = "conditions"
+        # Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+        request.query["conditional"] = "true"
+
+
+def _before(prefix: str) -> str:
+    """Returns a name that sorts shortly before `prefix`."""
+    last = ord(prefix[-1])
+    if last <= 1:
+        return prefix[:-1]
+    # Surrogates aren't characters.
+    return prefix[:-1] + chr(0xD7FF if last == 0xE000 else last - 1) + "\U0010ffff"
+
+
+def _check_page(prefix: str, response: httpx.Response) -> None:
     """Leaving out a damaged key would make it look absent."""
     for entry in _json(response, "keys")["keys"]:
-        if entry.get("damaged"):
+        if entry.get("damaged") and entry["key"].startswith(prefix):
             raise UnavailableError(f"the key {entry['key']!r} is damaged: {entry.get('error')}")
 
 

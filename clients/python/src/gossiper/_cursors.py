@@ -3,7 +3,7 @@
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from ._errors import log
-from ._models import Change, Message, message_of, payload_of
+from ._models import Message, message_of
 from ._seen import Seen
 
 T = TypeVar("T")
@@ -25,18 +25,11 @@ class Progress(NamedTuple):
 
 
 class Cursor(Protocol[T]):
-    needs_current_node: bool
-
-    def begin(self) -> dict[str, Any]:
-        """Prepares for a new connection, and returns its query."""
-
     def handle(self, event: Event) -> list[T]:
         """Returns the items to deliver."""
 
 
 class MessageCursor:
-    needs_current_node = False
-
     def __init__(self, patterns: list[str], since: str, reader: str | None = None) -> None:
         if not isinstance(since, str):
             raise TypeError(f'since is "now", "start", or a position, but got {since!r}')
@@ -49,6 +42,7 @@ class MessageCursor:
         self._after_gap = False
 
     def begin(self) -> dict[str, Any]:
+        """Returns the query of a new connection."""
         # A load balancer can change the node at any time, so short ids are of no use here.
         query = {"topic": self.patterns, "from": self.progress.portable}
         # A reader also resumes by position, because the next node may not have heard of it.
@@ -70,42 +64,3 @@ class MessageCursor:
                 self._after_gap = False
                 return [message]
         return []
-
-
-class LatestCursor:
-    """Every connection begins with all values. This delivers only the differences."""
-
-    def __init__(self, patterns: list[str]) -> None:
-        self.needs_current_node = False
-        self._patterns = patterns
-        self._values: dict[tuple[str, str], bytes] = {}
-        self._missing: set[tuple[str, str]] = set()
-
-    def begin(self) -> dict[str, Any]:
-        self._missing = set(self._values)
-        return {"topic": self._patterns, "from": "latest"}
-
-    def handle(self, event: Event) -> list[Change]:
-        # From now on, a node that is behind would bring old values back.
-        self.needs_current_node = True
-        match event.kind:
-            case "message":
-                return self._change(event.data["topic"], event.data["key"], payload_of(event.data))
-            case "removed":
-                return self._change(event.data["topic"], event.data["key"], None)
-            case "truncated" if "key" in event.data:
-                topic, key = event.data["topic"], event.data["key"]
-                self._missing.discard((topic, key))
-                log.warning("the key %r of %r is damaged, and waits for a repair", key, topic)
-            case "restarted":
-                self._missing = set(self._values)
-            case "live":
-                return [it for name in sorted(self._missing) for it in self._change(*name, None)]
-        return []
-
-    def _change(self, topic: str, key: str, payload: bytes | None) -> list[Change]:
-        self._missing.discard((topic, key))
-        before = self._values.pop((topic, key), None)
-        if payload is not None:
-            self._values[topic, key] = payload
-        return [] if payload == before else [Change(topic, key, payload)]

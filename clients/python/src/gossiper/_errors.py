@@ -12,6 +12,8 @@ class GossiperError(Exception):
 class RefusedError(GossiperError):
     """A request was refused with the HTTP status `status`. Repeating it won't help."""
 
+    _is_from_old_node = False
+
     def __init__(self, reason: str, status: int) -> None:
         super().__init__(reason, status)
         self.reason = reason
@@ -21,8 +23,15 @@ class RefusedError(GossiperError):
         return f"{self.reason} (HTTP {self.status})"
 
 
+class ConflictError(RefusedError):
+    """The condition of a write doesn't hold: the key has changed since it was read."""
+
+    current_id: str | None = None
+    """The id of the key's value at that node, or `None` if it has no value."""
+
+
 class UnavailableError(GossiperError):
     """No node answered in time. A write may still take effect."""
 
     idempotency_key: str | None = None
-    """If publishing has failed, this key makes it safe to try again."""
+    """If a write has failed, this key makes it safe to try again."""

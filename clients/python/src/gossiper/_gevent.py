@@ -1,4 +1,4 @@
-"""What the blocking client needs under gevent. Import this only if gevent has patched the process.
+"""What the blocking client needs under gevent. Import this only if the program has imported it.
 
 A patched `threading.Thread` is a greenlet. An event loop in it would be the running loop of all
 other greenlets, too: Django would refuse queries, and a second loop couldn't start. The loop
@@ -17,13 +17,14 @@ import gevent
 from gevent import monkey
 from gevent.event import Event
 
+from ._threads import is_gevent
+
 _start_new_thread = monkey.get_original("_thread", "start_new_thread")
 _getaddrinfo = monkey.get_original("_socket", "getaddrinfo")
 
 
-# The inboxes of the idle threads.
-_idle: list[SimpleQueue[Callable[[], None]]] = []
-os.register_at_fork(after_in_child=_idle.clear)
+# The inboxes of the idle threads, by process.
+_idle: dict[int, list[SimpleQueue[Callable[[], None]]]] = {}
 
 
 def start_thread(work: Callable[[], None]) -> None:
@@ -32,14 +33,28 @@ def start_thread(work: Callable[[], None]) -> None:
     def serve() -> None:
         while True:
             inbox.get()()
-            _idle.append(inbox)
+            idle.append(inbox)
 
+    idle = _idle.setdefault(os.getpid(), [])
     try:
-        inbox = _idle.pop()
+        inbox = idle.pop()
     except IndexError:
         inbox = SimpleQueue()
         _start_new_thread(serve, ())
     inbox.put(work)
+
+
+class Spawner:
+    """Runs work in a greenlet of the thread that creates it, if the process is patched by then."""
+
+    def __init__(self) -> None:
+        self._hub_loop = gevent.get_hub().loop
+
+    def __call__(self, work: Callable[[], None]) -> None:
+        if is_gevent():
+            self._hub_loop.run_callback_threadsafe(gevent.spawn, work)
+        else:
+            start_thread(work)
 
 
 class Signal:

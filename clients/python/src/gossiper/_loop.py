@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
 from ._errors import GossiperError
+from ._threads import is_gevent
 
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, T]]
@@ -55,9 +56,12 @@ class Loop:
         if worker := self._workers.get(os.getpid()):
             worker.close()
 
-    def _worker(self) -> "Worker":
+    def check_open(self) -> None:
         if self._is_closed:
             raise GossiperError("the client is closed")
+
+    def _worker(self) -> "Worker":
+        self.check_open()
         pid = os.getpid()
         return self._workers.get(pid) or self._workers.setdefault(pid, Worker())
 
@@ -76,7 +80,7 @@ class Call(Generic[T]):
     def __init__(self, work: Work[T], undo: Callable[[T], None]) -> None:
         self._work, self._undo = work, undo
         self._task: asyncio.Task[T] | None = None
-        self._done = _new_signal()
+        self._done = new_signal()
 
     def begin(self) -> None:
         async def run() -> T:
@@ -144,7 +148,7 @@ class Worker:
             was_closed, self._is_closed = self._is_closed, True
         if was_closed or self._loop is None or sys.is_finalizing():
             return
-        self._ended = _new_signal()
+        self._ended = new_signal()
         self.stop()
         if not self.is_this_thread:
             self._ended.wait()
@@ -155,7 +159,7 @@ class Worker:
         started = self._started
         # If the previous caller was interrupted, the thread is already on its way.
         if started is None:
-            started = self._started = _new_signal()
+            started = self._started = new_signal()
             try:
                 self._start_thread(started)
             except RuntimeError:
@@ -164,7 +168,7 @@ class Worker:
         started.wait()
 
     def _start_thread(self, started: "Signal") -> None:
-        if _is_gevent():
+        if is_gevent():
             from . import _gevent
 
             _gevent.start_thread(lambda: self._serve(started, _gevent.EventLoop))
@@ -200,14 +204,9 @@ class Signal(Protocol):
     def wait(self) -> object: ...
 
 
-def _new_signal() -> Signal:
-    if _is_gevent():
+def new_signal() -> Signal:
+    if is_gevent():
         from . import _gevent
 
         return _gevent.Signal()
     return threading.Event()
-
-
-def _is_gevent() -> bool:
-    monkey = sys.modules.get("gevent.monkey")
-    return monkey is not None and any(map(monkey.is_module_patched, ["socket", "threading"]))

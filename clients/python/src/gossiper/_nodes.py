@@ -1,19 +1,21 @@
 """Sends requests to one node until it fails, and then to the next."""
 
 import asyncio
+import math
 import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 import httpx
 
-from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError, log
 from ._pools import Pools
 from ._routes import Routes
+from ._status import features_of
 
 T = TypeVar("T")
 
@@ -22,10 +24,15 @@ EVENTS = "text/event-stream"
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 # The topic has used up its space. Another node would accept the write only to replicate it back.
 INSUFFICIENT_STORAGE = 507
+PRECONDITION_FAILED, NOT_IMPLEMENTED = 412, 501
 
 
 class NotCaughtUpError(GossiperError):
     """`/v1/caught-up` has timed out. That is no reason to leave the node."""
+
+
+class TooOldError(UnavailableError):
+    """The node lacks a feature, and has done nothing. Another one may have it."""
 
 
 @dataclass
@@ -41,6 +48,15 @@ class Request:
     """How long the node may hold its answer back on purpose."""
     check: Callable[[httpx.Response], None] = lambda _: None
     """Raises `UnavailableError` if another node may have a better answer."""
+    timeout: float = math.inf
+    """A limit for one attempt, if it is below the client's."""
+    optional: dict[str, Any] = field(default_factory=dict)
+    """More of the query. If a node of version 0.4 refuses it, the request is sent without it."""
+    needs: str | None = None
+    """The request only goes to a node that has shown this feature."""
+
+
+MEMBERS = Request("GET", "/v1/members")
 
 
 async def pause(failures: int) -> None:
@@ -59,7 +75,10 @@ async def _within(seconds: float, work: Coroutine[Any, Any, T]) -> T:
     """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape."""
     task = asyncio.create_task(work)
     try:
-        await asyncio.wait([task], timeout=seconds)
+        # If the process stalls beyond the first step, the second one still reads what has arrived.
+        for share in (0.9, 0.1):
+            if not task.done():
+                await asyncio.wait([task], timeout=share * seconds)
         if not task.done():
             raise TimeoutError
         return task.result()
@@ -80,6 +99,10 @@ class Nodes:
     ) -> None:
         self.timeout, self.retry_for, self.idle_timeout = timeout, retry_for, idle_timeout
         self.pools = Pools(routes, max_requests)
+        self.features: dict[str, set[str]] = {}
+        """The features in each node's last answer."""
+        self._refuses_optional: set[str] = set()
+        """It lasts until a request succeeds. A load balancer may fail every second one."""
         self._routes = routes
         self._urls = list(routes.logins)
         self._failures: dict[str, str] = {}
@@ -88,6 +111,10 @@ class Nodes:
     @property
     def current(self) -> str:
         return self._urls[0]
+
+    @property
+    def urls(self) -> list[str]:
+        return self._urls
 
     @property
     def count(self) -> int:
@@ -113,6 +140,32 @@ class Nodes:
 
     async def send(self, url: str, request: Request) -> httpx.Response:
         """Makes one attempt. The caller must close an event stream."""
+        if request.needs and request.needs not in self.features.get(url, ()):
+            await self._send(url, MEMBERS)
+            self._require(url, request.needs)
+        try:
+            if not (request.optional and url in self._refuses_optional):
+                query = request.query | request.optional
+                return await self._send(url, replace(request, query=query))
+        except RefusedError as error:
+            if not error._is_from_old_node or error.status not in (400, 404, 405):
+                raise
+            # A load balancer has chosen another node, or the node was downgraded.
+            if request.needs:
+                self._require(url, request.needs)
+            if not request.optional or error.status != 400:
+                raise
+            self._refuses_optional.add(url)
+        response = await self._send(url, request)
+        self._refuses_optional.discard(url)
+        return response
+
+    def _require(self, url: str, feature: str) -> None:
+        if feature not in self.features[url]:
+            self.avoid(url)
+            raise TooOldError(f"{url} lacks the feature {feature!r}: upgrade the node")
+
+    async def _send(self, url: str, request: Request) -> httpx.Response:
         http = (await self.pools.current()).http[url]
         # With `params`, httpx 0.27.0 would send the name `a%20b` as `a b`.
         query = f"?{urlencode(request.query, doseq=True)}" if request.query else ""
@@ -133,6 +186,7 @@ class Nodes:
                 kind.startswith(request.expects) if request.expects else response.status_code == 204
             )
             if response.is_success and fits:
+                self.features[url] = features_of(response)
                 request.check(response)
                 return response
             await response.aread()
@@ -140,11 +194,13 @@ class Nodes:
             if reason is None:
                 # This isn't a node, so the next request should go elsewhere.
                 self.avoid(url)
-            elif reason == "the node hasn't caught up yet":
+            else:
+                self.features[url] = features_of(response)
+            if reason == "the node hasn't caught up yet":
                 raise NotCaughtUpError(reason)
             raise _error_of(self._routes.describe(url), response, reason)
 
-        return await self.attempt(url, self.timeout + request.wait, exchange)
+        return await self.attempt(url, min(self.timeout, request.timeout) + request.wait, exchange)
 
     async def request(
         self, request: Request, *, retry: bool = True, retry_for: float | None = None
@@ -155,7 +211,7 @@ class Nodes:
         pool = await self.pools.current()
         turns = pool.slow_turns if request.wait else pool.turns
         failures = 0
-        untrusted = set()
+        untrusted, too_old = set(), set()
         while True:
             must_wait = turns.locked()
             async with turns:
@@ -168,6 +224,12 @@ class Nodes:
                     failures += 1
                     if is_untrusted(error):
                         untrusted.add(url)
+                    if isinstance(error, TooOldError):
+                        too_old.add(url)
+                        if len(too_old) == self.count:
+                            raise RefusedError(str(error), NOT_IMPLEMENTED) from None
+                        if failures < self.count:
+                            continue
                     is_late = failures >= self.count and time.monotonic() >= end
                     if not retry or is_late or len(untrusted) == self.count:
                         raise
@@ -214,4 +276,10 @@ def _error_of(url: str, response: httpx.Response, reason: str | None) -> Gossipe
         return GossiperError(f"{url} doesn't answer like a node")
     if (status >= 500 and status != INSUFFICIENT_STORAGE) or status in (408, 429):
         return UnavailableError(f"{reason or response.reason_phrase} (HTTP {status})")
-    return RefusedError(reason or f"{url}: {response.reason_phrase}", status)
+    if status == PRECONDITION_FAILED and reason:
+        conflict = ConflictError(reason, status)
+        conflict.current_id = response.headers.get("etag", "").strip('W/"') or None
+        return conflict
+    refusal = RefusedError(reason or f"{url}: {response.reason_phrase}", status)
+    refusal._is_from_old_node = reason is not None and not features_of(response)
+    return refusal

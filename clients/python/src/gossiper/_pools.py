@@ -48,11 +48,17 @@ class Pool:
         clients = {proxy: routes.new_client(proxy) for proxy in set(routes.proxies.values())}
         self.http = {url: clients[proxy] for url, proxy in routes.proxies.items()}
         self.subscriptions: set[Closable] = set()
+        self.residents: dict[int, Closable] = {}
+        """Views and holds, by `id`. A view is a mapping, so it has no hash."""
         self.turns = asyncio.Semaphore(max_requests)
         self.slow_turns = asyncio.Semaphore(max_requests)
         """For writes that wait for other nodes, so that they can't hold up the other requests."""
         self.is_closed = False
         self._lifetime: AsyncGenerator[None, None] | None = None
+
+    @property
+    def users(self) -> list[Closable]:
+        return [*self.subscriptions, *self.residents.values()]
 
     async def open(self) -> None:
         _open_pools.add(self)
@@ -73,7 +79,7 @@ class Pool:
     async def _close(self) -> None:
         _open_pools.discard(self)
         try:
-            await asyncio.gather(*(subscription.aclose() for subscription in self.subscriptions))
+            await asyncio.gather(*(user.aclose() for user in self.users))
         finally:
             self.is_closed = True
             for client in self.http.values():
@@ -104,8 +110,8 @@ class Pools:
     async def aclose(self, timeout: float) -> None:
         pools = list(self._pools.values())
         try:
-            # Subscriptions end first, because they still send acknowledgements.
-            await asyncio.gather(*(it.aclose() for pool in pools for it in [*pool.subscriptions]))
+            # These end first, because they still send acknowledgements and removals.
+            await asyncio.gather(*(it.aclose() for pool in pools for it in pool.users))
         finally:
             self._is_closed = True
             for pool in list(self._pools.values()):

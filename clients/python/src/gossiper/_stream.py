@@ -3,20 +3,19 @@
 import json
 import time
 from collections.abc import AsyncIterator
-from typing import Any
 
 import httpx
 
-from ._cursors import Cursor, Event
+from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, RefusedError, UnavailableError, log
-from ._nodes import EVENTS, Nodes, NotCaughtUpError, Request, is_untrusted, pause
-
-# A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
-CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
+from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
 
 
 class Parser:
-    """Parses events as a node writes them: each has an id, and at most one line of data."""
+    """Parses events as a node writes them: with at most one line of data.
+
+    It skips events without an id, except for `status`.
+    """
 
     def __init__(self) -> None:
         self.comment = ""
@@ -29,9 +28,10 @@ class Parser:
         for block in blocks:
             fields = dict(line.partition(": ")[::2] for line in block.decode().split("\n"))
             self.comment = fields.get("", "")
-            if "id" in fields:
+            if "id" in fields or fields.get("event") == "status":
                 kind = fields.get("event", "message" if "data" in fields else "position")
-                events.append(Event(fields["id"], kind, json.loads(fields.get("data", "null"))))
+                data = json.loads(fields.get("data", "null"))
+                events.append(Event(fields.get("id", ""), kind, data))
         return events
 
 
@@ -48,15 +48,62 @@ class Connection:
         return self._parser.feed(chunk)
 
 
-class Stream:
-    def __init__(self, nodes: Nodes, cursor: Cursor[Any], retry_for: float) -> None:
+class Outage:
+    """Counts the failures of a stream since it last worked, and decides which ones end it."""
+
+    def __init__(self, nodes: Nodes, retry_for: float) -> None:
         self.has_begun = False
-        self._nodes, self._cursor, self._retry_for = nodes, cursor, retry_for
-        self._connection: Connection | None = None
-        self._caught_up: str | None = None
-        self._failures = 0
-        self._failing_since = 0.0
+        """Whether the stream has ever worked."""
+        self.failures = 0
+        self.error: GossiperError | None = None
+        self._nodes, self._retry_for = nodes, retry_for
+        self._since = 0.0
+        self._failed: set[str] = set()
         self._untrusted: set[str] = set()
+
+    @property
+    def is_total(self) -> bool:
+        return len(self._failed) == self._nodes.count
+
+    def end(self, url: str) -> None:
+        if self.failures:
+            log.info("%s: connected again", url)
+        self.failures, self.error = 0, None
+        self._failed.clear()
+
+    def fail(self, url: str, error: GossiperError) -> None:
+        """Raises the error if it ends the subscription."""
+        if not isinstance(error, UnavailableError):
+            # A restarting proxy may show a page of its own, or lack the route for a moment.
+            if not self.has_begun or (isinstance(error, RefusedError) and error.status != 404):
+                raise error
+            self._nodes.avoid(url)
+        # Once a stream has worked, it waits for an operator to renew the certificate.
+        if is_untrusted(error) and not self.has_begun:
+            self._untrusted.add(url)
+            if len(self._untrusted) == self._nodes.count:
+                raise error
+        if self.failures == 0:
+            self._since = time.monotonic()
+            log.warning("%s; reconnecting", error)
+        self.failures, self.error = self.failures + 1, error
+        self._failed.add(url)
+        is_late = time.monotonic() - self._since >= self._retry_for
+        if is_late and self.failures >= self._nodes.count:
+            raise error
+
+
+class Stream:
+    """A stream of messages."""
+
+    def __init__(self, nodes: Nodes, cursor: MessageCursor, retry_for: float) -> None:
+        self._nodes, self._cursor = nodes, cursor
+        self._connection: Connection | None = None
+        self._outage = Outage(nodes, retry_for)
+
+    @property
+    def has_begun(self) -> bool:
+        return self._outage.has_begun
 
     async def read(self) -> list[Event]:
         """Returns the next events, or none for a heartbeat. The cursor must be up to date."""
@@ -70,15 +117,13 @@ class Stream:
             except GossiperError as error:
                 await self.close()
                 self._nodes.pools.check_open()
-                self._fail(url, error)
-                await pause(self._failures)
+                self._outage.fail(url, error)
+                await pause(self._outage.failures)
                 continue
-            self.has_begun |= bool(events)
+            self._outage.has_begun |= bool(events)
             # A node that is starting or can't read its disk also answers, but gets no further.
             if any(event.kind != "position" for event in events):
-                if self._failures:
-                    log.info("%s: connected again", url)
-                self._failures = 0
+                self._outage.end(url)
             return events
 
     async def close(self) -> None:
@@ -87,34 +132,5 @@ class Stream:
             await connection.response.aclose()
 
     async def _connect(self, url: str) -> Connection:
-        # The check lasts until a stream opens. A load balancer may fail every second request.
-        if self._cursor.needs_current_node and self._caught_up != url:
-            try:
-                await self._nodes.send(url, CAUGHT_UP)
-            except NotCaughtUpError:
-                log.info("%s may still be catching up; following it anyway", url)
-            self._caught_up = url
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
-        response = await self._nodes.send(url, request)
-        self._caught_up = None
-        return Connection(url, response)
-
-    def _fail(self, url: str, error: GossiperError) -> None:
-        """Raises the error if it ends the subscription."""
-        if not isinstance(error, UnavailableError):
-            # A restarting proxy may show a page of its own, or lack the route for a moment.
-            if not self.has_begun or (isinstance(error, RefusedError) and error.status != 404):
-                raise error
-            self._nodes.avoid(url)
-        # Once a stream has worked, it waits for an operator to renew the certificate.
-        if is_untrusted(error) and not self.has_begun:
-            self._untrusted.add(url)
-            if len(self._untrusted) == self._nodes.count:
-                raise error
-        if self._failures == 0:
-            self._failing_since = time.monotonic()
-            log.warning("%s; reconnecting", error)
-        self._failures += 1
-        is_late = time.monotonic() - self._failing_since >= self._retry_for
-        if is_late and self._failures >= self._nodes.count:
-            raise error
+        return Connection(url, await self._nodes.send(url, request))

@@ -1,7 +1,6 @@
 """Hands the items of a stream to the application, one at a time."""
 
 import asyncio
-import math
 from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from types import EllipsisType
@@ -14,6 +13,7 @@ from ._nodes import Nodes, cancel
 from ._pools import Home, Pool
 from ._reader import Reader
 from ._stream import Stream
+from ._watch import Watch
 
 T = TypeVar("T")
 
@@ -28,12 +28,13 @@ class Subscription(Generic[T]):
         self,
         nodes: Nodes,
         cursor: Cursor[T],
+        stream: Stream | Watch,
         *,
         reader: Reader | None = None,
         is_history: bool = False,
     ) -> None:
         self._nodes, self._cursor, self._reader = nodes, cursor, reader
-        self._stream = Stream(nodes, cursor, nodes.retry_for if is_history else math.inf)
+        self._stream = stream
         self._is_history = is_history
         self._is_entered = False
         self._events: deque[Event] = deque()

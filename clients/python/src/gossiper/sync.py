@@ -8,11 +8,12 @@ from functools import update_wrapper
 from types import EllipsisType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from . import _client, _subscription
+from . import _client, _hold, _latest, _subscription
+from ._blocking_view import View, close_views
 from ._loop import Loop
-from ._models import BatchReceipt, Message
+from ._models import BatchReceipt, Change, Message
 
-__all__ = ["Gossiper", "Subscription", "Topic"]
+__all__ = ["Gossiper", "Hold", "Latest", "Subscription", "Topic", "View"]
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -75,6 +76,50 @@ class Subscription(Generic[T]):
         self._loop.clean_up(self._inner.aclose)
 
 
+class Latest(Subscription[Change]):
+    """The value of each key, and then every change."""
+
+    def __init__(self, loop: Loop, inner: _latest.Latest) -> None:
+        super().__init__(loop, inner)
+        self._latest = inner
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the changes so far were all that a caught-up node had sent."""
+        return self._latest.is_current
+
+    def initial(self) -> list[Change]:
+        """Waits until the first values are complete, and returns those that weren't yielded yet."""
+        items = self._latest._items
+        return self._loop.run(self._latest.initial, undo=lambda it: items.extendleft(it[::-1]))
+
+
+class Hold:
+    """Renews a key until it is closed, and then removes it. A forked child does neither."""
+
+    def __init__(self, loop: Loop, inner: _hold.Hold) -> None:
+        self.key = inner.key
+        self._loop, self._inner, self._pid = loop, inner, os.getpid()
+        # The thread must go on if the program drops the hold and its client.
+        inner._owner = loop
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a node has stored a renewal whose TTL hasn't ended."""
+        return self._inner.is_held
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Removes the key. If no node answers, it expires instead."""
+        if self._pid == os.getpid():
+            self._loop.clean_up(self._inner.aclose)
+
+
 def _blocking(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Any, P], T]:
@@ -119,15 +164,39 @@ class Topic:
             )
         )
 
+    def view(self, *, prefix: str = "", cache: str | os.PathLike[str] | None = None) -> View:
+        """Returns the keys that begin with `prefix`, as a mapping in memory that stays current.
+
+        It waits until the values are complete. If no node answers, it starts from the file `cache`,
+        or else raises `UnavailableError` after `retry_for`.
+        """
+        self._loop.check_open()
+        return View(self._inner._follower(prefix, cache), owner=self._loop)._open()
+
+    def hold(self, key: str, value: str | bytes, *, ttl: float) -> Hold:
+        """Sets a key for `ttl` seconds, renews it in the background, and removes it at the end."""
+        opening = self._inner.hold(key, value, ttl=ttl)
+        inner = self._loop.run(opening._open, undo=lambda it: self._loop.clean_up(it.aclose))
+        return Hold(self._loop, inner)
+
+    def latest(self, *, prefix: str = "") -> Latest:
+        """Yields the value of each key that begins with `prefix`, and then every change."""
+        return Latest(self._loop, self._inner.latest(prefix=prefix))
+
     publish = _blocking(_client.Topic.publish)
     set = _blocking(_client.Topic.set)
     remove = _blocking(_client.Topic.remove)
     get = _blocking(_client.Topic.get)
     get_bytes = _blocking(_client.Topic.get_bytes)
+    remove_prefix = _blocking(_client.Topic.remove_prefix)
+    revisions = _blocking(_client.Topic.revisions)
+    restore = _blocking(_client.Topic.restore)
+    export_keys = _blocking(_client.Topic.export_keys)
+    import_keys = _blocking(_client.Topic.import_keys)
+    entry = _blocking(_client.Topic.entry)
     entries = _blocking(_client.Topic.entries)
     messages = _subscribing(_client.Topic.messages)
     history = _subscribing(_client.Topic.history)
-    latest = _subscribing(_client.Topic.latest)
 
 
 class Gossiper:
@@ -166,8 +235,9 @@ class Gossiper:
         self.close()
 
     def close(self) -> None:
-        """Ends all subscriptions, and closes the connections."""
+        """Ends all subscriptions, views, and holds, and closes the connections."""
         try:
+            close_views(owner=self._loop)
             if self._loop.has_started:
                 self._loop.clean_up(self._inner.aclose)
         finally:
@@ -177,8 +247,11 @@ class Gossiper:
         """Returns the topic with exactly this name. Topics need not be created."""
         return Topic(self._loop, self._inner.topic(name))
 
+    def latest(self, *patterns: str, prefix: str = "") -> Latest:
+        """Like `Topic.latest`, for patterns."""
+        return Latest(self._loop, self._inner.latest(*patterns, prefix=prefix))
+
     messages = _subscribing(_client.Gossiper.messages)
     history = _subscribing(_client.Gossiper.history)
-    latest = _subscribing(_client.Gossiper.latest)
     members = _blocking(_client.Gossiper.members)
     remove_reader = _blocking(_client.Gossiper.remove_reader)

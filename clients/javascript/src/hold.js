@@ -1,0 +1,141 @@
+// Keeps a key with a TTL alive.
+
+import { duration } from "./encoding.js";
+import { GossiperError, UnavailableError } from "./errors.js";
+import { Alarm, onAbort } from "./signals.js";
+import { isUntrusted } from "./tls.js";
+
+/** @import * as api from "../types.js" */
+/** @import { Closable, Nodes, Request } from "./nodes.js" */
+
+// A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
+const RENEW_AFTER = 1 / 3;
+const ATTEMPT = 1 / 6;
+// The least time for an attempt, and the longest wait for a second node.
+const ATTEMPT_MIN = 250;
+const REACH_MAX = 1000;
+const NOT_REACHED = 202;
+
+/**
+ * Renews a key until it is closed, and then removes it. It is no lock.
+ *
+ * A renewal that stays on one node is repeated at the next, because that node may be cut off.
+ * Renewals have no idempotency keys: repeating one does no harm, and nodes would store each key.
+ * @implements {api.Hold}
+ */
+export class Hold {
+  #nodes;
+  #active;
+  #ttl;
+  /** @type {Request} */
+  #renewal;
+  /** @type {Request} */
+  #removal;
+  #renewedAt = -Infinity;
+  #isStopped = false;
+  #alarm = new Alarm();
+  #stopListening = () => {};
+  /** @type {Promise<void> | undefined} */
+  #keeping;
+  /** @type {Promise<void> | undefined} */
+  #closing;
+
+  /**
+   * @param {Nodes} nodes @param {Set<Closable>} active
+   * @param {{ path: string, key: string, body: BodyInit, ttl: number }} value
+   */
+  constructor(nodes, active, { path, key, body, ttl }) {
+    const lifetime = duration("ttl", ttl, 1);
+    const timeout = Math.min(nodes.timeout, Math.ceil(Math.max(ATTEMPT * ttl, ATTEMPT_MIN)));
+    const wait = duration("ttl", Math.min(timeout / 2, REACH_MAX));
+    const query = nodes.count > 1 ? { reach: 2, timeout: wait } : {};
+    this.key = key;
+    this.#nodes = nodes;
+    this.#active = active;
+    this.#ttl = ttl;
+    this.#renewal = { method: "PUT", path, query: { lifetime, ...query }, body, timeout };
+    this.#removal = { method: "DELETE", path, query, timeout: Math.max(timeout, REACH_MAX) };
+  }
+
+  get isHeld() {
+    return performance.now() < this.#renewedAt + this.#ttl && !this.#isStopped;
+  }
+
+  /** @param {AbortSignal} [signal] */
+  async open(signal) {
+    const end = performance.now() + this.#nodes.retryFor;
+    for (let failures = 1; this.#renewedAt === -Infinity; failures++) {
+      try {
+        this.#renewedAt = await this.#write({ ...this.#renewal, signal });
+      } catch (error) {
+        const isFinal = !(error instanceof UnavailableError) || isUntrusted(error);
+        if (isFinal || performance.now() >= end) throw error;
+        await this.#nodes.pause(failures, signal);
+      }
+    }
+    this.#active.add(this);
+    this.#stopListening = onAbort(signal, () => this.close());
+    this.#keeping = this.#keep();
+    return this;
+  }
+
+  close() {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #keep() {
+    const period = RENEW_AFTER * this.#ttl;
+    for (let failures = 0; ;) {
+      const due = this.#renewedAt + period - performance.now();
+      await this.#alarm.wait(Math.max(due, Math.min(period / 4, REACH_MAX)));
+      if (this.#isStopped || this.#nodes.isClosed) return;
+      try {
+        this.#renewedAt = await this.#write(this.#renewal);
+        failures = 0;
+      } catch (/** @type {any} */ error) {
+        if (failures++ === 0) this.#warn("can't renew", `${error.message}; retrying`);
+      }
+    }
+  }
+
+  /**
+   * Tries each node at most once. Returns the time at which the last successful attempt began.
+   * @param {Request} request
+   */
+  async #write(request) {
+    let storedAt;
+    let failure;
+    for (const url of this.#nodes.urls) {
+      const began = performance.now();
+      try {
+        const { status } = await this.#nodes.send(url, { ...request, field: "id" });
+        if (status !== NOT_REACHED) return began;
+        storedAt = began;
+        this.#nodes.avoid(url);
+      } catch (error) {
+        if (!(error instanceof GossiperError)) throw error;
+        failure = error;
+      }
+      if (this.#isStopped && request === this.#renewal) break;
+    }
+    if (storedAt === undefined) throw failure;
+    return storedAt;
+  }
+
+  async #close() {
+    this.#isStopped = true;
+    this.#stopListening();
+    this.#alarm.ring();
+    // A renewal that is under way must not overtake the removal.
+    await this.#keeping;
+    await this.#write(this.#removal).catch((error) => {
+      this.#warn("can't remove", `${error.message}; it will expire`);
+    });
+    this.#active.delete(this);
+  }
+
+  /** @param {string} problem @param {string} reason */
+  #warn(problem, reason) {
+    this.#nodes.warn(`${problem} the key ${JSON.stringify(this.key)}: ${reason}`);
+  }
+}

@@ -1,0 +1,53 @@
+// The last known change of a key, and the order of such changes.
+
+/**
+ * @typedef {object} KeyRecord
+ * @property {any} data The change as a node writes it. A tombstone has `removed`.
+ * @property {number} ends When the TTL ends, by `performance.now()`.
+ * @property {boolean} [isInferred] No change has ended the value: a node lacked it, or its TTL
+ *   ended by the client's clock. The tombstone has the id and the version of that value, which may
+ *   still come back.
+ */
+
+/** @param {{ topic: string, key: string }} data */
+export function nameOf({ topic, key }) {
+  return JSON.stringify([topic, key]);
+}
+
+/** @param {KeyRecord | undefined} record */
+export function hasValue(record) {
+  return record !== undefined && !record.data.removed;
+}
+
+/** @param {any} data A value of a stream. @param {number} now @returns {KeyRecord} */
+export function recordOf(data, now) {
+  const age = Math.max(0, Date.now() - data.time_ms);
+  return { data, ends: now + (data.expires_in_ms ?? (data.lifetime_ms ?? Infinity) - age) };
+}
+
+/** Whether two changes leave a key with the same value. @param {any} one @param {any} other */
+export function isSameValue(one, other) {
+  return one?.payload === other?.payload && one?.payload_base64 === other?.payload_base64;
+}
+
+/**
+ * Returns a positive number if `one` is newer, or `undefined` if a version is missing to tell.
+ * @param {KeyRecord} one @param {KeyRecord} other
+ */
+export function compare({ data: one }, { data: other }) {
+  if (one.id === undefined || other.id === undefined) return undefined;
+  const [a, b] = [partsOf(one.id), partsOf(other.id)];
+  const first = a.findIndex((part, index) => part !== b[index]);
+  if (first === -1) return 0;
+  const byId = a[first] > b[first] ? 1 : -1;
+  if (one.version !== undefined && other.version !== undefined) {
+    return one.version - other.version || byId;
+  }
+  return first === 2 ? byId : undefined;
+}
+
+/** Returns the publisher, its incarnation, and the sequence number. @param {string} id */
+export function partsOf(id) {
+  const [origin, incarnation, sequence] = id.split("-");
+  return [BigInt(`0x${origin}`), BigInt(`0x${incarnation}`), BigInt(sequence)];
+}

@@ -1,0 +1,289 @@
+// Merges the values of one node after another, so that no key goes backwards. It does no I/O.
+
+import { compare, hasValue, nameOf, recordOf } from "./records.js";
+import { WORST, statusOfEvent } from "./status.js";
+
+/** @import { Event } from "./cursors.js" */
+/** @import { KeyRecord } from "./records.js" */
+
+// A node that catches up usually needs less. After that, its values are better than none.
+export const CATCH_UP_WAIT = 2000;
+// A node of version 0.4 that restarts empty takes up to six seconds to find its peers.
+export const PROBATION = 10_000;
+// While the client changes nodes, TTLs wait this long: the next node may have their renewals.
+export const FAILOVER_WAIT = 2000;
+// How far the clocks of the client and of a node may differ. Beyond it, new keys can be late.
+const CLOCK_TOLERANCE = 60_000;
+export const TOMBSTONES_MAX = 10_000;
+
+/**
+ * The part of a replica that outlasts a connection, or with a cache file a restart.
+ * @typedef {object} Memory
+ * @property {Map<string, KeyRecord>} records
+ * @property {string} position
+ * @property {number} currentAt When the records were last known to be current, by `Date.now()`.
+ * @property {number} members
+ */
+
+/**
+ * The client's copy of some keys. Each connection brings all values again, then changes.
+ *
+ * - A newer change of a key replaces an older one, whichever node sends it.
+ * - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key that
+ *   is older than the time when the replica was last current. A trusted node has caught up. One
+ *   that can't say so, or that has forgotten its cluster, must outlast `PROBATION` first.
+ * - The node ends the TTLs of the values that it has. The replica ends the others.
+ *
+ * Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
+ */
+export class Replica {
+  /** Whether a node has sent all its values once. */
+  isComplete = false;
+  #warn;
+  #currentAt;
+  #members;
+  /** Oldest first. @type {Set<string>} */
+  #tombstones = new Set();
+  /** @type {any[]} */
+  #updates = [];
+  #status = WORST;
+  #began = performance.now();
+  #liveUntil = this.#began;
+  #laggingSince = Infinity;
+  /** The node's values, and its tombstones for our values. @type {Map<string, KeyRecord>} */
+  #atNode = new Map();
+  /** @type {Set<string>} */
+  #damaged = new Set();
+  /** Whether the present node has sent `live`. */
+  #hasAll = false;
+  #isTrusted = false;
+  #isUsable = false;
+  /** No TTL that is up to the replica ends before this. */
+  #nextEnd = -Infinity;
+
+  /**
+   * @param {string[]} patterns @param {string} prefix
+   * @param {(warning: string) => void} warn @param {Memory} [memory]
+   */
+  constructor(patterns, prefix, warn, memory) {
+    this.patterns = patterns;
+    this.prefix = prefix;
+    /** @type {Map<string, KeyRecord>} */
+    this.records = memory?.records ?? new Map();
+    this.position = memory?.position ?? "";
+    this.#warn = warn;
+    this.#currentAt = memory?.currentAt ?? 0;
+    this.#members = memory?.members ?? 0;
+    for (const [name, record] of this.records) if (!hasValue(record)) this.#tombstones.add(name);
+  }
+
+  /** @returns {Memory} */
+  get memory() {
+    const { records, position } = this;
+    const [currentAt, members] = [this.#currentAt, this.#members];
+    return { records: new Map(records), position, currentAt, members };
+  }
+
+  /** Whether all values of the present node are merged. */
+  get isLive() {
+    return this.#hasAll && this.#isUsable;
+  }
+
+  get isCurrent() {
+    const isBelieved = this.#isTrusted || this.#status.state === "unknown";
+    return this.isLive && isBelieved && this.#damaged.size === 0;
+  }
+
+  /**
+   * Returns the changes that are new, including renewals.
+   * @param {Event} event @param {number} now
+   */
+  handle({ id, kind, data }, now) {
+    switch (kind) {
+      case "lost":
+      case "connected":
+        this.#status = data ?? WORST;
+        this.#laggingSince = Infinity;
+        this.#begin(now);
+        break;
+      case "restarted":
+        this.#begin(now);
+        break;
+      case "status":
+        this.#status = statusOfEvent(data);
+        break;
+      case "live":
+        this.#hasAll = true;
+        break;
+      case "message":
+      case "removed":
+      case "truncated":
+        // Nodes of version 0.4 can't select by prefix.
+        if (data.key?.startsWith(this.prefix)) this.#hear(kind, data, now);
+    }
+    this.#judge(now, kind === "live");
+    if (kind === "tick") {
+      if (this.isLive || now >= this.#liveUntil + FAILOVER_WAIT) this.#expire(now);
+    } else if (this.isCurrent && this.#isTrusted) {
+      this.#currentAt = Date.now();
+    }
+    if (this.isLive) {
+      this.isComplete ||= this.#damaged.size === 0 || now >= this.#began + PROBATION;
+      if (id.includes(".")) this.position = id;
+    }
+    return this.#updates.splice(0);
+  }
+
+  /** Ends the TTLs that are due, without waiting for a node. @param {number} now */
+  expire(now) {
+    this.#expire(now);
+    return this.#updates.splice(0);
+  }
+
+  /** @param {number} now */
+  #begin(now) {
+    if (this.#hasAll) this.#liveUntil = now;
+    this.#began = now;
+    this.#atNode.clear();
+    this.#damaged.clear();
+    this.#hasAll = this.#isTrusted = this.#isUsable = false;
+    this.#nextEnd = -Infinity;
+  }
+
+  /**
+   * Decides how far to believe the node. If that is further than before, it merges again.
+   * @param {number} now @param {boolean} mustMerge
+   */
+  #judge(now, mustMerge) {
+    const { state, members } = this.#status;
+    const isLagging = state === "catching_up";
+    this.#members = Math.max(this.#members, members);
+    this.#laggingSince = isLagging ? Math.min(this.#laggingSince, now) : Infinity;
+    const isUsable = !isLagging || now >= this.#laggingSince + CATCH_UP_WAIT;
+    let isTrusted = state === "caught_up" || state === "unknown";
+    if (state === "unknown" || (members === 1 && this.#members > 1)) {
+      isTrusted &&= now >= this.#began + PROBATION;
+    }
+    if (isTrusted && members > 0) this.#members = members;
+    mustMerge ||= (isUsable && !this.#isUsable) || (isTrusted && !this.#isTrusted);
+    this.#isUsable = isUsable;
+    this.#isTrusted = isTrusted;
+    if (mustMerge && isUsable) this.#mergeAll(now);
+  }
+
+  /** @param {string} kind @param {any} data @param {number} now */
+  #hear(kind, data, now) {
+    const name = nameOf(data);
+    if (kind === "truncated") {
+      this.#damaged.add(name);
+      this.#warn(`${describe(data)} is damaged, and waits for a repair`);
+      return;
+    }
+    this.#damaged.delete(name);
+    const told =
+      kind === "message"
+        ? recordOf(data, now)
+        : { data: { ...data, removed: true }, ends: Infinity };
+    const held = this.records.get(name);
+    const hadOurs = held !== undefined && this.#atNode.get(name) === held;
+    this.#atNode.set(name, told);
+    if (this.#isUsable || !(hasValue(told) || hasValue(held))) {
+      this.#merge(name, told, hadOurs, this.#hasAll);
+    }
+  }
+
+  /** @param {number} now */
+  #mergeAll(now) {
+    for (const [name, told] of this.#atNode) {
+      if (this.records.get(name) !== told) this.#merge(name, told, false, false);
+    }
+    if (!this.#hasAll || !this.#isTrusted) return;
+    for (const [name, held] of this.records) {
+      const isLacking = !this.#atNode.has(name) && !this.#damaged.has(name);
+      if (isLacking && hasValue(held)) this.#inferEnd(name, held, held.ends <= now);
+    }
+  }
+
+  /**
+   * @param {string} name @param {KeyRecord} told
+   * @param {boolean} hadOurs Whether the node has replaced the replica's very record with `told`.
+   * @param {boolean} isChange Whether it has arrived just now, and after the node's first values.
+   */
+  #merge(name, told, hadOurs, isChange) {
+    const held = this.records.get(name);
+    const order = held && compare(told, held);
+    const isOlder = (order ?? 0) < 0;
+    if (hasValue(told)) {
+      if (this.#accepts(told, held, order, hadOurs, isChange)) return this.#store(name, told);
+      if (isOlder && this.#isTrusted && this.#hasAll) {
+        this.#warn(
+          `the node has an older value for ${describe(told.data)} than the client has seen; ` +
+            "if the newer change is lost, set the key again",
+        );
+      }
+    } else if (hasValue(held) && !this.#hasAll) {
+      // Removals follow the first values, which may have replaced pointers to them.
+    } else if (told.data.id !== undefined && !isOlder) {
+      return this.#store(name, told);
+    } else if (!held || !hasValue(held)) {
+      this.#atNode.delete(name);
+    } else if (hadOurs || this.#isTrusted || this.#status.state === "unknown") {
+      return this.#inferEnd(name, held, told.data.reason === "expired");
+    }
+    this.#nextEnd = Math.min(this.#nextEnd, held?.ends ?? Infinity);
+  }
+
+  /**
+   * @param {KeyRecord} told @param {KeyRecord | undefined} held
+   * @param {number | undefined} order @param {boolean} hadOurs @param {boolean} isChange
+   */
+  #accepts(told, held, order, hadOurs, isChange) {
+    if (!held || held.isInferred) {
+      if (this.#isTrusted) return (order ?? 0) >= 0;
+      // A node that is behind may still have a key that was removed long ago.
+      const isRecent = told.data.time_ms >= this.#currentAt - CLOCK_TOLERANCE;
+      if (!isRecent && !(isChange && this.#status.state === "isolated")) return false;
+    }
+    if (!held) return true;
+    if (order !== undefined) return hasValue(held) ? order >= 0 : order > 0;
+    return told.data.time_ms >= (held.data.time_ms ?? 0) || hadOurs || this.#isTrusted;
+  }
+
+  /** @param {number} now */
+  #expire(now) {
+    if (now < this.#nextEnd) return;
+    this.#nextEnd = Infinity;
+    for (const [name, record] of this.records) {
+      if (record.ends === Infinity || this.#atNode.get(name) === record) continue;
+      if (record.ends <= now) this.#inferEnd(name, record, true);
+      else this.#nextEnd = Math.min(this.#nextEnd, record.ends);
+    }
+  }
+
+  /** @param {string} name @param {KeyRecord} held @param {boolean} isExpired */
+  #inferEnd(name, held, isExpired) {
+    const { topic, key, id, version, time_ms } = held.data;
+    const reason = isExpired ? "expired" : "removed";
+    const data = { topic, key, id, version, time_ms, removed: true, reason };
+    this.#store(name, { data, ends: Infinity, isInferred: true });
+  }
+
+  /** @param {string} name @param {KeyRecord} record */
+  #store(name, record) {
+    if (hasValue(record) || hasValue(this.records.get(name))) this.#updates.push(record.data);
+    this.records.set(name, record);
+    this.#tombstones.delete(name);
+    if (hasValue(record)) return;
+    if (!hasValue(this.#atNode.get(name))) this.#atNode.delete(name);
+    this.#tombstones.add(name);
+    if (this.#tombstones.size <= TOMBSTONES_MAX) return;
+    const [oldest] = this.#tombstones;
+    this.#tombstones.delete(oldest);
+    this.records.delete(oldest);
+  }
+}
+
+/** @param {{ topic: string, key: string }} data */
+function describe({ topic, key }) {
+  return `the key ${JSON.stringify(key)} of ${JSON.stringify(topic)}`;
+}

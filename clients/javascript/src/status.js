@@ -1,0 +1,47 @@
+// A node's own account of how current it is.
+
+/**
+ * Nodes of version 0.4 and earlier report nothing, so their state is "unknown".
+ * @typedef {object} Status
+ * @property {string} state "caught_up", "catching_up", "isolated", or "unknown".
+ * @property {number} up How many members are up.
+ * @property {number} members
+ */
+
+/** @type {Status} */
+export const UNKNOWN = { state: "unknown", up: 0, members: 0 };
+/** @type {Status} */
+export const WORST = { state: "isolated", up: 0, members: 0 };
+
+/** @param {Headers} headers @returns {Status} */
+export function statusOf(headers) {
+  const state = headers.get("gossiper-status");
+  const count = (/** @type {string} */ name) => Number(headers.get(`gossiper-${name}`));
+  return state ? { state, up: count("members-up"), members: count("members") } : UNKNOWN;
+}
+
+/** @param {any} data @returns {Status} */
+export function statusOfEvent(data) {
+  return { state: data.status, up: data.members_up, members: data.members };
+}
+
+/** Whether a watcher has no reason to look for another node. @param {Status} status */
+export function isGood({ state, up, members }) {
+  return state === "unknown" || (state === "caught_up" && members > 1 && 2 * up > members);
+}
+
+/** @param {Status} one @param {Status} other */
+export function isBetter(one, other) {
+  return (level(one) - level(other) || one.up - other.up || one.members - other.members) > 0;
+}
+
+/** A node without members may have lost its data, so it comes last. @param {Status} status */
+function level({ state, members }) {
+  if (state === "caught_up" && members > 1) return 2;
+  return state === "unknown" ? 1 : 0;
+}
+
+/** Returns none for a node of version 0.4 or earlier. @param {Headers} headers */
+export function featuresOf(headers) {
+  return (headers.get("gossiper-features") ?? "").split(/[\s,]+/).filter(Boolean);
+}

@@ -1,0 +1,286 @@
+// A topic's keys as a map in memory that stays current. types.d.ts documents it.
+
+import { changeOf, entryOf } from "./encoding.js";
+import { GossiperError, UnavailableError } from "./errors.js";
+import { isSameValue } from "./records.js";
+import { Replica } from "./replica.js";
+import { onAbort } from "./signals.js";
+import { SILENCE, Watch } from "./watch.js";
+
+/** @import * as api from "../types.js" */
+/** @import { Cache } from "./cache.js" */
+/** @import { Closable, Nodes } from "./nodes.js" */
+
+// The least time between two writes of the cache file. Renewals also change it.
+const SAVE_PAUSE = 250;
+// If callbacks fall this far behind, they get only the last change of each key.
+const BACKLOG_MAX = 10_000;
+
+/** Calls the callbacks one at a time, and waits for those that return a promise. */
+class Callbacks {
+  /** @type {Set<(change: api.Change) => unknown>} */
+  all = new Set();
+  #warn;
+  /** @type {any[]} */
+  #backlog = [];
+  #limit = BACKLOG_MAX;
+  #isCalling = false;
+
+  /** @param {(warning: string) => void} warn */
+  constructor(warn) {
+    this.#warn = warn;
+  }
+
+  /** @param {any[]} changes */
+  notify(changes) {
+    if (this.all.size === 0) return;
+    for (const data of changes) this.#backlog.push(data);
+    if (this.#backlog.length > this.#limit) {
+      const last = new Map(this.#backlog.map((data) => [data.key, data]));
+      this.#backlog = this.#backlog.filter((data) => last.get(data.key) === data);
+      this.#limit = Math.max(BACKLOG_MAX, 2 * this.#backlog.length);
+    }
+    if (!this.#isCalling) this.#call();
+  }
+
+  async #call() {
+    this.#isCalling = true;
+    while (this.#backlog.length > 0) {
+      for (const data of this.#backlog.splice(0)) {
+        for (const callback of [...this.all]) {
+          try {
+            await callback(changeOf(data));
+          } catch (/** @type {any} */ error) {
+            const key = JSON.stringify(data.key);
+            this.#warn(`a view's callback has failed for the key ${key}: ${error?.stack ?? error}`);
+          }
+        }
+      }
+    }
+    this.#isCalling = false;
+  }
+}
+
+/**
+ * A connection's first values come in any order, so they wait in `#pending` and appear together.
+ * @implements {api.View}
+ */
+export class View {
+  #nodes;
+  #active;
+  #cache;
+  #replica;
+  #watch;
+  #callbacks;
+  /** @type {Map<string, any>} */
+  #entries = new Map();
+  /** @type {Map<string, any>} */
+  #pending = new Map();
+  #heardAt = 0;
+  #isSaved = true;
+  #nextSave = 0;
+  /** @type {Promise<void> | undefined} */
+  #saving;
+  /** @type {Promise<void> | undefined} */
+  #closing;
+  #stopListening = () => {};
+
+  /**
+   * @param {Nodes} nodes @param {Set<Closable>} active @param {string} pattern
+   * @param {{ prefix: string, cache?: Cache, signal?: AbortSignal }} options
+   */
+  static async open(nodes, active, pattern, { prefix, cache, signal }) {
+    const memory = await cache?.load();
+    nodes.check(signal);
+    const view = new View(nodes, active, new Replica([pattern], prefix, nodes.warn, memory), cache);
+    view.#stopListening = onAbort(signal, () => view.close());
+    try {
+      await view.#start(memory !== undefined);
+    } catch (error) {
+      const wasClosed = view.#closing !== undefined;
+      await view.close();
+      signal?.throwIfAborted();
+      throw wasClosed ? new GossiperError("the client is closed") : error;
+    }
+    view.#follow();
+    return view;
+  }
+
+  /**
+   * @param {Nodes} nodes @param {Set<Closable>} active
+   * @param {Replica} replica @param {Cache} [cache]
+   */
+  constructor(nodes, active, replica, cache) {
+    this.#nodes = nodes;
+    this.#active = active.add(this);
+    this.#cache = cache;
+    this.#replica = replica;
+    this.#watch = new Watch(nodes, replica);
+    this.#callbacks = new Callbacks(nodes.warn);
+    this.#stage([...replica.records.values()].map(({ data }) => data));
+  }
+
+  /** It ends by itself, so it is also right after the process has stalled. */
+  get isCurrent() {
+    const isFresh = performance.now() < this.#heardAt + this.#watch.silence;
+    return isFresh && this.#replica.isCurrent && !this.#closing;
+  }
+
+  get size() {
+    return this.#entries.size;
+  }
+
+  /** @param {string} key */
+  get(key) {
+    const data = this.#entries.get(key);
+    return data && textOf(data);
+  }
+
+  /** @param {string} key */
+  has(key) {
+    return this.#entries.has(key);
+  }
+
+  /** @param {string} key */
+  entry(key) {
+    const data = this.#entries.get(key);
+    return data && entryOf(data.topic, data);
+  }
+
+  keys() {
+    return this.#entries.keys();
+  }
+
+  *values() {
+    for (const data of this.#entries.values()) yield textOf(data);
+  }
+
+  /** @returns {IterableIterator<[string, string]>} */
+  *entries() {
+    for (const [key, data] of this.#entries) yield [key, textOf(data)];
+  }
+
+  [Symbol.iterator]() {
+    return this.entries();
+  }
+
+  toJSON() {
+    return Object.fromEntries(this);
+  }
+
+  /** @type {api.View["onChange"]} */
+  onChange(callback) {
+    if (typeof callback !== "function") throw new TypeError("onChange() takes a function");
+    this.#callbacks.all.add(callback);
+    return () => void this.#callbacks.all.delete(callback);
+  }
+
+  close() {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close() {
+    this.#stopListening();
+    this.#watch.close();
+    this.#callbacks.all.clear();
+    await this.#saving;
+    if (this.#mustSave) await this.#save();
+    this.#active.delete(this);
+  }
+
+  /**
+   * Returns when the entries are complete, from a node or else from the cache file.
+   * @param {boolean} hasCache
+   */
+  async #start(hasCache) {
+    const [nodes, { outage }, began] = [this.#nodes, this.#watch, performance.now()];
+    for (let progressAt = began; ;) {
+      const events = await this.#step();
+      if (this.#replica.isComplete) break;
+      const now = performance.now();
+      if (events.some(({ kind }) => kind === "message")) progressAt = now;
+      if (hasCache && (outage.isTotal || now >= progressAt + SILENCE)) {
+        nodes.warn("no node has sent the values yet; starting from the cache file");
+        this.#stage(this.#replica.expire(now));
+        return this.#publish([...this.#pending.values()]);
+      }
+      const isStuck = outage.isTotal || now >= progressAt + nodes.timeout * nodes.count;
+      if (isStuck && now >= began + nodes.retryFor) {
+        const reason = "no node has sent all values in time: a new node first waits for its peers";
+        throw outage.error ?? new UnavailableError(reason);
+      }
+    }
+    this.#isSaved = false;
+    if (this.#mustSave) await this.#save();
+  }
+
+  async #follow() {
+    this.#watch.outlastsRefusals = this.#watch.outage.hasBegun = true;
+    while (!this.#closing) {
+      try {
+        await this.#step();
+      } catch (/** @type {any} */ error) {
+        if (this.#closing) return;
+        this.#nodes.warn(`a view has failed: ${error?.stack ?? error}; reconnecting`);
+        this.#watch.disconnect();
+        this.#replica.handle({ id: "", kind: "lost", data: undefined }, performance.now());
+        await this.#nodes.sleep(1000).catch(() => this.close());
+      }
+      const isDue = !this.#saving && !this.#closing && performance.now() >= this.#nextSave;
+      if (isDue && this.#mustSave) this.#save();
+    }
+  }
+
+  async #step() {
+    const events = await this.#watch.read();
+    const now = performance.now();
+    for (const event of events) {
+      if (event.kind !== "tick") this.#heardAt = now;
+      const updates = this.#replica.handle(event, now);
+      this.#stage(updates);
+      if (this.#replica.isLive) this.#publish([...this.#pending.values()]);
+      else this.#publish(updates.filter(({ reason }) => reason === "expired"));
+    }
+    return events;
+  }
+
+  /** @param {any[]} updates */
+  #stage(updates) {
+    for (const data of updates) this.#pending.set(data.key, data);
+  }
+
+  /** @param {any[]} updates */
+  #publish(updates) {
+    const changes = updates.filter((data) => !isSameValue(this.#entries.get(data.key), data));
+    for (const data of updates) {
+      this.#isSaved = false;
+      this.#pending.delete(data.key);
+      if (data.removed) this.#entries.delete(data.key);
+      else this.#entries.set(data.key, data);
+    }
+    if (changes.length > 0) this.#callbacks.notify(changes);
+  }
+
+  /** Only values that were complete at a node go into the file. */
+  get #mustSave() {
+    const isWhole = this.#replica.isComplete && this.#pending.size === 0;
+    return this.#cache !== undefined && isWhole && !this.#isSaved;
+  }
+
+  #save() {
+    const began = performance.now();
+    this.#isSaved = true;
+    return (this.#saving = this.#cache?.save(this.#replica.memory).then((isSaved) => {
+      const now = performance.now();
+      this.#isSaved &&= isSaved;
+      // A large view spends at most a tenth of its time on the file.
+      this.#nextSave = now + Math.max(isSaved ? SAVE_PAUSE : SILENCE, 9 * (now - began));
+      this.#saving = undefined;
+    }));
+  }
+}
+
+/** @param {any} data @returns {string} */
+function textOf(data) {
+  return data.payload ?? entryOf(data.topic, data).value;
+}

@@ -1,0 +1,57 @@
+// The rules of views and `latest()`, without nodes and without waiting.
+
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { Replica } from "../src/replica.js";
+import { UNKNOWN, statusOfEvent } from "../src/status.js";
+import { PACKAGE } from "./cluster.js";
+
+function dataOf([key, version, ...rest], isOld) {
+  if (version === undefined) return { topic: "t", key };
+  const { by = 1, age = 0, ttl } = Object.fromEntries(rest.map((it) => it.split("=")));
+  return {
+    ...{ topic: "t", key, id: `${by}-1-${version}`, time_ms: Date.now() - age * 1000 },
+    version: isOld ? undefined : Number(version),
+    expires_in_ms: ttl && ttl * 1000,
+  };
+}
+
+const cases = readFileSync(`${PACKAGE}../replica-cases.txt`, "utf8").trim().split("\n\n").slice(1);
+for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
+  test(title, () => {
+    const [replica, values] = [new Replica(["t"], "", () => {}), new Map()];
+    let [now, isOld] = [performance.now(), false];
+    const handle = (kind, data) => {
+      for (const { key, payload } of replica.handle({ id: "", kind, data }, now)) {
+        if (payload) values.set(key, payload);
+        else values.delete(key);
+      }
+    };
+    for (const step of steps) {
+      const [kind, ...words] = step.split(" ");
+      if (kind === "has") {
+        assert.deepEqual([...values].map((it) => it.join("=")).sort(), words, step);
+      } else if (kind === "current" || kind === "stale") {
+        assert.equal(replica.isCurrent, kind === "current", step);
+      } else if (kind === "connect" || kind === "status") {
+        const [members_up, members] = (words[1] ?? "3/3").split("/").map(Number);
+        const data = { status: words[0], members_up, members };
+        isOld = words[0] === "unknown";
+        if (kind === "status") handle(kind, data);
+        else handle("connected", isOld ? UNKNOWN : statusOfEvent(data));
+      } else if (kind === "wait") {
+        now += words[0] * 1000;
+        handle("tick");
+      } else if (kind === "set") {
+        handle("message", { ...dataOf(words, isOld), payload: words[1] });
+      } else if (kind === "removed" || kind === "expired") {
+        handle("removed", { ...dataOf(words), reason: kind });
+      } else if (kind === "damaged") {
+        handle("truncated", dataOf(words));
+      } else {
+        handle(kind);
+      }
+    }
+  });
+}

@@ -1,0 +1,176 @@
+// Views, their cache files, and holds. clients/switch tests them under more faults.
+
+import assert from "node:assert/strict";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { UnavailableError } from "gossiper";
+import { Cache } from "../src/cache.js";
+import { take, test, waitUntil } from "./cluster.js";
+
+/** Returns a function that waits for the next change. */
+function changesOf(view) {
+  const changes = [];
+  view.onChange(({ key, value }) => changes.push([key, value]));
+  return async () => {
+    await waitUntil(() => changes.length > 0);
+    return changes.shift();
+  };
+}
+
+test("a view is complete and follows changes", async (cluster) => {
+  const warnings = [];
+  const onWarning = (warning) => warnings.push(warning);
+  const topic = cluster.client(await cluster.node(), { onWarning }).topic("t");
+  const { id } = await topic.set("a/1", "1");
+  for (const key of ["a/2", "b"]) await topic.set(key, "1");
+  const view = await topic.view({ prefix: "a/" });
+  assert.deepEqual([view.toJSON(), view.isCurrent], [{ "a/1": "1", "a/2": "1" }, true]);
+  assert.equal(view.entry("a/1").id, id);
+  view.onChange(() => Promise.reject(new Error("a bug")));
+  const next = changesOf(view);
+  await topic.set("b", "2");
+  const same = await topic.set("a/1", "1");
+  await topic.set("a/2", Uint8Array.of(255));
+  assert.deepEqual(await next(), ["a/2", "\ufffd"]);
+  assert.equal(view.entry("a/1").id, same.id);
+  await topic.remove("a/2");
+  assert.deepEqual(await next(), ["a/2", undefined]);
+  assert.match(warnings.join(), /a bug/);
+  await view.close();
+  assert.deepEqual([[...view], view.isCurrent], [[["a/1", "1"]], false]);
+});
+
+test("views and holds end with their signal or client", async (cluster) => {
+  const node = await cluster.node();
+  const [gossiper, stop] = [cluster.client(node), new AbortController()];
+  const [topic, { signal }] = [gossiper.topic("t"), stop];
+  await topic.hold("signal", "1", { ttl: 600_000, signal });
+  const hold = await topic.hold("client", "1", { ttl: 600_000 });
+  const [aborted, view] = [await topic.view({ signal }), await topic.view()];
+  stop.abort();
+  await waitUntil(() => view.size === 1);
+  assert.deepEqual([aborted.isCurrent, hold.isHeld], [false, true]);
+  await gossiper.close();
+  assert.deepEqual([view.isCurrent, hold.isHeld], [false, false]);
+  assert.deepEqual(await cluster.client(node).topic("t").entries(), []);
+  await assert.rejects(topic.view(), /closed/);
+  const silent = cluster.client(await cluster.serve(() => {})).topic("t");
+  await assert.rejects(silent.view({ signal: AbortSignal.timeout(50) }), { name: "TimeoutError" });
+});
+
+test("without a node, a view keeps its values until their TTL ends", async (cluster) => {
+  const node = await cluster.node();
+  const topic = cluster.client(node).topic("t");
+  await topic.set("k", "1");
+  const view = await topic.view();
+  const next = changesOf(view);
+  await topic.set("brief", "1", { ttl: 3000 });
+  assert.deepEqual(await next(), ["brief", "1"]);
+  await node.kill();
+  assert.deepEqual(await next(), ["brief", undefined]);
+  await waitUntil(() => !view.isCurrent);
+  assert.equal(view.get("k"), "1");
+  await assert.rejects(cluster.client(node, { retryFor: 0 }).topic("t").view(), UnavailableError);
+  await node.start();
+  await waitUntil(() => view.isCurrent);
+});
+
+test("a key vanishes if a caught-up node lacks it", async (cluster) => {
+  const node = await cluster.newestNode();
+  const topic = cluster.client(node).topic("t");
+  await topic.set("k", "1");
+  const next = changesOf(await topic.view());
+  await node.kill();
+  node.erase();
+  await node.start();
+  assert.deepEqual(await next(), ["k", undefined]);
+});
+
+test("a view outlasts the revocation of its token", async (cluster) => {
+  const node = await cluster.newestNode("--token-file", cluster.write("tokens", "abc"));
+  await assert.rejects(cluster.client(node).topic("t").view(), { status: 401 });
+  const view = await cluster.client(node, { token: "abc" }).topic("t").view();
+  for (const token of ["other", "abc"]) {
+    cluster.write("tokens", token);
+    node.process.kill("SIGHUP");
+    await waitUntil(() => view.isCurrent === (token === "abc"));
+  }
+});
+
+test("a view starts from its cache without a node", async (cluster) => {
+  const [node, cache] = [await cluster.node(), `${cluster.folder}/new folder/flags.json`];
+  const topic = cluster.client(node).topic("t");
+  await topic.set("gone", "1");
+  const view = await topic.view({ cache });
+  assert.equal(statSync(cache).mode & 0o077, 0);
+  await topic.set("k", Uint8Array.of(255), { ttl: 600_000 });
+  await waitUntil(() => view.has("k"));
+  await view.close();
+  await topic.remove("gone");
+  node.process.kill("SIGSTOP");
+  const cached = await topic.view({ cache });
+  assert.deepEqual([cached.entry("k"), cached.size, cached.isCurrent], [view.entry("k"), 2, false]);
+  node.process.kill("SIGCONT");
+  await waitUntil(() => cached.isCurrent && cached.size === 1);
+  await cached.close();
+  await node.kill();
+  assert.deepEqual([...(await topic.view({ cache })).keys()], ["k"]);
+});
+
+test("a damaged or foreign cache is never believed", async (cluster) => {
+  const [gossiper, cache] = [cluster.client(await cluster.node()), `${cluster.folder}/flags.json`];
+  const save = async (name) => {
+    await (await gossiper.topic(name).view({ cache })).close();
+    return readFileSync(cache, "utf8");
+  };
+  await gossiper.topic("t").set("k", "on");
+  const [foreign, good] = [await save("other"), await save("t")];
+  const broken = await cluster.serve((_, response) => response.destroy());
+  const offline = cluster.client(broken, { retryFor: 0 }).topic("t");
+  for (const content of ["", good.slice(0, -9), good.replace('"on"', '"no"'), "[]", foreign]) {
+    writeFileSync(cache, content);
+    await assert.rejects(offline.view({ cache }), UnavailableError);
+    await save("t");
+    assert.equal((await offline.view({ cache })).get("k"), "on");
+  }
+  assert.ok((await gossiper.topic("t").view({ cache: cluster.folder })).isCurrent);
+});
+
+test("a worker that lags doesn't take a shared cache back", async (cluster) => {
+  const [topic, path] = [cluster.client(await cluster.node()).topic("t"), `${cluster.folder}/c`];
+  const cache = new Cache(path, "t", "", assert.fail);
+  await topic.set("k", "1");
+  await (await topic.view({ cache: path })).close();
+  const lagging = { ...(await cache.load()), currentAt: -1 };
+  for (const key of ["k", "new"]) await topic.set(key, "2");
+  await (await topic.view({ cache: path })).close();
+  assert.ok(await cache.save(lagging));
+  const values = [...(await cache.load()).records.values()].map(({ data }) => data.payload);
+  assert.deepEqual(values, ["2", "2"]);
+});
+
+test("latest says when the first values are complete", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("t");
+  assert.deepEqual(await topic.latest().initial(), []);
+  for (const key of ["a1", "a2", "b"]) await topic.set(key, "1");
+  const changes = topic.latest({ prefix: "a" });
+  assert.deepEqual((await changes.initial()).map(({ key }) => key).sort(), ["a1", "a2"]);
+  assert.ok(changes.isCurrent);
+  await topic.remove("a2");
+  assert.deepEqual(await take(changes, 1, "value"), [undefined]);
+});
+
+test("a hold renews its key", async (cluster) => {
+  const topic = cluster.client(await cluster.node()).topic("t");
+  const hold = await topic.hold("w", "1", { ttl: 300 });
+  await waitUntil(async () => (await take(topic.history())).length > 3);
+  await hold.close();
+  assert.equal((await take(topic.history(), Infinity, "removed")).includes(true), true);
+  await assert.rejects(topic.hold("w", "1"), /ttl must be/);
+});
+
+test("a hold leaves a node that reaches no other", async (cluster) => {
+  const [lonely, nodes] = [await cluster.node(), await cluster.nodes(2)];
+  await cluster.client([lonely, nodes[0]]).topic("t").hold("w", "1", { ttl: 600_000 });
+  const other = cluster.client(nodes[1]).topic("t");
+  await waitUntil(async () => (await other.get("w")) === "1");
+});

@@ -1,0 +1,149 @@
+"""A view's cache file. The JavaScript client has the same format.
+
+It is JSON with a checksum. Writers replace it atomically, and keep what other processes have put
+there if that is newer.
+"""
+
+import glob
+import hashlib
+import json
+import math
+import os
+import re
+import stat
+import tempfile
+import time
+from contextlib import suppress
+from typing import Any
+
+from ._errors import log
+from ._models import change_of, payload_fields
+from ._records import Record, compare, id_parts
+from ._replica import TOMBSTONES_MAX, Memory
+
+FRAME = re.compile(rb'\{"sha256":"([0-9a-f]{64})","view":(.*)\}\s*', re.DOTALL)
+# A temporary file of this age, in seconds, was left by a process that died.
+ABANDONED = 3600
+
+
+class Cache:
+    """Its methods block. They only warn of a failure, because a view also works without it."""
+
+    def __init__(self, path: str | os.PathLike[str], topic: str, prefix: str) -> None:
+        self._path = os.path.realpath(path)
+        self._topic, self._prefix = topic, prefix
+        self._has_warned = False
+
+    def load(self) -> Memory | None:
+        for path in glob.glob(f"{glob.escape(self._path)}.*.gossiper-tmp"):
+            with suppress(OSError):
+                if os.stat(path).st_mtime < time.time() - ABANDONED:
+                    os.remove(path)
+        try:
+            return self._read()
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            log.warning("ignoring the cache file %s: %s", self._path, error)
+            return None
+
+    def save(self, memory: Memory) -> bool:
+        with suppress(OSError, ValueError):
+            memory = _merged(memory, self._read())
+        view = {
+            "topic": self._topic,
+            "prefix": self._prefix,
+            "position": memory.position,
+            "current_at_ms": round(memory.current_at * 1000),
+            "members": memory.members,
+            "keys": [_json_of(record) for record in memory.records.values()],
+        }
+        body = json.dumps(view, separators=(",", ":")).encode()
+        digest = hashlib.sha256(body).hexdigest().encode()
+        try:
+            self._replace(b'{"sha256":"%s","view":%s}\n' % (digest, body))
+        except OSError as error:
+            if not self._has_warned:
+                log.warning("can't write the cache file %s: %s", self._path, error)
+            self._has_warned = True
+            return False
+        self._has_warned = False
+        return True
+
+    def _read(self) -> Memory:
+        _check_regular(self._path)
+        with open(self._path, "rb") as file:
+            frame = FRAME.fullmatch(file.read())
+        if not frame or hashlib.sha256(frame[2]).hexdigest().encode() != frame[1]:
+            raise ValueError("it is damaged, or was edited")
+        try:
+            view = json.loads(frame[2])
+            if (view["topic"], view["prefix"]) != (self._topic, self._prefix):
+                raise ValueError("it has another topic or prefix; give each view its own file")
+            records = {it.name: it for it in map(self._record_of, view["keys"])}
+            return Memory(records, view["position"], view["current_at_ms"] / 1000, view["members"])
+        except (LookupError, TypeError):
+            raise ValueError("it has an unknown format") from None
+
+    def _record_of(self, data: dict[str, Any]) -> Record:
+        id_parts(data["id"])
+        ends = data.get("ends_ms", math.inf) / 1000 - time.time() + time.monotonic()
+        return Record(change_of(self._topic, data), ends, data.get("inferred", False))
+
+    def _replace(self, content: bytes) -> None:
+        folder, name = os.path.split(self._path)
+        os.makedirs(folder, exist_ok=True)
+        descriptor, temporary = tempfile.mkstemp(".gossiper-tmp", f"{name}.", folder)
+        try:
+            with open(descriptor, "wb") as file:
+                with suppress(FileNotFoundError):
+                    os.chmod(temporary, stat.S_IMODE(_check_regular(self._path)))
+                file.write(content)
+                file.flush()
+                os.fsync(descriptor)
+            os.replace(temporary, self._path)
+        except BaseException:
+            with suppress(OSError):
+                os.remove(temporary)
+            raise
+
+
+def _check_regular(path: str) -> int:
+    """Returns the mode. A path such as `/dev/null` must never be replaced."""
+    mode = os.stat(path).st_mode
+    if not stat.S_ISREG(mode):
+        raise OSError("it isn't a regular file")
+    return mode
+
+
+def _merged(ours: Memory, theirs: Memory) -> Memory:
+    """Of a key that only the file has, it keeps the value if the file was current more recently."""
+    records, is_behind = dict(ours.records), ours.current_at < theirs.current_at
+    for name, other in theirs.records.items():
+        own = records.get(name)
+        if own is None:
+            is_newer = is_behind and (other.has_value or len(records) < TOMBSTONES_MAX)
+        else:
+            order = compare(other.change, own.change)
+            is_newer = order > 0 if order else is_behind
+        if is_newer:
+            records[name] = other
+    return ours._replace(records=records, current_at=max(ours.current_at, theirs.current_at))
+
+
+def _json_of(record: Record) -> dict[str, Any]:
+    change = record.change
+    data: dict[str, Any] = {
+        "key": change.key,
+        "id": change.id,
+        "version": change.version,
+        "time_ms": change.time and round(change.time.timestamp() * 1000),
+        "publisher": change.publisher,
+        "author": change.author,
+        "lifetime_ms": change.ttl and round(change.ttl * 1000),
+        "inferred": record.is_inferred or None,
+    }
+    if record.ends < math.inf:
+        data["ends_ms"] = round((record.ends - time.monotonic() + time.time()) * 1000)
+    data |= {"removed": True} if change.payload is None else payload_fields(change.payload)
+    return {name: value for name, value in data.items() if value is not None}

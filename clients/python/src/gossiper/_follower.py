@@ -1,0 +1,177 @@
+"""Keeps a view's entries and its cache file up to date."""
+
+import asyncio
+import math
+import time
+from collections.abc import Callable
+from contextlib import suppress
+
+from ._cache import Cache
+from ._cursors import Event
+from ._errors import GossiperError, UnavailableError, log
+from ._models import Change
+from ._nodes import Nodes
+from ._replica import Replica
+from ._threads import in_thread
+from ._watch import SILENCE, Watch
+
+# The least time between two writes of the cache file, in seconds. Renewals also change it.
+SAVE_PAUSE = 0.25
+
+
+class Follower:
+    """One event loop runs it. Any thread may read `entries` and `is_current`.
+
+    A connection's first values come in any order, so they wait in `_pending` and appear together.
+    """
+
+    def __init__(self, nodes: Nodes, pattern: str, prefix: str, cache: Cache | None) -> None:
+        self.entries: dict[str, Change] = {}
+        self.notify: Callable[[list[Change]], None] = lambda _: None
+        self._nodes, self._cache = nodes, cache
+        self._replica = Replica([pattern], prefix)
+        self._watch = Watch(nodes, self._replica)
+        self._pending: dict[str, Change] = {}
+        self._heard_at = time.monotonic()
+        self._current_until = -math.inf
+        self._is_inherited = False
+        self._is_saved = True
+        self._saving: asyncio.Task[None] | None = None
+        self._next_save = -math.inf
+
+    @property
+    def is_current(self) -> bool:
+        """It ends by itself, so it is also right if the event loop is blocked or gone."""
+        return time.monotonic() < self._current_until
+
+    def forked(self) -> "Follower":
+        """Returns a follower for the child of a fork, which may have come in mid-update."""
+        old = self._replica
+        child = Follower(self._nodes, old.patterns[0], old.prefix, self._cache)
+        child._adopt(Replica(old.patterns, old.prefix, old.memory))
+        child.entries, child.notify = self.entries, self.notify
+        for key in self.entries.keys() - child._pending.keys():
+            child._pending[key] = Change(self.entries[key].topic, key, None)
+        child._current_until, child._is_inherited = self._current_until, True
+        return child
+
+    async def start(self) -> None:
+        """Returns when the entries are complete, from a node or else from the cache file."""
+        nodes, began = self._nodes, time.monotonic()
+        memory = await in_thread(self._cache.load) if self._cache else None
+        if memory:
+            self._adopt(Replica(self._replica.patterns, self._replica.prefix, memory))
+        progress_at = began
+        while not self._replica.is_complete:
+            if any(event.kind == "message" for event in await self._step()):
+                progress_at = time.monotonic()
+            now, outage = time.monotonic(), self._watch.outage
+            if self._replica.is_complete:
+                break
+            if memory and (outage.is_total or now >= progress_at + SILENCE):
+                log.warning("no node has sent the values yet; starting from the cache file")
+                self._fall_back()
+                return
+            is_stuck = outage.is_total or now >= progress_at + nodes.timeout * nodes.count
+            if is_stuck and now >= began + nodes.retry_for:
+                raise outage.error or UnavailableError(
+                    f"no node has sent all values within {now - began:.0f} s: "
+                    "a new node first waits for its peers"
+                )
+        self._is_saved = False
+        await self._save_now()
+
+    async def follow(self) -> None:
+        """Runs until it is cancelled, or the client closes."""
+        self._watch.outlasts_refusals = True
+        self._watch.outage.has_begun = True
+        while True:
+            try:
+                await self._step()
+            except Exception:
+                self._current_until = -math.inf
+                with suppress(GossiperError):
+                    self._nodes.pools.check_open()
+                    log.exception("a view has failed; reconnecting")
+                    await self._watch.close()
+                    self._replica.handle(Event("", "lost", None), time.monotonic())
+                    await asyncio.sleep(1)
+                    continue
+                return
+            is_idle = self._saving is None or self._saving.done()
+            if self._must_save and is_idle and time.monotonic() >= self._next_save:
+                self._saving = asyncio.create_task(self._save())
+
+    async def close(self) -> None:
+        self._current_until = -math.inf
+        await self._watch.close()
+        await self._save_now()
+
+    def _adopt(self, replica: Replica) -> None:
+        self._replica, self._watch = replica, Watch(self._nodes, replica)
+        self._pending = {key: record.change for (_, key), record in replica.records.items()}
+
+    def _fall_back(self) -> None:
+        self._pending.update((it.key, it) for it in self._replica.expire(time.monotonic()))
+        self._publish(list(self._pending.values()))
+
+    async def _step(self) -> list[Event]:
+        events, now, replica = await self._watch.read(), time.monotonic(), self._replica
+        for event in events:
+            if event.kind != "tick":
+                self._heard_at = now
+            updates = replica.handle(event, now)
+            self._pending.update((it.key, it) for it in updates)
+            if replica.is_live:
+                self._publish(list(self._pending.values()))
+            else:
+                self._publish([it for it in updates if it.expired])
+        self._is_inherited &= not replica.is_live
+        if not self._is_inherited:
+            until = self._heard_at + self._watch.silence
+            self._current_until = until if replica.is_current else -math.inf
+        return events
+
+    def _publish(self, updates: list[Change]) -> None:
+        if not updates:
+            return
+        entries = self.entries
+        changes = [
+            it
+            for it in updates
+            if it.payload != (entries[it.key].payload if it.key in entries else None)
+        ]
+        # Other threads see one `update` as a single step.
+        entries.update({it.key: it for it in updates if it.payload is not None})
+        for update in updates:
+            del self._pending[update.key]
+            if update.payload is None:
+                entries.pop(update.key, None)
+        self._is_saved = False
+        if changes:
+            self.notify(changes)
+
+    @property
+    def _must_save(self) -> bool:
+        """Only values that were complete at a node go into the file."""
+        is_whole = self._replica.is_complete and not self._pending
+        return self._cache is not None and is_whole and not self._is_saved
+
+    async def _save_now(self) -> None:
+        if self._saving:
+            await asyncio.wait([self._saving])
+        if self._must_save:
+            await self._save()
+
+    async def _save(self) -> None:
+        assert self._cache is not None
+        cache, memory, began = self._cache, self._replica.memory, time.monotonic()
+        self._is_saved = True
+        is_saved = False
+        try:
+            is_saved = await in_thread(lambda: cache.save(memory))
+        finally:
+            self._is_saved &= is_saved
+        # A large view spends at most a tenth of its time on the file.
+        now = time.monotonic()
+        self._next_save = now + max(SAVE_PAUSE if is_saved else SILENCE, 9 * (now - began))

@@ -1,0 +1,132 @@
+"""Keeps a key with a TTL alive."""
+
+import asyncio
+import math
+import time
+from contextlib import suppress
+from typing import Self
+
+from ._arguments import duration
+from ._errors import GossiperError, UnavailableError, log
+from ._nodes import Nodes, Request, is_untrusted, pause
+from ._pools import Pool
+
+# A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
+RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
+# The least time for an attempt, and the longest wait for a second node, in seconds.
+ATTEMPT_MIN, REACH_MAX = 0.25, 1.0
+NOT_REACHED = 202
+
+
+class Hold:
+    """Renews a key until it is closed, and then removes it. It is no lock.
+
+    A renewal that stays on one node is repeated at the next, because that node may be cut off.
+    Renewals have no idempotency keys: repeating one does no harm, and nodes would store each key.
+    """
+
+    def __init__(self, nodes: Nodes, path: str, key: str, value: bytes, ttl: float) -> None:
+        lifetime = duration("ttl", ttl)
+        if ttl <= 0:
+            raise ValueError(f"ttl must be positive, but got {ttl!r}")
+        self.key = key
+        self._owner: object = None
+        self._nodes, self._ttl = nodes, ttl
+        limit = min(nodes.timeout, max(ATTEMPT * ttl, ATTEMPT_MIN))
+        wait = duration("ttl", min(limit / 2, REACH_MAX))
+        reach = {"reach": 2, "timeout": wait} if nodes.count > 1 else {}
+        self._renewal = Request("PUT", path, {"lifetime": lifetime, **reach}, value, timeout=limit)
+        self._removal = Request("DELETE", path, reach, timeout=max(limit, REACH_MAX))
+        self._renewed_at = -math.inf
+        self._stop = asyncio.Event()
+        self._pool: Pool | None = None
+        self._task: asyncio.Task[None] | None = None
+        self._closing: asyncio.Task[None] | None = None
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a node has stored a renewal whose TTL hasn't ended."""
+        return time.monotonic() < self._renewed_at + self._ttl and not self._stop.is_set()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Removes the key. If no node answers, it expires instead."""
+        if self._pool:
+            await self._pool.home.close(self._close_once, self._nodes.timeout)
+
+    async def _open(self) -> Self:
+        self._pool = await self._nodes.pools.current()
+        end, failures = time.monotonic() + self._nodes.retry_for, 0
+        while True:
+            try:
+                await self._renew()
+                break
+            except UnavailableError as error:
+                if time.monotonic() >= end or is_untrusted(error):
+                    raise
+            failures += 1
+            await pause(failures)
+        self._pool.residents[id(self)] = self
+        self._task = asyncio.create_task(self._keep())
+        return self
+
+    async def _keep(self) -> None:
+        failures, period = 0, RENEW_AFTER * self._ttl
+        while True:
+            due = self._renewed_at + period - time.monotonic()
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stop.wait(), max(due, min(period / 4, REACH_MAX)))
+            if self._stop.is_set():
+                return
+            try:
+                await self._renew()
+                failures = 0
+            except GossiperError as error:
+                if failures == 0:
+                    log.warning("can't renew the key %r: %s; retrying", self.key, error)
+                failures += 1
+
+    async def _renew(self) -> None:
+        self._renewed_at = await self._write(self._renewal)
+
+    async def _write(self, request: Request) -> float:
+        """Tries each node at most once. Returns the start time of the last successful attempt."""
+        stored_at: float | None = None
+        failure: GossiperError = GossiperError("the hold is closed")
+        for url in self._nodes.urls:
+            if self._stop.is_set() and request is self._renewal:
+                break
+            began = time.monotonic()
+            try:
+                response = await self._nodes.send(url, request)
+            except GossiperError as error:
+                failure = error
+                continue
+            if response.status_code != NOT_REACHED:
+                return began
+            stored_at = began
+            self._nodes.avoid(url)
+        if stored_at is None:
+            raise failure
+        return stored_at
+
+    async def _close_once(self) -> None:
+        self._closing = self._closing or asyncio.create_task(self._close())
+        await asyncio.shield(self._closing)
+
+    async def _close(self) -> None:
+        assert self._pool and self._task
+        self._stop.set()
+        try:
+            # A renewal that is under way must not overtake the removal.
+            await asyncio.wait([self._task])
+            await self._write(self._removal)
+        except GossiperError as error:
+            log.warning("can't remove the key %r, so it will expire: %s", self.key, error)
+        finally:
+            self._pool.residents.pop(id(self), None)

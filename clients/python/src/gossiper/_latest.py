@@ -1,0 +1,56 @@
+"""`latest()`: the values of a replica, as a series of changes."""
+
+import time
+
+from ._cursors import Event
+from ._errors import GossiperError
+from ._models import Change
+from ._nodes import Nodes
+from ._records import Name
+from ._replica import Replica
+from ._subscription import Subscription
+from ._watch import Watch
+
+
+class LatestCursor:
+    """Delivers only the updates that change a value."""
+
+    def __init__(self, replica: Replica) -> None:
+        self._replica = replica
+        self._values: dict[Name, bytes] = {}
+
+    def handle(self, event: Event) -> list[Change]:
+        return [it for it in self._replica.handle(event, time.monotonic()) if self._apply(it)]
+
+    def _apply(self, change: Change) -> bool:
+        before = self._values.pop((change.topic, change.key), None)
+        if change.payload is not None:
+            self._values[change.topic, change.key] = change.payload
+        return change.payload != before
+
+
+class Latest(Subscription[Change]):
+    """The value of each key, and then every change."""
+
+    def __init__(self, nodes: Nodes, patterns: list[str], prefix: str) -> None:
+        self._replica = Replica(patterns, prefix)
+        super().__init__(nodes, LatestCursor(self._replica), Watch(nodes, self._replica))
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the changes so far were all that a caught-up node had sent."""
+        return self._replica.is_current and not self._items and not self._closing
+
+    async def initial(self) -> list[Change]:
+        """Waits until the first values are complete, and returns those that weren't yielded yet.
+
+        The loop then continues with the changes after them.
+        """
+        self._check_home()
+        while not self._replica.is_complete:
+            if self._closing:
+                raise GossiperError("the subscription has ended")
+            await self._advance()
+        changes = list(self._items)
+        self._items.clear()
+        return changes

@@ -1,0 +1,252 @@
+"""Merges the values of one node after another, so that no key goes backwards. It does no I/O."""
+
+import math
+import time
+from collections import OrderedDict
+from dataclasses import replace
+from typing import Any, NamedTuple
+
+from ._cursors import Event
+from ._errors import log
+from ._models import Change
+from ._records import Name, Record, compare, record_of
+from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status
+
+# All times are in seconds.
+# A node that catches up usually needs less. After that, its values are better than none.
+CATCH_UP_WAIT = 2.0
+# A node of version 0.4 that restarts empty takes up to six seconds to find its peers.
+PROBATION = 10.0
+# While the client changes nodes, TTLs wait this long: the next node may have their renewals.
+FAILOVER_WAIT = 2.0
+# How far the clocks of the client and of a node may differ. Beyond it, new keys can be late.
+CLOCK_TOLERANCE = 60.0
+TOMBSTONES_MAX = 10_000
+
+
+class Memory(NamedTuple):
+    """The part of a replica that outlasts a connection, a fork, or with a cache file a restart."""
+
+    records: dict[Name, Record]
+    position: str = ""
+    current_at: float = 0
+    """When the records were last known to be current, by `time.time`."""
+    members: int = 0
+
+
+class Replica:
+    """The client's copy of some keys. Each connection brings all values again, then changes.
+
+    - A newer change of a key replaces an older one, whichever node sends it.
+    - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key
+      that is older than the time when the replica was last current. A trusted node has caught up.
+      One that can't say so, or that has forgotten its cluster, must outlast `PROBATION` first.
+    - The node ends the TTLs of the values that it has. The replica ends the others.
+
+    Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
+    """
+
+    def __init__(self, patterns: list[str], prefix: str, memory: Memory | None = None) -> None:
+        self.patterns, self.prefix = patterns, prefix
+        self.records, self.position, self._current_at, self._members = memory or Memory({})
+        self.is_complete = False
+        """Whether a node has sent all its values once."""
+        self._tombstones = OrderedDict.fromkeys(
+            name for name, record in self.records.items() if not record.has_value
+        )
+        self._updates: list[Change] = []
+        self._status = Status(ISOLATED)
+        self._has_all = False
+        """Whether the present node has sent `live`."""
+        self._live_until = time.monotonic()
+        self._lose(self._live_until)
+
+    @property
+    def memory(self) -> Memory:
+        return Memory(dict(self.records), self.position, self._current_at, self._members)
+
+    @property
+    def is_live(self) -> bool:
+        """Whether all values of the present node are merged."""
+        return self._has_all and self._is_usable
+
+    @property
+    def is_current(self) -> bool:
+        is_believed = self._is_trusted or self._status.state == UNKNOWN
+        return self.is_live and is_believed and not self._damaged
+
+    def handle(self, event: Event, now: float) -> list[Change]:
+        """Returns the records that are new, including renewals."""
+        match event.kind:
+            case "lost":
+                self._lose(now)
+            case "connected" | "restarted":
+                self._begin(now)
+                self._status = event.data if event.kind == "connected" else self._status
+            case "status":
+                self._status = Status.of_event(event.data)
+            case "live":
+                self._has_all = True
+            case "message" | "removed" | "truncated" if self._selects(event.data):
+                self._hear(event, now)
+        self._judge(now, must_merge=event.kind == "live")
+        if event.kind == "tick" and (self.is_live or now >= self._live_until + FAILOVER_WAIT):
+            self._expire(now)
+        if self.is_current and self._is_trusted and event.kind != "tick":
+            self._current_at = time.time()
+        if self.is_live:
+            self.is_complete |= not self._damaged or now >= self._began + PROBATION
+            self.position = event.id if "." in event.id else self.position
+        return self._take_updates()
+
+    def expire(self, now: float) -> list[Change]:
+        """Ends the TTLs that are due, without waiting for a node."""
+        self._expire(now)
+        return self._take_updates()
+
+    def _take_updates(self) -> list[Change]:
+        updates, self._updates = self._updates, []
+        return updates
+
+    def _selects(self, data: dict[str, Any]) -> bool:
+        """Nodes of version 0.4 can't select by prefix."""
+        return "key" in data and data["key"].startswith(self.prefix)
+
+    def _lose(self, now: float) -> None:
+        self._status = Status(ISOLATED)
+        self._lagging_since: float | None = None
+        self._begin(now)
+
+    def _begin(self, now: float) -> None:
+        if self._has_all:
+            self._live_until = now
+        self._began = now
+        self._at_node: dict[Name, Record] = {}
+        """The node's values, and its tombstones for values of the replica."""
+        self._damaged: set[Name] = set()
+        self._has_all = self._is_trusted = self._is_usable = False
+        self._next_end = -math.inf
+        """No TTL that is up to the replica ends before this."""
+
+    def _judge(self, now: float, must_merge: bool) -> None:
+        """Decides how far to believe the node. If that is further than before, it merges again."""
+        state, _, members = self._status
+        self._members = max(self._members, members)
+        if state != CATCHING_UP:
+            self._lagging_since = None
+        elif self._lagging_since is None:
+            self._lagging_since = now
+        is_usable = self._lagging_since is None or now >= self._lagging_since + CATCH_UP_WAIT
+        is_trusted = state in (CAUGHT_UP, UNKNOWN)
+        if state == UNKNOWN or members == 1 < self._members:
+            is_trusted &= now >= self._began + PROBATION
+        if is_trusted and members:
+            self._members = members
+        must_merge |= is_usable > self._is_usable or is_trusted > self._is_trusted
+        self._is_usable, self._is_trusted = is_usable, is_trusted
+        if must_merge and is_usable:
+            self._merge_all()
+
+    def _hear(self, event: Event, now: float) -> None:
+        name = topic, key = event.data["topic"], event.data["key"]
+        if event.kind == "truncated":
+            self._damaged.add(name)
+            log.warning("the key %r of %r is damaged, and waits for a repair", key, topic)
+            return
+        self._damaged.discard(name)
+        if event.kind == "message":
+            record = record_of(event.data, now)
+        else:
+            id, version = event.data.get("id"), event.data.get("version")
+            expired = event.data.get("reason") == "expired"
+            record = Record(Change(topic, key, None, id=id, version=version, expired=expired))
+        held = self.records.get(name)
+        had_ours = held is not None and self._at_node.get(name) is held
+        self._at_node[name] = record
+        if self._is_usable or not (record.has_value or (held and held.has_value)):
+            self._merge(record, had_ours, is_change=self._has_all)
+
+    def _merge_all(self) -> None:
+        for record in list(self._at_node.values()):
+            if self.records.get(record.name) is not record:
+                self._merge(record, had_ours=False, is_change=False)
+        if self._has_all and self._is_trusted:
+            for name in sorted(self.records.keys() - self._at_node.keys() - self._damaged):
+                if (held := self.records.get(name)) and held.has_value:
+                    self._infer_end(held, expired=held.ends <= time.monotonic())
+
+    def _merge(self, told: Record, had_ours: bool, is_change: bool) -> None:
+        """`had_ours` says that the node has replaced the replica's very record with `told`.
+
+        `is_change` says that it has arrived just now, and after the node's first values.
+        """
+        held = self.records.get(told.name)
+        order = None if held is None else compare(told.change, held.change)
+        if told.has_value:
+            if self._accepts(told, held, order, had_ours, is_change):
+                self._store(told)
+                return
+            if held and order is not None and order < 0 and self._is_trusted and self._has_all:
+                log.warning(
+                    "the node has an older value for the key %r of %r than the client has seen; "
+                    "if the newer change is lost, set the key again",
+                    *reversed(told.name),
+                )
+        elif held and held.has_value and not self._has_all:
+            pass  # Removals follow the first values, which may have replaced pointers to them.
+        elif told.change.id is not None and (held is None or (order or 0) >= 0):
+            self._store(told)
+        elif held is None or not held.has_value:
+            del self._at_node[told.name]
+        elif had_ours or self._is_trusted or self._status.state == UNKNOWN:
+            self._infer_end(held, told.change.expired)
+        if held and self.records.get(told.name) is held:
+            self._next_end = min(self._next_end, held.ends)
+
+    def _accepts(
+        self, told: Record, held: Record | None, order: int | None, had_ours: bool, is_change: bool
+    ) -> bool:
+        assert told.change.time is not None
+        if held is None or held.is_inferred:
+            if self._is_trusted:
+                return order is None or order >= 0
+            # A node that is behind may still have a key that was removed long ago.
+            is_recent = told.change.time.timestamp() >= self._current_at - CLOCK_TOLERANCE
+            if not is_recent and not (is_change and self._status.state == ISOLATED):
+                return False
+        if held is None:
+            return True
+        if order is not None:
+            return order >= 0 if held.has_value else order > 0
+        is_later = held.change.time is None or told.change.time >= held.change.time
+        return is_later or had_ours or self._is_trusted
+
+    def _expire(self, now: float) -> None:
+        if now < self._next_end:
+            return
+        self._next_end = math.inf
+        for name, record in list(self.records.items()):
+            if record.ends == math.inf or self._at_node.get(name) is record:
+                continue
+            if record.ends <= now:
+                self._infer_end(record, expired=True)
+            else:
+                self._next_end = min(self._next_end, record.ends)
+
+    def _infer_end(self, held: Record, expired: bool) -> None:
+        change = replace(held.change, payload=None, ttl=None, expired=expired)
+        self._store(Record(change, is_inferred=True))
+
+    def _store(self, record: Record) -> None:
+        name = record.name
+        held, self.records[name] = self.records.get(name), record
+        if record.has_value or (held and held.has_value):
+            self._updates.append(record.change)
+        self._tombstones.pop(name, None)
+        if record.has_value:
+            return
+        if (at_node := self._at_node.get(name)) and not at_node.has_value:
+            del self._at_node[name]
+        self._tombstones[name] = None
+        if len(self._tombstones) > TOMBSTONES_MAX:
+            del self.records[self._tombstones.popitem(last=False)[0]]

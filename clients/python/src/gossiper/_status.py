@@ -1,0 +1,45 @@
+"""A node's own account of how current it is."""
+
+from typing import Any, NamedTuple, Self
+
+import httpx
+
+CAUGHT_UP, CATCHING_UP, ISOLATED = "caught_up", "catching_up", "isolated"
+# Nodes of version 0.4 and earlier report nothing.
+UNKNOWN = "unknown"
+
+
+class Status(NamedTuple):
+    state: str = UNKNOWN
+    members_up: int = 0
+    members: int = 0
+
+    @classmethod
+    def of(cls, response: httpx.Response) -> Self:
+        try:
+            up, members = (response.headers[f"gossiper-{it}"] for it in ["members-up", "members"])
+            return cls(response.headers["gossiper-status"], int(up), int(members))
+        except (KeyError, ValueError):
+            return cls()
+
+    @classmethod
+    def of_event(cls, data: dict[str, Any]) -> Self:
+        return cls(data["status"], data["members_up"], data["members"])
+
+    @property
+    def is_good(self) -> bool:
+        """Whether a watcher has no reason to look for another node."""
+        has_majority = self.members > 1 and 2 * self.members_up > self.members
+        return self.state == UNKNOWN or (self.state == CAUGHT_UP and has_majority)
+
+    @property
+    def rank(self) -> tuple[int, int, int]:
+        """Higher is better. A node without members may have lost its data, so it comes last."""
+        if self.state == CAUGHT_UP and self.members > 1:
+            return 2, self.members_up, self.members
+        return int(self.state == UNKNOWN), self.members_up, self.members
+
+
+def features_of(response: httpx.Response) -> set[str]:
+    """Returns an empty set for a node of version 0.4 or earlier."""
+    return set(response.headers.get("gossiper-features", "").replace(",", " ").split())

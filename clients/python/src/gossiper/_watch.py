@@ -1,0 +1,216 @@
+"""A stream of values that leaves a node which is silent, or less current than another."""
+
+import asyncio
+import math
+from collections.abc import Callable
+from contextlib import suppress
+
+from ._cursors import Event
+from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._nodes import EVENTS, MEMBERS, Nodes, NotCaughtUpError, Request, cancel, is_untrusted, pause
+from ._replica import Replica
+from ._status import CATCHING_UP, ISOLATED, UNKNOWN, Status
+from ._stream import Connection, Outage
+
+# All times are in seconds.
+# Nodes send a heartbeat every second. Together with `SURVEY`, this stays below five seconds.
+SILENCE = 3.0
+# Once one node has answered, the others get this long. It is also the pause between surveys.
+SURVEY = 1.0
+# The replica's timers are this exact.
+TICK = 0.25
+# A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
+WAIT_UNTIL_CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
+WORST = Status(ISOLATED)
+
+
+class Watch:
+    """Feeds a replica. The caller must hand it all events before it reads again."""
+
+    def __init__(self, nodes: Nodes, replica: Replica) -> None:
+        self.outage = Outage(nodes, math.inf)
+        self.outlasts_refusals = False
+        self.silence = SILENCE
+        """After this time without data, the present node counts as failed."""
+        self._nodes, self._replica = nodes, replica
+        self._connection: Connection | None = None
+        self._status = WORST
+        self._reported: Status | None = None
+        """The stream's last status. Before `live`, it can lag behind that of the node."""
+        self._is_live = False
+        self._failed: str | None = None
+        self._waited_for: str | None = None
+        self._reading: asyncio.Task[list[Event]] | None = None
+        self._searching: asyncio.Task[str] | None = None
+
+    @property
+    def has_begun(self) -> bool:
+        return self.outage.has_begun
+
+    async def read(self) -> list[Event]:
+        """Returns within `TICK`. It is safe to cancel."""
+        self._reading = self._reading or asyncio.create_task(self._next())
+        if self._connection and not self._status.is_good and not self._searching:
+            self._searching = asyncio.create_task(self._search(self._connection.url))
+        tasks = [it for it in [self._reading, self._searching] if it]
+        await asyncio.wait(tasks, timeout=TICK, return_when=asyncio.FIRST_COMPLETED)
+        if self._searching and self._searching.done():
+            searching, self._searching = self._searching, None
+            better = searching.result()
+            if self._connection and not self._status.is_good:
+                log.warning("%s isn't current; moving to %s", self._connection.url, better)
+                self._nodes.avoid(self._connection.url)
+                await self.close()
+                self._reading = asyncio.create_task(self._next(better))
+                return [Event("", "lost", None)]
+        if not self._reading.done():
+            return [Event("", "tick", None)] if self.has_begun else []
+        reading, self._reading = self._reading, None
+        events = reading.result()
+        if self._searching and (self._status.is_good or not self._connection):
+            searching, self._searching = self._searching, None
+            await cancel(searching)
+        # Before `live`, the rest of the values may be waiting, with renewals among them.
+        return [*events, Event("", "tick", None)] if self._is_live else events
+
+    async def close(self) -> None:
+        tasks, self._reading, self._searching = [self._reading, self._searching], None, None
+        await asyncio.gather(*(cancel(task) for task in tasks if task))
+        await self._disconnect()
+
+    async def _disconnect(self) -> None:
+        connection, self._connection, self._is_live = self._connection, None, False
+        if connection:
+            await connection.response.aclose()
+
+    async def _next(self, url: str | None = None) -> list[Event]:
+        if connection := self._connection:
+            try:
+                events = await self._nodes.attempt(connection.url, self.silence, connection.read)
+            except GossiperError as error:
+                await self._disconnect()
+                self._fail(connection.url, error)
+                return [Event("", "lost", None)]
+            self._observe(connection.url, events)
+            return events or [Event("", "heartbeat", None)]
+        while True:
+            if self.outage.failures:
+                await pause(self.outage.failures)
+            url = url or await self._choose()
+            try:
+                return [Event("", "connected", await self._connect(url))]
+            except GossiperError as error:
+                self._fail(url, error)
+                url = None
+
+    def _observe(self, url: str, events: list[Event]) -> None:
+        for event in events:
+            if event.kind == "status":
+                self._reported = Status.of_event(event.data)
+            elif event.kind == "live":
+                self._is_live, self._failed = True, None
+                self.outage.end(url)
+        if self._is_live and self._reported:
+            self._status = self._reported
+
+    def _fail(self, url: str, error: GossiperError) -> None:
+        self._nodes.pools.check_open()
+        self._failed = url
+        if isinstance(error, RefusedError) and error.status == 400 and self._replica.position:
+            # An older node may not understand the position, and the stream also works without it.
+            self._replica.position = ""
+            return
+        if self.outlasts_refusals and isinstance(error, RefusedError):
+            self._nodes.avoid(url)
+            error = UnavailableError(f"{url}: {error}")
+        self.outage.fail(url, error)
+
+    async def _connect(self, url: str) -> Status:
+        replica = self._replica
+        request = Request("GET", "/v1/events", expects=EVENTS)
+        request.query = {"topic": replica.patterns, "from": "latest"}
+        request.optional = {"heartbeat": "1s", "status": "true"}
+        if replica.prefix:
+            request.optional["prefix"] = replica.prefix
+        if replica.position:
+            # The node then names the keys that have ended, which also counts if it is isolated.
+            request.headers[b"Last-Event-ID"] = replica.position.encode()
+        if self._nodes.count > 1:
+            request.timeout = SILENCE * (1 + self.outage.failures)
+        # A node that can't report its status gets a moment to catch up. That lasts until a stream
+        # opens, because a load balancer may fail every second request.
+        if replica.records and self._nodes.features.get(url) == set() and self._waited_for != url:
+            with suppress(NotCaughtUpError):
+                await self._nodes.send(url, WAIT_UNTIL_CAUGHT_UP)
+            self._waited_for = url
+        response = await self._nodes.send(url, request)
+        self._connection, self._waited_for, self._reported = Connection(url, response), None, None
+        self._status = Status.of(response) if "status" in response.url.params else Status()
+        is_old = self._status.state == UNKNOWN
+        self.silence = min(self._nodes.idle_timeout, math.inf if is_old else SILENCE)
+        self.outage.has_begun = True
+        return self._status
+
+    async def _choose(self) -> str:
+        if self._nodes.count == 1:
+            return self._nodes.current
+        answers = await self._survey(self._nodes.urls, self.outage.fail)
+        return max(answers, key=lambda url: answers[url].rank)
+
+    async def _search(self, present: str) -> str:
+        """Returns a better node. A single URL may be a load balancer that has one."""
+        self._failed = None
+        if self._status.state == CATCHING_UP:
+            # That usually passes within milliseconds.
+            await asyncio.sleep(SURVEY)
+        while True:
+            answers = await self._survey(self._nodes.urls, lambda *_: None)
+            best = max(answers, key=lambda url: answers[url].rank)
+            own = answers.get(present, WORST) if self._nodes.count > 1 else WORST
+            if answers[best].rank > max(own.rank, self._status.rank):
+                return best
+            await asyncio.sleep(SURVEY)
+
+    async def _survey(
+        self, urls: list[str], on_failure: Callable[[str, GossiperError], None]
+    ) -> dict[str, Status]:
+        """Asks all nodes until one answers. The first good node in the list is the only result."""
+        answers: dict[str, Status] = {}
+        failed: set[str] = set()
+        news = asyncio.Event()
+
+        async def ask(url: str) -> None:
+            failures = 0
+            while url not in answers:
+                try:
+                    status = Status.of(await self._nodes.send(url, MEMBERS))
+                    answers[url] = WORST if url == self._failed else status
+                except GossiperError as error:
+                    if isinstance(error, UnavailableError) and not is_untrusted(error):
+                        failed.add(url)
+                        on_failure(url, error)
+                    else:
+                        # If no node is better, the stream meets this error, too, and reports it.
+                        answers[url] = WORST
+                news.set()
+                failures += 1
+                await pause(failures)
+
+        tasks = [asyncio.create_task(ask(url)) for url in urls]
+        clock, end = asyncio.get_running_loop().time, math.inf
+        try:
+            while clock() < end:
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(news.wait(), min(SURVEY, end - clock()))
+                news.clear()
+                for url in urls:
+                    if url in answers and answers[url].is_good:
+                        return {url: answers[url]}
+                    if url not in answers and url not in failed:
+                        break
+                else:
+                    end = clock() if answers else end
+                end = min(end, clock() + SURVEY) if answers else end
+            return {url: answers[url] for url in urls if url in answers}
+        finally:
+            await asyncio.gather(*map(cancel, tasks))

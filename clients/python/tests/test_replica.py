@@ -1,0 +1,70 @@
+"""The rules of views and `latest()`, without nodes and without waiting."""
+
+import re
+import time
+
+import pytest
+from cluster import CLIENTS
+
+from gossiper import _watch
+from gossiper._cursors import Event
+from gossiper._replica import TOMBSTONES_MAX, Replica
+from gossiper._status import Status
+
+BLOCKS = (CLIENTS / "replica-cases.txt").read_text().strip().split("\n\n")[1:]
+CASES = dict(block.split("\n", 1) for block in BLOCKS)
+
+
+def data_of(key, version=None, *rest, is_old=False):
+    data = {"topic": "t", "key": key}
+    if version is None:
+        return data
+    options = {"by": "1", "age": "0"} | dict(it.split("=") for it in rest)
+    data |= {"id": f"{options['by']}-1-{version}", "payload": version, "publisher": "n"}
+    data["time_ms"] = (time.time() - int(options["age"])) * 1000
+    if "ttl" in options:
+        data["lifetime_ms"] = data["expires_in_ms"] = int(options["ttl"]) * 1000
+    return data if is_old else data | {"version": int(version)}
+
+
+@pytest.mark.parametrize("title", CASES)
+def test_case(title):
+    replica, now, is_old, values = Replica(["t"], ""), time.monotonic(), False, {}
+    for step in re.split("; |\n", CASES[title]):
+        kind, *words = step.split()
+        data = None
+        match kind:
+            case "has":
+                assert sorted(f"{key}={it}" for key, it in values.items() if it) == words, step
+                continue
+            case "current" | "stale":
+                assert replica.is_current == (kind == "current"), step
+                continue
+            case "connect" | "status":
+                state, up, members = words[0], *map(int, [*words, "3/3"][1].split("/"))
+                is_old = state == "unknown"
+                data = {"status": state, "members_up": up, "members": members}
+                if kind == "connect":
+                    kind, data = "connected", Status() if is_old else Status.of_event(data)
+            case "wait":
+                kind, now = "tick", now + int(words[0])
+            case "set":
+                kind, data = "message", data_of(*words, is_old=is_old)
+            case "removed" | "expired":
+                kind, data = "removed", data_of(*words) | {"reason": kind}
+            case "damaged":
+                kind, data = "truncated", data_of(*words)
+        values |= {it.key: it.value for it in replica.handle(Event("", kind, data), now)}
+
+
+def test_tombstones_are_bounded():
+    replica = Replica(["t"], "")
+    replica.handle(Event("", "connected", Status("caught_up", 3, 3)), 0)
+    for key in map(str, range(TOMBSTONES_MAX + 10)):
+        replica.handle(Event("", "message", data_of(key, "1")), 0)
+        replica.handle(Event("", "removed", data_of(key, "2")), 0)
+    assert (len(replica.records), len(replica._at_node)) == (TOMBSTONES_MAX, 0)
+
+
+def test_the_timers_leave_time_to_connect_within_five_seconds():
+    assert _watch.SILENCE + _watch.SURVEY + _watch.TICK <= 4.5
