@@ -7,6 +7,7 @@ The times have none either, but a busy machine can delay any process. It can't m
 fault that misses its time is repeated, and the test fails if it misses it in every round.
 """
 
+import itertools
 import json
 import os
 import signal
@@ -19,7 +20,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from cluster import Cluster
+from cluster import Cluster, http
 
 HERE = Path(__file__).parent
 PROGRAMS = {
@@ -182,8 +183,12 @@ def emptied(scene):
 def filled(scene):
     """The victim's volume is full, so it can't store the change."""
     run(f"mount -o remount,size={used_bytes(scene.volume)} {scene.volume}")
-    # This is more than fits into the last page of a file.
-    scene.writer.topic("pinned").set(str(scene.value), os.urandom(500_000))
+    # The node has some space in reserve, and can't evict values to make more.
+    ballast = scene.writer.topic("ballast")
+    for key in itertools.count():
+        if http.get(f"{scene.victim.url}/readyz").status_code != 200:
+            break
+        ballast.set(str(key), os.urandom(2**20), reach=3, reach_timeout=0.5)
     yield
     run(f"mount -o remount,size=400m {scene.volume}")
 

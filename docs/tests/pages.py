@@ -24,7 +24,7 @@ class Recipe:
     def __init__(self, cluster, page):
         self.cluster = cluster
         (self.code,) = blocks(page, "python")
-        (retention,) = re.findall(r"`gossiperd serve (--retain-topic \S+)`", read(page))
+        retention = " ".join(re.findall(r"`gossiperd serve (--retain-topic \S+)`", read(page)))
         self.nodes = []
         for _ in range(3):
             joins = [f"--join={node.address}" for node in self.nodes]
@@ -35,10 +35,12 @@ class Recipe:
         assert self.code.count(old) == 1, f"the recipe no longer says {old}"
         self.code = self.code.replace(old, new)
 
-    def start(self, *arguments, first_node=0):
+    def code_for(self, first_node=0):
         nodes = self.nodes[first_node:] + self.nodes[:first_node]
-        code = re.sub(r"http://127\.0\.0\.1:808(\d)", lambda it: nodes[int(it[1])].url, self.code)
-        command = [sys.executable, "-c", code, *arguments]
+        return re.sub(r"http://127\.0\.0\.1:808(\d)", lambda it: nodes[int(it[1])].url, self.code)
+
+    def start(self, *arguments, first_node=0):
+        command = [sys.executable, "-c", self.code_for(first_node), *arguments]
         process = self.cluster.enter_context(
             subprocess.Popen(command, cwd=self.cluster.folder, stdout=subprocess.PIPE, text=True)
         )

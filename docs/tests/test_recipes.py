@@ -1,12 +1,15 @@
 """Runs each recipe through the failures that its page describes."""
 
+import re
+import shlex
 import signal
 import subprocess
 import sys
 
 import pytest
-from cluster import http, wait_until
-from pages import ROOT, Recipe, blocks, next_line, skip_to
+from cluster import GOSSIPERD, http, wait_until
+from pages import ROOT, Recipe, blocks, next_line, read, skip_to
+from webserver import WebServer
 
 
 @pytest.fixture
@@ -20,14 +23,13 @@ def prices(cluster):
 
 @pytest.fixture
 def presence(cluster):
-    recipe = Recipe(cluster, "recipes/presence.md")
-    recipe.change("INTERVAL = 5", "INTERVAL = 0.1")
-    return recipe
+    return Recipe(cluster, "recipes/presence.md")
 
 
 def test_the_recipes_have_correct_types(tmp_path):
     for number, page in enumerate((ROOT / "docs/daemon/recipes").glob("*.md")):
-        (tmp_path / f"recipe{number}.py").write_text("".join(blocks(page, "python")))
+        if "```python" in page.read_text():
+            (tmp_path / f"recipe{number}.py").write_text("".join(blocks(page, "python")))
     subprocess.run([sys.executable, "-m", "mypy", "--strict", "."], cwd=tmp_path, check=True)
 
 
@@ -65,39 +67,62 @@ def test_a_cache_is_cleared_if_invalidations_have_expired_unread(cluster, prices
     skip_to(cache, "tea costs 4")
 
 
-@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["crashes", "hangs"])
-def test_a_worker_stays_online_when_its_node_fails(cluster, presence, fault):
-    presence.change("TTL = 15", "TTL = 3600")
-    presence.start("w1", "10.0.0.7")
-    observer = presence.start(first_node=1)
-    assert next_line(observer) == "w1 is online at 10.0.0.7"
+def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
+    page = "recipes/feature-flags.md"
+    recipe = Recipe(cluster, page)
+    assert len([line for line in recipe.code.splitlines() if line]) <= 10
+    (cluster.folder / "app.py").write_text(recipe.code_for())
 
-    presence.nodes[0].process.send_signal(fault)
-    failed = "n" + presence.nodes[0].address.partition(":")[2]
-    with cluster.client(presence.nodes[1]).topic("workers").messages() as heartbeats:
-        next(it for it in heartbeats if it.publisher != failed)
-    presence.start("w2", "10.0.0.8", first_node=1)
-    assert next_line(observer) == "w2 is online at 10.0.0.8"
+    def gossiperd(start):
+        words = shlex.split(re.search(f"gossiperd ({start}[^`\n]*)", read(page))[1])
+        subprocess.run([GOSSIPERD, *words, "--url", recipe.nodes[1].url], check=True)
+
+    cluster.client(recipe.nodes[1]).topic("flags").set("checkout", "on", reach=3, reach_timeout=60)
+    server = WebServer(cluster, "gunicorn --preload")
+    assert server.get() == "open\n"
+    recipe.nodes[0].process.send_signal(signal.SIGSTOP)
+    for command, answer in [("set", "closed\n"), ("restore", "open\n"), ("set", "closed\n")]:
+        gossiperd(command)
+        wait_until(lambda answer=answer: server.get() == answer)
+    gossiperd("history")
+    wait_until(lambda: '"off"' in (cluster.folder / "flags.json").read_text())
+    server.stop()
+    for node in recipe.nodes:
+        node.kill()
+    assert WebServer(cluster, "gunicorn").get() == "closed\n"
 
 
-def test_a_worker_that_is_interrupted_removes_its_key(presence):
-    presence.change("TTL = 15", "TTL = 3600")
-    presence.change("INTERVAL = 0.1", "INTERVAL = 600")
+def start_workers(presence):
+    """Returns a worker at the first node, and another one that has seen it."""
+    observer = presence.start("w1", "10.0.0.7")
+    assert [next_line(observer), next_line(observer)] == ["online: []", "w1 10.0.0.7"]
+    worker = presence.start("w2", "10.0.0.8")
+    assert next_line(worker) == "online: ['w1']"
+    assert next_line(observer) == "w2 10.0.0.8"
+    return worker, observer
+
+
+def test_workers_stay_online_when_their_node_hangs_and_leave_when_interrupted(cluster, presence):
     # A background job ignores Ctrl-C, and its children would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    worker = presence.start("w1", "10.0.0.7")
-    observer = presence.start(first_node=1)
-    assert next_line(observer) == "w1 is online at 10.0.0.7"
+    worker, observer = start_workers(presence)
+    presence.nodes[0].process.send_signal(signal.SIGSTOP)
+    failed = "n" + presence.nodes[0].address.partition(":")[2]
+    workers = cluster.client(presence.nodes[1]).topic("workers")
+    with workers.messages() as renewals:
+        for key in ["w1", "w2"]:
+            next(it for it in renewals if it.publisher != failed and it.key == key)
+    workers.set("w3", "10.0.0.9")
+    assert next_line(observer) == "w3 10.0.0.9"
     worker.send_signal(signal.SIGINT)
     assert worker.wait() == 0
-    assert next_line(observer) == "w1 is offline"
+    assert next_line(observer) == "w2 is offline"
+    wait_until(lambda: any(it.removed for it in workers.history()))
 
 
 def test_an_observer_sees_a_killed_worker_expire_after_its_own_node_has_crashed(presence):
-    presence.change("TTL = 15", "TTL = 2")
-    worker = presence.start("w1", "10.0.0.7", first_node=1)
-    observer = presence.start()
-    assert next_line(observer) == "w1 is online at 10.0.0.7"
+    presence.change("ttl=15", 'ttl=3 if sys.argv[1] == "w2" else 600')
+    worker, observer = start_workers(presence)
     presence.nodes[0].kill()
     worker.kill()
-    assert next_line(observer) == "w1 is offline"
+    assert next_line(observer) == "w2 is offline"

@@ -7,11 +7,11 @@ import { WORST, statusOfEvent } from "./status.js";
 /** @import { KeyRecord } from "./records.js" */
 
 // A node that catches up usually needs less. After that, its values are better than none.
-export const CATCH_UP_WAIT = 2000;
+const CATCH_UP_WAIT = 2000;
 // A node of version 0.4 that restarts empty takes up to six seconds to find its peers.
-export const PROBATION = 10_000;
+const PROBATION = 10_000;
 // While the client changes nodes, TTLs wait this long: the next node may have their renewals.
-export const FAILOVER_WAIT = 2000;
+const FAILOVER_WAIT = 2000;
 // How far the clocks of the client and of a node may differ. Beyond it, new keys can be late.
 const CLOCK_TOLERANCE = 60_000;
 export const TOMBSTONES_MAX = 10_000;
@@ -89,6 +89,11 @@ export class Replica {
     return this.#hasAll && this.#isUsable;
   }
 
+  /** A node holds `live` back while a key is damaged. That must not stop the other keys. */
+  get isShowable() {
+    return this.isLive || this.#damaged.size > 0;
+  }
+
   get isCurrent() {
     const isBelieved = this.#isTrusted || this.#status.state === "unknown";
     return this.isLive && isBelieved && this.#damaged.size === 0;
@@ -128,7 +133,7 @@ export class Replica {
       this.#currentAt = Date.now();
     }
     if (this.isLive) {
-      this.isComplete ||= this.#damaged.size === 0 || now >= this.#began + PROBATION;
+      this.isComplete = true;
       if (id.includes(".")) this.position = id;
     }
     return this.#updates.splice(0);

@@ -238,7 +238,7 @@ export class View {
       if (event.kind !== "tick") this.#heardAt = now;
       const updates = this.#replica.handle(event, now);
       this.#stage(updates);
-      if (this.#replica.isLive) this.#publish([...this.#pending.values()]);
+      if (this.#replica.isShowable) this.#publish([...this.#pending.values()]);
       else this.#publish(updates.filter(({ reason }) => reason === "expired"));
     }
     return events;

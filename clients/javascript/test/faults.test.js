@@ -186,6 +186,7 @@ test("a damaged key never looks absent", async (cluster) => {
   await cluster.client(healthy).topic("t").set("k", "precious");
   const changes = topic.latest();
   assert.deepEqual(await take(changes, 1, "value"), ["precious"]);
+  const view = await topic.view();
   damaged.process.kill();
   await damaged.ended;
   const log = `${damaged.flags.at(-1)}/log`;
@@ -198,8 +199,11 @@ test("a damaged key never looks absent", async (cluster) => {
   }
   const [entry] = await cluster.client([damaged, healthy]).topic("t").entries();
   assert.equal(entry.value, "precious");
-  const next = take(changes, 1, "value");
+  const next = take(changes, 2, "value");
   await waitUntil(() => /"k" of "t" is damaged/.test(warnings.join()));
+  await topic.set("other", "1");
+  await waitUntil(() => view.has("other"));
+  assert.deepEqual([view.get("k"), view.isCurrent], ["precious", false]);
   await topic.set("k", "new");
-  assert.deepEqual(await next, ["new"]);
+  assert.deepEqual(await next, ["1", "new"]);
 });

@@ -8,7 +8,7 @@ from itertools import islice
 from urllib.parse import parse_qs
 
 import pytest
-from cluster import NEWEST, Cluster
+from cluster import NEWEST, Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
 from gossiper._seen import WINDOW
@@ -210,6 +210,7 @@ def test_a_damaged_key_never_looks_absent(cluster, caplog):
     cluster.client(healthy).topic("t").set("k", "precious")
     with topic.latest() as changes:
         assert next(changes).value == "precious"
+        view = topic.view()
         damaged.process.terminate()
         damaged.process.wait()
         for path in cluster.folder.glob(f"n{damaged.address.partition(':')[2]}/log/*"):
@@ -222,5 +223,9 @@ def test_a_damaged_key_never_looks_absent(cluster, caplog):
         while "'k' of 't' is damaged" not in caplog.text:
             with pytest.raises(TimeoutError):
                 changes.receive(timeout=0.05)
+        topic.set("other", "1")
+        assert next(changes).key == "other"
+        wait_until(lambda: "other" in view)
+        assert view["k"] == "precious" and not view.is_current
         topic.set("k", "new")
         assert next(changes).value == "new"

@@ -60,6 +60,7 @@ def test_case(title):
 def test_tombstones_are_bounded():
     replica = Replica(["t"], "")
     replica.handle(Event("", "connected", Status("caught_up", 3, 3)), 0)
+    replica.handle(Event("", "live", {}), 0)
     for key in map(str, range(TOMBSTONES_MAX + 10)):
         replica.handle(Event("", "message", data_of(key, "1")), 0)
         replica.handle(Event("", "removed", data_of(key, "2")), 0)

@@ -1,15 +1,12 @@
 """Views in the web servers that people use."""
 
 import json
-import os
-import signal
 import subprocess
-import sys
 from contextlib import suppress
 
-import httpx
 import pytest
-from cluster import free_address, http, wait_until
+from cluster import wait_until
+from webserver import WebServer
 
 # Each worker reports its callbacks through the client, without ever getting a request.
 WSGI = """
@@ -59,43 +56,8 @@ SERVERS = {
 }
 
 
-class WebServer:
-    def __init__(self, cluster, command):
-        self.address = free_address()
-        host, port = self.address.split(":")
-        is_gunicorn = command.startswith("gunicorn")
-        bind = [f"--bind={self.address}"] if is_gunicorn else [f"--host={host}", f"--port={port}"]
-        self.log = cluster.folder / f"{port}.log"
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(
-                [sys.executable, "-m", *command.split(), *bind, "--workers=2", "app:app"],
-                cwd=cluster.folder,
-                env=os.environ | {"HOME": str(cluster.folder)},
-                stdout=subprocess.DEVNULL,
-                stderr=log,
-                start_new_session=True,
-            )
-        cluster.callback(self.kill)
-
-    def ask(self):
-        while True:
-            assert self.process.poll() is None, self.log.read_text()
-            with suppress(httpx.TransportError):
-                url, headers = f"http://{self.address}", {"connection": "close"}
-                return json.loads(http.get(url, headers=headers).content)
-            with suppress(subprocess.TimeoutExpired):
-                self.process.wait(0.1)
-
-    def stop(self):
-        self.process.terminate()
-        assert self.process.wait() in (0, -signal.SIGTERM)
-        assert "Traceback" not in self.log.read_text(), self.log.read_text()
-
-    def kill(self):
-        with suppress(ProcessLookupError):
-            os.killpg(self.process.pid, signal.SIGKILL)
-        self.process.wait()
-        print(self.log.read_text())
+def ask(server):
+    return json.loads(server.get())
 
 
 @pytest.mark.parametrize("command", SERVERS)
@@ -107,7 +69,7 @@ def test_all_workers_follow_changes_and_start_without_a_node(cluster, command):
     flags, seen = cluster.client(node).topic("flags"), cluster.client(node).topic("seen").view()
     flags.set("switch", "0")
     server = WebServer(cluster, command)
-    assert server.ask()[1] == "0"
+    assert ask(server)[1] == "0"
 
     def workers_with(value):
         return {int(pid) for pid, it in seen.items() if it == value} - {server.process.pid}
@@ -122,11 +84,11 @@ def test_all_workers_follow_changes_and_start_without_a_node(cluster, command):
     node.start()
     flags.set("switch", "on")
     wait_until(lambda: len(workers_with("on")) == 2)
-    pid, value, _ = server.ask()
+    pid, value, _ = ask(server)
     assert pid in workers_with("on") and value == "on"
-    wait_until(lambda: server.ask()[2])
+    wait_until(lambda: ask(server)[2])
     wait_until(lambda: '"on"' in (cluster.folder / "flags.json").read_text())
     server.stop()
 
     node.kill()
-    assert WebServer(cluster, command).ask()[1:] == ["on", False]
+    assert ask(WebServer(cluster, command))[1:] == ["on", False]

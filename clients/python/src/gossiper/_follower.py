@@ -122,7 +122,7 @@ class Follower:
                 self._heard_at = now
             updates = replica.handle(event, now)
             self._pending.update((it.key, it) for it in updates)
-            if replica.is_live:
+            if replica.is_showable:
                 self._publish(list(self._pending.values()))
             else:
                 self._publish([it for it in updates if it.expired])

@@ -71,6 +71,11 @@ class Replica:
         return self._has_all and self._is_usable
 
     @property
+    def is_showable(self) -> bool:
+        """A node holds `live` back while a key is damaged. That must not stop the other keys."""
+        return self.is_live or bool(self._damaged)
+
+    @property
     def is_current(self) -> bool:
         is_believed = self._is_trusted or self._status.state == UNKNOWN
         return self.is_live and is_believed and not self._damaged
@@ -95,7 +100,7 @@ class Replica:
         if self.is_current and self._is_trusted and event.kind != "tick":
             self._current_at = time.time()
         if self.is_live:
-            self.is_complete |= not self._damaged or now >= self._began + PROBATION
+            self.is_complete = True
             self.position = event.id if "." in event.id else self.position
         return self._take_updates()
 
