@@ -137,11 +137,13 @@ impl Gossiper {
         let handshakes = Handshakes::new(UNPROVEN_HANDSHAKES_MAX);
         let filter = move |incoming: &Incoming| {
             let names = incoming.decrypt().and_then(|packet| packet.alpns());
-            let mut names = names.into_iter().flatten().map_while(Result::ok);
-            let is_knock = |name: &[u8]| matches!(incoming.remote_addr(), IncomingAddr::Ip(from) if links.answer_knock(name, from));
-            match names.any(|name| name.starts_with(ADDRESSEE) && name != me || is_knock(&name)) {
-                true => IncomingFilterOutcome::Ignore,
-                false => handshakes.admit(incoming.remote_addr_validated(), Instant::now()),
+            let names = Vec::from_iter(names.into_iter().flatten().map_while(Result::ok));
+            let is_ignored = names.iter().any(|name| name.starts_with(ADDRESSEE) && *name != me)
+                || matches!(incoming.remote_addr(), IncomingAddr::Ip(from) if links.answer_knock(&names, from));
+            if is_ignored {
+                IncomingFilterOutcome::Ignore
+            } else {
+                handshakes.admit(incoming.remote_addr_validated(), Instant::now())
             }
         };
         Router::builder(endpoint).incoming_filter(Arc::new(filter)).accept(ALPN, self.clone())

@@ -36,8 +36,9 @@ const AT_ONCE: Duration = DIAL_TIMEOUT.saturating_add(IDLE_TIMEOUT);
 /// everyone itself when it connects to them, so nearly all have heard of it by then.
 const FANOUT: usize = 4;
 /// A node sends a random peer its whole list so long after a change, for those that have missed
-/// something. Then the time doubles.
-const COMPARE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(600));
+/// something. Then the time doubles, up to the maximum.
+const COMPARE_MIN: Duration = Duration::from_secs(2);
+const COMPARE_MAX: Duration = Duration::from_secs(600);
 
 /// Up to this many members, each new connection carries the whole list. After a partition, a node then
 /// knows whom to ask before it gives up on a message. The cost grows with the cube of the size.
@@ -75,9 +76,15 @@ impl Link {
 }
 
 /// The member list and the connections of a node.
+///
+/// After each call, the host carries out the [`outputs`](Self::outputs), passes the
+/// [`events`](Self::events) to the node, and looks at [`next_wakeup`](Self::next_wakeup).
+///
+/// Invariants: there is at most one link for each member and for each key. A node that can't store has none.
 #[derive(Debug)]
 pub struct Links {
     incarnation: u64,
+    started: Instant,
     members: Members,
     links: BTreeMap<NodeId, Link>,
     dials: BTreeMap<Key, Dial>,
@@ -111,6 +118,7 @@ impl Links {
     pub fn new(me: Member, incarnation: u64, stored: Vec<Member>, seed: u64, now: Instant) -> Self {
         let mut links = Self {
             incarnation,
+            started: now,
             members: Members::new(me, stored, now),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),
@@ -122,8 +130,8 @@ impl Links {
             is_storing: true,
             is_closing: false,
             expires_at: now + EXPIRE_INTERVAL,
-            compares_at: now + COMPARE.0,
-            compare_after: COMPARE.0,
+            compares_at: now + COMPARE_MIN,
+            compare_after: COMPARE_MIN,
             outputs: Vec::new(),
             told: BTreeMap::new(),
             told_shape: Shape::Mesh,
@@ -188,8 +196,11 @@ impl Links {
             self.tell_gone(&gone, now);
         }
         if now >= self.compares_at {
-            self.compare_after =
-                if self.is_sparse() { COMPARE.1 } else { (self.compare_after * 2).min(COMPARE.1) };
+            self.compare_after = if self.is_sparse() {
+                COMPARE_MAX
+            } else {
+                (self.compare_after * 2).min(COMPARE_MAX)
+            };
             self.compares_at = now + self.compare_after;
             if let Some(to) = self.random_peers(1).pop() {
                 self.tell_everything(to, now);
@@ -284,6 +295,7 @@ impl Links {
                 self.was_sparse = sparse.is_some();
             }
         }
+        debug_assert!(self.links.values().all(|other| other.key != key));
         self.links.insert(number, link);
         // It may have changed since this node sent its greeting.
         self.tell_identity(number, now);
@@ -365,7 +377,7 @@ impl Links {
                 .news
                 .extend(news.into_iter().map(|it| (it.name, from.filter(|_| it.number != me))));
         }
-        (self.compare_after, self.compares_at) = (COMPARE.0, now + COMPARE.0);
+        (self.compare_after, self.compares_at) = (COMPARE_MIN, now + COMPARE_MIN);
         for to in self.random_peers(FANOUT) {
             self.outputs.push(Output::Tell { to, members: news.clone() });
         }

@@ -81,6 +81,9 @@ impl Entry {
 }
 
 /// All members, with this node.
+///
+/// Invariants: this node has a record. No two members that haven't left have the same number, and `names`
+/// has exactly those.
 #[derive(Debug)]
 pub struct Members {
     me: String,
@@ -136,6 +139,7 @@ impl Members {
         out.into()
     }
 
+    /// Takes in the cluster that the node's folder belongs to.
     pub fn set_cluster(&mut self, cluster: Cluster) {
         self.cluster = Some(cluster);
         self.changes += 1;
@@ -202,6 +206,7 @@ impl Members {
         self.names.len()
     }
 
+    /// Whether a member has this number, and hasn't left.
     pub fn contains(&self, number: NodeId) -> bool {
         self.names.contains_key(&number)
     }

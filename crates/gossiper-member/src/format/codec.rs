@@ -25,13 +25,16 @@ use crate::format::packet::Size;
 use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::format::survey::{Question, Report};
+use crate::format::values::Exchange;
 use crate::model::ranges::{StreamId, stream_of};
 
 mod parts;
+mod values;
 
+pub(crate) use parts::{put_digest, take_digest};
 use parts::{
-    put_digest, put_numbers, put_question, put_ranges, put_relayed, take_digest, take_each,
-    take_numbers, take_question, take_ranges, take_relayed,
+    put_numbers, put_question, put_ranges, put_relayed, take_each, take_numbers, take_question,
+    take_ranges, take_relayed,
 };
 
 /// The name and version of the protocol. An endpoint accepts it next to other protocols.
@@ -83,6 +86,7 @@ const IDENTITY: u64 = 16;
 const AUDIT: u64 = 17;
 const AUDITED: u64 = 18;
 const CLOCK: u64 = 19;
+const VALUES: u64 = 24;
 /// The kinds that can be within another packet.
 const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT];
 
@@ -174,7 +178,11 @@ impl Encoder {
         now: Instant,
         out: &mut Vec<u8>,
     ) {
-        let Packet::Frame { frame, .. } = packet else { return };
+        let (rumors, changes) = match packet {
+            Packet::Frame { frame, .. } => (&frame.rumors[..], &[][..]),
+            Packet::Values(Exchange::Part(part)) => (&[][..], &part.changes[..]),
+            _ => return,
+        };
         if self.huge_until.is_none_or(|until| until <= now) {
             self.huge.clear();
             self.huge_until = Some(now + HUGE_KEPT_FOR);
@@ -183,7 +191,8 @@ impl Encoder {
             self.introduced.clear();
             self.introduced_until = Some(now + CLOCK_TOLD_EVERY);
         }
-        for stream in frame.rumors.iter().filter_map(|rumor| rumor.id.map(stream_of)) {
+        let ids = rumors.iter().filter_map(|rumor| rumor.id).chain(changes.iter().map(|it| it.id));
+        for stream in ids.map(stream_of) {
             if self.introduced.insert(stream)
                 && let Some(source) = source_of(stream)
             {
@@ -249,6 +258,10 @@ impl Encoder {
             Packet::Clock(source) => {
                 put_number(out, CLOCK);
                 source.put(out);
+            }
+            Packet::Values(exchange) => {
+                put_number(out, VALUES);
+                values::put_exchange(out, exchange);
             }
             Packet::Search { query, rumors } => put_question(out, SEARCH, *query, rumors),
             &Packet::Searched { query, has_any, has_evicted, has_damaged } => {
@@ -433,6 +446,7 @@ impl Decoder {
                 let [has_any, has_evicted, has_damaged] = flags.map(|flag| flag != 0);
                 Packet::Searched { query, has_any, has_evicted, has_damaged }
             }
+            VALUES => return Ok(values::take_exchange(reader)?.map(Packet::Values)),
             SURVEY => Packet::Survey(Question::take(reader)?),
             REPORT => Packet::Report(Report::take(reader)?),
             REPEAT => Packet::Repeat(take_question(reader)?.1),

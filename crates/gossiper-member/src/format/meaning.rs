@@ -117,6 +117,12 @@ impl Digest {
 }
 
 impl Meaning {
+    /// Whether it sets or removes a key, or removes a topic.
+    #[must_use]
+    pub fn changes_keys(&self) -> bool {
+        matches!(self, Self::Value { .. } | Self::Clear { .. })
+    }
+
     /// A value. The node that publishes it fills in the rest.
     #[must_use]
     pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {

@@ -12,3 +12,4 @@ pub mod packet;
 pub mod record;
 pub mod source;
 pub mod survey;
+pub mod values;

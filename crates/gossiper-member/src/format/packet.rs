@@ -7,6 +7,7 @@ use super::member::Member;
 use super::record::Record;
 use super::source::Source;
 use super::survey::{Question, Report};
+use super::values::Exchange;
 
 /// Everything that nodes send each other after the greeting.
 #[derive(Clone, PartialEq, Debug)]
@@ -58,6 +59,8 @@ pub enum Packet {
     Audited { query: u64, lacking: Vec<StreamDigest>, sizes: Vec<Size> },
     /// A new reading of the clock of a [source](Self::Source) that the sender has already told.
     Clock(Source),
+    /// A step in fetching values ahead of the history. The host reads the records of an outgoing part.
+    Values(Exchange),
 }
 
 impl Packet {

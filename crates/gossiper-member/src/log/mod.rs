@@ -20,6 +20,7 @@ pub use index::space::{Pinned, Quota, Usage};
 pub use index::topic::Removals;
 pub use index::{Gap, Log, Next};
 pub use read::cursor::{Begin, Cursor, Step, Yield};
+pub use read::export::{Checkpoint, Export};
 pub use read::feed::{Known, Watch};
 pub use read::history::{Rank, Revision};
 pub use read::scan::Look;

@@ -82,8 +82,19 @@ impl Node {
         for rumors in self.search.take_skipped() {
             self.catch_ups.on_skipped(&rumors);
         }
-        self.values.resume(&mut self.cx, &mut self.catch_ups);
+        self.resume_values();
         self.catch_ups.resume(&mut self.cx);
+    }
+
+    pub(super) fn resume_values(&mut self) {
+        for (to, request) in self.values.resume(&mut self.cx, &mut self.catch_ups) {
+            self.send_frame(to, request);
+        }
+    }
+
+    fn send_frame(&mut self, to: NodeId, frame: Frame) {
+        let has_evicted = self.search.has_evicted(&self.cx);
+        self.frames.send(&mut self.cx, to, frame, has_evicted);
     }
 
     fn wake_up(&mut self) {
@@ -101,7 +112,7 @@ impl Node {
         // Members can move without an event.
         self.roster.invalidate();
         self.disk.tick(cx);
-        self.values.wake(cx);
+        self.values.tick(cx);
         self.repair.tick(cx);
         self.reach.tick(cx, &self.relay);
         self.relay.tick(cx);
@@ -140,12 +151,14 @@ impl Node {
                 self.set_connection(peer, Connection::Up);
                 self.rollback.on_connected(&mut self.cx, &mut self.stream, peer);
                 self.search.on_connected(peer);
-                self.values.on_connected(&self.cx);
+                self.values.on_connected(&mut self.cx, peer);
                 self.run_core(core::Input::PeerUp(peer));
                 self.search.resume(&mut self.cx);
             }
             Event::Outdated(peer) => self.set_connection(peer, Connection::Outdated),
+            Event::OffersNoValues(peer) => self.values.on_older_peer(peer),
             Event::Down(peer) => {
+                self.values.on_disconnected(cx, peer);
                 self.set_connection(peer, Connection::Down);
                 // The peer's disk may be gone for good.
                 self.cx.batch.tasks.push(Task::StoreHidden);
@@ -206,6 +219,9 @@ impl Node {
                 }
             }
             Packet::Answers { to, answers } => self.relay.gather(cx, to, answers),
+            Packet::Values(exchange) => {
+                self.values.on_packet(cx, &mut self.admission, from, exchange)
+            }
             Packet::Members(_) | Packet::Proofs(_) | Packet::Need(_) | Packet::Identity(_) => {}
         }
     }
@@ -235,6 +251,7 @@ impl Node {
 
         if is_history && self.cx.core.payload_count() > count_before {
             self.cx.batch.tasks.push(Task::Wait);
+            self.values.on_history(&self.cx, from);
         }
         if !forgotten.is_empty() {
             self.search.on_forgotten(&mut self.cx, from, &forgotten);
@@ -316,8 +333,9 @@ impl Node {
                     self.on_delivered(id, place, message.expect("it has just arrived"));
                 }
                 core::Output::Send { to, message: Message::Frame(frame), .. } => {
-                    let has_evicted = self.search.has_evicted(&self.cx);
-                    self.frames.send(&mut self.cx, to, *frame, has_evicted);
+                    if let Some(frame) = self.values.withhold(&self.cx, to, *frame) {
+                        self.send_frame(to, frame);
+                    }
                 }
                 core::Output::Send { .. } => unreachable!("all peers understand frames"),
                 core::Output::Missed { .. } => unreachable!("only a search gives up messages"),

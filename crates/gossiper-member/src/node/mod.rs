@@ -178,7 +178,7 @@ impl Node {
         if members.clone().count() < MESH_MAX.0 {
             members.for_each(|member| node.on_member(Event::Known(member.number)));
         }
-        node.values.resume(&mut node.cx, &mut node.catch_ups);
+        node.resume_values();
         node
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use gossiper_member::cluster::members::Key;
 use iroh::endpoint::ConnectOptions;
-use iroh::{EndpointAddr, SecretKey, TransportAddr};
+use iroh::{EndpointAddr, PublicKey, SecretKey, Signature, TransportAddr};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -21,6 +21,9 @@ use crate::storage::random;
 
 /// How the protocol name of a knock begins. The key and a proof follow.
 const KNOCK: &[u8] = b"gossiper/from/";
+/// How the protocol name begins that a node without connections adds. Its incarnation follows, signed with
+/// its key, so that an overheard knock can't be made to look like a restart.
+const RUN: &[u8] = b"gossiper/run/";
 /// How long a node knocks. QUIC would repeat the packet after a second.
 const KNOCK_TIME: Duration = Duration::from_millis(900);
 /// How often it looks a name up, at first and at last.
@@ -34,6 +37,13 @@ const WARNS_AFTER: Duration = Duration::from_secs(10);
 /// Up to eight addresses, at random. A name can stand for a thousand nodes, and one is enough.
 fn some_of(addresses: impl Iterator<Item = TransportAddr>) -> Vec<TransportAddr> {
     addresses.collect::<HashSet<_>>().into_iter().take(8).collect()
+}
+
+/// The incarnation in a protocol name that begins with [`RUN`], if this key has signed it.
+fn signed_run(name: &[u8], key: &[u8; 32]) -> Option<u64> {
+    let (run, signature) = name.split_last_chunk()?;
+    PublicKey::from_bytes(key).ok()?.verify(run, &Signature::from_bytes(signature)).ok()?;
+    Some(u64::from_le_bytes(run.strip_prefix(RUN)?.try_into().ok()?))
 }
 
 impl Links {
@@ -80,8 +90,12 @@ impl Links {
     pub(super) async fn knock(&self, addresses: impl IntoIterator<Item = TransportAddr>) -> bool {
         let key = to_key(&self.0.endpoint.id());
         let proofs = self.0.admission.proofs(&key.0);
-        let names = Vec::from_iter(proofs.iter().map(|proof| [KNOCK, &key.0, proof].concat()));
-        let knocks = addresses.into_iter().filter(|_| !names.is_empty()).map(|address| {
+        let mut names = Vec::from_iter(proofs.iter().map(|proof| [KNOCK, &key.0, proof].concat()));
+        if let Some(incarnation) = self.state().links.calling_incarnation() {
+            let run = [RUN, &incarnation.to_le_bytes()].concat();
+            names.push([&run[..], &self.0.endpoint.secret_key().sign(&run).to_bytes()].concat());
+        }
+        let knocks = addresses.into_iter().filter(|_| !proofs.is_empty()).map(|address| {
             // iroh dials all addresses that it has ever had for a key, so each gets its own.
             let nobody = blake3::hash(format!("{address:?}").as_bytes());
             let to = EndpointAddr::from_parts(
@@ -101,19 +115,19 @@ impl Links {
             .any(|answer| matches!(answer, Ok(Some(_))))
     }
 
-    /// If this protocol name is the knock of a member, dials back and returns `true`.
-    pub(crate) fn answer_knock(&self, name: &[u8], from: SocketAddr) -> bool {
-        let Some((&[key, proof], [])) = name.strip_prefix(KNOCK).map(<[u8]>::as_chunks) else {
-            return false;
+    /// If these protocol names are the knock of a member, dials back and returns `true`.
+    pub(crate) fn answer_knock(&self, names: &[impl AsRef<[u8]>], from: SocketAddr) -> bool {
+        let proved = |name: &[u8]| match name.strip_prefix(KNOCK)?.as_chunks() {
+            (&[key, proof], []) => self.0.admission.is_proved(&key, &[proof]).then_some(key),
+            _ => None,
         };
-        if !self.0.admission.is_proved(&key, &[proof]) {
-            return false;
-        }
+        let mut names = names.iter().map(AsRef::as_ref);
+        let Some(key) = names.clone().find_map(proved) else { return false };
+        let incarnation =
+            names.find(|name| name.starts_with(RUN)).and_then(|run| signed_run(run, &key));
         let (mut state, caller) = (self.state(), (Key(key), from));
-        let is_known =
-            state.links.members().status().any(|it| it.is_up && it.member.key == caller.0);
         let calls = state.callers.iter().filter(|other| other.0 == caller.0).count();
-        if !is_known
+        if state.links.answers_call(caller.0, incarnation)
             && calls < 2
             && state.callers.len() < CALLERS_MAX
             && state.callers.insert(caller)

@@ -12,9 +12,11 @@ use gossiper_member::cluster::links::QUEUE_MAX;
 use gossiper_member::cluster::members::Member;
 use gossiper_member::format::codec::{Decoder, Encoder, PACKET_MAX};
 use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
+use gossiper_member::format::values::{Exchange, Part};
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::task;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::Links;
@@ -153,6 +155,9 @@ impl Links {
     /// Adds the messages that the node has left to the log. Expired ones remain `None`, and so do
     /// those that can't be read.
     async fn add_records(&self, packet: &mut Packet) {
+        if let Packet::Values(Exchange::Part(part)) = packet {
+            return self.read_part(part).await;
+        }
         let Packet::Frame { frame, records } = packet else { return };
         let lacking = frame.rumors.iter().zip(records).filter(|(_, record)| record.is_none());
         let lacking = lacking.filter_map(|(rumor, record)| Some((rumor.payload.place()?, record)));
@@ -172,6 +177,20 @@ impl Links {
                 }
             }
         }
+    }
+
+    /// Adds the records to a part of the values.
+    async fn read_part(&self, part: &mut Part) {
+        if part.changes.is_empty() {
+            return;
+        }
+        let (log, mut taken) = (self.0.log.clone(), mem::take(part));
+        let read = task::spawn_blocking(move || {
+            log.read_part(&mut taken);
+            taken
+        });
+        // This only fails when the application ends.
+        *part = read.await.unwrap_or_default();
     }
 
     /// Writes packets until the queue is closed and empty.

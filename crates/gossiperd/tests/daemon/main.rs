@@ -8,6 +8,7 @@ mod backup;
 mod browser;
 mod clusters;
 mod commands;
+mod current;
 mod disks;
 mod headers;
 mod http;

@@ -12,6 +12,9 @@ use crate::cluster::members::{Key, Learned, Member, Members};
 const DIAL_DELAY: Duration = Duration::from_millis(50);
 const DIAL_DELAY_HIGHER: Duration = Duration::from_secs(1);
 const DIAL_DELAY_MAX: Duration = Duration::from_secs(10);
+/// For this long after its start, a node lets no other one try first. They may not have noticed that their
+/// connections to its last run are dead.
+const STARTING: Duration = Duration::from_secs(2);
 /// How long a node waits after it has refused the other one. When that has been upgraded, it dials.
 const REFUSED_DELAY: Duration = Duration::from_secs(60);
 /// A node dials one member at a time. If a hundred nodes dial all others at once, each pair shakes
@@ -103,10 +106,12 @@ impl Links {
         });
         let Some(original) = original.cloned() else { return };
         let hosts = original.addresses.into_iter().filter(|host| !me.addresses.contains(host));
-        hosts.for_each(|host| self.join(original.key, host, now));
-        self.dials
-            .entry(original.key)
-            .and_modify(|dial| (dial.failures, dial.has_warned) = (1, true));
+        for host in hosts {
+            self.join(original.key, host, now);
+        }
+        if let Some(dial) = self.dials.get_mut(&original.key) {
+            (dial.failures, dial.has_warned) = (1, true);
+        }
     }
 
     /// The host couldn't connect to a node that it has dialed at these hosts.
@@ -214,12 +219,32 @@ impl Links {
         self.links.values().any(|link| link.key == key)
     }
 
+    /// Whether to dial a node that asks for it. A caller without connections names its `incarnation`. If
+    /// it has restarted, the connection to it is dead, although that hasn't timed out yet.
+    #[must_use]
+    pub fn answers_call(&self, key: Key, incarnation: Option<u64>) -> bool {
+        match (self.links.values().find(|link| link.key == key), incarnation) {
+            _ if key == self.members.me().key => false,
+            (Some(link), _) => incarnation.is_some_and(|theirs| theirs > link.incarnation),
+            (None, Some(_)) => true,
+            (None, None) => !self.members.status().any(|it| it.is_up && it.member.key == key),
+        }
+    }
+
+    /// The incarnation that this node names when it [calls](Self::answers_call) others.
+    #[must_use]
+    pub fn calling_incarnation(&self) -> Option<u64> {
+        self.links.is_empty().then_some(self.incarnation)
+    }
+
     /// There is a connection to this node now.
     pub(super) fn end_dial(&mut self, name: &str, key: Key, is_dialer: bool, now: Instant) {
         let mut joined = BTreeSet::new();
         self.dials.retain(|&other, dial| {
             let has_other_key = other != key && dial.name.as_deref() == Some(name);
-            joined.extend(dial.joined.iter().filter(|_| has_other_key).cloned());
+            if has_other_key {
+                joined.append(&mut dial.joined);
+            }
             !has_other_key
         });
         let dial = self.dials.entry(key).or_default();
@@ -280,13 +305,16 @@ impl Links {
     pub(super) fn dial_only(&mut self, keys: &BTreeSet<Key>, now: Instant) {
         let mut resumed = Vec::new();
         self.dials.retain(|&key, dial| {
-            resumed
-                .extend((dial.is_spare && dial.at.is_some() && keys.contains(&key)).then_some(key));
+            if dial.is_spare && dial.at.is_some() && keys.contains(&key) {
+                resumed.push(key);
+            }
             dial.is_spare = !keys.contains(&key);
             let has_failed = dial.failures > 0 && dial.member(key, &self.members).is_some();
             !dial.is_spare || dial.at.is_none() || !dial.joined.is_empty() || has_failed
         });
-        resumed.into_iter().for_each(|key| self.schedule(key, Duration::ZERO, now));
+        for key in resumed {
+            self.schedule(key, Duration::ZERO, now);
+        }
         self.add_dials(keys.iter().copied(), now);
     }
 
@@ -307,7 +335,8 @@ impl Links {
         // If many nodes lose a peer at once, they shouldn't all dial it at once.
         let share = 0.5 + self.random.share() / 2.0;
         let Some(dial) = self.dials.get_mut(&key) else { return };
-        let delay = if is_higher { DIAL_DELAY_HIGHER } else { DIAL_DELAY };
+        let is_first = now - self.started < STARTING && dial.failures == 0 && !dial.was_connected;
+        let delay = if is_higher && !is_first { DIAL_DELAY_HIGHER } else { DIAL_DELAY };
         let mut delay = (delay * (1 << dial.failures.min(8))).min(DIAL_DELAY_MAX);
         let is_down = dial.member(key, &self.members).is_some_and(|member| member.is_down);
         if is_down && !dial.joined.is_empty() && self.sparse.is_some() && !self.links.is_empty() {

@@ -6,6 +6,8 @@ use std::mem;
 use gossiper_core::{NodeId, Shape};
 
 use super::{Link, Links};
+use crate::format::meaning::MEANINGS;
+use crate::format::values::VALUES;
 
 /// News about another member. `Known` comes first, `Left` last, and each `Up` is followed by a
 /// `Down`.
@@ -21,6 +23,8 @@ pub enum Event {
     Up(NodeId),
     /// The member that has just come up runs version 0.2 or earlier, which answers no searches.
     Outdated(NodeId),
+    /// The member that has just come up sends values only as a part of the history.
+    OffersNoValues(NodeId),
     /// There is no connection to a member anymore.
     Down(NodeId),
 }
@@ -29,9 +33,10 @@ impl Links {
     /// Returns what has changed since the last call. Several changes of one member can become one.
     pub fn events(&mut self) -> Vec<Event> {
         let link = |number| self.links.get(&number).map(|link| (link.connection, link.since));
-        let now: BTreeMap<_, _> = match self.is_sparse() {
-            true => self.links.keys().map(|&number| (number, link(number))).collect(),
-            false => self.members.others().map(|it| (it.number, link(it.number))).collect(),
+        let now: BTreeMap<_, _> = if self.is_sparse() {
+            self.links.keys().map(|&number| (number, link(number))).collect()
+        } else {
+            self.members.others().map(|it| (it.number, link(it.number))).collect()
         };
         let (shape, mut events) = (self.shape(), Vec::new());
         if mem::replace(&mut self.told_shape, shape) != shape {
@@ -53,7 +58,13 @@ impl Links {
             }
             if is_up.is_some() && was_up != Some(is_up) {
                 events.push(Event::Up(number));
-                events.extend((self.links[&number].format < 2).then_some(Event::Outdated(number)));
+                let format = self.links[&number].format;
+                if format < MEANINGS {
+                    events.push(Event::Outdated(number));
+                }
+                if format < VALUES {
+                    events.push(Event::OffersNoValues(number));
+                }
             }
         }
         self.told = now;

@@ -45,9 +45,19 @@ pub enum Output {
         members: Vec<Member>,
     },
     /// Send a member [`Packet::Need`](crate::format::packet::Packet::Need).
-    Need { to: NodeId, is_needed: bool },
+    Need {
+        /// The receiver.
+        to: NodeId,
+        /// Whether this node needs the connection.
+        is_needed: bool,
+    },
     /// Send a member [`Packet::Identity`](crate::format::packet::Packet::Identity).
-    Identity { to: NodeId, identity: Identity },
+    Identity {
+        /// The receiver.
+        to: NodeId,
+        /// This node's identity.
+        identity: Identity,
+    },
 }
 
 /// Why a connection is closed. The number is part of the protocol.

@@ -32,11 +32,18 @@ const VISIT_TIME: Duration = Duration::from_secs(30);
 /// How long changes of the list are collected before a node acts on them and passes them on.
 const PLAN_DELAY: Duration = Duration::from_millis(100);
 
+/// See [`Links::visit`].
+#[derive(Clone, Copy, Debug)]
+struct Visit {
+    member: NodeId,
+    until: Instant,
+}
+
+/// The state that only a node without a full mesh has. It plans its connections a moment after each change.
 #[derive(Debug, Default)]
 pub(super) struct Sparse {
     uplink: Option<NodeId>,
-    /// See [`Links::visit`].
-    visited: Option<(NodeId, Instant)>,
+    visit: Option<Visit>,
     /// The names whose records peers must get, each with the peer that has told this node.
     pub(super) news: BTreeMap<String, Option<NodeId>>,
     pub(super) plans_at: Option<Instant>,
@@ -87,7 +94,9 @@ impl Links {
             }
         }
         self.members.set_hearsay(is_sparse && !self.links.is_empty(), now);
-        self.sparse.iter_mut().for_each(|it| _ = it.plans_at.get_or_insert(now + PLAN_DELAY));
+        if let Some(sparse) = &mut self.sparse {
+            sparse.plans_at.get_or_insert(now + PLAN_DELAY);
+        }
     }
 
     /// Dials the nodes that this one needs, and lets the others go.
@@ -102,8 +111,8 @@ impl Links {
         before.sort_unstable();
         let uplink = uplink(me, &before);
         let mut needed = self.doubtful_keys();
-        let visited =
-            self.sparse.as_ref().and_then(|it| it.visited).filter(|it| now < it.1).map(|it| it.0);
+        let visit = self.sparse.as_ref().and_then(|sparse| sparse.visit);
+        let visited = visit.filter(|visit| now < visit.until).map(|visit| visit.member);
         needed.extend(
             self.members
                 .others()
@@ -149,7 +158,9 @@ impl Links {
 
     /// Connects to a member for a while, because it has messages that no peer has.
     pub fn visit(&mut self, member: NodeId, now: Instant) {
-        self.sparse.iter_mut().for_each(|sparse| sparse.visited = Some((member, now + VISIT_TIME)));
+        if let Some(sparse) = &mut self.sparse {
+            sparse.visit = Some(Visit { member, until: now + VISIT_TIME });
+        }
         self.reshape(now);
     }
 
@@ -179,7 +190,9 @@ impl Links {
 
     /// A peer says whether it needs its connection to this node. It ends when neither does.
     pub fn on_need(&mut self, from: NodeId, is_needed: bool, now: Instant) {
-        self.links.entry(from).and_modify(|link| link.is_needed_there = is_needed);
+        if let Some(link) = self.links.get_mut(&from) {
+            link.is_needed_there = is_needed;
+        }
         self.reshape(now);
     }
 }

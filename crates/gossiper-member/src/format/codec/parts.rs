@@ -102,7 +102,7 @@ pub(super) fn take_ranges(
     Ok(ranges)
 }
 
-pub(super) fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
+pub(crate) fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
     for stream in streams {
         put_number(out, stream.origin.0);
         put_number(out, stream.incarnation);
@@ -112,7 +112,7 @@ pub(super) fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
     }
 }
 
-pub(super) fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malformed> {
+pub(crate) fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malformed> {
     let (mut streams, mut room) = (Vec::new(), DIGEST_MAX.1 as u64);
     while !reader.is_empty() {
         let (RumorId { origin, incarnation, sequence: upto }, count) =

@@ -21,6 +21,8 @@ use crate::store::{Location, Store};
 const MESSAGE: u8 = 16;
 /// The same with a [`Meaning`]. Version 0.2 would let values expire, so it must refuse the folder.
 const MEANINGFUL: u8 = 128;
+/// The same for a [preview](super::previews), which has no position. Earlier versions skip it.
+pub(crate) const PREVIEW: u8 = 17;
 const NUMBERS_BYTES: usize = 40;
 /// The entry's head has the record's part before the payload, for the index. This is more than
 /// topic, time, and meaning take.
@@ -39,6 +41,20 @@ pub struct Entry {
 
 impl Entry {
     pub fn append_to(&self, store: &mut Store) -> io::Result<Location> {
+        self.append_as(if self.record.format() < MEANINGS { MESSAGE } else { MEANINGFUL }, store)
+    }
+
+    /// The same for a preview.
+    pub(crate) fn append_preview_to(&self, store: &mut Store) -> io::Result<Location> {
+        self.append_as(PREVIEW, store)
+    }
+
+    /// Whether it sets or removes a key, or removes a topic.
+    pub(crate) fn changes_keys(&self) -> bool {
+        self.record.meaning().is_some_and(|meaning| meaning.changes_keys())
+    }
+
+    fn append_as(&self, kind: u8, store: &mut Store) -> io::Result<Location> {
         let RumorId { origin, incarnation, sequence } = self.id;
         let mut head = Vec::with_capacity(256);
         for number in
@@ -49,11 +65,7 @@ impl Entry {
         let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
         head.extend_from_slice(&bytes[..split]);
         let body = bytes.slice(split..);
-        store.append(
-            if self.record.format() < MEANINGS { MESSAGE } else { MEANINGFUL },
-            &head,
-            &body,
-        )
+        store.append(kind, &head, &body)
     }
 
     /// Reads what the store returns.
@@ -81,7 +93,7 @@ impl<'a> Head<'a> {
     pub fn decode(kind: u8, mut head: &'a [u8]) -> Option<Self> {
         let meaning = match kind {
             MESSAGE => None,
-            MEANINGFUL => {
+            MEANINGFUL | PREVIEW => {
                 let record = Record::from_bytes(Bytes::copy_from_slice(head.get(NUMBERS_BYTES..)?));
                 record.ok().and_then(|record| record.meaning())
             }

@@ -1,5 +1,6 @@
 //! Builds the index of the log at the start, from the heads of all entries.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::mem;
 use std::sync::Arc;
@@ -7,14 +8,16 @@ use std::sync::Arc;
 use gossiper_core::RumorId;
 
 use super::age::Times;
-use super::entry::{Head, record_bytes};
+use super::coverage::Coverage;
+use super::entry::{Head, PREVIEW, record_bytes};
 use super::messages::{Messages, Names, Slot};
+use super::previews::Preview;
 use super::sources::Sources;
 use super::topic::{Removals, Shown, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
 use crate::model::numbers::{Offset, Position};
-use crate::model::ranges::stream_of;
+use crate::model::ranges::{Ranges, stream_of};
 use crate::model::time::WallTime;
 use crate::store::Location;
 
@@ -38,6 +41,10 @@ pub struct Loader {
     /// The entries that others replace.
     surplus: Vec<Location>,
     newest: Position,
+    /// All previews on disk, and then the offsets of those that count.
+    found_previews: Vec<(Preview, Location)>,
+    previews: BTreeSet<Offset>,
+    coverage: Coverage,
 }
 
 /// A visible message.
@@ -53,7 +60,7 @@ impl Log {
     /// After a restart: the name and the size of each message, in the order of their places in the core.
     pub fn restored(&self) -> impl Iterator<Item = (RumorId, usize)> {
         let index = self.lock();
-        let messages = (0..).map_while(move |place| index.messages.restored(place));
+        let messages = (0..).map_while(move |at| index.messages.restored(at)).flatten();
         messages.map(|(id, place)| (id, record_bytes(place) as usize))
     }
 }
@@ -75,6 +82,12 @@ impl Loader {
     pub fn add(&mut self, place: Location, kind: u8, head: &[u8]) {
         let Some(head) = Head::decode(kind, head) else { return };
         let Head { offset, position, id, .. } = head;
+        if kind == PREVIEW {
+            self.newest = self.newest.max(offset.position());
+            let last = self.found_previews.last().map(|(last, _)| last);
+            let preview = Preview::new(head, record_bytes(place), last);
+            return self.found_previews.extend(preview.map(|preview| (preview, place)));
+        }
         if position.is_none() && self.shown.contains(&offset) {
             // A write has failed halfway, and so has its repetition.
             return self.surplus.push(place);
@@ -86,6 +99,9 @@ impl Loader {
             return;
         };
         self.hidden.remove(&offset);
+        if head.meaning.as_ref().is_some_and(Meaning::changes_keys) {
+            self.coverage.add_change(id);
+        }
         if position != offset.position() {
             self.delayed.insert(position, offset);
             self.shown.insert(offset);
@@ -93,6 +109,29 @@ impl Loader {
         let time = u32::try_from((head.published.0 as u64).div_ceil(1000)).unwrap_or(u32::MAX);
         self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
         self.meanings.extend(head.meaning.map(|meaning| (position, (head.published, meaning))));
+    }
+
+    /// After all entries: keeps the previews with these offsets, and returns them in order.
+    pub(crate) fn keep_previews(&mut self, committed: &Ranges) -> Vec<Preview> {
+        let mut found = mem::take(&mut self.found_previews);
+        // One that has moved is there more than once. The last entry counts.
+        found.sort_unstable_by_key(|&(ref preview, place)| (preview.offset, Reverse(place)));
+        let mut kept = Vec::new();
+        for (preview, place) in found {
+            let Preview { offset, id, .. } = preview;
+            if committed.gap_from(offset.0) > offset.0 && self.previews.insert(offset) {
+                self.slots.push(Slot {
+                    offset,
+                    place: 0,
+                    on_disk: place,
+                    name: self.names.add(id),
+                });
+                kept.push(preview);
+            } else {
+                self.surplus.push(place);
+            }
+        }
+        kept
     }
 
     fn topic(&mut self, name: &str) -> &mut Vec<Visible> {
@@ -129,10 +168,13 @@ impl Loader {
                 is_same
             });
         }
-        let visible = self.slots.iter().filter(|slot| !self.hidden.contains(&slot.offset));
+        let visible = self.slots.iter().filter(|slot| {
+            !self.hidden.contains(&slot.offset) && !self.previews.contains(&slot.offset)
+        });
         visible.map(|slot| self.names.id(slot.name)).for_each(each_visible);
-        let messages = Messages::load(self.slots.into(), self.delayed, self.names);
-        let mut index = Index { messages, newest: self.newest, ..Index::default() };
+        let messages = Messages::load(self.slots.into(), self.delayed, self.names, self.previews);
+        let mut index =
+            Index { messages, coverage: self.coverage, newest: self.newest, ..Index::default() };
         let (messages, times) = (&mut index.messages, Times::new(sources));
         messages.removed.on_disk = surplus;
         let (newest, hidden) = expiry.hidden.unwrap_or_default();

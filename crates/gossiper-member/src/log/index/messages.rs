@@ -1,7 +1,7 @@
 //! Where each message is: in memory, on disk, or both.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::Included;
 
 use gossiper_core::RumorId;
@@ -114,8 +114,10 @@ pub struct Removed {
 /// All messages, by offset.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
-    /// Offsets and places rise.
+    /// Offsets and places rise. A preview isn't in the core, and has the place of the next message.
     slots: VecDeque<Slot>,
+    /// The offsets of the [previews](super::previews) among them.
+    previews: BTreeSet<Offset>,
     /// How many of them are [`GONE`].
     gone: usize,
     /// The offsets of messages that became visible later, by position. All others became visible at
@@ -143,8 +145,9 @@ impl Messages {
         slots: VecDeque<Slot>,
         delayed: BTreeMap<Position, Offset>,
         names: Names,
+        previews: BTreeSet<Offset>,
     ) -> Self {
-        let mut messages = Self { slots, names, ..Self::default() };
+        let mut messages = Self { slots, names, previews, ..Self::default() };
         for entry in delayed {
             messages.delayed.add(entry);
         }
@@ -156,10 +159,11 @@ impl Messages {
         self.slots.retain(|slot| slot.on_disk != GONE);
         self.slots.shrink_to_fit();
         self.gone = 0;
-        for (place, slot) in (0..).zip(&mut self.slots) {
-            slot.place = place;
+        self.arrived = 0;
+        for slot in &mut self.slots {
+            slot.place = self.arrived as u32;
+            self.arrived += usize::from(!self.previews.contains(&slot.offset));
         }
-        self.arrived = self.slots.len();
     }
 
     pub(crate) fn arrived(&self) -> usize {
@@ -201,14 +205,30 @@ impl Messages {
 
     /// The offset of the message that the core has at this place, unless it is removed.
     pub(crate) fn offset(&self, place: usize) -> Option<Offset> {
-        let at = self.slots.partition_point(|slot| self.place(slot) < place);
-        let slot = self.slots.get(at)?;
+        let end = self.slots.partition_point(|slot| self.place(slot) <= place);
+        let slot =
+            self.slots.get(end.checked_sub(1)?).filter(|slot| !self.is_preview(slot.offset))?;
         (self.place(slot) == place && slot.on_disk != GONE).then_some(slot.offset)
     }
 
-    /// After a restart, before anything else: the message at this place, and where it is on disk.
-    pub(crate) fn restored(&self, place: usize) -> Option<(RumorId, Location)> {
-        self.slots.get(place).map(|slot| (self.names.id(slot.name), slot.on_disk))
+    pub(crate) fn is_preview(&self, offset: Offset) -> bool {
+        self.previews.contains(&offset)
+    }
+
+    pub(crate) fn preview_count(&self) -> usize {
+        self.previews.len()
+    }
+
+    /// Whether a stream has any messages or previews here.
+    pub(crate) fn has_stream(&self, stream: StreamId) -> bool {
+        self.names.numbers.contains_key(&stream)
+    }
+
+    /// After a restart, before anything else: the message in this slot, and where it is on disk. The inner
+    /// `None` is a preview.
+    pub(crate) fn restored(&self, at: usize) -> Option<Option<(RumorId, Location)>> {
+        let slot = self.slots.get(at)?;
+        Some((!self.is_preview(slot.offset)).then(|| (self.names.id(slot.name), slot.on_disk)))
     }
 
     /// The offset of the message that became visible at this position.
@@ -273,9 +293,19 @@ impl Messages {
 
     /// Adds a message that isn't on disk.
     pub(crate) fn arrive(&mut self, offset: Offset, stored: Stored) {
+        self.push(offset, stored);
+        self.arrived += 1;
+    }
+
+    /// The same for a preview.
+    pub(crate) fn add_preview(&mut self, offset: Offset, stored: Stored) {
+        self.previews.insert(offset);
+        self.push(offset, stored);
+    }
+
+    fn push(&mut self, offset: Offset, stored: Stored) {
         let place = self.arrived as u32;
         self.carries.resize((self.arrived as u64 >> 32) as usize, offset);
-        self.arrived += 1;
         if self.slots.len() == self.slots.capacity() {
             self.slots.reserve_exact(spare(self.slots.len()));
         }
@@ -318,7 +348,9 @@ impl Messages {
         let (slot, record) =
             (self.slots[at], self.recent_at(at).and_then(|at| self.recent[at].take()));
         self.recent_bytes -= record.as_ref().map_or(0, size);
-        self.removed.places.push(self.place(&slot));
+        if !self.previews.remove(&offset) {
+            self.removed.places.push(self.place(&slot));
+        }
         self.removed.on_disk.extend(slot.on_disk());
         self.names.remove(slot.name);
         self.damaged.remove(&offset);

@@ -18,6 +18,7 @@ use crate::store::{self, Location, Read, Span};
 pub(super) mod age;
 pub(super) mod attempts;
 pub(super) mod changes;
+pub(super) mod coverage;
 pub(super) mod damage;
 pub(super) mod entry;
 pub(super) mod history;
@@ -27,6 +28,7 @@ pub(super) mod load;
 pub(super) mod messages;
 pub(super) mod origins;
 pub(super) mod packed;
+pub(super) mod previews;
 pub(super) mod removal;
 pub(super) mod requests;
 pub(super) mod sources;
@@ -37,6 +39,7 @@ pub(super) mod topics;
 
 use age::Times;
 use attempts::Attempts;
+use coverage::Coverage;
 use entry::Entry;
 use journal::Journal;
 use load::{Expiry, Loader};
@@ -95,6 +98,9 @@ pub(crate) struct Index {
     /// They tell positions of this log from others.
     pub(crate) epochs: Arc<Epochs>,
     pub(crate) messages: Messages,
+    pub(crate) coverage: Coverage,
+    /// How many batches of [previews] have taken effect since the start.
+    pub(crate) batches_shown: u64,
     pub(crate) attempts: Attempts,
     pub(crate) topics: Topics,
     /// Wakes the subscribers of patterns.
@@ -320,6 +326,9 @@ impl Log {
             .iter()
             .map(|it| it.position.unwrap_or(it.offset.position()))
             .fold(*newest, Position::max);
+        for entry in entries.iter().filter(|entry| entry.position.is_some()) {
+            index.coverage.add(entry.id, entry.changes_keys());
+        }
         let is_alike = |it: &Entry, next: &Entry| {
             it.position.is_some() == next.position.is_some() && it.record.has_topic_of(&next.record)
         };

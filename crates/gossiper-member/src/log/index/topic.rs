@@ -157,7 +157,6 @@ impl Topic {
     /// Takes in the copy of a change or a removal whose original hasn't arrived yet.
     ///
     /// It affects only keys and watchers. It is removed when it no longer decides, or the original comes.
-    #[allow(dead_code, reason = "previews follow")]
     pub(crate) fn preview(&mut self, shown: Shown, times: Times, fx: &mut Effects<'_>) {
         if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
             return self.take_removal(shown, times, true, fx);

@@ -1,6 +1,7 @@
 //! Subscriptions and queries.
 
 pub(super) mod cursor;
+pub(super) mod export;
 pub(super) mod feed;
 pub(super) mod history;
 mod holdings;

@@ -9,7 +9,6 @@ use std::{io, mem};
 
 use super::notes::UNWRITTEN;
 use super::{Staged, Writer};
-use crate::format::meaning::Meaning;
 use crate::log::Entry;
 use crate::log::write::commit::GROUP_BYTES;
 use crate::model::numbers::Position;
@@ -55,11 +54,6 @@ impl Unsynced {
     }
 }
 
-/// A key must not go back to an earlier value after a power failure.
-fn changes_keys(entry: &Entry) -> bool {
-    matches!(entry.record.meaning(), Some(Meaning::Value { .. } | Meaning::Clear { .. }))
-}
-
 impl Writer {
     /// Writes what was added, and returns when it is on disk. Then readers see it. After a failure,
     /// the next call tries again with what is left.
@@ -80,6 +74,7 @@ impl Writer {
         }
         if result.is_ok() && must_sync {
             self.store_copies();
+            result = self.write_previews();
         }
         if result.is_ok() {
             // Looking for it takes time, so it may be up to a tick old.
@@ -137,7 +132,8 @@ impl Writer {
                 entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)))
             });
             self.unsynced.note_unwritten(self.staged.range(places.len()..), store);
-            syncs = syncs || result.is_err() || entries.iter().any(changes_keys);
+            // A key must not go back to an earlier value after a power failure.
+            syncs = syncs || result.is_err() || entries.iter().any(Entry::changes_keys);
             if let Err(error) = if syncs { store.sync() } else { store.flush() } {
                 self.unsynced.on_failure(store);
                 self.unsynced.note_unwritten(self.staged.iter(), store);
@@ -153,7 +149,7 @@ impl Writer {
         // Subscribers who get the notice never look at what comes before it.
         let next = self.staged.iter().find_map(|entry| entry.position);
         self.log.add(&entries, next.unwrap_or(Position::END));
-        self.on_changes(entries.iter().filter(|entry| changes_keys(entry)));
+        self.on_changes(entries.iter().filter(|entry| entry.changes_keys()));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {
             self.unsynced.bytes = 0;

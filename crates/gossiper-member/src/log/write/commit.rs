@@ -15,6 +15,7 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::{Notify, oneshot};
 
 use crate::format::record::Record;
+use crate::log::write::previews::Step;
 use crate::log::write::{Gone, Writer};
 use crate::model::ranges::StreamId;
 use crate::model::time::Now;
@@ -50,6 +51,8 @@ pub enum Task {
     Epoch(u32),
     /// The node no longer remembers this stream.
     Drop(StreamId),
+    /// Store changes of keys ahead of the history.
+    Preview(Step),
 }
 
 /// Work for the disk, and the answers and packets that wait for it.
@@ -93,6 +96,13 @@ impl<P> Batch<P> {
     pub fn push(&mut self, id: RumorId, record: Record) {
         self.bytes += record.as_bytes().len();
         self.tasks.push(Task::Add(id, record));
+    }
+
+    /// Adds changes to the open batch of previews.
+    pub fn push_previews(&mut self, mut changes: Vec<(RumorId, Record)>) {
+        Record::detach(&mut Vec::from_iter(changes.iter_mut().map(|(_, record)| record)));
+        self.bytes += changes.iter().map(|(_, record)| record.as_bytes().len()).sum::<usize>();
+        self.tasks.push(Task::Preview(Step::Add(changes)));
     }
 
     pub fn bytes(&self) -> usize {

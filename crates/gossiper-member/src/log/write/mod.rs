@@ -21,6 +21,7 @@ use crate::store::{Disk, Location, Store};
 mod append;
 pub mod commit;
 mod notes;
+pub mod previews;
 pub mod reorder;
 mod repair;
 mod space;
@@ -45,6 +46,7 @@ pub struct Writer {
     quota_lasts: u64,
     unsynced: append::Unsynced,
     scrub: repair::Scrub,
+    previews: previews::Previews,
     /// The offsets of the hidden messages that were damaged when their turn came.
     unshown: BTreeSet<Offset>,
     /// The highest offset in use.
@@ -91,6 +93,7 @@ impl Writer {
             quota_lasts: 0,
             unsynced: append::Unsynced::default(),
             scrub: repair::Scrub::default(),
+            previews: previews::Previews::default(),
             unshown: BTreeSet::new(),
             newest: Position::START,
             gaps: Vec::new(),
@@ -112,13 +115,17 @@ impl Writer {
         let load = &mut |place, kind, head: &[u8]| loader.add(place, kind, head);
         let store = Store::open(disk, random.bits(), file_bytes, load)?;
         let (expiry, sources) = (notes::expiry(&store)?, Sources::load(Some(&store), now));
+        let committed = previews::Committed::load(&store)?;
+        let previews = loader.keep_previews(&committed.offsets);
         let (log, hidden) =
             Log::open(store.reader(), loader, expiry, sources, |id| order.restore(id));
         let mut writer = Self::new(log, Some(store), order, retentions);
         writer.load_notes(&mut random)?;
+        writer.load_previews(previews, committed);
         writer.expire();
         writer.log.number();
         writer.load_hidden(hidden, now.at)?;
+        writer.load_coverage();
         writer.note_gaps();
         writer.set_quota();
         Ok(writer)
@@ -182,7 +189,11 @@ impl Writer {
             Task::Wait => self.order.wait(now),
             Task::StoreHidden => self.store_hidden(),
             Task::Epoch(number) => self.begin_epoch(Epochs::clone(&self.log.end().0), number),
-            Task::Drop(stream) => self.order.drop_stream(stream),
+            Task::Drop(stream) => {
+                self.order.drop_stream(stream);
+                self.log.uncover(stream);
+            }
+            Task::Preview(step) => self.carry_out_preview(step),
         }
     }
 
@@ -204,6 +215,9 @@ impl Writer {
     /// Later messages stop waiting for these. Their topics are unknown, so the subscribers of all
     /// topics get a notice.
     pub fn missed(&mut self, rumors: &StreamDigest, is_final: bool) {
+        if is_final {
+            self.log.cover(rumors);
+        }
         if self.order.missed(rumors, is_final) {
             self.miss();
         }
@@ -227,6 +241,7 @@ impl Writer {
         self.store_hidden();
         self.scrub(now.at);
         let expired = self.expire();
+        self.retire_previews();
         let evicted = self.keep_total();
         Gone { expired, evicted }
     }

@@ -17,7 +17,7 @@ use crate::store::Store;
 /// The notes that say what this node holds or has held, the highest offset, and which messages are
 /// hidden. They are written before a file is deleted, because they replace what it says.
 const HELD: &str = "held";
-const NEWEST: &str = "newest";
+pub(super) const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
 /// The note with the offsets at which the node has learned that it has missed messages, the last one first.
 pub(super) const MISSED: &str = "missed";

@@ -63,7 +63,13 @@ impl Writer {
             if self.order.is_hidden(entry.id) {
                 entry.position = None;
             }
-            let Some(Ok(place)) = self.store.as_mut().map(|it| entry.append_to(it)) else { break };
+            let Some(store) = &mut self.store else { break };
+            let appended = if self.log.is_preview(entry.offset) {
+                entry.append_preview_to(store)
+            } else {
+                entry.append_to(store)
+            };
+            let Ok(place) = appended else { break };
             places.push((entry.offset, place));
         }
         if places.is_empty() {

@@ -13,6 +13,10 @@ use crate::model::ranges::{Ranges, StreamId};
 use crate::node::context::Context;
 use crate::node::{Output, TICK};
 
+/// No node has this summary, because an empty log has the hash 0. Peers of all versions answer a summary that
+/// isn't theirs with a digest.
+const FOREIGN_SUMMARY: Summary = Summary { hash: 1, count: 0 };
+
 /// An application that waits.
 #[derive(Debug)]
 pub struct Waiter {
@@ -33,6 +37,7 @@ struct CatchUp {
     digests: BTreeMap<NodeId, Vec<StreamDigest>>,
     /// Messages that no reachable member has any more.
     skipped: BTreeMap<StreamId, Ranges>,
+    /// When each member was last asked.
     asked: BTreeMap<NodeId, Instant>,
     /// When a digest or one of its messages last arrived.
     progressed: Instant,
@@ -78,6 +83,13 @@ impl CatchUps {
         }
     }
 
+    /// The node has other things to fetch first, so no member counts as silent.
+    pub(in crate::node) fn on_progress(&mut self, now: Instant) {
+        for catch_up in &mut self.0 {
+            catch_up.progressed = now;
+        }
+    }
+
     /// No member that this node can reach has these messages.
     pub(in crate::node) fn on_skipped(&mut self, rumors: &StreamDigest) {
         for catch_up in &mut self.0 {
@@ -114,8 +126,7 @@ impl CatchUps {
                 }
                 if peer.is_up() && catch_up.asked.get(&to).is_none_or(|&at| now - at >= TICK) {
                     catch_up.asked.insert(to, now);
-                    // Peers of all versions answer a summary that isn't theirs with a digest.
-                    let (incarnation, summary) = (cx.incarnation, Summary { hash: 1, count: 0 });
+                    let (incarnation, summary) = (cx.incarnation, FOREIGN_SUMMARY);
                     let frame = Frame { incarnation, summary, asks: true, ..Frame::default() };
                     let packet = Packet::Frame { frame, records: Vec::new() };
                     cx.outputs.push(Output::Send { to, packet });
@@ -124,8 +135,9 @@ impl CatchUps {
             if awaited.is_empty() && !is_joining {
                 let done = catch_up.digests.into_iter().filter(|(_, missing)| missing.is_empty());
                 _ = catch_up.waiter.members.send(Ok(done.map(|(member, _)| member).collect()));
-                let id = RumorId { origin: cx.me, incarnation: 0, sequence: 0 };
-                cx.batch.publishers.push((id, catch_up.waiter.stored));
+                // The disk answers publishers after all earlier work. No message has the sequence number 0.
+                let no_message = RumorId { origin: cx.me, incarnation: 0, sequence: 0 };
+                cx.batch.publishers.push((no_message, catch_up.waiter.stored));
             } else if now - catch_up.progressed >= ANSWERS_IN {
                 _ = catch_up.waiter.members.send(Err(Silent(awaited)));
             } else if !catch_up.waiter.members.is_closed() {

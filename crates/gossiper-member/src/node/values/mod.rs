@@ -1,24 +1,71 @@
-//! Says how current the node's values are.
+//! Values before history: keeps the node's keys current, and knows whether they are.
+//!
+//! The history arrives in each publisher's order, so the newest value of a key can be gigabytes away. This
+//! part fetches such values on the side, as *previews*, and leaves the history as it is. There are four rules:
+//!
+//! 1. **Peers offer their coverage:** the ids of the messages that their keys reflect. They do so on each
+//!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
+//! 2. **A node fetches from one peer while it is behind, or while history arrives.** It gets the changes that
+//!    decide the peer's keys, in batches ([`fetch`], [`serve`]).
+//! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
+//!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
+//! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
+//!
+//! Previews are offered like all other changes, so a value spreads even if its original never arrives.
+//! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
+//! all this.
 
+mod fetch;
 mod history;
+mod offers;
+mod serve;
 pub(super) mod status;
 
+use std::collections::BTreeMap;
+use std::mem;
 use std::time::{Duration, Instant};
 
+use gossiper_core::{Frame, NodeId, StreamDigest};
+
+use self::fetch::{Fetched, Fetcher};
 use self::history::History;
-use self::status::{Comparison, STALL, Standing, Status};
+use self::offers::Offers;
+use self::serve::Server;
+use self::status::{STALL, Standing, Status};
+use super::admission::Admission;
 use super::ask::catch_up::CatchUps;
 use super::context::Context;
 use super::past::Past;
 use crate::cluster::members::Members;
+use crate::format::packet::Packet;
+use crate::format::values::{Exchange, Offer, Part};
+use crate::log::write::commit::Task;
 
 /// How often the node looks at the log while it waits for it.
-const POLL: Duration = Duration::from_millis(25);
+const POLL: Duration = Duration::from_millis(20);
+/// How long a fetch goes on after the last frame of history.
+const FOLLOWS_FOR: Duration = Duration::from_secs(2);
+/// How long the history waits at most. A batch is all or nothing, so on a link that keeps breaking, only the
+/// history makes progress.
+const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
+/// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
+const GAPS_MAX: usize = 1 << 16;
 
-/// Keeps the node's values current, and knows whether they are.
+/// See the [module](self).
 pub(super) struct Values {
     standing: Standing,
+    offers: Offers,
+    server: Server,
     history: History,
+    fetcher: Option<Fetcher>,
+    /// The peer that history last came from, and until when a fetch goes on for that reason.
+    following: Option<(NodeId, Instant)>,
+    /// How many batches the log has got, and how many it must show before the node is no longer behind.
+    batches_committed: u64,
+    batches_awaited: u64,
+    behind_since: Option<Instant>,
+    /// The last request for history that each peer hasn't got yet.
+    withheld: BTreeMap<NodeId, Frame>,
     /// When the node last had an input.
     ran: Instant,
     /// When [`resume`](Self::resume) has work next. Most inputs don't concern this part.
@@ -28,8 +75,20 @@ pub(super) struct Values {
 impl Values {
     pub(super) fn new(cx: &Context, past: &Past) -> Self {
         let others = past.members.iter().filter(|it| !it.has_left && it.number != cx.me).count();
-        let standing = Standing::new(past.is_new, others + 1, cx.now.at);
-        Self { standing, history: History::default(), ran: cx.now.at, due: Some(cx.now.at) }
+        Self {
+            standing: Standing::new(past.is_new, others + 1, cx.now.at),
+            offers: Offers::default(),
+            server: Server::new(cx),
+            history: History::default(),
+            fetcher: None,
+            following: None,
+            batches_committed: 0,
+            batches_awaited: 0,
+            behind_since: None,
+            withheld: BTreeMap::new(),
+            ran: cx.now.at,
+            due: Some(cx.now.at),
+        }
     }
 
     pub(super) fn status(&self) -> Status {
@@ -40,12 +99,25 @@ impl Values {
         self.due
     }
 
-    /// Call this before each input.
-    pub(super) fn watch_stalls(&mut self, cx: &Context) {
-        if cx.now.at - std::mem::replace(&mut self.ran, cx.now.at) >= STALL {
+    /// Something has happened that [`resume`](Self::resume) must look at.
+    pub(super) fn wake(&mut self, cx: &Context) {
+        self.due = Some(cx.now.at);
+    }
+
+    /// Call this before each input. A node that was frozen knows as little as one that has just connected.
+    pub(super) fn watch_stalls(&mut self, cx: &mut Context) {
+        if cx.now.at - mem::replace(&mut self.ran, cx.now.at) >= STALL {
             self.standing.doubt();
-            self.on_connected(cx);
+            self.offers.ask_all(cx);
+            self.history = History::Wanted;
+            self.wake(cx);
         }
+    }
+
+    pub(super) fn tick(&mut self, cx: &mut Context) {
+        self.offers.tick(cx, &self.offer(None));
+        self.server.tick(cx);
+        self.wake(cx);
     }
 
     pub(super) fn on_joins(&mut self, cx: &Context, joins: usize) {
@@ -59,33 +131,170 @@ impl Values {
         }
     }
 
-    pub(super) fn on_connected(&mut self, cx: &Context) {
-        self.history = History::Wanted;
-        self.wake(cx);
-    }
-
     pub(super) fn on_published(&mut self, cx: &mut Context) {
         self.standing.on_published(cx);
     }
 
-    /// Something has happened that [`resume`](Self::resume) must look at.
-    pub(super) fn wake(&mut self, cx: &Context) {
-        self.due = Some(cx.now.at);
+    pub(super) fn on_connected(&mut self, cx: &mut Context, peer: NodeId) {
+        self.offers.ask(cx, peer);
     }
 
-    /// Call this after each input.
-    pub(super) fn resume(&mut self, cx: &mut Context, catch_ups: &mut CatchUps) {
+    /// The peer that has just connected makes no offers.
+    pub(super) fn on_older_peer(&mut self, peer: NodeId) {
+        self.offers.on_unavailable(peer);
+        self.history = History::Wanted;
+    }
+
+    pub(super) fn on_disconnected(&mut self, cx: &mut Context, peer: NodeId) {
+        self.offers.on_disconnected(peer);
+        self.server.on_disconnected(peer);
+        self.withheld.remove(&peer);
+        if let Some(fetcher) = self.fetcher.take_if(|it| it.peer == peer) {
+            fetcher.end(cx);
+        }
+    }
+
+    /// A peer has sent history, and more may follow. New changes wait behind it in the reorder buffer.
+    pub(super) fn on_history(&mut self, cx: &Context, from: NodeId) {
+        if self.offers.has_answered(from) {
+            self.following = Some((from, cx.now.at + FOLLOWS_FOR));
+            if self.fetcher.is_none() {
+                self.wake(cx);
+            }
+        }
+    }
+
+    pub(super) fn on_packet(
+        &mut self,
+        cx: &mut Context,
+        admission: &mut Admission,
+        from: NodeId,
+        exchange: Exchange,
+    ) {
+        match exchange {
+            Exchange::Ask { query } => self.offers.tell(cx, from, self.offer(Some(query))),
+            Exchange::Fetch(fetch) => self.server.on_fetch(cx, from, fetch),
+            Exchange::Offer(offer) => {
+                self.offers.on_offer(from, offer, cx.now.at);
+                self.wake(cx);
+            }
+            Exchange::Part(part) => self.on_part(cx, admission, from, part),
+            Exchange::Lost { query, number } => {
+                if let Some(fetcher) = self.fetcher.take_if(|it| it.awaits(from, query, number)) {
+                    fetcher.end(cx);
+                    self.wake(cx);
+                }
+            }
+        }
+    }
+
+    fn offer(&self, query: Option<u64>) -> Offer {
+        let (is_joining, members) = (self.standing.is_joining(), self.status().members as u64);
+        Offer { query, coverage: Vec::new(), is_joining, members }
+    }
+
+    fn on_part(&mut self, cx: &mut Context, admission: &mut Admission, from: NodeId, part: Part) {
+        let fetcher = self.fetcher.as_mut().filter(|it| it.awaits(from, part.query, part.number));
+        let Some(fetcher) = fetcher else { return };
+        let fetched = fetcher.on_part(cx, admission, part);
+        self.batches_committed += u64::from(fetched == Fetched::Committed);
+        if fetched != Fetched::More && self.offers.on_fetched(from, cx.now.at) {
+            self.batches_awaited = self.batches_committed;
+        }
+        self.wake(cx);
+    }
+
+    /// Takes the request for history out of a frame while rule 4 applies, or might. Returns what is left.
+    pub(super) fn withhold(&mut self, cx: &Context, to: NodeId, mut frame: Frame) -> Option<Frame> {
+        if frame.streams.is_none() || !self.withholds(cx, to) {
+            return Some(frame);
+        }
+        let Frame { incarnation, summary, asks, .. } = frame;
+        let streams = frame.streams.take();
+        self.withheld.insert(to, Frame { incarnation, summary, asks, streams, ..Frame::default() });
+        // A frame of a link also has acknowledgements and new messages.
+        (frame.number > 0 || frame.acked.is_some() || !frame.rumors.is_empty()).then_some(frame)
+    }
+
+    fn withholds(&self, cx: &Context, to: NodeId) -> bool {
+        self.offers.awaits(to) || self.delays_history(cx)
+    }
+
+    fn delays_history(&self, cx: &Context) -> bool {
+        self.behind_since.is_some_and(|since| cx.now.at - since < HISTORY_WAITS_FOR)
+    }
+
+    /// Call this after each input. Returns the requests for history that may go out now.
+    pub(super) fn resume(
+        &mut self,
+        cx: &mut Context,
+        catch_ups: &mut CatchUps,
+    ) -> Vec<(NodeId, Frame)> {
         let now = cx.now.at;
         if self.due.is_none_or(|due| now < due) {
-            return;
+            return Vec::new();
         }
-        if cx.peers.connected().next().is_none() {
+        self.offers.settle(cx);
+        let is_storing = cx.log.batches_shown() < self.batches_awaited;
+        if !is_storing {
+            self.choose_peer(cx);
+        }
+        if let Some(fetcher) = &mut self.fetcher {
+            fetcher.resume(cx);
+        }
+        if !self.offers.has_older_peers() {
             self.history = History::Complete;
         }
         self.history.resume(cx, catch_ups);
-        let is_open = !self.history.is_complete();
-        let comparison = Comparison { is_behind: false, is_open, has_witness: true, members: 0 };
+
+        let mut comparison = self.offers.comparison(now);
+        comparison.is_behind |= is_storing;
+        comparison.is_open |= !self.history.is_complete();
         self.standing.update(cx, comparison);
-        self.due = if is_open { Some(now + POLL) } else { self.standing.next_wakeup() };
+        self.behind_since = comparison.is_behind.then(|| self.behind_since.unwrap_or(now));
+        if self.delays_history(cx) && !self.withheld.is_empty() {
+            // Whatever waits for the history must not take this pause for its end.
+            cx.batch.tasks.push(Task::Wait);
+            catch_ups.on_progress(now);
+        }
+
+        let poll = (is_storing || !self.history.is_complete()).then_some(now + POLL);
+        let fetch = self.fetcher.as_ref().map(Fetcher::next_wakeup);
+        self.due = [poll, fetch, self.standing.next_wakeup()].into_iter().flatten().min();
+        let released = self.withheld.keys().copied().filter(|&peer| !self.withholds(cx, peer));
+        let released = Vec::from_iter(released);
+        released.into_iter().filter_map(|peer| self.withheld.remove_entry(&peer)).collect()
+    }
+
+    /// Applies rule 2. A fetch stays with its peer if it can, because a new one begins the batch again.
+    fn choose_peer(&mut self, cx: &mut Context) {
+        let (now, present) = (cx.now.at, self.fetcher.as_ref().map(|it| it.peer));
+        let ahead = self.offers.ahead(now).min_by_key(|&peer| Some(peer) != present);
+        let following = self.following.filter(|&(_, until)| now < until);
+        let followed = following.map(|(peer, _)| present.unwrap_or(peer));
+        let wanted = ahead.or(followed.filter(|&peer| self.offers.has_answered(peer)));
+        if wanted != present {
+            if let Some(fetcher) = self.fetcher.take() {
+                fetcher.end(cx);
+            }
+            self.fetcher = wanted.map(|peer| Fetcher::begin(cx, peer));
+        }
     }
 }
+
+fn send(cx: &mut Context, to: NodeId, exchange: Exchange) {
+    cx.send(to, Packet::Values(exchange));
+}
+
+/// Cuts a coverage down to [`GAPS_MAX`] gaps.
+fn bounded(mut coverage: Vec<StreamDigest>) -> Vec<StreamDigest> {
+    let mut room = GAPS_MAX;
+    for stream in &mut coverage {
+        stream.beyond.truncate(room);
+        room -= stream.beyond.len();
+    }
+    coverage
+}
+
+#[cfg(test)]
+mod tests;

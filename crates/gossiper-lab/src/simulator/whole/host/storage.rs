@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use gossiper_core::{Instant, NodeId, RumorId};
 use gossiper_member::format::packet::Packet;
 use gossiper_member::format::record::Record;
+use gossiper_member::format::values::Exchange;
 use gossiper_member::log::Log;
 use gossiper_member::log::write::commit::{Batch, Committer, GROUP_BYTES, Worker};
 use gossiper_member::log::write::{Gone, Writer};
@@ -159,6 +160,9 @@ impl Storage {
     /// Adds the messages that the node has left to the log. Returns the places of unreadable ones.
     pub(super) fn complete(&self, packet: &mut Packet) -> Vec<usize> {
         let mut unreadable = Vec::new();
+        if let Packet::Values(Exchange::Part(part)) = packet {
+            self.log.read_part(part);
+        }
         let Packet::Frame { frame, records } = packet else { return unreadable };
         for (rumor, record) in frame.rumors.iter().zip(records).filter(|(_, it)| it.is_none()) {
             let Some(place) = rumor.payload.place() else { continue };

@@ -78,7 +78,6 @@ impl Topic {
 
     /// The position, the id, and the size of each message after a position that decides a key or removes
     /// the topic, including previews. Positions rise.
-    #[allow(dead_code, reason = "previews follow")]
     pub(crate) fn deciding_after<'a>(
         &'a self,
         after: Position,

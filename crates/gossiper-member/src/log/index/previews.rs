@@ -1,0 +1,135 @@
+//! Changes of keys that take effect ahead of their place in the history.
+//!
+//! A preview is a copy of a peer's message, with an offset of its own. It counts for keys and their watchers.
+//! Subscribers of messages, the reorder buffer, and the protocol core don't know of it, so the original still
+//! arrives in its turn, and then takes the preview's place.
+
+use std::sync::Arc;
+
+use gossiper_core::{RumorId, StreamDigest};
+
+use super::Log;
+use super::age::Times;
+use super::entry::{Entry, Head};
+use super::messages::Stored;
+use super::topic::Shown;
+use super::topics::wake;
+use crate::format::meaning::Meaning;
+use crate::format::record::Record;
+use crate::model::numbers::{Offset, Position};
+use crate::model::ranges::stream_of;
+use crate::model::time::WallTime;
+
+/// A preview that has no effect yet. The record itself may be on disk only.
+#[derive(Debug)]
+pub(crate) struct Preview {
+    pub(crate) offset: Offset,
+    pub(crate) id: RumorId,
+    topic: Arc<str>,
+    published: WallTime,
+    bytes: u32,
+    meaning: Meaning,
+}
+
+impl Preview {
+    /// Returns `None` if the message changes no keys. Previews of one topic share its name with the `last`.
+    pub(crate) fn new(head: Head<'_>, bytes: u32, last: Option<&Self>) -> Option<Self> {
+        let Head { offset, id, topic, published, meaning, .. } = head;
+        let meaning = meaning.filter(Meaning::changes_keys)?;
+        let shared = last.filter(|last| *last.topic == *topic).map(|last| last.topic.clone());
+        let topic = shared.unwrap_or_else(|| topic.into());
+        Some(Self { offset, id, topic, published, bytes, meaning })
+    }
+
+    /// The same for a message in memory.
+    pub(crate) fn of(entry: &Entry, last: Option<&Self>) -> Option<Self> {
+        let Entry { offset, position, id, ref record } = *entry;
+        let (topic, published, meaning) = (record.topic(), record.published(), record.meaning());
+        let head = Head { offset, position, id, topic, published, meaning };
+        Self::new(head, record.as_bytes().len() as u32, last)
+    }
+}
+
+impl Log {
+    /// Leaves out the changes that the keys reflect already.
+    pub(crate) fn retain_uncovered(&self, changes: &mut Vec<(RumorId, Record)>) {
+        let index = self.lock();
+        changes.retain(|&(id, _)| !index.coverage.contains(id));
+    }
+
+    /// Keeps previews that aren't stored yet.
+    pub(crate) fn add_previews(&self, entries: &[Entry]) {
+        let mut index = self.lock();
+        for &Entry { offset, id, ref record, .. } in entries {
+            index.messages.add_preview(offset, Stored { id, record: record.clone() });
+        }
+    }
+
+    /// Removes previews that will never take effect.
+    pub(crate) fn drop_previews(&self, previews: &[Preview]) {
+        let mut index = self.lock();
+        for preview in previews {
+            index.messages.remove(preview.offset.position());
+        }
+    }
+
+    /// Whether the entry with this offset is a preview.
+    pub(crate) fn is_preview(&self, offset: Offset) -> bool {
+        self.lock().messages.is_preview(offset)
+    }
+
+    /// How many previews wait for their originals, or for the rest of their batch.
+    pub fn preview_count(&self) -> usize {
+        self.lock().messages.preview_count()
+    }
+
+    /// How many batches of previews have taken effect since the start.
+    pub fn batches_shown(&self) -> u64 {
+        self.lock().batches_shown
+    }
+
+    /// Lets `batches` batches of previews take effect, at the positions after `after`. Readers see all of
+    /// them or none, together with the coverage that a peer has `vouched` for.
+    pub(crate) fn show_previews(
+        &self,
+        previews: Vec<Preview>,
+        after: Position,
+        vouched: &[StreamDigest],
+        batches: u64,
+    ) {
+        let (mut sources, mut index) = (self.sources(), self.lock());
+        let times = Times::new(&sources);
+        index.coverage.vouch_for(vouched);
+        index.batches_shown += batches;
+        let (mut previews, mut position) = (previews.into_iter().peekable(), after);
+        while let Some(name) = previews.peek().map(|first| first.topic.clone()) {
+            let mut run = Vec::new();
+            while let Some(preview) = previews.next_if(|it| it.topic == name) {
+                let Preview { offset, id, published, bytes, meaning, .. } = preview;
+                position = position.next();
+                index.messages.show(offset, position);
+                index.coverage.add(id, true);
+                let ahead_ms = sources.on_message(stream_of(id), published, times.now);
+                run.push(Shown {
+                    position,
+                    id,
+                    bytes,
+                    published,
+                    ahead_ms,
+                    meaning: Some(meaning),
+                });
+            }
+            index.newest = index.newest.max(position);
+            let has_expired = index.change_topic(&name, times.now, |topic, effects| {
+                for shown in run {
+                    topic.preview(shown, times, effects);
+                }
+            });
+            if has_expired {
+                sources.clock.note_soon();
+            }
+        }
+        drop(sources);
+        wake(index);
+    }
+}

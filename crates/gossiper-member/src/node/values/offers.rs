@@ -1,0 +1,173 @@
+//! Finds out which peers have changes that this node lacks, and tells them of its own.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use gossiper_core::{NodeId, StreamDigest};
+
+use super::send;
+use super::status::Comparison;
+use crate::format::values::{Exchange, Offer};
+use crate::node::context::Context;
+
+/// How long a change may take the usual way, after a connected peer has said that it has it.
+const GRACE: Duration = Duration::from_secs(2);
+/// How many peers a node tells of new changes per tick. Each node then hears about as many.
+const TOLD_PER_TICK: usize = 4;
+
+/// This node's knowledge of a connected peer's values.
+enum Knowledge {
+    /// The peer runs a release that makes no offers.
+    Unavailable,
+    /// This query awaits its answer.
+    Asked(u64),
+    Told(Told),
+}
+
+struct Told {
+    is_joining: bool,
+    members: usize,
+    /// The oldest offer that this node doesn't cover, and the newest one.
+    leads: Vec<Lead>,
+}
+
+/// A peer's coverage, and from when this node is behind if it doesn't cover the same.
+struct Lead {
+    coverage: Vec<StreamDigest>,
+    due: Instant,
+}
+
+/// The offers of all connected peers.
+///
+/// The answer to a query is due at once: the node has just connected or was frozen, so nothing else is on its
+/// way. An offer that comes unasked only repeats what the tree delivers, and has a [`GRACE`].
+#[derive(Default)]
+pub(super) struct Offers {
+    peers: BTreeMap<NodeId, Knowledge>,
+    /// The revision of the coverage that each peer has last got.
+    told: BTreeMap<NodeId, u64>,
+}
+
+impl Offers {
+    /// Forgets what a peer has said, and asks it.
+    pub(super) fn ask(&mut self, cx: &mut Context, peer: NodeId) {
+        let query = cx.next_query();
+        self.peers.insert(peer, Knowledge::Asked(query));
+        send(cx, peer, Exchange::Ask { query });
+    }
+
+    /// The same for all peers that answer.
+    pub(super) fn ask_all(&mut self, cx: &mut Context) {
+        let able = self.peers.iter().filter(|(_, it)| !matches!(it, Knowledge::Unavailable));
+        for peer in Vec::from_iter(able.map(|(&peer, _)| peer)) {
+            self.ask(cx, peer);
+        }
+    }
+
+    pub(super) fn on_unavailable(&mut self, peer: NodeId) {
+        self.peers.insert(peer, Knowledge::Unavailable);
+    }
+
+    pub(super) fn on_disconnected(&mut self, peer: NodeId) {
+        self.peers.remove(&peer);
+        self.told.remove(&peer);
+    }
+
+    /// Sends a peer `offer`, with the node's coverage.
+    pub(super) fn tell(&mut self, cx: &mut Context, peer: NodeId, offer: Offer) {
+        if self.peers.contains_key(&peer) {
+            self.told.insert(peer, cx.log.coverage_revision());
+            let coverage = super::bounded(cx.log.coverage());
+            send(cx, peer, Exchange::Offer(Offer { coverage, ..offer }));
+        }
+    }
+
+    /// Repeats open queries, and tells the peers whose last offer is the most outdated.
+    pub(super) fn tick(&mut self, cx: &mut Context, offer: &Offer) {
+        for (&peer, knowledge) in &self.peers {
+            if let Knowledge::Asked(query) = *knowledge {
+                send(cx, peer, Exchange::Ask { query });
+            }
+        }
+        let revision = cx.log.coverage_revision();
+        let outdated = self.told.iter().filter(|&(_, &told)| told < revision);
+        let mut outdated = Vec::from_iter(outdated.map(|(&peer, &told)| (told, peer)));
+        outdated.sort_unstable();
+        for (_, peer) in outdated.into_iter().take(TOLD_PER_TICK) {
+            self.tell(cx, peer, offer.clone());
+        }
+    }
+
+    pub(super) fn on_offer(&mut self, from: NodeId, offer: Offer, now: Instant) {
+        let Offer { query, coverage, is_joining, members } = offer;
+        let members = usize::try_from(members).unwrap_or(usize::MAX);
+        let Some(knowledge) = self.peers.get_mut(&from) else { return };
+        match knowledge {
+            Knowledge::Asked(asked) if query == Some(*asked) => {
+                let leads = vec![Lead { coverage, due: now }];
+                *knowledge = Knowledge::Told(Told { is_joining, members, leads });
+            }
+            Knowledge::Told(told) => {
+                (told.is_joining, told.members) = (is_joining, members);
+                told.leads.truncate(1);
+                told.leads.push(Lead { coverage, due: now + GRACE });
+            }
+            Knowledge::Asked(_) | Knowledge::Unavailable => {}
+        }
+    }
+
+    /// Drops the leads that are due, and that the node covers by now.
+    pub(super) fn settle(&mut self, cx: &Context) {
+        for knowledge in self.peers.values_mut() {
+            if let Knowledge::Told(told) = knowledge {
+                told.leads.retain(|lead| cx.now.at < lead.due || !cx.log.covers(&lead.coverage));
+            }
+        }
+    }
+
+    /// A peer has sent a whole batch, which is at least as new as its offers. Returns whether one was due.
+    pub(super) fn on_fetched(&mut self, peer: NodeId, now: Instant) -> bool {
+        let was_ahead = self.ahead(now).any(|it| it == peer);
+        if let Some(Knowledge::Told(told)) = self.peers.get_mut(&peer) {
+            told.leads.clear();
+        }
+        was_ahead
+    }
+
+    /// The peers with a lead that is due.
+    pub(super) fn ahead(&self, now: Instant) -> impl Iterator<Item = NodeId> {
+        let is_due = move |told: &Told| told.leads.first().is_some_and(|lead| lead.due <= now);
+        self.answers().filter(move |(_, told)| is_due(told)).map(|(peer, _)| peer)
+    }
+
+    /// Whether the node awaits a peer's answer.
+    pub(super) fn awaits(&self, peer: NodeId) -> bool {
+        matches!(self.peers.get(&peer), Some(Knowledge::Asked(_)))
+    }
+
+    /// Whether a peer has answered, so that the node can fetch from it.
+    pub(super) fn has_answered(&self, peer: NodeId) -> bool {
+        matches!(self.peers.get(&peer), Some(Knowledge::Told(_)))
+    }
+
+    /// Whether a connected peer makes no offers.
+    pub(super) fn has_older_peers(&self) -> bool {
+        self.peers.values().any(|it| matches!(it, Knowledge::Unavailable))
+    }
+
+    pub(super) fn comparison(&self, now: Instant) -> Comparison {
+        Comparison {
+            is_behind: self.ahead(now).next().is_some(),
+            is_open: self.peers.keys().any(|&peer| self.awaits(peer)),
+            has_witness: self.has_older_peers() || self.answers().any(|(_, told)| !told.is_joining),
+            members: self.answers().map(|(_, told)| told.members).max().unwrap_or(0),
+        }
+    }
+
+    fn answers(&self) -> impl Iterator<Item = (NodeId, &Told)> {
+        self.peers.iter().filter_map(|(&peer, knowledge)| match knowledge {
+            Knowledge::Told(told) => Some((peer, told)),
+            Knowledge::Asked(_) | Knowledge::Unavailable => None,
+        })
+    }
+}

@@ -1,0 +1,258 @@
+//! A few nodes with simulated disks, whose connections the test opens and closes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use gossiper_core::NodeId;
+use tokio::sync::oneshot;
+
+use crate::cluster::links::Event;
+use crate::format::meaning::Meaning;
+use crate::format::packet::Packet;
+use crate::format::record::Record;
+use crate::format::values::Exchange;
+use crate::log::write::Writer;
+use crate::log::write::commit::Worker;
+use crate::log::write::tests::{FILE_BYTES, now};
+use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::model::retention::Retentions;
+use crate::model::selection::Selection;
+use crate::model::time::Now;
+use crate::node::past::Past;
+use crate::node::{Input, Limits, Node, Output, Status};
+use crate::store::faulty::Faulty;
+
+/// Each connection carries one packet per step.
+pub(super) const STEP: Duration = Duration::from_millis(5);
+
+pub(super) struct Host {
+    pub(super) disk: Faulty,
+    pub(super) log: Log,
+    node: Node,
+    worker: Worker<Packet>,
+    /// The inputs and packets that the worker has produced.
+    reports: mpsc::Receiver<Input>,
+    stored: mpsc::Receiver<(NodeId, Packet)>,
+}
+
+pub(super) struct Cluster {
+    pub(super) hosts: Vec<Host>,
+    pub(super) now: Now,
+    wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
+    /// Packets for which this returns `true` are lost.
+    pub(super) loses: Box<dyn FnMut(&Packet) -> bool>,
+}
+
+impl Host {
+    fn start(at: usize, disk: Faulty, now: Now) -> Self {
+        let boxed = Box::new(disk.clone());
+        let mut writer = Writer::open(boxed, FILE_BYTES, Retentions::default(), 1, now).unwrap();
+        let past = Past::load(&mut writer, &format!("n{at}"), at as u64, now.time).unwrap();
+        let log = writer.log().clone();
+        let ((send, stored), (report, reports)) = (mpsc::channel(), mpsc::channel());
+        let (committer, worker) = Worker::new(
+            writer,
+            move |to, packet| _ = send.send((to, packet)),
+            move |gone| _ = report.send(Input::Gone(gone)),
+            now.at,
+        );
+        let node = Node::new(&past, log.clone(), committer, Limits::default(), Box::new(|| 7), now);
+        Self { disk, log, node, worker, reports, stored }
+    }
+}
+
+impl Cluster {
+    pub(super) fn new(size: usize) -> Self {
+        let hosts = (0..size).map(|at| Host::start(at, Faulty::new(1, usize::MAX), now()));
+        Self {
+            hosts: hosts.collect(),
+            now: now(),
+            wires: BTreeMap::new(),
+            loses: Box::new(|_| false),
+        }
+    }
+
+    fn number(&self, at: usize) -> NodeId {
+        self.hosts[at].node.cx.me
+    }
+
+    pub(super) fn status(&self, at: usize) -> Status {
+        self.hosts[at].node.status()
+    }
+
+    pub(super) fn pass(&mut self, at: usize, input: Input) {
+        let host = &mut self.hosts[at];
+        host.node.handle(input, self.now);
+        let sends = host.node.outputs().filter_map(|output| match output {
+            Output::Send { to, packet } => Some((to, packet)),
+            _ => None,
+        });
+        let mut sends = Vec::from_iter(sends);
+        host.worker.carry_out(vec![host.node.submit(self.now.at)], self.now);
+        sends.extend(host.stored.try_iter());
+        for (to, mut packet) in sends {
+            self.read_records(at, &mut packet);
+            let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
+            if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
+                wire.push_back(packet);
+            }
+        }
+    }
+
+    fn read_records(&self, at: usize, packet: &mut Packet) {
+        let log = &self.hosts[at].log;
+        match packet {
+            Packet::Values(Exchange::Part(part)) => log.read_part(part),
+            Packet::Frame { frame, records } => {
+                for (rumor, record) in frame.rumors.iter().zip(records).filter(|it| it.1.is_none())
+                {
+                    let found = log.find(&[rumor.payload.place().unwrap()]).remove(0).unwrap();
+                    *record = log.load(found).unwrap().map(|stored| stored.record);
+                }
+                for rumor in &mut frame.rumors {
+                    rumor.payload = gossiper_core::Payload::kept(rumor.payload.size());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Makes two nodes members of each other's lists.
+    pub(super) fn introduce(&mut self, one: usize, other: usize) {
+        for (at, peer) in [(one, other), (other, one)] {
+            let number = self.number(peer);
+            if self.hosts[at].node.cx.peers.get(number).is_none() {
+                self.pass(at, Input::Member(Event::Known(number)));
+            }
+        }
+    }
+
+    pub(super) fn connect(&mut self, one: usize, other: usize) {
+        self.introduce(one, other);
+        self.wires.extend([((one, other), VecDeque::new()), ((other, one), VecDeque::new())]);
+        self.tell(one, other, Event::Up);
+    }
+
+    pub(super) fn disconnect(&mut self, one: usize, other: usize) {
+        self.wires.retain(|&ends, _| ends != (one, other) && ends != (other, one));
+        self.tell(one, other, Event::Down);
+    }
+
+    /// Tells each of two nodes something about the other.
+    pub(super) fn tell(&mut self, one: usize, other: usize, event: fn(NodeId) -> Event) {
+        self.pass(one, Input::Member(event(self.number(other))));
+        self.pass(other, Input::Member(event(self.number(one))));
+    }
+
+    /// Starts a node again after a power failure. It has no connections then.
+    pub(super) fn crash(&mut self, at: usize) {
+        let disk = self.hosts[at].disk.fork();
+        disk.lose_power();
+        let peers = self.wires.keys().filter(|ends| ends.0 == at).map(|ends| ends.1);
+        for peer in Vec::from_iter(peers) {
+            self.disconnect(at, peer);
+        }
+        self.advance(STEP);
+        self.hosts[at] = Host::start(at, disk, self.now);
+    }
+
+    /// Lets time pass in which no node runs.
+    pub(super) fn advance(&mut self, time: Duration) {
+        self.now = Now { at: self.now.at + time, time: self.now.time + time };
+    }
+
+    pub(super) fn step(&mut self) {
+        self.advance(STEP);
+        for (from, to) in Vec::from_iter(self.wires.keys().copied()) {
+            if let Some(packet) = self.wires.get_mut(&(from, to)).and_then(VecDeque::pop_front) {
+                self.pass(to, Input::Received { from: self.number(from), packet });
+            }
+        }
+        for at in 0..self.hosts.len() {
+            while let Ok(report) = self.hosts[at].reports.try_recv() {
+                self.pass(at, report);
+            }
+            if self.hosts[at].node.next_wakeup() <= self.now.at {
+                self.pass(at, Input::Wakeup);
+            }
+        }
+    }
+
+    /// Steps until something is true, and returns how long that took.
+    pub(super) fn run_until(&mut self, mut is_true: impl FnMut(&mut Self) -> bool) -> Duration {
+        let start = self.now.at;
+        while !is_true(self) {
+            assert!(self.now.at - start < Duration::from_secs(120), "it never happens");
+            self.step();
+        }
+        self.now.at - start
+    }
+
+    pub(super) fn run_for(&mut self, time: Duration) {
+        let end = self.now.at + time;
+        self.run_until(|cluster| cluster.now.at >= end);
+    }
+
+    pub(super) fn change(&mut self, at: usize, topic: &str, meaning: Meaning, payload: &str) {
+        let record = Record::new(topic, self.now.wall().0 as u64, payload.as_bytes());
+        self.pass(at, Input::Change { record, meaning, publisher: oneshot::channel().0 });
+        self.step();
+    }
+
+    /// Sets a key of the topic `flags`.
+    pub(super) fn set(&mut self, at: usize, key: &str, value: &str) {
+        self.change(at, "flags", Meaning::value(key, None), value);
+    }
+
+    /// Publishes messages of 10 kB in the topic `logs`, which begin with these numbers.
+    pub(super) fn publish(&mut self, at: usize, numbers: std::ops::Range<usize>) {
+        for number in numbers {
+            let payload = format!("{number:<10000}");
+            let record = Record::new("logs", self.now.wall().0 as u64, payload.as_bytes());
+            self.pass(at, Input::Publish { record, publisher: oneshot::channel().0 });
+        }
+    }
+
+    pub(super) fn get(&self, at: usize, topic: &str, key: &str) -> Option<String> {
+        let log = &self.hosts[at].log;
+        let (_, found) = log.value(topic, key, self.now.at)?;
+        Some(text(&log.load(found).unwrap().unwrap().record))
+    }
+
+    pub(super) fn subscribe(&self, at: usize, topic: &str, begin: Begin) -> Subscriber {
+        let log = self.hosts[at].log.clone();
+        Subscriber { cursor: Cursor::new(log.clone(), Selection::Topic(topic.into()), begin), log }
+    }
+
+    /// The messages of a topic.
+    pub(super) fn history(&self, at: usize, topic: &str) -> Vec<String> {
+        self.subscribe(at, topic, Begin::Start).read()
+    }
+}
+
+pub(super) struct Subscriber {
+    cursor: Cursor,
+    log: Log,
+}
+
+impl Subscriber {
+    /// Everything that it can get now, except `Live`.
+    pub(super) fn read(&mut self) -> Vec<String> {
+        let mut all = Vec::new();
+        loop {
+            match self.cursor.step() {
+                Step::Yield(Yield::Message(_, stored)) => all.push(text(&stored.record)),
+                Step::Yield(Yield::Ended { key, .. }) => all.push(format!("no {key}")),
+                Step::Yield(Yield::Live) => {}
+                Step::Yield(other) => all.push(format!("{other:?}")),
+                Step::Load(found) => self.cursor.loaded(self.log.load_all(found).unwrap()),
+                Step::Wait(_) | Step::Closed => return all,
+            }
+        }
+    }
+}
+
+fn text(record: &Record) -> String {
+    str::from_utf8(&record.payload()).unwrap().trim_end().to_owned()
+}
