@@ -3,7 +3,7 @@
 import { createInterface } from "node:readline";
 import { Gossiper } from "../javascript/src/index.js";
 
-const TTL = 20_000;
+const TTL = 10_000;
 const report = (...fields) => console.log(JSON.stringify(fields));
 
 for await (const line of createInterface({ input: process.stdin })) {

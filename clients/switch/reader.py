@@ -11,7 +11,7 @@ import time
 
 from gossiper import Change, Gossiper, View, sync
 
-TTL = 20
+TTL = 10
 views: dict[str, View | sync.View] = {}
 printing = threading.Lock()
 

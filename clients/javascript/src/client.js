@@ -17,7 +17,7 @@ import { RefusedError, UnavailableError } from "./errors.js";
 import { exportOf, parse, planOf } from "./export.js";
 import { Hold } from "./hold.js";
 import { Latest } from "./latest.js";
-import { NOT_IMPLEMENTED, Nodes } from "./nodes.js";
+import { BYTES, NOT_IMPLEMENTED, Nodes } from "./nodes.js";
 import { OptionChecker } from "./options.js";
 import { Reader } from "./reader.js";
 import { Subscription } from "./subscription.js";
@@ -340,7 +340,7 @@ class Topic {
 
   /** @param {string} key @param {api.Abortable} options @returns {Promise<Uint8Array | undefined>} */
   async #get(key, { signal }) {
-    const request = { path: this.#pathOf(key), expects: "application/octet-stream", signal };
+    const request = { path: this.#pathOf(key), expects: BYTES, signal };
     // The status isn't enough: a wrong URL also gets 404.
     return (await this.#nodes.request({ ...request, tolerates: "the key has no value" })).body;
   }

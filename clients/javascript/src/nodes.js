@@ -8,6 +8,7 @@ import { PrivateCa, isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 
 export const EVENTS = "text/event-stream";
+export const BYTES = "application/octet-stream";
 const JSON_TYPE = "application/json";
 // The first and the longest pause between attempts. Both are guesses.
 const PAUSE_MIN = 50;

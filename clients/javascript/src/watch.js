@@ -1,8 +1,8 @@
 // A stream of values that leaves a node which is silent, or less current than another.
 
-import { header } from "./encoding.js";
+import { header, segment } from "./encoding.js";
 import { RefusedError, UnavailableError } from "./errors.js";
-import { EVENTS, MEMBERS } from "./nodes.js";
+import { BYTES, EVENTS, MEMBERS } from "./nodes.js";
 import { Alarm, onAbort } from "./signals.js";
 import { UNKNOWN, WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
 import { Connection, Outage } from "./stream.js";
@@ -19,6 +19,9 @@ export const SILENCE = 3000;
 const SURVEY = 1000;
 // The replica's timers are this exact.
 const TICK = 250;
+// Another node is asked about this many expired keys of a chunk, and gets this long for each.
+const DOUBTS_MAX = 3;
+const DOUBT_WAIT = 500;
 // A node waits ten seconds for a crashed member. The living ones usually answer much sooner.
 const WAIT_UNTIL_CAUGHT_UP = {
   path: "/v1/caught-up",
@@ -104,6 +107,12 @@ export class Watch {
       const { url } = connection;
       try {
         const events = await nodes.attempt(url, this.silence, signal, () => connection.read());
+        const better = await this.#findRenewal(url, events);
+        if (better) {
+          this.#move(connection, better);
+          this.disconnect();
+          return [event("lost")];
+        }
         this.#observe(events);
         return events.length > 0 ? events : [event("heartbeat")];
       } catch (error) {
@@ -122,6 +131,39 @@ export class Watch {
         this.#fail(url, error);
       }
     }
+  }
+
+  /**
+   * Returns another node if it has a different value for a key that has just expired. A node needs
+   * several seconds to notice a partition. A short TTL ends before that.
+   * @param {string} present @param {Event[]} events
+   */
+  async #findRenewal(present, events) {
+    const other = this.#nodes.urls.find((url) => url !== present);
+    if (!other || !this.#isLive) return undefined;
+    const ended = events.filter(
+      ({ kind, data }) => kind === "removed" && data.reason === "expired",
+    );
+    const request = { expects: BYTES, timeout: DOUBT_WAIT, signal: this.#stop.signal };
+    for (const { data } of ended.slice(0, DOUBTS_MAX)) {
+      try {
+        const path = `/v1/topics/${segment(data.topic)}/keys/${segment(data.key)}`;
+        const { headers } = await this.#nodes.send(other, { ...request, path });
+        const id = headers.get("gossiper-id");
+        if (id && id !== data.id) return other;
+      } catch (error) {
+        if (!(error instanceof RefusedError)) break;
+      }
+    }
+    return undefined;
+  }
+
+  /** @param {Connection} connection @param {string} better */
+  #move(connection, better) {
+    this.#nodes.warn(`${connection.url} isn't current; moving to ${better}`);
+    this.#nodes.avoid(connection.url);
+    this.#better = better;
+    connection.close();
   }
 
   /** @param {Event[]} events */
@@ -190,7 +232,9 @@ export class Watch {
 
   /** A search runs while the present node isn't good. */
   #steerSearch() {
-    if (!this.#connection || isGood(this.#status)) {
+    const { state, members } = this.#status;
+    const isOnlyNode = this.#nodes.count === 1 && state === "caught_up" && members === 1;
+    if (!this.#connection || isGood(this.#status) || isOnlyNode) {
       this.#search?.abort();
       this.#search = undefined;
     } else if (!this.#search) {
@@ -214,9 +258,7 @@ export class Watch {
       const [url, status] = best(answers);
       const own = (nodes.count > 1 && answers.get(connection.url)) || WORST;
       if (isBetter(status, own) && isBetter(status, this.#status)) {
-        nodes.warn(`${connection.url} isn't current; moving to ${url}`);
-        this.#better = url;
-        return connection.close();
+        return this.#move(connection, url);
       }
       await nodes.sleep(SURVEY, signal);
     }

@@ -85,6 +85,18 @@ test("a key vanishes if a caught-up node lacks it", async (cluster) => {
   assert.deepEqual(await next(), ["k", undefined]);
 });
 
+test("a key stays if only its renewal has missed the node", async (cluster) => {
+  const nodes = [await cluster.newestNode(), await cluster.newestNode()];
+  const changes = await cluster.client(nodes).latest("t").ready();
+  const [first, second] = nodes.map((node) => cluster.client(node).topic("t"));
+  await changes.initial();
+  await first.set("k", "1", { ttl: 4000 });
+  await second.set("k", "2", { ttl: 4_000_000 });
+  assert.deepEqual(await take(changes, 2, "value"), ["1", "2"]);
+  await second.set("k", "3", { ttl: 500 });
+  for await (const { value, expired } of changes) if (!value) return assert.ok(expired);
+});
+
 test("a view outlasts the revocation of its token", async (cluster) => {
   const node = await cluster.newestNode("--token-file", cluster.write("tokens", "abc"));
   await assert.rejects(cluster.client(node).topic("t").view(), { status: 401 });

@@ -102,6 +102,19 @@ def test_a_key_vanishes_if_a_caught_up_node_lacks_it(cluster):
     assert changes.get() == Change("t", "k", None)
 
 
+def test_a_key_stays_if_only_its_renewal_has_missed_the_node(cluster):
+    nodes = [cluster.node(program=NEWEST) for _ in range(2)]
+    changes = changes_of(cluster.client(*nodes).topic("t").view())
+    first, second = (cluster.client(node).topic("t") for node in nodes)
+    first.set("k", "1", ttl=4)
+    second.set("k", "2", ttl=4000)
+    assert [changes.get().value for _ in range(2)] == ["1", "2"]
+    second.set("k", "3", ttl=0.5)
+    while (change := changes.get()).value:
+        pass
+    assert change.expired
+
+
 def test_a_view_outlasts_the_revocation_of_its_token(cluster):
     tokens = cluster.folder / "tokens"
     tokens.write_text("abc")

@@ -40,7 +40,7 @@ from ._models import (
     change_of,
     revision_of,
 )
-from ._nodes import NOT_IMPLEMENTED, Nodes, Request
+from ._nodes import BYTES, NOT_IMPLEMENTED, Nodes, Request
 from ._opening import Opening
 from ._reader import Reader
 from ._routes import Routes
@@ -245,7 +245,7 @@ class Topic:
     async def get_bytes(self, key: str) -> bytes | None:
         """Returns the value of a key, or `None`."""
         path = f"{self._path}/keys/{segment(key)}"
-        request = Request("GET", path, expects="application/octet-stream")
+        request = Request("GET", path, expects=BYTES)
         try:
             return (await self._nodes.request(request)).content
         except RefusedError as error:

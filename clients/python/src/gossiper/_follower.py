@@ -147,6 +147,9 @@ class Follower:
             del self._pending[update.key]
             if update.payload is None:
                 entries.pop(update.key, None)
+        if not self._pending:
+            # Otherwise, each later iteration would scan all the deleted slots.
+            self._pending.clear()
         self._is_saved = False
         if changes:
             self.notify(changes)

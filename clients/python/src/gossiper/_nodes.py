@@ -19,7 +19,7 @@ from ._status import features_of
 
 T = TypeVar("T")
 
-EVENTS = "text/event-stream"
+EVENTS, BYTES = "text/event-stream", "application/octet-stream"
 # The first and the longest pause between attempts, in seconds. Both are guesses.
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 # The topic has used up its space. Another node would accept the write only to replicate it back.

@@ -2,11 +2,12 @@
 
 import asyncio
 import os
+import socket
 import sys
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
 
@@ -35,7 +36,13 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
         from . import _gevent
 
         return _gevent.EventLoop()
-    return asyncio.new_event_loop()
+    return _EventLoop()
+
+
+class _EventLoop(asyncio.SelectorEventLoop):
+    async def getaddrinfo(self, *args: Any, **kwargs: Any) -> Any:
+        """The default uses an executor, which refuses work once the main thread has ended."""
+        return await in_thread(lambda: socket.getaddrinfo(*args, **kwargs))
 
 
 async def in_thread(work: Callable[[], T]) -> T:

@@ -5,11 +5,22 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 
+from ._arguments import segment
 from ._cursors import Event
 from ._errors import GossiperError, RefusedError, UnavailableError, log
-from ._nodes import EVENTS, MEMBERS, Nodes, NotCaughtUpError, Request, cancel, is_untrusted, pause
+from ._nodes import (
+    BYTES,
+    EVENTS,
+    MEMBERS,
+    Nodes,
+    NotCaughtUpError,
+    Request,
+    cancel,
+    is_untrusted,
+    pause,
+)
 from ._replica import Replica
-from ._status import CATCHING_UP, ISOLATED, UNKNOWN, Status
+from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status
 from ._stream import Connection, Outage
 
 # All times are in seconds.
@@ -21,6 +32,8 @@ SURVEY = 1.0
 TICK = 0.25
 # A node waits up to ten seconds for a crashed member. Those that run usually answer much sooner.
 WAIT_UNTIL_CAUGHT_UP = Request("GET", "/v1/caught-up", {"timeout": "2s"}, wait=2)
+# Another node is asked about this many expired keys of a chunk, and gets this long for each.
+DOUBTS_MAX, DOUBT_WAIT = 3, 0.5
 WORST = Status(ISOLATED)
 
 
@@ -39,6 +52,7 @@ class Watch:
         """The stream's last status. Before `live`, it can lag behind that of the node."""
         self._is_live = False
         self._failed: str | None = None
+        self._better: str | None = None
         self._waited_for: str | None = None
         self._reading: asyncio.Task[list[Event]] | None = None
         self._searching: asyncio.Task[str] | None = None
@@ -47,27 +61,30 @@ class Watch:
     def has_begun(self) -> bool:
         return self.outage.has_begun
 
+    @property
+    def _is_settled(self) -> bool:
+        is_only_node = self._nodes.count == 1 and self._status == Status(CAUGHT_UP, 1, 1)
+        return self._status.is_good or is_only_node
+
     async def read(self) -> list[Event]:
         """Returns within `TICK`. It is safe to cancel."""
         self._reading = self._reading or asyncio.create_task(self._next())
-        if self._connection and not self._status.is_good and not self._searching:
+        if self._connection and not self._is_settled and not self._searching:
             self._searching = asyncio.create_task(self._search(self._connection.url))
         tasks = [it for it in [self._reading, self._searching] if it]
         await asyncio.wait(tasks, timeout=TICK, return_when=asyncio.FIRST_COMPLETED)
         if self._searching and self._searching.done():
             searching, self._searching = self._searching, None
             better = searching.result()
-            if self._connection and not self._status.is_good:
-                log.warning("%s isn't current; moving to %s", self._connection.url, better)
-                self._nodes.avoid(self._connection.url)
+            if self._connection and not self._is_settled:
+                present = self._connection.url
                 await self.close()
-                self._reading = asyncio.create_task(self._next(better))
-                return [Event("", "lost", None)]
+                return self._move(present, better)
         if not self._reading.done():
             return [Event("", "tick", None)] if self.has_begun else []
         reading, self._reading = self._reading, None
         events = reading.result()
-        if self._searching and (self._status.is_good or not self._connection):
+        if self._searching and (self._is_settled or not self._connection):
             searching, self._searching = self._searching, None
             await cancel(searching)
         # Before `live`, the rest of the values may be waiting, with renewals among them.
@@ -83,7 +100,13 @@ class Watch:
         if connection:
             await connection.response.aclose()
 
-    async def _next(self, url: str | None = None) -> list[Event]:
+    def _move(self, present: str, better: str) -> list[Event]:
+        log.warning("%s isn't current; moving to %s", present, better)
+        self._nodes.avoid(present)
+        self._better = better
+        return [Event("", "lost", None)]
+
+    async def _next(self) -> list[Event]:
         if connection := self._connection:
             try:
                 events = await self._nodes.attempt(connection.url, self.silence, connection.read)
@@ -91,17 +114,38 @@ class Watch:
                 await self._disconnect()
                 self._fail(connection.url, error)
                 return [Event("", "lost", None)]
+            if better := await self._find_renewal(connection.url, events):
+                await self._disconnect()
+                return self._move(connection.url, better)
             self._observe(connection.url, events)
             return events or [Event("", "heartbeat", None)]
         while True:
             if self.outage.failures:
                 await pause(self.outage.failures)
-            url = url or await self._choose()
+            url, self._better = self._better or await self._choose(), None
             try:
                 return [Event("", "connected", await self._connect(url))]
             except GossiperError as error:
                 self._fail(url, error)
-                url = None
+
+    async def _find_renewal(self, present: str, events: list[Event]) -> str | None:
+        """Returns another node if it has a different value for a key that has just expired.
+
+        A node needs several seconds to notice a partition. A short TTL ends before that.
+        """
+        other = next((url for url in self._nodes.urls if url != present), None)
+        if other is None or not self._is_live:
+            return None
+        ended = [it.data for it in events if it.kind == "removed"]
+        with suppress(GossiperError, ValueError):
+            for data in [it for it in ended if it.get("reason") == "expired"][:DOUBTS_MAX]:
+                path = f"/v1/topics/{segment(data['topic'])}/keys/{segment(data['key'])}"
+                request = Request("GET", path, expects=BYTES, timeout=DOUBT_WAIT)
+                with suppress(RefusedError):
+                    response = await self._nodes.send(other, request)
+                    if response.headers.get("gossiper-id") != data.get("id"):
+                        return other
+        return None
 
     def _observe(self, url: str, events: list[Event]) -> None:
         for event in events:
