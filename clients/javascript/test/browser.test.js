@@ -15,12 +15,16 @@ async function page(urls, foreign) {
   const messages = await topic.messages({ reader: "page" }).ready();
   const next = async () => (await messages.next()).value.text;
   await topic.publish("before", both);
+  const view = await topic.view();
   const seen = [await next()];
   await fetch("/kill");
   await topic.publishBatch(["after"]);
   seen.push(await next());
   await messages.confirm();
-  await topic.set("k", "on");
+  const change = new Promise((resolve) => view.onChange(resolve));
+  const { id } = await topic.set("k", "on", { ifAbsent: true });
+  seen.push((await change).value);
+  seen.push(await topic.remove("k", { ifMatch: "1-1-1" }).catch((it) => it.currentId === id));
   seen.push((await topic.latest().next()).value.value, await topic.get("k"));
   await topic.remove("k");
   seen.push(typeof (await topic.get("k")));
@@ -70,6 +74,15 @@ test("a page from an allowed origin survives the loss of a node", async (cluster
     await fetch("/result", { method: "POST", body: JSON.stringify(result) });
   </script>`;
   const seen = await Promise.race([result, open(cluster, site.url)]);
-  assert.deepEqual(seen.slice(0, -1), ["before", "after", "on", "on", "undefined", 401]);
+  assert.deepEqual(seen.slice(0, -1), [
+    "before",
+    "after",
+    "on",
+    true,
+    "on",
+    "on",
+    "undefined",
+    401,
+  ]);
   assert.match(seen.at(-1), /^UnavailableError.*--allow-origin http/);
 });

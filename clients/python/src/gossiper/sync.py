@@ -8,7 +8,7 @@ from functools import update_wrapper
 from types import EllipsisType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from . import _client, _hold, _latest, _subscription
+from . import _client, _hold, _latest, _subscription, _topic
 from ._blocking_view import View, close_views
 from ._loop import Loop
 from ._models import BatchReceipt, Change, Message
@@ -143,7 +143,7 @@ def _subscribing(
 class Topic:
     """Like `gossiper.Topic`, with methods that block."""
 
-    def __init__(self, loop: Loop, inner: _client.Topic) -> None:
+    def __init__(self, loop: Loop, inner: _topic.Topic) -> None:
         self.name = inner.name
         self._loop, self._inner = loop, inner
 
@@ -183,20 +183,20 @@ class Topic:
         """Yields the value of each key that begins with `prefix`, and then every change."""
         return Latest(self._loop, self._inner.latest(prefix=prefix))
 
-    publish = _blocking(_client.Topic.publish)
-    set = _blocking(_client.Topic.set)
-    remove = _blocking(_client.Topic.remove)
-    get = _blocking(_client.Topic.get)
-    get_bytes = _blocking(_client.Topic.get_bytes)
-    remove_prefix = _blocking(_client.Topic.remove_prefix)
-    revisions = _blocking(_client.Topic.revisions)
-    restore = _blocking(_client.Topic.restore)
-    export_keys = _blocking(_client.Topic.export_keys)
-    import_keys = _blocking(_client.Topic.import_keys)
-    entry = _blocking(_client.Topic.entry)
-    entries = _blocking(_client.Topic.entries)
-    messages = _subscribing(_client.Topic.messages)
-    history = _subscribing(_client.Topic.history)
+    publish = _blocking(_topic.Topic.publish)
+    set = _blocking(_topic.Topic.set)
+    remove = _blocking(_topic.Topic.remove)
+    get = _blocking(_topic.Topic.get)
+    get_bytes = _blocking(_topic.Topic.get_bytes)
+    remove_prefix = _blocking(_topic.Topic.remove_prefix)
+    revisions = _blocking(_topic.Topic.revisions)
+    restore = _blocking(_topic.Topic.restore)
+    export_keys = _blocking(_topic.Topic.export_keys)
+    import_keys = _blocking(_topic.Topic.import_keys)
+    entry = _blocking(_topic.Topic.entry)
+    entries = _blocking(_topic.Topic.entries)
+    messages = _subscribing(_topic.Topic.messages)
+    history = _subscribing(_topic.Topic.history)
 
 
 class Gossiper:

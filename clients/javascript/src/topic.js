@@ -1,0 +1,350 @@
+// The messages and keys under one name. types.d.ts documents them.
+
+import { Cache } from "./cache.js";
+import {
+  decoder,
+  duration,
+  encode,
+  entryOf,
+  header,
+  prefixOf,
+  revisionOf,
+  segment,
+} from "./encoding.js";
+import { RefusedError, UnavailableError } from "./errors.js";
+import { exportOf, parse, planOf } from "./export.js";
+import { Hold } from "./hold.js";
+import { BYTES, NOT_IMPLEMENTED } from "./nodes.js";
+import { View } from "./view.js";
+
+/** @import * as api from "../types.js" */
+/** @import { Closable, Nodes, Request } from "./nodes.js" */
+/** @import { OptionChecker } from "./options.js" */
+
+const LINE_FEED = 10;
+const LAST_CHARACTER = "\u{10ffff}";
+
+export class Topic {
+  #gossiper;
+  #nodes;
+  #active;
+  #options;
+  #path;
+  #pattern;
+
+  /**
+   * @param {api.Gossiper} gossiper @param {Nodes} nodes @param {Set<Closable>} active
+   * @param {OptionChecker} options @param {string} name
+   */
+  constructor(gossiper, nodes, active, options, name) {
+    this.name = name;
+    this.#gossiper = gossiper;
+    this.#nodes = nodes;
+    this.#active = active;
+    this.#options = options;
+    this.#path = `/v1/topics/${segment(name)}`;
+    this.#pattern = name.replace(/[\\*>]/g, "\\$&");
+  }
+
+  /** @type {api.Topic["publish"]} */
+  async publish(payload, ...rest) {
+    const options = this.#options.check("publish", rest);
+    return this.#publish({ path: `${this.#path}/messages` }, encode(payload), options);
+  }
+
+  /** @type {api.Topic["publishBatch"]} */
+  async publishBatch(payloads, ...rest) {
+    const options = this.#options.check("publishBatch", rest);
+    if (!Array.isArray(payloads)) throw new TypeError("a batch is an array of payloads");
+    const lines = payloads.map(encode);
+    if (lines.some((line) => line.includes(LINE_FEED))) {
+      throw new TypeError("a message in a batch can't contain a line feed: use publish()");
+    }
+    // The node strips one CRLF, so a CR at the end of a payload survives.
+    const end = encode("\r\n");
+    const body = new Uint8Array(lines.reduce((size, line) => size + line.length + end.length, 0));
+    let offset = 0;
+    for (const part of lines.flatMap((line) => [line, end])) {
+      body.set(part, offset);
+      offset += part.length;
+    }
+    return this.#publish({ path: `${this.#path}/batch`, field: "ids" }, body, options);
+  }
+
+  /** @type {api.Topic["set"]} */
+  async set(key, value, ...rest) {
+    const options = this.#options.check("set", rest);
+    const { ttl, lifetime } = options;
+    /** @type {import("./encoding.js").Query} */
+    const query = {};
+    if (lifetime !== undefined) {
+      if (ttl !== undefined) this.#options.warn("set() ignores ttl, because it also has lifetime");
+      query.lifetime = duration("lifetime", lifetime);
+    } else if (ttl !== undefined && ttl !== null) {
+      query.lifetime = duration("ttl", ttl);
+    }
+    const body = encode(value);
+    return this.#change({ method: "PUT", path: this.#pathOf(key), query, body }, options);
+  }
+
+  /** @type {api.Topic["remove"]} */
+  async remove(key, ...rest) {
+    const options = this.#options.check("remove", rest);
+    return this.#change({ method: "DELETE", path: this.#pathOf(key) }, options);
+  }
+
+  /** @type {api.Topic["get"]} */
+  async get(key, ...rest) {
+    const value = await this.#get(key, this.#options.check("get", rest));
+    return value && decoder.decode(value);
+  }
+
+  /** @type {api.Topic["getBytes"]} */
+  async getBytes(key, ...rest) {
+    return this.#get(key, this.#options.check("getBytes", rest));
+  }
+
+  /** @type {api.Topic["removePrefix"]} */
+  async removePrefix(prefix, ...rest) {
+    const { signal } = this.#options.check("removePrefix", rest);
+    if (!prefixOf(prefix)) throw new TypeError("the prefix is empty, which would remove all keys");
+    const request = { method: "DELETE", path: `${this.#path}/keys`, query: { prefix }, signal };
+    try {
+      const { body } = await this.#nodes.request({ ...request, needs: "prefix", field: "removed" });
+      return body.removed;
+    } catch (error) {
+      if (!(error instanceof RefusedError) || error.status !== NOT_IMPLEMENTED) throw error;
+    }
+    const entries = await this.#listAll(prefix, signal);
+    for (const { key } of entries) await this.remove(key, { signal });
+    return entries.length;
+  }
+
+  /** @type {api.Topic["entry"]} */
+  async entry(key, ...rest) {
+    const { signal } = this.#options.check("entry", rest);
+    segment(key);
+    // A key is the first of those that begin with it.
+    const { value: data } = await this.#list(key, 1, signal).next();
+    return data?.key === key ? entryOf(this.name, data) : undefined;
+  }
+
+  /** @type {api.Topic["entries"]} */
+  async entries(...rest) {
+    const { prefix, signal } = this.#options.check("entries", rest);
+    return (await this.#listAll(prefix, signal)).map((data) => entryOf(this.name, data));
+  }
+
+  /** @type {api.Topic["revisions"]} */
+  async revisions(key, ...rest) {
+    const { limit = Infinity, signal } = this.#options.check("revisions", rest);
+    if (!(limit >= 1 && Math.floor(limit) === limit)) {
+      throw new TypeError("limit must be a positive integer");
+    }
+    const found = [];
+    for await (const revision of this.#revisions(key, Math.min(limit, 1000), signal)) {
+      if (found.push(revision) === limit) break;
+    }
+    return found;
+  }
+
+  /** @type {api.Topic["restore"]} */
+  async restore(key, ...rest) {
+    // Ignoring it, as other methods do, would restore the wrong value.
+    if (typeof rest[0] === "string") throw new TypeError("restore() takes the id as { id }");
+    const { id, ...options } = this.#options.check("restore", rest);
+    const present = await this.entry(key, { signal: options.signal });
+    const condition = present ? { ifMatch: present.id } : { ifAbsent: true };
+    for await (const it of this.#revisions(key, 100, options.signal)) {
+      if (it.payload && (id === undefined ? !it.isCurrent : it.id === id)) {
+        return this.set(key, it.payload, { ...options, ...condition, ttl: it.ttl });
+      }
+    }
+    const wanted = id === undefined ? "earlier value" : `value with the id ${id}`;
+    throw new RangeError(`the history of the key ${JSON.stringify(key)} has no ${wanted}`);
+  }
+
+  /** @type {api.Topic["exportKeys"]} */
+  async exportKeys(...rest) {
+    const { prefix, signal } = this.#options.check("exportKeys", rest);
+    return exportOf(await this.#listAll(prefix, signal));
+  }
+
+  /** @type {api.Topic["importKeys"]} */
+  async importKeys(content, ...rest) {
+    // A misspelled `dryRun` must not write.
+    const { prefix, prune = false, dryRun, signal } = this.#options.require("importKeys", rest);
+    const items = parse(content, prefixOf(prefix));
+    const plan = planOf(items, await this.#listAll(prefix, signal), prune);
+    if (dryRun) return plan;
+    const unchanged = new Set(plan.unchanged);
+    for (const { key, payload, ttl } of items) {
+      if (!unchanged.has(key)) await this.set(key, payload, { ttl, signal });
+    }
+    for (const key of plan.removed) await this.remove(key, { signal });
+    return plan;
+  }
+
+  /** @type {api.Topic["view"]} */
+  async view(...rest) {
+    const { cache: file, signal, ...options } = this.#options.check("view", rest);
+    const [nodes, prefix] = [this.#nodes, prefixOf(options.prefix)];
+    const cache = file === undefined ? undefined : new Cache(file, this.name, prefix, nodes.warn);
+    return View.open(nodes, this.#active, this.#pattern, { prefix, cache, signal });
+  }
+
+  /** @type {api.Topic["hold"]} */
+  async hold(key, value, ...rest) {
+    const { ttl = NaN, signal } = this.#options.check("hold", rest);
+    const held = { path: this.#pathOf(key), key, body: encode(value), ttl };
+    return new Hold(this.#nodes, this.#active, held).open(signal);
+  }
+
+  /** @type {api.Topic["messages"]} */
+  messages(...rest) {
+    return this.#gossiper.messages(this.#pattern, ...rest);
+  }
+
+  /** @type {api.Topic["history"]} */
+  history(...rest) {
+    return this.#gossiper.history(this.#pattern, ...rest);
+  }
+
+  /** @type {api.Topic["latest"]} */
+  latest(...rest) {
+    return this.#gossiper.latest(this.#pattern, ...rest);
+  }
+
+  /** @param {string | undefined} prefix @param {AbortSignal} [signal] */
+  async #listAll(prefix, signal) {
+    const entries = [];
+    for await (const data of this.#list(prefixOf(prefix), 1000, signal)) entries.push(data);
+    return entries;
+  }
+
+  /**
+   * A node of version 0.4 can't select by prefix, so its list begins a little earlier.
+   * @param {string} prefix @param {number} limit @param {AbortSignal} [signal]
+   */
+  async *#list(prefix, limit, signal) {
+    const start = before(prefix);
+    const query = { limit, after: start };
+    const optional = prefix ? { prefix } : undefined;
+    const check = (/** @type {any} */ page) => checkPage(page, prefix);
+    const request = { path: `${this.#path}/keys`, query, optional, field: "keys", check, signal };
+    for (;;) {
+      const { body } = await this.#nodes.request(request);
+      for (const data of body.keys) {
+        if (data.key.startsWith(prefix)) yield data;
+        else if (!start.endsWith(LAST_CHARACTER) || !data.key.startsWith(start)) return;
+      }
+      if (!body.more) return;
+      query.after = body.next;
+    }
+  }
+
+  /** @param {string} key @param {number} limit @param {AbortSignal} [signal] */
+  async *#revisions(key, limit, signal) {
+    const request = { path: `${this.#path}/history/${segment(key)}`, field: "changes", signal };
+    for (let after; ;) {
+      const query = { limit, after };
+      /** @type {{ body: any }} */
+      const { body } = await this.#nodes.request({ ...request, query, needs: "history" });
+      for (const data of body.changes) yield revisionOf(data);
+      if (!body.more) return;
+      after = body.next;
+    }
+  }
+
+  /** @param {string} key */
+  #pathOf(key) {
+    return `${this.#path}/keys/${segment(key)}`;
+  }
+
+  /** @param {string} key @param {api.Abortable} options @returns {Promise<Uint8Array | undefined>} */
+  async #get(key, { signal }) {
+    const request = { path: this.#pathOf(key), expects: BYTES, signal };
+    // The status isn't enough: a wrong URL also gets 404.
+    return (await this.#nodes.request({ ...request, tolerates: "the key has no value" })).body;
+  }
+
+  /** @param {Request} request @param {api.SetOptions} options */
+  #change(request, { retry, ifMatch, ifAbsent, ...options }) {
+    if (retry !== undefined && typeof retry !== "boolean") {
+      this.#options.warn("the option retry is ignored unless it is true or false");
+    }
+    const headers = conditionOf(ifMatch, ifAbsent);
+    if (headers) {
+      // Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+      const query = { ...request.query, conditional: "true" };
+      request = { ...request, headers, query, needs: "conditions" };
+    }
+    return this.#writeOnce({ ...request, retry }, options);
+  }
+
+  /** @param {Request} request @param {BodyInit} body @param {api.PublishOptions} options */
+  #publish(request, body, options) {
+    return this.#writeOnce({ ...request, method: "POST", body }, options);
+  }
+
+  /**
+   * Sends a write with an idempotency key, so that all attempts count as one.
+   * @param {Request} request @param {api.PublishOptions} options
+   */
+  async #writeOnce(request, { idempotencyKey = randomKey(), ...options }) {
+    const key = header("an idempotency key", idempotencyKey);
+    const headers = { ...request.headers, "idempotency-key": key };
+    try {
+      return await this.#write({ ...request, headers }, options);
+    } catch (error) {
+      if (error instanceof UnavailableError) error.idempotencyKey = idempotencyKey;
+      throw error;
+    }
+  }
+
+  /** @param {Request} request @param {api.WriteOptions} options */
+  async #write(request, { reach, reachTimeout = 5000, signal }) {
+    if (reach !== undefined) {
+      request.query = { ...request.query, reach, timeout: duration("reachTimeout", reachTimeout) };
+      request.wait = reachTimeout;
+    }
+    const { status, body } = await this.#nodes.request({ field: "id", ...request, signal });
+    return { reached: status !== 202, at: [], lacking: [], ...body };
+  }
+}
+
+/**
+ * Leaving out a damaged key would make it look absent.
+ * @param {{ keys: any[] }} page @param {string} prefix
+ */
+function checkPage({ keys }, prefix) {
+  const entry = keys.find((it) => it.damaged && it.key.startsWith(prefix));
+  if (!entry) return;
+  throw new UnavailableError(`the key ${JSON.stringify(entry.key)} is damaged: ${entry.error}`);
+}
+
+/**
+ * @param {string} [ifMatch] @param {boolean} [ifAbsent]
+ * @returns {Record<string, string> | undefined}
+ */
+function conditionOf(ifMatch, ifAbsent) {
+  if (ifMatch === undefined) return ifAbsent ? { "if-none-match": "*" } : undefined;
+  if (ifAbsent) throw new TypeError("a write takes ifMatch or ifAbsent, not both");
+  const id = header("ifMatch", ifMatch).replaceAll('"', "");
+  return { "if-match": id === "*" ? id : `"${id}"` };
+}
+
+/** Returns a name that sorts shortly before `prefix`. @param {string} prefix */
+function before(prefix) {
+  const characters = [...prefix];
+  const last = characters.pop()?.codePointAt(0) ?? 0;
+  if (last <= 1) return characters.join("");
+  // Surrogates aren't characters.
+  const previous = String.fromCodePoint(last === 0xe000 ? 0xd7ff : last - 1);
+  return characters.join("") + previous + LAST_CHARACTER;
+}
+
+/** Pages without HTTPS lack `crypto.randomUUID`. */
+function randomKey() {
+  return btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(18))));
+}

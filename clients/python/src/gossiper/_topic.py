@@ -1,0 +1,375 @@
+"""The messages and keys under one name."""
+
+import os
+import re
+import uuid
+from collections.abc import AsyncGenerator, Iterable
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import httpx
+
+from . import _export
+from ._arguments import (
+    condition,
+    duration,
+    encode,
+    header,
+    prefix_of,
+    segment,
+)
+from ._cache import Cache
+from ._errors import GossiperError, RefusedError, UnavailableError
+from ._follower import Follower
+from ._hold import Hold
+from ._latest import Latest
+from ._models import (
+    BatchReceipt,
+    Change,
+    ImportPlan,
+    Message,
+    Receipt,
+    Revision,
+    change_of,
+    revision_of,
+)
+from ._nodes import BYTES, NOT_IMPLEMENTED, Request
+from ._opening import Opening
+from ._subscription import Subscription
+from ._view import View
+
+if TYPE_CHECKING:
+    from ._client import Gossiper
+
+
+class Topic:
+    """Messages and keys under one name.
+
+    A write with `reach` waits up to `reach_timeout` seconds until that many nodes have stored it.
+    """
+
+    def __init__(self, gossiper: "Gossiper", name: str) -> None:
+        self.name = name
+        self._gossiper, self._nodes = gossiper, gossiper._nodes
+        self._path = f"/v1/topics/{segment(name)}"
+        self._pattern = re.sub(r"[\\*>]", r"\\\g<0>", name)
+
+    async def publish(
+        self,
+        payload: str | bytes,
+        *,
+        reach: int | None = None,
+        reach_timeout: float = 5,
+        idempotency_key: str | None = None,
+    ) -> Receipt:
+        """Publishes a message. Subscribers get it once, however many attempts it takes."""
+        request = self._write("POST", "messages", encode(payload), reach, reach_timeout)
+        return _receipt(await self._send_once(request, idempotency_key))
+
+    async def publish_batch(
+        self,
+        payloads: Iterable[str | bytes],
+        *,
+        reach: int | None = None,
+        reach_timeout: float = 5,
+        idempotency_key: str | None = None,
+    ) -> BatchReceipt:
+        """Publishes up to 10,000 messages in order. They can't contain line feeds."""
+        if isinstance(payloads, str | bytes):
+            raise TypeError("a batch is a list of payloads")
+        lines = [encode(payload) for payload in payloads]
+        if any(b"\n" in line for line in lines):
+            raise ValueError("a message in a batch can't contain a line feed: use publish()")
+        # The node strips one CRLF, so a CR at the end of a payload survives.
+        body = b"".join(line + b"\r\n" for line in lines)
+        request = self._write("POST", "batch", body, reach, reach_timeout)
+        response = await self._send_once(request, idempotency_key)
+        return BatchReceipt(*_outcome(response, "ids"))
+
+    async def set(
+        self,
+        key: str,
+        value: str | bytes,
+        *,
+        ttl: float | None = None,
+        lifetime: float | None = None,
+        reach: int | None = None,
+        reach_timeout: float = 5,
+        retry: bool = True,
+        if_match: str | None = None,
+        if_absent: bool = False,
+        idempotency_key: str | None = None,
+    ) -> Receipt:
+        """Sets a key, forever or for `ttl` seconds. `lifetime` is another name for `ttl`.
+
+        It raises `ConflictError` unless the value has the id `if_match`, or with `if_absent` if
+        there is a value. Each node checks that by itself, so it is no lock.
+        """
+        if ttl is not None and lifetime is not None:
+            raise TypeError("ttl and lifetime are the same option: pass one of them")
+        request = self._write("PUT", f"keys/{segment(key)}", encode(value), reach, reach_timeout)
+        if ttl is not None:
+            request.query["lifetime"] = duration("ttl", ttl)
+        elif lifetime is not None:
+            request.query["lifetime"] = duration("lifetime", lifetime)
+        _add_condition(request, condition(if_match, if_absent))
+        return _receipt(await self._send_once(request, idempotency_key, retry))
+
+    async def remove(
+        self,
+        key: str,
+        *,
+        reach: int | None = None,
+        reach_timeout: float = 5,
+        retry: bool = True,
+        if_match: str | None = None,
+        idempotency_key: str | None = None,
+    ) -> Receipt:
+        """Removes a key, whether or not it has a value, or only the value `if_match` names."""
+        request = self._write("DELETE", f"keys/{segment(key)}", None, reach, reach_timeout)
+        _add_condition(request, condition(if_match, False))
+        return _receipt(await self._send_once(request, idempotency_key, retry))
+
+    async def remove_prefix(self, prefix: str) -> int:
+        """Removes the keys that begin with `prefix`, and returns how many the node had."""
+        if not prefix_of(prefix):
+            raise ValueError("the prefix is empty, which would remove all keys")
+        request = Request("DELETE", f"{self._path}/keys", {"prefix": prefix}, needs="prefix")
+        try:
+            return int(json_of(await self._nodes.request(request), "removed")["removed"])
+        except RefusedError as error:
+            if error.status != NOT_IMPLEMENTED:
+                raise
+        entries = await self.entries(prefix=prefix)
+        for entry in entries:
+            await self.remove(entry.key)
+        return len(entries)
+
+    async def get(self, key: str) -> str | None:
+        """Returns the value of a key as text, or `None`."""
+        value = await self.get_bytes(key)
+        return None if value is None else value.decode()
+
+    async def get_bytes(self, key: str) -> bytes | None:
+        """Returns the value of a key, or `None`."""
+        path = f"{self._path}/keys/{segment(key)}"
+        request = Request("GET", path, expects=BYTES)
+        try:
+            return (await self._nodes.request(request)).content
+        except RefusedError as error:
+            # The status isn't enough: a wrong URL also gets 404.
+            if error.reason == "the key has no value":
+                return None
+            raise
+
+    async def entry(self, key: str) -> Change | None:
+        """Returns the value of a key with its id, time, and author, or `None`."""
+        segment(key)
+        # A key is the first of those that begin with it.
+        async with aclosing(self._list(key, limit=1)) as entries:
+            entry = await anext(entries, None)
+        return entry if entry and entry.key == key else None
+
+    async def entries(self, *, prefix: str = "") -> list[Change]:
+        """Returns the keys that begin with `prefix`, with their values, sorted by key."""
+        return [entry async for entry in self._list(prefix_of(prefix), limit=1000)]
+
+    async def revisions(self, key: str, *, limit: int | None = None) -> list[Revision]:
+        """Returns the history of a key, newest first."""
+        if limit is not None and (not isinstance(limit, int) or limit < 1):
+            raise ValueError(f"limit must be a positive integer, but got {limit!r}")
+        async with aclosing(self._revisions(key, min(limit or 1000, 1000))) as revisions:
+            found = []
+            async for revision in revisions:
+                found.append(revision)
+                if len(found) == limit:
+                    break
+            return found
+
+    async def restore(
+        self, key: str, id: str | None = None, *, reach: int | None = None, reach_timeout: float = 5
+    ) -> Receipt:
+        """Sets a key to the value of the revision `id`, or else to its previous value.
+
+        It raises `LookupError` if the history has no such value, and `ConflictError` if the key
+        changes meanwhile.
+        """
+        present = await self.entry(key)
+        async with aclosing(self._revisions(key, 100)) as revisions:
+            async for it in revisions:
+                is_wanted = it.id == id if id else it.payload is not None and not it.is_current
+                if is_wanted and it.payload is not None:
+                    return await self.set(
+                        key,
+                        it.payload,
+                        ttl=it.ttl,
+                        reach=reach,
+                        reach_timeout=reach_timeout,
+                        if_match=present.id if present else None,
+                        if_absent=present is None,
+                    )
+        wanted = f"value with the id {id}" if id else "earlier value"
+        raise LookupError(f"the history of the key {key!r} has no {wanted}")
+
+    async def export_keys(self, *, prefix: str = "") -> str:
+        """Returns the keys as JSON Lines, like `gossiperd export`. Save them as UTF-8."""
+        return _export.export(await self.entries(prefix=prefix))
+
+    async def import_keys(
+        self, content: str | bytes, *, prefix: str = "", prune: bool = False, dry_run: bool = False
+    ) -> ImportPlan:
+        """Sets the keys of an export. An invalid one raises `ValueError` before any write.
+
+        With `prune`, it also removes the other keys that begin with `prefix`. With `dry_run`, it
+        only returns what it would do. It isn't atomic: after an error, run it again.
+        """
+        items = _export.parse(content, prefix_of(prefix))
+        plan = _export.plan(items, await self.entries(prefix=prefix), prune)
+        if dry_run:
+            return plan
+        unchanged = frozenset(plan.unchanged)
+        for key, payload, lifetime_ms in items:
+            if key not in unchanged:
+                request = self._write("PUT", f"keys/{segment(key)}", payload, None, 0)
+                request.query = {"lifetime": f"{lifetime_ms}ms"} if lifetime_ms else {}
+                await self._send_once(request, None)
+        for key in plan.removed:
+            await self.remove(key)
+        return plan
+
+    def view(
+        self, *, prefix: str = "", cache: str | os.PathLike[str] | None = None
+    ) -> Opening[View]:
+        """Returns the keys that begin with `prefix`, as a mapping in memory that stays current.
+
+        It waits until the values are complete. If no node answers, it starts from the file `cache`,
+        or else raises `UnavailableError` after `retry_for`.
+        """
+        return Opening(View(self._nodes, self._follower(prefix, cache))._open)
+
+    def hold(self, key: str, value: str | bytes, *, ttl: float) -> Opening[Hold]:
+        """Sets a key for `ttl` seconds, renews it in the background, and removes it at the end."""
+        path = f"{self._path}/keys/{segment(key)}"
+        return Opening(Hold(self._nodes, path, key, encode(value), ttl)._open)
+
+    def messages(
+        self,
+        *,
+        since: str | None = None,
+        reader: str | None = None,
+        auto_confirm: bool | None = None,
+    ) -> Subscription[Message]:
+        """Follows the topic since "now" (the default), "start", or a message's position.
+
+        A reader is a durable consumer: it resumes after its last acknowledged message, and a new
+        one begins at "start" by default. Asking for the next message acknowledges the previous one.
+        With `auto_confirm=False`, only `Subscription.confirm` does.
+        """
+        return self._gossiper.messages(
+            self._pattern, since=since, reader=reader, auto_confirm=auto_confirm
+        )
+
+    def history(self, *, since: str = "start") -> Subscription[Message]:
+        """Yields the stored messages, and then ends."""
+        return self._gossiper.history(self._pattern, since=since)
+
+    def latest(self, *, prefix: str = "") -> Latest:
+        """Yields the value of each key that begins with `prefix`, and then every change."""
+        return self._gossiper.latest(self._pattern, prefix=prefix)
+
+    def _follower(self, prefix: str, cache: str | os.PathLike[str] | None) -> Follower:
+        file = None if cache is None else Cache(cache, self.name, prefix)
+        return Follower(self._nodes, self._pattern, prefix_of(prefix), file)
+
+    async def _list(self, prefix: str, limit: int) -> AsyncGenerator[Change, None]:
+        """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""
+        request = Request("GET", f"{self._path}/keys", {"limit": limit})
+        request.check = partial(_check_page, prefix)
+        if prefix:
+            request.optional["prefix"], request.query["after"] = prefix, _before(prefix)
+        while True:
+            page = json_of(await self._nodes.request(request), "keys")
+            for data in page["keys"]:
+                if data["key"].startswith(prefix):
+                    yield change_of(self.name, data)
+                elif data["key"] > prefix:
+                    return
+            if not page["more"]:
+                return
+            request.query["after"] = page["next"]
+
+    async def _revisions(self, key: str, limit: int) -> AsyncGenerator[Revision, None]:
+        path = f"{self._path}/history/{segment(key)}"
+        request = Request("GET", path, {"limit": limit}, needs="history")
+        while True:
+            page = json_of(await self._nodes.request(request), "changes")
+            for data in page["changes"]:
+                yield revision_of(data)
+            if not page["more"]:
+                return
+            request.query["after"] = page["next"]
+
+    def _write(
+        self, method: str, path: str, body: bytes | None, reach: int | None, wait: float
+    ) -> Request:
+        request = Request(method, f"{self._path}/{path}", body=body)
+        if reach is not None:
+            request.query = {"reach": reach, "timeout": duration("reach_timeout", wait)}
+            request.wait = wait
+        return request
+
+    async def _send_once(
+        self, request: Request, key: str | None, retry: bool = True
+    ) -> httpx.Response:
+        """Sends a write with an idempotency key, so that all attempts count as one."""
+        key = uuid.uuid4().hex if key is None else key
+        request.headers[b"Idempotency-Key"] = header("an idempotency key", key)
+        try:
+            return await self._nodes.request(request, retry=retry)
+        except UnavailableError as error:
+            error.idempotency_key = key
+            raise
+
+
+def json_of(response: httpx.Response, field: str) -> dict[str, Any]:
+    """Parses an answer. A node's answer always has `field`."""
+    with suppress(ValueError):
+        answer = response.json()
+        if isinstance(answer, dict) and field in answer:
+            return answer
+    raise GossiperError(f"{response.url} doesn't answer like a node")
+
+
+def _add_condition(request: Request, headers: dict[bytes, bytes]) -> None:
+    if headers:
+        request.headers |= headers
+        request.needs = "conditions"
+        # Behind a load balancer, this makes a node refuse the write if it would ignore the header.
+        request.query["conditional"] = "true"
+
+
+def _before(prefix: str) -> str:
+    """Returns a name that sorts shortly before `prefix`."""
+    last = ord(prefix[-1])
+    if last <= 1:
+        return prefix[:-1]
+    # Surrogates aren't characters.
+    return prefix[:-1] + chr(0xD7FF if last == 0xE000 else last - 1) + "\U0010ffff"
+
+
+def _check_page(prefix: str, response: httpx.Response) -> None:
+    """Leaving out a damaged key would make it look absent."""
+    for entry in json_of(response, "keys")["keys"]:
+        if entry.get("damaged") and entry["key"].startswith(prefix):
+            raise UnavailableError(f"the key {entry['key']!r} is damaged: {entry.get('error')}")
+
+
+def _outcome(response: httpx.Response, field: str) -> tuple[bool, list[str], list[str], Any]:
+    answer = json_of(response, field)
+    reached = response.status_code != 202
+    return reached, answer.get("at", []), answer.get("lacking", []), answer[field]
+
+
+def _receipt(response: httpx.Response) -> Receipt:
+    return Receipt(*_outcome(response, "id"))
