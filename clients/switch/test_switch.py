@@ -29,6 +29,8 @@ PROGRAMS = {
     "javascript": ["node", HERE / "reader.js"],
 }
 ROUNDS = 4
+# The readers hold their keys for this many seconds.
+TTL = 10
 # A view that takes this many seconds is stuck, on any machine.
 STUCK = 90
 
@@ -105,6 +107,8 @@ class Scene:
         self.victim = cluster.node(*joins, data=self.volume / "data")
         self.writer = cluster.client(self.others[0])
         self.value = 0
+        self.began = 0
+        """When the present fault began."""
         self.flip(reach=3)
         self.readers = Readers(cluster)
         self.readers.open(self.victim)
@@ -126,13 +130,16 @@ class Scene:
         self.readers.open(self.victim, *self.others)
         self.settle()
         free = [name for name in self.readers.names if name not in self.readers.pinned]
+        self.began = time.monotonic()
         with fault(self):
-            began = time.monotonic()
             self.flip()
             self.readers.wait(free, "switch", str(self.value))
-            seconds = time.monotonic() - began
+            seconds = time.monotonic() - self.began
             self.readers.wait(self.readers.pinned, "is_current", False)
             self.readers.wait(free, "is_current", True)
+            if fault in (frozen, partitioned):
+                # By then, a held key has expired unless it was renewed at another node.
+                time.sleep(max(0, self.began + TTL + 1 - time.monotonic()))
         self.settle()
         return seconds
 
@@ -188,7 +195,8 @@ def filled(scene):
     for key in itertools.count():
         if http.get(f"{scene.victim.url}/readyz").status_code != 200:
             break
-        ballast.set(str(key), os.urandom(2**20), reach=3, reach_timeout=0.5)
+        if ballast.set(str(key), os.urandom(2**20), reach=3, reach_timeout=0.5).reached:
+            scene.began = time.monotonic()
     yield
     run(f"mount -o remount,size=400m {scene.volume}")
 
@@ -217,3 +225,25 @@ def test_a_switch_is_never_missing_never_goes_back_and_arrives_in_time(scene):
             times.append(scene.round(fault))
         print(f"{fault.__name__}: {', '.join(f'{it:.2f} s' for it in times)}")
         assert min(times) <= limit, fault.__name__
+
+
+def test_both_clients_read_the_cache_file_of_the_other(scene, tmp_path):
+    node, cache = scene.others[0], tmp_path / "flags.json"
+    flags = scene.writer.topic("flags")
+    flags.set("ü", b"\xff", ttl=600)
+    flags.view(cache=cache).close()
+    program = f"""
+        import {{ Gossiper }} from "../javascript/src/index.js";
+        const gossiper = new Gossiper(process.argv[1], {{ retryFor: 0 }});
+        const view = await gossiper.topic("flags").view({{ cache: {str(cache)!r} }});
+        console.log(view.get("switch"), view.entry("ü").payload[0]);
+        await gossiper.close();
+    """
+    command = ["node", "--input-type=module", "--eval", program]
+    scene.victim.kill()
+    assert subprocess.check_output([*command, scene.victim.url], cwd=HERE) == b"1 255\n"
+    cache.unlink()
+    subprocess.run([*command, node.url], cwd=HERE, check=True)
+    node.kill()
+    with flags.view(cache=cache) as view:
+        assert view["switch"] == "1" and view.entry("ü").payload == b"\xff"
