@@ -119,9 +119,12 @@ impl<'a> Follower<'a> {
         }
     }
 
+    fn care(&self) -> Care {
+        if self.node.has_several_nodes() { Care::Vigilant } else { Care::Patient }
+    }
+
     async fn connect(&self, request: RequestBuilder) -> Result<Stream<'a>, Failure> {
-        let care = if self.node.has_several_nodes() { Care::Vigilant } else { Care::Patient };
-        Stream::new(self.node, Stream::open(self.node, request, care).await?, care)
+        Stream::new(self.node, Stream::open(self.node, request, self.care()).await?, self.care())
     }
 
     /// Shows the events of one connection. Returns why it was lost, or `None` if `show` is done.
@@ -221,7 +224,8 @@ impl<'a> Follower<'a> {
             }
             note(&format!("some messages may come again: {error}"));
         }
-        self.connect(request).await
+        let response = Stream::open_again(self.node, request, self.care()).await?;
+        Stream::new(self.node, response, self.care())
     }
 
     async fn acknowledge_last(&mut self) -> Result<(), Failure> {

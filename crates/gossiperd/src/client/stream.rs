@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use humantime::format_duration;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, Response};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::RETRY_PAUSE;
 use super::events::{Event, Parser};
@@ -57,6 +57,20 @@ impl<'a> Stream<'a> {
     ) -> Result<Response, Failure> {
         let request = if care == Care::Vigilant { request.query(&VIGILANT) } else { request };
         remote.send(request).await
+    }
+
+    /// Like [`Self::open`], for a caller that tries again after a failure.
+    pub(super) async fn open_again(
+        remote: &'a Remote,
+        request: RequestBuilder,
+        care: Care,
+    ) -> Result<Response, Failure> {
+        let (opening, limit) = (Self::open(remote, request, care), remote.round_time());
+        if !remote.has_several_nodes() {
+            return opening.await;
+        }
+        let silent = |_| format!("no node has answered for {}", format_duration(limit));
+        timeout(limit, opening).await.map_err(silent)?
     }
 
     /// Takes the response of [`Self::open`], and fails if it isn't a stream.

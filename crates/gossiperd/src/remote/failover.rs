@@ -77,6 +77,12 @@ impl Remote {
         response
     }
 
+    /// How long a loop may wait for one request to several nodes. If it waited for a frozen node, it wouldn't
+    /// notice that a dead one is back.
+    pub(crate) fn round_time(&self) -> Duration {
+        HEDGE_AFTER * (self.nodes.len() as u32 + 1)
+    }
+
     /// All nodes, beginning with the chosen one.
     fn order(&self) -> Vec<usize> {
         let first = self.chosen();
@@ -156,8 +162,10 @@ impl Remote {
         let others = self.order().split_off(1);
         loop {
             sleep(LOOKOUT_PERIOD).await;
-            if let Ok(probe) = self.probe()
-                && let Some(reply) = self.race(&others, &probe, Rank::Current, &mut vec![]).await
+            let round = async {
+                self.race(&others, &self.probe().ok()?, Rank::Current, &mut Vec::new()).await
+            };
+            if let Ok(Some(reply)) = timeout(self.round_time(), round).await
                 && rank_of(&reply.1) == Rank::Current
             {
                 self.choose(reply);

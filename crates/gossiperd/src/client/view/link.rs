@@ -121,7 +121,7 @@ impl<'a> Link<'a> {
         if let Some(position) = position {
             request = request.header("last-event-id", position);
         }
-        Stream::open(self.remote, request, Care::Vigilant).await
+        Stream::open_again(self.remote, request, Care::Vigilant).await
     }
 
     /// Passes on the events of one connection.

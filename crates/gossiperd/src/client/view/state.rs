@@ -37,7 +37,7 @@ pub(super) enum Input {
     Live,
 }
 
-/// What the node of this pass has said about a key that the view has.
+/// The word of this pass's node on a key that the view has.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// Nothing: it may lack the key.
