@@ -1,8 +1,6 @@
 //! The keys of a topic as a file, and back.
 
 mod parse;
-#[cfg(test)]
-mod tests;
 
 use std::collections::HashMap;
 use std::time::Duration;

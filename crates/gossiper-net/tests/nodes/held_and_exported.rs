@@ -1,5 +1,7 @@
 //! Held keys, export, and import.
 
+mod file;
+
 use gossiper_net::{Export, ExportEntry, ImportError, ImportOptions, PublishError, Update};
 
 use super::*;

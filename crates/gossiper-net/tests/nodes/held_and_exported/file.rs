@@ -1,3 +1,8 @@
+//! The file of an export, without a node.
+
+use gossiper_net::ImportStep;
+use serde_json::Value;
+
 use super::*;
 
 const FILE: &str = r#"{"key":"city","payload":"Köln\r\n"}
@@ -70,7 +75,7 @@ fn a_plan_removes_keys_only_when_asked_and_only_under_the_prefix() {
     assert_eq!(plan(&file, options.clone()).unwrap().steps, steps);
     steps.push(ImportStep::Remove("a/4".into()));
     let pruned = plan(&file, options.clone().prefix("a/").prune(true));
-    assert_eq!(pruned.unwrap(), ImportPlan { steps, unchanged: 1 });
+    assert_eq!(pruned.map(|plan| (plan.steps, plan.unchanged)).unwrap(), (steps, 1));
     assert!(matches!(plan(&file, options.clone().prefix("b")), Err(ImportError::Key { .. })));
     assert!(matches!(plan(&Export::default(), options.prune(true)), Err(ImportError::Empty)));
 }
