@@ -1,30 +1,33 @@
-//! Readers with names, whose positions the cluster keeps as the values of an internal topic.
+//! Readers with names. The member decides everything about them, and this publishes its changes.
 
-use std::io;
+use std::time::Instant;
+use std::{io, iter};
 
-use bytes::Bytes;
-use gossiper_member::format::bookmark;
-use gossiper_member::format::fields::{self, put_bytes};
-use gossiper_member::format::meaning::{Meaning, hash};
-use gossiper_member::log::{self, Cursor};
+use gossiper_member::format::meaning::hash;
+use gossiper_member::format::reader::READERS;
+use gossiper_member::log::{self, PATTERN_BYTES_MAX, READERS_MAX, ReaderChange, ReaderRefusal};
 use gossiper_member::model::selection::Selection;
+use gossiper_member::store::is_damage;
+use tokio::sync::MutexGuard;
 
 use crate::follow::{Begin, Bookmark, Follower, PatternError};
-use crate::topic::{PublishError, Topic, check_key};
+use crate::storage::now;
+use crate::topic::{PublishError, check_key};
 use crate::{CatchUpError, Damaged, Gossiper, Since};
 
-const READERS: &str = "\0readers";
-/// Limits for new readers. Anyone who may read can create one, and it stays until it is removed.
-const READERS_MAX: usize = 10_000;
-const PATTERN_BYTES_MAX: usize = 4_096;
+/// How many topics one request looks at to count the messages of readers with wide patterns. The readers
+/// of a list share that, down to a minimum. Beyond it, the count comes from a sample.
+const LAG_EFFORT: usize = 131_072;
+const LAG_EFFORT_MIN: usize = 256;
 
-/// A subscriber with a name. It goes on after the last message that it has confirmed, at any node.
+/// A subscriber with a name. It resumes after the last message that it has confirmed, at any node, and
+/// never moves back.
 ///
 /// This isn't a work queue. If two programs use one name, both get every message, and a message counts
 /// as handled when either has confirmed it.
 #[derive(Clone, Debug)]
 pub struct Reader {
-    readers: Topic,
+    gossiper: Gossiper,
     name: String,
 }
 
@@ -77,69 +80,81 @@ pub enum ReaderError {
     Io(#[from] io::Error),
 }
 
-/// The state that the cluster keeps for a reader.
-struct Kept {
-    bookmark: bookmark::Bookmark,
-    patterns: Vec<String>,
-    selection: Selection,
+impl From<ReaderRefusal> for ReaderError {
+    fn from(refusal: ReaderRefusal) -> Self {
+        match refusal {
+            ReaderRefusal::Pattern(reason) => PatternError(reason).into(),
+            ReaderRefusal::TooLarge => Self::TooLarge,
+            ReaderRefusal::TooMany => Self::TooMany,
+            ReaderRefusal::UnknownPosition => Self::UnknownPosition,
+        }
+    }
 }
 
-impl Kept {
-    fn decode(bytes: Bytes) -> Option<Self> {
-        let (mut reader, mut texts) = (fields::Reader(bytes), Vec::new());
-        while !reader.is_empty() {
-            texts.push(fields::Reader(reader.bytes().ok()?).text().ok()?);
-        }
-        let (bookmark, selection) = (texts.pop()?.parse().ok()?, Selection::parse(&texts).ok()?);
-        Some(Self { bookmark, patterns: texts, selection })
-    }
-
-    fn encode(&self) -> Bytes {
-        let (mut out, bookmark) = (Vec::new(), self.bookmark.to_string());
-        self.patterns.iter().chain([&bookmark]).for_each(|it| put_bytes(&mut out, it.as_bytes()));
-        out.into()
-    }
-
-    fn cursor(&self, gossiper: &Gossiper) -> Cursor {
-        let begin = log::Begin::After(self.bookmark.clone());
-        Cursor::new(gossiper.0.log.clone(), self.selection.clone(), begin)
-    }
-
-    fn status(self, gossiper: &Gossiper, name: &str) -> ReaderStatus {
-        let behind = self.cursor(gossiper).behind();
-        ReaderStatus { name: name.into(), patterns: self.patterns, behind }
-    }
+fn status(name: &str, reader: &log::Reader, effort: usize) -> ReaderStatus {
+    let (patterns, behind) = (reader.patterns().to_vec(), reader.behind(effort));
+    ReaderStatus { name: name.into(), patterns, behind }
 }
 
 impl Gossiper {
     /// Returns the reader with this name.
     #[must_use]
     pub fn reader(&self, name: impl Into<String>) -> Reader {
-        Reader { readers: self.topic(READERS), name: name.into() }
+        Reader { gossiper: self.clone(), name: name.into() }
     }
 
-    /// All readers, sorted by name. For one that reads at another node, this looks at each message
-    /// that it has confirmed, which takes a moment if there are millions.
+    /// All readers, sorted by name.
     ///
     /// # Errors
     ///
     /// If the disk fails.
     pub fn readers(&self) -> io::Result<Vec<ReaderStatus>> {
-        let status = |it: crate::Message| Some(Kept::decode(it.payload)?.status(self, &it.key?));
-        // The node's log names a damaged reader, and it must not hide the others.
-        let is_readable =
-            |entry: &io::Result<_>| entry.as_ref().err().and_then(Damaged::of).is_none();
-        self.topic(READERS)
-            .entries("")
-            .filter(is_readable)
-            .filter_map(|entry| entry.map(status).transpose())
-            .collect()
+        let log = &self.0.log;
+        let names = Vec::from_iter(iter::successors(log.next_reader(""), |it| log.next_reader(it)));
+        let effort = (LAG_EFFORT / names.len().max(1)).max(LAG_EFFORT_MIN);
+        let mut readers = Vec::new();
+        for name in names {
+            match log.reader(&name, Instant::now()) {
+                Ok(reader) => readers.extend(reader.map(|reader| status(&name, &reader, effort))),
+                // The node's log names a damaged reader, and it must not hide the others.
+                Err(error) if is_damage(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(readers)
     }
 }
 
 impl Reader {
-    fn kept(&self) -> io::Result<Option<Kept>> {
-        Ok(self.readers.get(&self.name)?.and_then(Kept::decode))
+    fn load(&self) -> io::Result<Option<log::Reader>> {
+        self.gossiper.0.log.reader(&self.name, Instant::now()).map_err(|error| {
+            if !is_damage(&error) {
+                return error;
+            }
+            let (log, key) = (&self.gossiper.0.log, self.name.as_str().into());
+            let is_repairing = log.is_repairing_reader(&self.name, Instant::now());
+            let damaged = Damaged { topic: READERS.into(), key, is_repairing };
+            io::Error::new(io::ErrorKind::InvalidData, damaged)
+        })
+    }
+
+    /// Each change of a reader builds on the one before, so they take turns.
+    async fn turn(&self) -> MutexGuard<'_, ()> {
+        let turns = &self.gossiper.0.confirming;
+        turns[hash(self.name.as_bytes()) as usize % turns.len()].lock().await
+    }
+
+    /// Publishes changes in their order, and waits until they show here. They share a sync.
+    async fn publish(&self, changes: Vec<ReaderChange>) -> Result<(), PublishError> {
+        let mut receipts = Vec::new();
+        for ReaderChange { topic, meaning, payload } in changes {
+            let topic = self.gossiper.topic(topic);
+            receipts.push((topic.enqueue(topic.record(&payload), Some(meaning), None)?, topic));
+        }
+        for (receipt, topic) in receipts {
+            topic.shown(receipt.await?).await;
+        }
+        Ok(())
     }
 
     /// [Follows](Gossiper::follow) topics after the last confirmed message. A new reader begins at
@@ -157,76 +172,82 @@ impl Reader {
         let mut patterns = Vec::from_iter(patterns.into_iter().map(Into::into));
         patterns.sort_unstable();
         patterns.dedup();
-        let selection = Selection::parse(&patterns).map_err(PatternError)?;
-        let gossiper = &self.readers.gossiper;
-        if first != Since::Start && self.kept()?.is_none() {
+        Selection::parse(&patterns).map_err(PatternError)?;
+        let reader = match self.load()? {
+            Some(reader) => reader,
+            None => self.create(patterns.clone(), first).await?,
+        };
+        if reader.patterns() != patterns {
+            return Err(ReaderError::OtherTopics(reader.patterns().to_vec()));
+        }
+        Ok(self.gossiper.follower(reader.selection().clone(), Begin(reader.begin())))
+    }
+
+    async fn create(
+        &self,
+        patterns: Vec<String>,
+        first: Since,
+    ) -> Result<log::Reader, ReaderError> {
+        check_key(&self.name)?;
+        if first != Since::Start {
             // If other nodes know the reader, it must not skip what it hasn't confirmed.
-            gossiper.catch_up().await.map_err(|error| match error {
+            self.gossiper.catch_up().await.map_err(|error| match error {
                 CatchUpError::Closed(closed) => PublishError::from(closed).into(),
                 error => ReaderError::CatchUp(error),
             })?;
         }
-        let kept = match self.kept()? {
-            Some(kept) if kept.patterns == patterns => kept,
-            Some(kept) => return Err(ReaderError::OtherTopics(kept.patterns)),
-            None if patterns.iter().map(String::len).sum::<usize>() > PATTERN_BYTES_MAX => {
-                return Err(ReaderError::TooLarge);
-            }
-            None if gossiper.0.log.key_count(READERS) >= READERS_MAX => {
-                return Err(ReaderError::TooMany);
-            }
-            None => {
-                let (log, begin) = (gossiper.0.log.clone(), Begin::from(first).0);
-                let bookmark = Cursor::new(log, selection.clone(), begin).bookmark();
-                if matches!(first, Since::After(at) if at != Bookmark(bookmark.clone()).position())
-                {
-                    return Err(ReaderError::UnknownPosition);
-                }
-                let kept = Kept { bookmark, patterns, selection };
-                // The reader may have confirmed something that this node hasn't heard of yet.
-                let meaning = Meaning::default_value(check_key(&self.name)?);
-                self.readers.change(meaning, kept.encode()).await?;
-                kept
-            }
-        };
-        Ok(gossiper.follower(kept.selection, Bookmark(kept.bookmark).into()))
+        let _turn = self.turn().await;
+        if let Some(reader) = self.load()? {
+            return Ok(reader);
+        }
+        let (reader, changes) =
+            self.gossiper.0.log.create_reader(&self.name, patterns, Begin::from(first).0, now())?;
+        self.publish(changes).await?;
+        Ok(reader)
     }
 
-    /// Confirms all messages up to a bookmark, or up to a position of this node. That takes a message
-    /// of its own, so confirm many at once. An earlier position changes nothing.
+    /// Confirms all messages up to a bookmark, or up to a position of this node. That takes two messages
+    /// of its own, so confirm many at once. An earlier position changes nothing, at whichever node.
     ///
     /// # Errors
     ///
     /// If the node doesn't know the reader or the position, or can't store it.
     pub async fn confirm(&self, upto: impl Into<Bookmark>) -> Result<(), ReaderError> {
-        let turns = &self.readers.gossiper.0.confirming;
-        let _turn = turns[hash(self.name.as_bytes()) as usize % turns.len()].lock().await;
-        let mut kept = self.kept()?.ok_or(ReaderError::Unknown)?;
-        let mut cursor = kept.cursor(&self.readers.gossiper);
-        if !cursor.skip(&upto.into().0) {
-            return Err(ReaderError::UnknownPosition);
-        }
-        cursor.scan();
-        kept.bookmark = cursor.bookmark();
-        self.readers.set(&self.name, kept.encode()).await?;
-        Ok(())
+        let _turn = self.turn().await;
+        let reader = self.load()?.ok_or(ReaderError::Unknown)?;
+        let links = &self.gossiper.0.links;
+        let me = links.with_members(|members| members.me().number);
+        let is_member = |node| links.with_members(|members| members.contains(node));
+        let changes = reader.acknowledge(&upto.into().0, me, is_member)?;
+        Ok(self.publish(changes).await?)
     }
 
-    /// How far the reader is, if this node knows it. See [`Gossiper::readers`].
+    /// How far the reader is, if this node knows it.
     ///
     /// # Errors
     ///
     /// If the disk fails.
     pub fn status(&self) -> io::Result<Option<ReaderStatus>> {
-        Ok(self.kept()?.map(|kept| kept.status(&self.readers.gossiper, &self.name)))
+        Ok(self.load()?.map(|reader| status(&self.name, &reader, LAG_EFFORT)))
     }
 
-    /// Forgets the reader at every node.
+    /// The patterns of its topics, if this node knows it. Unlike [`status`](Self::status), this counts no
+    /// messages.
     ///
     /// # Errors
     ///
-    /// Like [`Topic::remove`].
+    /// If the disk fails.
+    pub fn patterns(&self) -> io::Result<Option<Vec<String>>> {
+        Ok(self.load()?.map(|reader| reader.patterns().to_vec()))
+    }
+
+    /// Forgets the reader and its progress at every node, even if another node confirms for it meanwhile.
+    ///
+    /// # Errors
+    ///
+    /// Like [`Topic::remove`](crate::Topic::remove).
     pub async fn remove(&self) -> Result<(), PublishError> {
-        self.readers.remove(&self.name).await.map(drop)
+        let _turn = self.turn().await;
+        self.publish(self.gossiper.0.log.remove_reader(check_key(&self.name)?)).await
     }
 }

@@ -195,7 +195,7 @@ impl Topic {
     }
 
     /// A node that was restored from a backup may still lack its own earlier messages.
-    async fn shown(&self, sent: Sent) -> Sent {
+    pub(crate) async fn shown(&self, sent: Sent) -> Sent {
         while !self.gossiper.0.log.has_shown(&self.name, sent.id().0) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -19,10 +19,13 @@ use crate::model::time::LogTime;
 
 /// The most characters in a bookmark.
 pub const BOOKMARK_MAX: usize = 1_000;
-/// How many publishers fit by name, without sums and with them. Each takes up to 21 bytes.
-const NAMED_MAX: (usize, usize) = (34, 15);
+/// How many publishers a bookmark can name. Each takes up to 21 bytes.
+pub const NAMED_MAX: usize = 34;
+/// How many it names if it also has sums.
+const NAMED_BESIDE_SUMS: usize = 15;
 /// After more bytes than these, a watcher's time would make the text too long.
 const WATCHED_AFTER_MAX: usize = 700;
+/// How many sums a bookmark has, if it has any.
 pub const GROUPS: usize = 80;
 /// A sum has 40 bits. A log with a million messages finds a wrong point once in a million times.
 const SUM_BYTES: usize = 5;
@@ -31,11 +34,14 @@ const SUM_BYTES: usize = 5;
 const IS_AHEAD: u8 = 1;
 const HAS_SUMS: u8 = 2;
 
+/// A position in one log, and the [progress](crate::model::progress::Progress) that it stands for.
+///
+/// The log that has given it out uses the position. Every other one uses the progress.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Bookmark {
-    /// The position in the log that it comes from: the number of a [start](crate::format::epochs), and an
-    /// offset.
+    /// The number of the position's [epoch](crate::format::epochs), which tells the logs apart.
     pub epoch: u32,
+    /// Everything up to here was read.
     pub position: Position,
     /// `None` if only that log can use it.
     pub read: Option<Read>,
@@ -46,6 +52,7 @@ pub struct Bookmark {
 pub struct Read {
     /// Whether messages after the position were read at another node.
     pub is_ahead: bool,
+    /// The last id of each publisher that it names.
     pub named: Vec<RumorId>,
     /// Empty, or one for each group.
     pub sums: Vec<u64>,
@@ -60,20 +67,22 @@ impl Read {
     /// the most recent one.
     pub fn new(mut kept: Vec<RumorId>, spent: &[RumorId], is_ahead: bool) -> Self {
         let mut sums = Vec::new();
-        if kept.len() > NAMED_MAX.0 {
+        if kept.len() > NAMED_MAX {
             sums.resize(GROUPS, 0);
-            kept.drain(NAMED_MAX.1..).for_each(|id| sums[group(id.origin)] ^= summand(id));
+            kept.drain(NAMED_BESIDE_SUMS..).for_each(|id| sums[group(id.origin)] ^= summand(id));
         } else {
-            kept.extend(spent.iter().take(NAMED_MAX.0 - kept.len()));
+            kept.extend(spent.iter().take(NAMED_MAX - kept.len()));
         }
         Self { is_ahead, named: kept, sums, watched: None }
     }
 }
 
+/// The number of the sum that a publisher belongs to.
 pub fn group(origin: NodeId) -> usize {
     (hash(&origin.0.to_le_bytes()) % GROUPS as u64) as usize
 }
 
+/// The part that a publisher's last message has in its group's sum.
 pub fn summand(id: RumorId) -> u64 {
     let bytes = [id.origin.0, id.incarnation, id.sequence].map(u64::to_le_bytes);
     hash(bytes.as_flattened()) >> (64 - 8 * SUM_BYTES)

@@ -15,12 +15,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 
+use crate::format::attribution::Attribution;
 use crate::format::fields::{
     FIELD_MAX, Field, Malformed, Reader, put, put_list, put_number, put_with,
 };
 use crate::format::identity::Identity;
 use crate::format::member;
 use crate::format::packet::Packet;
+use crate::format::packet::Searched;
 use crate::format::packet::Size;
 use crate::format::record::Record;
 use crate::format::source::Source;
@@ -264,12 +266,17 @@ impl Encoder {
                 values::put_exchange(out, exchange);
             }
             Packet::Search { query, rumors } => put_question(out, SEARCH, *query, rumors),
-            &Packet::Searched { query, has_any, has_evicted, has_damaged } => {
-                put_numbers(
-                    out,
-                    SEARCHED,
-                    [query, has_any.into(), has_evicted.into(), has_damaged.into()],
-                );
+            Packet::Searched(Searched {
+                query,
+                has_any,
+                has_evicted,
+                has_damaged,
+                attribution,
+            }) => {
+                let [any, evicted, damaged] =
+                    [has_any, has_evicted, has_damaged].map(|&it| it.into());
+                put_numbers(out, SEARCHED, [*query, any, evicted, damaged]);
+                attribution.put(out);
             }
             Packet::Survey(question) => {
                 put_number(out, SURVEY);
@@ -442,9 +449,10 @@ impl Decoder {
                 take_question(reader).map(|(query, rumors)| Packet::Search { query, rumors })?
             }
             SEARCHED => {
-                let [query, flags @ ..] = take_numbers::<4>(reader)?;
+                let [query, flags @ ..] = take_numbers::<4>(reader.clone())?;
                 let [has_any, has_evicted, has_damaged] = flags.map(|flag| flag != 0);
-                Packet::Searched { query, has_any, has_evicted, has_damaged }
+                let attribution = Attribution::take(reader)?;
+                Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution })
             }
             VALUES => return Ok(values::take_exchange(reader)?.map(Packet::Values)),
             SURVEY => Packet::Survey(Question::take(reader)?),

@@ -1,5 +1,6 @@
 //! The bytes on the wire and on disk. Every release must be able to read them.
 
+pub mod attribution;
 pub mod bookmark;
 pub mod codec;
 pub mod epochs;
@@ -9,6 +10,7 @@ pub mod identity;
 pub mod meaning;
 pub mod member;
 pub mod packet;
+pub mod reader;
 pub mod record;
 pub mod source;
 pub mod survey;

@@ -2,6 +2,7 @@
 
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
+use super::attribution::Attribution;
 use super::identity::Identity;
 use super::member::Member;
 use super::record::Record;
@@ -34,9 +35,8 @@ pub enum Packet {
     Source(Source),
     /// The sender lacks these messages, and wants to know whether the receiver has any.
     Search { query: u64, rumors: Vec<StreamDigest> },
-    /// The answer, whether the sender has recently removed messages for lack of room, and whether one of
-    /// these is damaged there.
-    Searched { query: u64, has_any: bool, has_evicted: bool, has_damaged: bool },
+    /// The answer to that.
+    Searched(Searched),
     /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
     /// replace a damaged one. An empty list says that such copies follow.
     Repeat(Vec<StreamDigest>),
@@ -69,6 +69,21 @@ impl Packet {
         let Self::Frame { records, .. } = self else { return 0 };
         records.iter().flatten().map(|record| record.as_bytes().len()).sum()
     }
+}
+
+/// A member's answer to a [search](Packet::Search) for some messages.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Searched {
+    /// The number of the question.
+    pub query: u64,
+    /// Whether it offers any of them.
+    pub has_any: bool,
+    /// Whether a full volume has recently forced messages out of it.
+    pub has_evicted: bool,
+    /// Whether one of them is damaged there.
+    pub has_damaged: bool,
+    /// Their topics, if it offers none.
+    pub attribution: Attribution,
 }
 
 /// How much a node keeps of a topic.

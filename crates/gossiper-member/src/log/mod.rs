@@ -23,5 +23,6 @@ pub use read::cursor::{Begin, Cursor, Step, Yield};
 pub use read::export::{Checkpoint, Export};
 pub use read::feed::{Known, Watch};
 pub use read::history::{Rank, Revision};
+pub use read::readers::{PATTERN_BYTES_MAX, READERS_MAX, Reader, ReaderChange, ReaderRefusal};
 pub use read::scan::Look;
 pub use read::values::{Seen, Summary};

@@ -255,7 +255,7 @@ fn the_total_limit_never_removes_the_newest_value_of_a_key() {
     let mut writer =
         Writer::in_memory(Retentions { total: Some(1), ..Retentions::default() }, 1, now());
     (1..=3).for_each(|version| change(&mut writer, id(1, version), &value(1, version, None)));
-    assert_eq!(writer.tick(now()).evicted, [0, 1]);
+    assert_eq!(writer.tick(now()).beyond_total, [0, 1]);
     assert_eq!(get(&writer, 1, now()), Some(id(1, 3)));
 }
 

@@ -27,7 +27,35 @@ pub enum Token {
     Rest,
 }
 
+/// The part of a pattern before its first wildcard.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Stem {
+    /// The pattern has no wildcard, and matches only this topic.
+    Whole(Arc<str>),
+    /// The names of all its topics begin with this.
+    Prefix(String),
+}
+
 impl Selection {
+    /// Where to look for its topics in a list that is sorted by name.
+    pub fn stems(&self) -> Vec<Stem> {
+        let stem = |pattern: &Vec<Token>| {
+            let texts = Vec::from_iter(pattern.iter().map_while(|token| match token {
+                Token::Text(text) => Some(text.as_str()),
+                Token::Any | Token::Rest => None,
+            }));
+            if texts.len() == pattern.len() {
+                Stem::Whole(texts.join(".").into())
+            } else {
+                Stem::Prefix(texts.iter().flat_map(|text| [text, "."]).collect())
+            }
+        };
+        match self {
+            Self::Topic(name) => vec![Stem::Whole(name.clone())],
+            Self::Patterns(patterns) => patterns.iter().map(stem).collect(),
+        }
+    }
+
     /// Reads patterns as NATS writes them. A backslash makes the next character an ordinary one.
     pub fn parse(patterns: &[String]) -> Result<Self, String> {
         if !(1..=PATTERNS_MAX.0).contains(&patterns.len()) {

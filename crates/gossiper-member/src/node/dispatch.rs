@@ -47,11 +47,11 @@ impl Node {
                 self.repair.on_unreadable(cx, place);
                 self.run_core(core::Input::Unreadable(place));
             }
-            Input::Gone(Gone { expired, evicted }) => {
+            Input::Gone(Gone { expired, beyond_total, evicted }) => {
                 if !evicted.is_empty() {
                     self.search.on_evicted(cx);
                 }
-                self.run_core(core::Input::Forget([expired, evicted].concat()));
+                self.run_core(core::Input::Forget([expired, beyond_total, evicted].concat()));
             }
             Input::Publish { record, publisher } => {
                 let record = self.admission.make_readable(cx, record);
@@ -187,8 +187,8 @@ impl Node {
                     self.answer(from, answer);
                 }
             }
-            Packet::Searched { query, has_any, has_evicted, has_damaged } => {
-                self.search.on_answer(cx, from, query, has_any, has_evicted, has_damaged);
+            Packet::Searched(answer) => {
+                self.search.on_answer(cx, from, &answer);
                 self.carry_out([]);
             }
             Packet::Repeat(ranges) => {

@@ -25,7 +25,7 @@ pub(super) async fn follow(
 ) -> Result<Follower, Refusal> {
     let (reader, may_create) = (gossiper.reader(name), method != Method::HEAD);
     let follow = async move {
-        if !may_create && reader.status()?.is_none() {
+        if !may_create && reader.patterns()?.is_none() {
             return Ok(gossiper.follow(patterns, first)?);
         }
         reader.follow(patterns, first).await
@@ -43,8 +43,8 @@ async fn require(rights: &Rights, right: Right, reader: Reader) -> Result<(), Re
     if rights.allow(right, ALL) {
         return Ok(());
     }
-    let status = blocking(move || reader.status()).await??.ok_or(ReaderError::Unknown)?;
-    rights.allow_all(right, &status.patterns).then_some(()).ok_or_else(forbidden)
+    let patterns = blocking(move || reader.patterns()).await??.ok_or(ReaderError::Unknown)?;
+    rights.allow_all(right, &patterns).then_some(()).ok_or_else(forbidden)
 }
 
 fn forbidden() -> Refusal {

@@ -23,6 +23,7 @@ mod origins;
 mod outage;
 mod page;
 mod positions;
+mod progress;
 mod proxy;
 mod reference;
 mod restart;

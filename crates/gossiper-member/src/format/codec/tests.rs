@@ -121,7 +121,11 @@ fn packet() -> impl Strategy<Value = Packet> {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))
         }),
         1 => any::<(u64, [bool; 3])>().prop_map(|(query, [has_any, has_evicted, has_damaged])| {
-            Packet::Searched { query, has_any, has_evicted, has_damaged }
+            let stream = (NodeId(query), 7);
+            let lost = [RumorId { origin: stream.0, incarnation: 7, sequence: query }];
+            let topics = [("t".into(), lost.into_iter().collect())].into();
+            let attribution = Attribution { streams: [stream].into(), topics };
+            Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution })
         }),
         1 => vec(digest(), 0..3).prop_map(Packet::Repeat),
         1 => (option::of(name()), vec(any::<u64>().prop_map(NodeId), 0..3))

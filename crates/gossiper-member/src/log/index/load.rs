@@ -11,6 +11,8 @@ use super::age::Times;
 use super::coverage::Coverage;
 use super::entry::{Head, PREVIEW, record_bytes};
 use super::messages::{Messages, Names, Slot};
+use super::origins::Mark;
+use super::outline::{Outline, OutlineLoader};
 use super::previews::Preview;
 use super::sources::Sources;
 use super::topic::{Removals, Shown, Topic};
@@ -183,11 +185,16 @@ impl Loader {
             .into_iter()
             .partition(|offset| *offset <= newest && !hidden.contains(offset));
         shown.into_iter().for_each(|offset| messages.remove(offset.position()));
+        index.topics.keep_notes();
         for (name, mut items) in self.topics {
+            let note = expiry.topics.remove(&*name);
+            if let Some(removed) = note {
+                index.change_topic(&name, times.now, |topic, _| topic.removed = removed);
+                index.topics.set_noted(&name, true);
+            }
             items.sort_unstable_by_key(|item| item.position);
             items.dedup_by_key(|item| item.position);
             index.change_topic(&name, times.now, |topic, fx| {
-                topic.removed = expiry.topics.remove(&*name).unwrap_or_default();
                 for Visible { position, time, bytes } in items {
                     let Some(id) = fx.messages.id(position) else { continue };
                     let (published, meaning) = self.meanings.remove(&position).unzip();
@@ -199,6 +206,9 @@ impl Loader {
                     let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
                     fx.attempts.on_shown(&name, &shown, times.now);
                     topic.push(shown, times, fx);
+                    if note.is_none() && position <= newest.position() {
+                        topic.restore_implied_loss(position);
+                    }
                 }
                 restore_losses(topic, expiry.origins.remove(&*name));
             });
@@ -210,7 +220,9 @@ impl Loader {
                 topic.removed = removed;
                 restore_losses(topic, expiry.origins.remove(&name));
             });
+            index.topics.set_noted(&name, true);
         }
+        index.outline = outline_of(&index);
         (index, hidden)
     }
 }
@@ -218,7 +230,23 @@ impl Loader {
 /// After a topic's messages: takes in each publisher's last removed one.
 fn restore_losses(topic: &mut Topic, last_removed: Option<Vec<(Position, RumorId)>>) {
     for (position, id) in last_removed.unwrap_or_default() {
-        topic.origins.restore(position, id);
+        topic.origins.restore(Mark { position, id });
     }
     topic.last = topic.last.max(topic.removed.last);
+}
+
+fn outline_of(index: &Index) -> Outline {
+    let mut outline = OutlineLoader::default();
+    for (name, topic) in index.topics.iter() {
+        for item in topic.runs_after(Position::START).flatten() {
+            outline.add(name, item.position, index.messages.id(item.position));
+        }
+        for mark in topic.origins.removed().flatten() {
+            outline.add(name, mark.position, Some(mark.id));
+        }
+        for position in topic.notice_positions() {
+            outline.add(name, position, None);
+        }
+    }
+    outline.finish()
 }

@@ -257,6 +257,11 @@ impl Messages {
         later.filter(|slot| slot.on_disk != GONE)
     }
 
+    /// How many messages of a stream there are.
+    pub(crate) fn count_of(&self, stream: StreamId) -> usize {
+        self.names.numbers.get(&stream).map_or(0, |&number| self.names.streams[number as usize].1)
+    }
+
     /// The name of the message with this offset.
     pub(crate) fn id_of(&self, offset: Offset) -> Option<RumorId> {
         Some(self.names.id(self.slot(offset)?.name))

@@ -1,6 +1,7 @@
 //! The index of the log, and the handle that the writer and all readers share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::cell::Cell;
+use std::sync::{Arc, MutexGuard};
 use std::{fmt, io, mem};
 
 use gossiper_core::RumorId;
@@ -25,12 +26,16 @@ pub(super) mod history;
 pub(super) mod journal;
 pub(super) mod keys;
 pub(super) mod load;
+mod lock;
+pub(super) mod losses;
 pub(super) mod messages;
 pub(super) mod origins;
+pub(super) mod outline;
 pub(super) mod packed;
 pub(super) mod previews;
 pub(super) mod removal;
 pub(super) mod requests;
+mod sizes;
 pub(super) mod sources;
 pub(super) mod space;
 pub(super) mod timeline;
@@ -43,15 +48,14 @@ use coverage::Coverage;
 use entry::Entry;
 use journal::Journal;
 use load::{Expiry, Loader};
+use lock::Lock;
+use losses::Losses;
 use messages::{Found, Messages, Removed, Stored};
+use outline::Outline;
 use sources::Sources;
 use space::Quota;
-use topic::{Removals, Shown};
+use topic::Shown;
 use topics::{Topics, wake};
-
-/// How many recent gaps get a notice of their own. With only one notice at the last gap, a subscriber
-/// could change nodes before it gets there.
-const MISSES_MAX: usize = 16;
 
 /// Messages of a publisher that its later ones didn't wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,9 +71,9 @@ pub struct Gap {
 pub struct Log(Arc<Shared>);
 
 struct Shared {
-    index: Mutex<Index>,
+    index: Lock<Index>,
     /// A thread that needs both locks takes this one first.
-    sources: Mutex<Sources>,
+    sources: Lock<Sources>,
     /// `None` if the log is only in memory.
     disk: Option<Arc<dyn Read + Send + Sync>>,
 }
@@ -114,16 +118,20 @@ pub(crate) struct Index {
     pub(crate) repaired: u64,
     /// No message before this offset is hidden. `None` if none is.
     pub(crate) first_hidden: Option<Offset>,
-    /// The last of the misses that readers know of.
-    pub(crate) missed: Position,
-    /// The last few [misses](Log::add_miss), in rising order. No message has these offsets.
-    pub(crate) misses: Vec<Position>,
+    pub(crate) losses: Losses,
+    pub(crate) outline: Outline,
+    /// See [`Log::steps`].
+    steps: Cell<u64>,
     /// The highest offset in use.
     pub(crate) newest: Position,
     pub(crate) is_closed: bool,
 }
 
 impl Index {
+    pub(crate) fn count_steps(&self, count: usize) {
+        self.steps.set(self.steps.get() + count as u64);
+    }
+
     fn wake_all(&self) {
         self.news.notify_waiters();
         self.topics.all_news().for_each(|news| news.notify_waiters());
@@ -133,8 +141,8 @@ impl Index {
 impl Log {
     /// Creates a log that is only in memory.
     pub fn in_memory(now: Now) -> Self {
-        let sources = Mutex::new(Sources::load(None, now));
-        Self(Arc::new(Shared { index: Mutex::default(), sources, disk: None }))
+        let sources = Lock::new(Sources::load(None, now));
+        Self(Arc::new(Shared { index: Lock::default(), sources, disk: None }))
     }
 
     /// Opens the log in a folder. Also returns the offsets of the hidden messages.
@@ -147,7 +155,7 @@ impl Log {
     ) -> (Self, Vec<Offset>) {
         let (index, hidden) = loader.finish(expiry, &sources, each_visible);
         let shared =
-            Shared { index: Mutex::new(index), sources: Mutex::new(sources), disk: Some(disk) };
+            Shared { index: Lock::new(index), sources: Lock::new(sources), disk: Some(disk) };
         (Self(Arc::new(shared)), hidden)
     }
 
@@ -166,15 +174,14 @@ impl Log {
         !index.is_closed && index.first_hidden.is_some_and(|first| first.position() <= upto)
     }
 
-    /// Adds an offset at which the node has learned that it has missed messages. Returns the last few.
-    pub fn add_miss(&self, position: Position) -> Vec<Position> {
-        let misses = &mut self.lock().misses;
-        misses.pop_if(|last| last.next() == position);
-        misses.drain(..misses.len().saturating_sub(MISSES_MAX - 1));
-        misses.push(position);
-        misses.clone()
+    /// How many topics and messages subscribers, readers, and peers have made the log look at.
+    ///
+    /// Tests bound the cost of a request with this, because time would depend on the machine.
+    pub fn steps(&self) -> u64 {
+        self.lock().steps.get()
     }
 
+    /// Replaces the gaps, which bookmarks must not cover.
     pub fn set_gaps(&self, gaps: Vec<Gap>) {
         self.lock().gaps = gaps;
     }
@@ -268,7 +275,7 @@ impl Log {
     }
 
     pub fn sources(&self) -> MutexGuard<'_, Sources> {
-        self.0.sources.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.sources.lock()
     }
 
     /// Reads what [`look`](Self::look) has found. This can wait for the disk.
@@ -313,15 +320,13 @@ impl Log {
 
     /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
-    /// Readers never go back, so they learn of the [misses](Self::add_miss) before `end` at the same time.
+    /// Readers never go back, so they learn of the [notices](Losses) before `end` at the same time.
     pub fn add(&self, entries: &[Entry], end: Position) {
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
-        let missed = index.misses.iter().copied().rfind(|&miss| miss < end).unwrap_or_default();
-        let is_news = missed > index.missed;
-        index.missed = index.missed.max(missed);
+        let concerned = index.losses.show(end);
+        index.newest = index.newest.max(index.losses.shown());
         let newest = &mut index.newest;
-        *newest = (*newest).max(missed);
         *newest = entries
             .iter()
             .map(|it| it.position.unwrap_or(it.offset.position()))
@@ -354,9 +359,17 @@ impl Log {
             if has_expired {
                 sources.clock.note_soon();
             }
+            let Index { topics, outline, .. } = &mut *index;
+            let (name, _) = topics.get_key_value(run[0].record.topic()).expect("it has changed");
+            for entry in run {
+                outline.add(name, entry.position.expect("the run is visible"), entry.id);
+            }
         }
-        if is_news {
-            index.wake_all();
+        index.sweep_outline();
+        match concerned {
+            Some(concerned) if concerned.is_everyone => index.wake_all(),
+            Some(concerned) => index.topics.announce(&concerned.topics),
+            None => {}
         }
         drop(sources);
         wake(index);
@@ -399,20 +412,6 @@ impl Log {
         removed
     }
 
-    /// Which messages have expired, for each topic in which any have.
-    pub fn removed(&self) -> Vec<(Arc<str>, Removals)> {
-        let index = self.lock();
-        let topics = index.topics.iter().filter(|(_, topic)| topic.removed.last > Position::START);
-        topics.map(|(name, topic)| (name.clone(), topic.removed)).collect()
-    }
-
-    /// The position and the id of each publisher's last removed message in a topic.
-    pub fn last_removed(&self, topic: &str) -> Vec<(Position, RumorId)> {
-        let index = self.lock();
-        let origins = index.topics.get(topic).into_iter().flat_map(|topic| &topic.origins.0);
-        origins.filter_map(|origin| origin.removed).collect()
-    }
-
     /// After a restart: the highest offset in use, which may belong to no message.
     pub fn set_newest(&self, newest: Position) {
         self.lock().newest = newest;
@@ -426,7 +425,13 @@ impl Log {
         index.wake_all();
     }
 
+    /// A long walk calls this between its steps, while it holds no lock.
+    pub(super) fn let_others_in(&self) {
+        self.0.sources.let_others_in();
+        self.0.index.let_others_in();
+    }
+
     pub(super) fn lock(&self) -> MutexGuard<'_, Index> {
-        self.0.index.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.index.lock()
     }
 }

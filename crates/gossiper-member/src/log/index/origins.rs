@@ -1,4 +1,4 @@
-//! Where each publisher's messages are in a topic, for [bookmarks](crate::format::bookmark).
+//! How far each publisher has come in one topic, and which of its messages the topic has removed.
 
 use std::collections::VecDeque;
 
@@ -6,99 +6,281 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::age::Second;
 use crate::model::numbers::Position;
+use crate::model::progress::Progress;
+use crate::model::ranges::stream_of;
 
-/// To find each publisher's last message before a position, it is enough to look at this many
-/// positions, and at the marks.
-pub(crate) const NEAR: u64 = 1_024;
+/// A checkpoint follows after this many messages, or after eight for each publisher if that is more.
+const CHECKPOINT_EVERY: usize = if cfg!(test) { 16 } else { 256 };
 /// How many publishers a topic remembers whose messages are all gone.
 const SPENT_MAX: usize = 16;
+/// For how many streams of a publisher it remembers the last removed message.
+const STREAMS_MAX: usize = 9;
 
-/// How many of its [`ends`](Origin::ends) a publisher has at most.
-const ENDS_MAX: usize = 8;
-
-/// Sorted by publisher. Most topics have few.
-#[derive(Debug, Default)]
-pub(crate) struct Origins(pub(crate) Vec<Origin>);
-
-#[derive(Debug)]
-pub(crate) struct Origin {
-    /// The last position and the highest id of all its messages, and of the removed ones.
-    pub(crate) last: (Position, RumorId),
-    pub(crate) removed: Option<(Position, RumorId)>,
-    /// The last removed messages of its earlier streams. If it was restored from a backup, a subscriber
-    /// can have read later ones without these.
-    pub(crate) ends: Vec<RumorId>,
-    pub(crate) count: usize,
-    /// The second of its last message, by the log's clock.
-    pub(crate) time: Second,
-    /// The positions of the messages after which the next one isn't near.
-    marks: VecDeque<Position>,
+/// The end of some messages of one publisher: their last position, and their highest id. Both belong to
+/// the same message, unless an earlier message has arrived late.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Mark {
+    pub(crate) position: Position,
+    pub(crate) id: RumorId,
 }
 
-impl Origin {
-    pub(crate) fn mark_before(&self, position: Position) -> Option<Position> {
-        self.marks
-            .range(..self.marks.partition_point(|&mark| mark <= position))
-            .next_back()
-            .copied()
+impl Mark {
+    /// The end of the messages of both.
+    pub(crate) fn join(self, other: Self) -> Self {
+        debug_assert_eq!(self.id.origin, other.id.origin);
+        Self { position: self.position.max(other.position), id: self.id.max(other.id) }
+    }
+}
+
+/// Translates between the positions of one topic and [`Progress`].
+///
+/// The topic passes each message to [`add`](Self::add), in the order of positions, and once to
+/// [`remove`](Self::remove). A topic without messages keeps only `removed`.
+#[derive(Debug, Default)]
+pub(crate) struct Origins {
+    /// The end of the removed messages of each stream, sorted by id. Earlier streams matter because a
+    /// publisher that was restored from a backup goes on without the messages that it has forgotten.
+    removed: Box<[Mark]>,
+    live: Option<Box<Live>>,
+}
+
+/// The state of a topic that has messages.
+#[derive(Debug, Default)]
+struct Live {
+    /// The publishers that have messages, sorted.
+    publishers: Vec<Publisher>,
+    /// In the order of their positions.
+    checkpoints: VecDeque<Checkpoint>,
+    /// How many messages come after the last checkpoint.
+    tail_count: usize,
+}
+
+#[derive(Debug)]
+struct Publisher {
+    last: Mark,
+    count: usize,
+    /// The time of the message with its highest id.
+    time: Second,
+}
+
+/// How far the publishers had come at a position. It spares a walk from the beginning of the topic.
+#[derive(Debug)]
+pub(crate) struct Checkpoint {
+    pub(crate) position: Position,
+    /// One for each publisher that had messages then.
+    pub(crate) lasts: Box<[Mark]>,
+    /// How many messages are left between the previous checkpoint and this one.
+    count: usize,
+}
+
+impl Live {
+    fn find(&self, publisher: NodeId) -> Result<usize, usize> {
+        self.publishers.binary_search_by_key(&publisher, |it| it.last.id.origin)
+    }
+
+    fn interval(&self) -> usize {
+        CHECKPOINT_EVERY.max(8 * self.publishers.len())
+    }
+
+    /// The number of messages that lead up to a checkpoint, or that follow the last one.
+    fn count_mut(&mut self, checkpoint: usize) -> &mut usize {
+        self.checkpoints.get_mut(checkpoint).map_or(&mut self.tail_count, |it| &mut it.count)
+    }
+
+    /// Drops a checkpoint if few messages are left on its two sides. So checkpoints go with the messages.
+    fn drop_if_needless(&mut self, checkpoint: usize) {
+        let Some(count) = self.checkpoints.get(checkpoint).map(|it| it.count) else { return };
+        if count == 0 || count + *self.count_mut(checkpoint + 1) < self.interval() {
+            self.checkpoints.remove(checkpoint);
+            *self.count_mut(checkpoint) += count;
+        }
     }
 }
 
 impl Origins {
-    fn find(&self, origin: NodeId) -> Result<usize, usize> {
-        self.0.binary_search_by_key(&origin, |it| it.last.1.origin)
-    }
-
-    fn entry(&mut self, position: Position, id: RumorId) -> &mut Origin {
-        let at = self.find(id.origin).unwrap_or_else(|at| {
-            let (last, marks) = ((position, id), VecDeque::new());
-            self.0.reserve_exact(1);
-            self.0.insert(
-                at,
-                Origin {
-                    last,
-                    removed: None,
-                    ends: Vec::new(),
-                    count: 0,
-                    time: Second::FIRST,
-                    marks,
-                },
-            );
+    /// Adds a message. Unless it is late, this returns the time of its publisher's previous message, for
+    /// the caller to move forward.
+    pub(crate) fn add(&mut self, position: Position, id: RumorId) -> Option<&mut Second> {
+        let (mark, removed) = (Mark { position, id }, self.last_removed_of(id.origin));
+        let live = self.live.get_or_insert_default();
+        let at = live.find(id.origin).unwrap_or_else(|at| {
+            let last = removed.map_or(mark, |removed| removed.join(mark));
+            live.publishers.reserve_exact(1);
+            live.publishers.insert(at, Publisher { last, count: 0, time: Second::FIRST });
             at
         });
-        &mut self.0[at]
-    }
-
-    /// After a restart, and after the messages: takes in a publisher's last removed message.
-    pub(crate) fn restore(&mut self, position: Position, id: RumorId) {
-        let Origin { last, removed, .. } = self.entry(position, id);
-        for known in [last, removed.get_or_insert((position, id))] {
-            *known = (known.0.max(position), known.1.max(id));
+        let publisher = &mut live.publishers[at];
+        publisher.last = publisher.last.join(mark);
+        publisher.count += 1;
+        live.tail_count += 1;
+        if live.tail_count >= live.interval() {
+            debug_assert!(live.checkpoints.back().is_none_or(|last| last.position < position));
+            let lasts = live.publishers.iter().map(|it| it.last).collect();
+            live.checkpoints.push_back(Checkpoint { position, lasts, count: live.tail_count });
+            live.tail_count = 0;
         }
+        let publisher = &mut live.publishers[at];
+        (publisher.last.id == id).then_some(&mut publisher.time)
     }
 
-    pub(crate) fn add(&mut self, position: Position, id: RumorId) -> &mut Origin {
-        let origin = self.entry(position, id);
-        let Origin { last, count, marks, .. } = origin;
-        marks.extend((position.0 - last.0.0 >= NEAR).then_some(last.0));
-        (*last, *count) = ((position, id.max(last.1)), *count + 1);
-        origin
-    }
-
+    /// Removes a message that was added.
     pub(crate) fn remove(&mut self, position: Position, id: RumorId) {
-        let Ok(at) = self.find(id.origin) else { return };
-        let Origin { removed, ends, count, marks, .. } = &mut self.0[at];
-        if let Some((_, last)) = removed.filter(|it| it.1.incarnation != id.incarnation) {
-            ends.insert(0, last.min(id));
-            ends.truncate(ENDS_MAX);
+        let Some(live) = &mut self.live else { return };
+        let Ok(at) = live.find(id.origin) else { return };
+        let checkpoint = live.checkpoints.partition_point(|it| it.position < position);
+        *live.count_mut(checkpoint) -= 1;
+        live.drop_if_needless(checkpoint);
+        if checkpoint > 0 {
+            live.drop_if_needless(checkpoint - 1);
         }
-        *removed = Some(removed.map_or((position, id), |it| (it.0.max(position), it.1.max(id))));
-        marks.drain(..marks.partition_point(|&mark| mark <= position));
-        *count -= 1;
-        if *count == 0 {
-            let spent = self.0.iter().filter(|it| it.count == 0).map(|it| it.last.0);
-            let oldest = spent.clone().min().filter(|_| spent.count() > SPENT_MAX);
-            self.0.retain(|it| Some(it.last.0) != oldest);
+        live.publishers[at].count -= 1;
+        if live.publishers[at].count == 0 {
+            live.publishers.remove(at);
         }
+        if live.publishers.is_empty() {
+            debug_assert!(live.tail_count == 0 && live.checkpoints.is_empty());
+            self.live = None;
+        }
+        self.restore(Mark { position, id });
+    }
+
+    /// Takes in the end of some removed messages. A start does that after it has added the others.
+    pub(crate) fn restore(&mut self, mark: Mark) {
+        if let Some(live) = &mut self.live
+            && let Ok(at) = live.find(mark.id.origin)
+        {
+            live.publishers[at].last = live.publishers[at].last.join(mark);
+        }
+        match self.removed.binary_search_by_key(&stream_of(mark.id), |it| stream_of(it.id)) {
+            Ok(at) => self.removed[at] = self.removed[at].join(mark),
+            Err(at) => {
+                let mut removed = [&self.removed[..at], &[mark], &self.removed[at..]].concat();
+                let first = removed.partition_point(|it| it.id.origin < mark.id.origin);
+                if removed.get(first + STREAMS_MAX).is_some_and(|it| it.id.origin == mark.id.origin)
+                {
+                    let oldest = removed.remove(first);
+                    removed[first] = removed[first].join(oldest);
+                }
+                self.removed = removed.into();
+            }
+        }
+    }
+
+    /// Forgets the publishers without messages beyond the most recent ones. Returns their last ids.
+    pub(crate) fn forget_spent(&mut self) -> Vec<RumorId> {
+        if self.removed.len() <= SPENT_MAX {
+            return Vec::new();
+        }
+        let spent = self.last_removed().filter(|mark| !self.has_messages_of(mark.id.origin));
+        let mut spent = Vec::from_iter(spent);
+        spent.sort_unstable_by_key(|mark| mark.position);
+        spent.truncate(spent.len().saturating_sub(SPENT_MAX));
+        let forgotten = Progress::from_iter(spent.iter().map(|mark| mark.id));
+        if !forgotten.is_empty() {
+            self.removed =
+                self.removed.iter().copied().filter(|it| !forgotten.covers(it.id)).collect();
+        }
+        forgotten.ids().to_vec()
+    }
+
+    pub(crate) fn has_messages_of(&self, publisher: NodeId) -> bool {
+        self.live.as_ref().is_some_and(|live| live.find(publisher).is_ok())
+    }
+
+    /// The end of the messages of each publisher that still has some.
+    pub(crate) fn last_live(&self) -> impl Iterator<Item = Mark> {
+        self.live.iter().flat_map(|live| &live.publishers).map(|publisher| publisher.last)
+    }
+
+    /// The end of the removed messages of each stream, in one slice for each publisher.
+    pub(crate) fn removed(&self) -> impl Iterator<Item = &[Mark]> + Clone {
+        self.removed.chunk_by(|mark, next| mark.id.origin == next.id.origin)
+    }
+
+    /// The end of each publisher's removed messages.
+    pub(crate) fn last_removed(&self) -> impl Iterator<Item = Mark> {
+        self.removed().filter_map(|streams| streams.iter().copied().reduce(Mark::join))
+    }
+
+    fn last_removed_of(&self, publisher: NodeId) -> Option<Mark> {
+        let from = &self.removed[self.removed.partition_point(|it| it.id.origin < publisher)..];
+        from.iter().copied().take_while(|it| it.id.origin == publisher).reduce(Mark::join)
+    }
+
+    /// The highest id of each publisher that the topic has or has had. A publisher can come twice.
+    pub(crate) fn last_ids(&self) -> impl Iterator<Item = RumorId> {
+        self.last_live().chain(self.last_removed()).map(|mark| mark.id)
+    }
+
+    /// The last checkpoint at or before a position.
+    pub(crate) fn checkpoint_upto(&self, position: Position) -> Option<&Checkpoint> {
+        let checkpoints = &self.live.as_ref()?.checkpoints;
+        checkpoints.get(checkpoints.partition_point(|it| it.position <= position).checked_sub(1)?)
+    }
+
+    /// A position up to which all messages are covered. It is at most one checkpoint before the first
+    /// that isn't.
+    pub(crate) fn covered_upto(&self, progress: &Progress) -> Position {
+        let Some(live) = &self.live else { return Position::START };
+        if self.last_live().all(|mark| progress.covers(mark.id)) {
+            return self.last_live().map(|mark| mark.position).max().unwrap_or_default();
+        }
+        let is_covered = |checkpoint: &Checkpoint| {
+            let mut lasts = checkpoint.lasts.iter();
+            lasts.all(|it| progress.covers(it.id) || live.find(it.id.origin).is_err())
+        };
+        let last = live.checkpoints.partition_point(is_covered).checked_sub(1);
+        let last = last.map(|at| &live.checkpoints[at]).filter(|it| is_covered(it));
+        last.map_or(Position::START, |checkpoint| checkpoint.position)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::random::Random;
+
+    fn id(origin: u64, incarnation: u64, sequence: u64) -> RumorId {
+        RumorId { origin: NodeId(origin), incarnation, sequence }
+    }
+
+    #[test]
+    fn checkpoints_stay_few_and_near_whichever_messages_go() {
+        let (mut random, mut origins) = (Random(1), Origins::default());
+        let mut messages = Vec::new();
+        for number in 1..=5_000 {
+            let message = (Position(number), id(random.below(2).into(), 1, number));
+            origins.add(message.0, message.1);
+            messages.push(message);
+            if random.chance(2) || number > 4_000 && random.chance(2) {
+                let (position, id) = messages.remove(random.below(messages.len() as u32) as usize);
+                origins.remove(position, id);
+            }
+            let checkpoints = origins.live.as_ref().map_or(0, |live| live.checkpoints.len());
+            assert!(checkpoints <= 2 + 2 * messages.len() / CHECKPOINT_EVERY);
+        }
+        for read in (0..messages.len()).step_by(37) {
+            let progress = Progress::from_iter((0..2).map(|it| id(it, 1, messages[read].0.0)));
+            let upto = origins.covered_upto(&progress);
+            let skipped = messages.partition_point(|(position, _)| *position <= upto);
+            assert!((read.saturating_sub(CHECKPOINT_EVERY)..=read + 1).contains(&skipped));
+        }
+        for (position, id) in messages {
+            origins.remove(position, id);
+        }
+        assert!(origins.live.is_none());
+    }
+
+    #[test]
+    fn a_topic_remembers_only_the_last_publishers_and_streams_that_are_gone() {
+        let (mut origins, mut position) = (Origins::default(), Position::START);
+        for id in (1..=20).flat_map(|origin| (1..=12).map(move |it| id(origin, it, 1))) {
+            position = position.next();
+            origins.add(position, id);
+            origins.remove(position, id);
+        }
+        assert_eq!(origins.forget_spent(), [1, 2, 3, 4].map(|origin| id(origin, 12, 1)));
+        assert_eq!(origins.removed.len(), SPENT_MAX * STREAMS_MAX);
+        assert_eq!(origins.last_ids().max(), Some(id(20, 12, 1)));
     }
 }

@@ -111,6 +111,29 @@ impl Sources {
         }
     }
 
+    /// The highest id up to `last` before which `last` [covers](Self::precedes) everything in these streams.
+    /// `ends` has the last id of each, in rising order.
+    pub fn before_fork(
+        &self,
+        last: RumorId,
+        ends: impl DoubleEndedIterator<Item = RumorId>,
+    ) -> RumorId {
+        let mut later = self.known.range((last.origin, 0)..=stream_of(last)).rev().peekable();
+        let mut least = Previous { incarnation: last.incarnation, sequence: last.sequence };
+        let mut before_fork = last;
+        for end in ends.rev().filter(|end| end.incarnation < last.incarnation) {
+            while let Some((_, source)) = later.next_if(|(stream, _)| stream.1 > end.incarnation) {
+                least = source.previous.map_or(least, |previous| previous.min(least));
+            }
+            if least < (Previous { incarnation: end.incarnation, sequence: end.sequence }) {
+                let sequence =
+                    if least.incarnation == end.incarnation { least.sequence } else { 0 };
+                before_fork = RumorId { sequence, ..end };
+            }
+        }
+        before_fork
+    }
+
     /// Whether the source of a stream is unknown that lies between a publisher's last `shown` message and
     /// a later one. Then [`precedes`](Self::precedes) can't tell whether it was restored in between.
     pub fn lacks_any(&self, shown: Option<RumorId>, later: RumorId) -> bool {

@@ -1,15 +1,19 @@
 //! How topics share the space of a node.
 //!
 //! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
-//! largest topics give way, and a topic below the [fair size](fair_size) is left alone.
+//! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::iter::Sum;
 use std::mem;
 use std::ops::{AddAssign, SubAssign};
 
+use super::sizes::Sizes;
 use super::topic::Topic;
 use super::{Index, Log, Removed};
 use crate::format::meaning::Meaning;
+use crate::format::reader::ACKNOWLEDGED;
 use crate::format::record::Record;
 use crate::model::selection::INTERNAL;
 
@@ -108,8 +112,7 @@ impl Log {
     /// together would stay within it. Returns whether such a limit was in force before.
     pub fn set_quota(&self, share: Option<u64>, limit: Option<u64>) -> bool {
         let mut index = self.lock();
-        let sizes = || index.topics.iter().map(|(_, topic)| topic.pinned().bytes()).collect();
-        let topic_max = limit.map(|limit| fair_size(sizes(), limit));
+        let topic_max = limit.map(|limit| index.topics.sizes().pinned.fair_size(limit));
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
     }
 
@@ -127,8 +130,9 @@ impl Log {
         let topic = index.topics.get(record.topic());
         let held = topic.map_or(0, |topic| topic.pinned().bytes());
         let old = topic.and_then(Topic::keys).and_then(|keys| keys.get(key));
-        // A reader must always be able to acknowledge, and its position has a small limit.
-        if record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.is_value())
+        // A reader must always be able to acknowledge, and its progress has a limit.
+        if record.topic() == ACKNOWLEDGED
+            || record.topic().starts_with(INTERNAL) && old.is_some_and(|old| old.is_value())
             || *lifetime_ms == Some(0) && old.is_some()
         {
             return Ok(());
@@ -140,6 +144,11 @@ impl Log {
         if growth == 0 || held + u64::from(growth) <= max { Ok(()) } else { Err(held) }
     }
 
+    /// From now on, [`shrink`](Self::shrink) looks only at the topics that it shrinks.
+    pub fn prepare_to_shrink(&self) {
+        self.lock().topics.sizes();
+    }
+
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
     /// It frees less than one message more than it must.
     pub fn shrink(&self, max: u64) -> Removed {
@@ -149,66 +158,33 @@ impl Log {
         if total(&index) <= max {
             return Removed::default();
         }
-        let sizes = || index.topics.iter().map(|(name, topic)| (name, topic.evictable_bytes()));
-        let fair = fair_size(sizes().map(|(_, size)| size).collect(), max);
-        let large = Vec::from_iter(sizes().filter(|it| it.1 > fair).map(|(name, _)| name.clone()));
+        let fair = index.topics.sizes().evictable.fair_size(max);
         // First, each topic loses the messages that lie wholly above the fair size.
-        let mut above = Vec::new();
-        for name in large {
+        for name in index.topics.sizes().wholly_above(fair) {
+            index.count_steps(1);
             index.change_topic(&name, now, |topic, fx| {
                 while topic.evictable_bytes() > fair
                     && let Some(oldest) = topic.oldest_evictable(fx)
+                    && topic.evictable_bytes() - oldest.bytes() >= fair
                 {
-                    if topic.evictable_bytes() - oldest.bytes() < fair {
-                        above.push((oldest.age_order(), name.clone()));
-                        break;
-                    }
                     topic.evict_oldest(fx);
                 }
             });
         }
-        // Each of these is above it by a part of one message. Only the oldest of those must go.
-        above.sort_unstable();
-        for (_, name) in above {
-            if total(&index) <= max {
-                break;
-            }
+        // The others are above it by a part of one message. Only the oldest of those must go.
+        let oldest_of = |sizes: &Sizes, size| Some(Reverse((sizes.oldest_of(size)?, size)));
+        let sizes = index.topics.sizes();
+        let mut turns: BinaryHeap<_> =
+            sizes.sizes_above(fair).filter_map(|size| oldest_of(sizes, size)).collect();
+        while total(&index) > max
+            && let Some(Reverse(((_, name), size))) = turns.pop()
+        {
+            index.count_steps(1);
             index.change_topic(&name, now, Topic::evict_oldest);
+            let next = oldest_of(index.topics.sizes(), size);
+            turns.extend(next.filter(|Reverse(((_, next), _))| *next != name));
         }
         debug_assert!(total(&index) <= max, "no topic is above the fair size");
         mem::take(&mut index.messages.removed)
-    }
-}
-
-/// To which size the largest topics must shrink, so that all together have at most `max` bytes.
-fn fair_size(mut sizes: Vec<u64>, max: u64) -> u64 {
-    sizes.sort_unstable();
-    let (mut rest, mut count) = (max, sizes.len() as u64);
-    for size in sizes {
-        // The others share what the smaller ones leave.
-        if size > rest / count {
-            return rest / count;
-        }
-        (rest, count) = (rest - size, count - 1);
-    }
-    u64::MAX
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_largest_topics_shrink() {
-        for (sizes, max, expected) in [
-            (vec![], 0, u64::MAX),
-            (vec![5, 1], 6, u64::MAX),
-            (vec![5, 1], 5, 4),
-            (vec![100, 3, 90, 80], 203, 66),
-            (vec![100, 3, 90, 80], 263, 90),
-            (vec![7, 7], 0, 0),
-        ] {
-            assert_eq!(fair_size(sizes.clone(), max), expected, "{sizes:?} to {max}");
-        }
     }
 }

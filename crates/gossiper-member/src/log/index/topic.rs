@@ -23,7 +23,10 @@ use crate::model::progress::Progress;
 use crate::model::retention::Retention;
 use crate::model::time::{LogTime, WallTime};
 
+mod loss;
 mod read;
+
+pub use loss::Removals;
 
 /// The messages of a topic, and what follows from them.
 ///
@@ -61,15 +64,6 @@ struct Contents {
     floor: LogTime,
 }
 
-/// Which positions a topic has discarded.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Removals {
-    /// Retention has passed all up to this one.
-    pub all: Position,
-    /// This one, and none after it.
-    pub last: Position,
-}
-
 /// A message that becomes visible, or a preview of one.
 pub(crate) struct Shown {
     pub(crate) position: Position,
@@ -94,6 +88,8 @@ pub(crate) struct Effects<'a> {
     pub(super) end: Position,
     /// Whether a TTL has ended.
     pub(super) has_expired: bool,
+    /// Whether the topic's [note](Topic::needs_note) may have changed.
+    pub(super) has_lost: bool,
     /// The passed messages that have lost their roles. The topic discards them before it returns.
     pub(super) released: Vec<Item>,
 }
@@ -122,8 +118,7 @@ impl Topic {
         }
         self.last = self.last.max(position);
         let contents = self.contents.get_or_insert_default();
-        let origin = self.origins.add(position, id);
-        let publisher_last = (origin.last.1 == id).then_some(&mut origin.time);
+        let publisher_last = self.origins.add(position, id);
         let claim = Claim { published: shown.published, ahead_ms: shown.ahead_ms };
         let dated = times.date(claim, &mut contents.floor, publisher_last, &contents.timeline);
         contents.newest = contents.newest.max(dated.exact);
@@ -207,6 +202,7 @@ impl Topic {
         for position in surplus {
             fx.messages.remove(position);
         }
+        fx.has_lost = true;
         self.clear(version, fx);
     }
 
@@ -247,29 +243,13 @@ impl Topic {
     /// A message leaves the topic.
     fn discard(&mut self, item: Item, fx: &mut Effects<'_>) {
         self.record_loss(item.position, fx.messages);
+        fx.has_lost = true;
         let Contents { changes, requests, .. } = &mut **self.contents.get_or_insert_default();
         if let Some(changes) = changes.as_mut().filter(|_| item.has(Item::IS_VALUE)) {
             changes.on_gone();
         }
         if !requests.as_mut().is_some_and(|requests| requests.linger(item)) {
             fx.messages.remove(item.position);
-        }
-    }
-
-    /// Notes that subscribers who haven't read a message will never get it.
-    fn record_loss(&mut self, position: Position, messages: &Messages) {
-        if let Some(id) = messages.id(position) {
-            self.origins.remove(position, id);
-        }
-        let first = self.timeline().and_then(Timeline::first_position).unwrap_or(Position::END);
-        let Removals { all, last } = &mut self.removed;
-        *last = position.max(*last);
-        // `all` stays before every run. During a replay, it also stays before the messages to come.
-        let furthest = self.last.min(*last);
-        if furthest < first {
-            *all = furthest.max(*all);
-        } else if position < first {
-            *all = position.max(*all);
         }
     }
 
@@ -321,6 +301,7 @@ impl Topic {
             changes.expire(timeline, fx);
         }
         for position in self.removal.forget_old(fx.now) {
+            fx.has_lost = true;
             fx.messages.remove(position);
         }
         self.settle(fx);
@@ -363,23 +344,34 @@ impl Topic {
         }
     }
 
-    /// Finds the oldest message that isn't pinned. It passes those with a role in front of it, which stay.
-    fn next_victim(&mut self, fx: &mut Effects<'_>) -> Option<(Victim, Item)> {
+    /// The oldest message that isn't pinned. `None` also if retention must first pass one with a role.
+    fn first_victim(&self) -> Option<(Victim, Item)> {
         if let Some(&item) = self.requests().and_then(|it| it.lingering().next()) {
             return Some((Victim::Lingering, item));
         }
-        while let Some(oldest) = self.timeline()?.oldest() {
-            if let Some(previous) = self.replaced_by(oldest) {
-                return Some(previous);
-            }
-            if oldest.role() == Role::Ordinary {
-                return Some((Victim::Oldest, oldest));
-            }
-            self.remove(Victim::Oldest, fx);
+        if let Some(oldest) = self.timeline()?.oldest() {
+            let ordinary = (oldest.role() == Role::Ordinary).then_some((Victim::Oldest, oldest));
+            return self.replaced_by(oldest).or(ordinary);
         }
         // Previews have replaced these.
         let value = self.changes()?.history().all_previous().next()?.value;
         Some((Victim::Previous(value.key), *self.timeline()?.get(value.position)?))
+    }
+
+    /// Finds the oldest message that isn't pinned. It passes those with a role in front of it, which stay.
+    fn next_victim(&mut self, fx: &mut Effects<'_>) -> Option<(Victim, Item)> {
+        loop {
+            if let Some(victim) = self.first_victim() {
+                return Some(victim);
+            }
+            self.timeline()?.oldest()?;
+            self.remove(Victim::Oldest, fx);
+        }
+    }
+
+    /// The result of [`oldest_evictable`](Self::oldest_evictable), if that has nothing to pass.
+    pub(crate) fn known_victim(&self) -> Option<Item> {
+        self.first_victim().map(|(_, item)| item)
     }
 
     /// The message that [`evict_oldest`](Self::evict_oldest) removes.

@@ -5,21 +5,24 @@ use std::mem;
 use std::ops::Bound::{self, Excluded, Unbounded};
 use std::sync::{Arc, MutexGuard};
 
+use gossiper_core::RumorId;
 use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
 
 use super::Index;
 use super::age::Second;
 use super::journal::Serial;
 use super::packed::PackedSet;
+use super::sizes::{Measure, Sizes};
 use super::space::Pinned;
 use super::topic::{Effects, Topic};
 use crate::model::numbers::Position;
 use crate::model::retention::Retentions;
-use crate::model::selection::INTERNAL;
+use crate::model::selection::{INTERNAL, Selection};
 use crate::model::time::LogTime;
 
-/// How many topics a node remembers. Beyond that, it forgets the ones without messages, the longest
-/// unused first. Their subscribers then don't learn that messages have expired.
+/// How many topics without messages a node remembers. Beyond that, it forgets the longest unused first.
+/// Their subscribers then don't learn that messages have expired.
 const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
 
 /// The space that topics use.
@@ -35,6 +38,8 @@ pub(crate) struct Held {
 struct Scheduled {
     topic: Topic,
     due: Option<Second>,
+    /// Whether the store has a note about its loss.
+    has_note: bool,
 }
 
 /// The subscribers of one topic.
@@ -47,7 +52,7 @@ struct Audience {
 
 /// A topic as the lists and sums know it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Outline {
+struct Figures {
     held: Held,
     last: Position,
     is_empty: bool,
@@ -55,7 +60,7 @@ struct Outline {
     unused_since: Option<Position>,
 }
 
-impl Outline {
+impl Figures {
     fn of(topic: &Topic) -> Self {
         let held = Held { pinned: topic.pinned(), evictable: topic.evictable_bytes() };
         let is_unused = held == Held::default() && topic.last > Position::START;
@@ -79,6 +84,10 @@ pub(crate) struct Topics {
     listed: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
     unused: BTreeSet<(Position, Arc<str>)>,
+    /// `None` until the node is short of space.
+    sizes: Option<Sizes>,
+    /// Those whose notes are out of date. `None` if the log is only in memory.
+    unnoted: Option<BTreeSet<Arc<str>>>,
     /// In the topics of applications, and in the node's own.
     held: Held,
     held_internally: Held,
@@ -149,7 +158,7 @@ impl Topics {
         self.audiences.get(name).is_some_and(|audience| audience.dropped >= Some(first))
     }
 
-    fn update(&mut self, name: &Arc<str>, before: Outline, after: Outline) {
+    fn update(&mut self, name: &Arc<str>, before: Figures, after: Figures) {
         let sum =
             if name.starts_with(INTERNAL) { &mut self.held_internally } else { &mut self.held };
         sum.pinned += after.held.pinned;
@@ -187,17 +196,60 @@ impl Topics {
     }
 
     /// Forgets the surplus topics that have neither messages nor subscribers, the longest unused first.
-    fn forget_unused(&mut self) {
+    /// Returns the last ids of their publishers.
+    fn forget_unused(&mut self) -> Vec<RumorId> {
         self.audiences.retain(|_, audience| Arc::strong_count(&audience.news) > 1);
-        let surplus = self.by_name.len().saturating_sub(TOPICS_MAX);
+        let (surplus, mut ids) = (self.unused.len().saturating_sub(TOPICS_MAX), Vec::new());
         let unused = self.unused.iter().filter(|(_, name)| !self.audiences.contains_key(name));
         for entry in Vec::from_iter(unused.take(surplus).cloned()) {
             let (last, name) = &entry;
             self.schedule(name, None);
-            self.by_name.remove(name);
+            let forgotten = self.by_name.remove(name).expect("it is unused");
+            ids.extend(forgotten.topic.origins.last_ids());
+            match &mut self.unnoted {
+                Some(unnoted) if forgotten.has_note => _ = unnoted.insert(name.clone()),
+                Some(unnoted) => _ = unnoted.remove(name),
+                None => {}
+            }
             self.active.remove(last);
             self.unused.remove(&entry);
         }
+        ids
+    }
+
+    /// The topics by size. The first call looks at all of them.
+    pub(super) fn sizes(&mut self) -> &Sizes {
+        self.sizes.get_or_insert_with(|| {
+            let mut sizes = Sizes::default();
+            for (name, scheduled) in &self.by_name {
+                sizes.add(name, Measure::of(&scheduled.topic));
+            }
+            sizes
+        })
+    }
+
+    /// From now on, it keeps track of the topics whose notes are out of date.
+    pub(super) fn keep_notes(&mut self) {
+        self.unnoted.get_or_insert_default();
+    }
+
+    /// Those topics. The caller brings their notes up to date.
+    pub(crate) fn take_unnoted(&mut self) -> BTreeSet<Arc<str>> {
+        self.unnoted.as_mut().map(mem::take).unwrap_or_default()
+    }
+
+    /// The store now has a note for this topic, or none.
+    pub(crate) fn set_noted(&mut self, name: &str, has_note: bool) {
+        if let Some(scheduled) = self.by_name.get_mut(name) {
+            scheduled.has_note = has_note;
+        }
+    }
+
+    /// Gives the subscribers of these topics news, and those of patterns.
+    pub(super) fn announce(&mut self, names: &[Arc<str>]) {
+        self.has_news = true;
+        let audiences = names.iter().filter_map(|name| self.audiences.get(name));
+        self.woken.extend(audiences.map(|audience| audience.news.clone()));
     }
 }
 
@@ -213,8 +265,10 @@ impl Index {
     ) -> bool {
         let Self { topics, messages, attempts, journal, newest, .. } = self;
         let name = topics.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
-        let Scheduled { topic, due } = &mut **topics.by_name.entry(name.clone()).or_default();
-        let (before, journal_end) = (Outline::of(topic), journal.end());
+        let Scheduled { topic, due, has_note } =
+            &mut **topics.by_name.entry(name.clone()).or_default();
+        let (before, journal_end) = (Figures::of(topic), journal.end());
+        let measure = topics.sizes.is_some().then(|| Measure::of(topic));
         let mut fx = Effects {
             messages,
             attempts,
@@ -224,11 +278,26 @@ impl Index {
             now,
             end: *newest,
             has_expired: false,
+            has_lost: false,
             released: Vec::new(),
         };
         change(topic, &mut fx);
         debug_assert!(fx.released.is_empty(), "each operation discards what it has released");
-        let (after, has_expired) = (Outline::of(topic), fx.has_expired);
+        let (after, has_expired) = (Figures::of(topic), fx.has_expired);
+        if let (Some(sizes), Some(before)) = (&mut topics.sizes, measure)
+            && let after = Measure::of(topic)
+            && after != before
+        {
+            sizes.remove(&name, before);
+            sizes.add(&name, after);
+        }
+        if let Some(unnoted) = topics.unnoted.as_mut().filter(|_| fx.has_lost) {
+            if *has_note || topic.needs_note(messages) {
+                unnoted.insert(name.clone());
+            } else {
+                unnoted.remove(&name);
+            }
+        }
         if *due != Some(Second::FIRST) {
             topics.schedule(&name, Some(Second::FIRST));
         }
@@ -242,6 +311,19 @@ impl Index {
         has_expired
     }
 
+    /// Ends when the selected topics may have news.
+    pub(crate) fn news_of(&mut self, selection: &Selection) -> OwnedNotified {
+        match selection {
+            Selection::Topic(name) => self.topics.news(name).notified_owned(),
+            Selection::Patterns(_) => self.news.clone().notified_owned(),
+        }
+    }
+
+    /// Drops some topics from the blocks in which they no longer have anything.
+    pub(super) fn sweep_outline(&mut self) {
+        self.outline.sweep(|name, block| self.topics.get(name).is_some_and(|it| it.is_in(block)));
+    }
+
     /// Removes what has expired in the topics that are due. Returns whether a TTL has ended.
     pub(super) fn expire(&mut self, retentions: &Retentions, now: LogTime) -> bool {
         while let Some((serial, name)) = self.journal.drop_next(now) {
@@ -252,14 +334,19 @@ impl Index {
         let due = self.topics.due.iter().take_while(|((due, _), _)| *due <= Second::of(now));
         let mut has_expired = false;
         for name in Vec::from_iter(due.map(|((_, name), _)| name.clone())) {
-            let (retention, mut next) = (retentions.of(&name), None);
+            let (retention, mut next, mut forgotten) = (retentions.of(&name), None, Vec::new());
             has_expired |= self.change_topic(&name, now, |topic, fx| {
                 topic.expire(&retention, fx);
                 next = topic.next_due(&retention);
+                forgotten = topic.origins.forget_spent();
+                fx.has_lost |= !forgotten.is_empty();
             });
+            self.losses.forget(forgotten);
             self.topics.schedule(&name, next.map(Second::of));
         }
-        self.topics.forget_unused();
+        self.losses.forget(self.topics.forget_unused());
+        self.outline.tick();
+        self.sweep_outline();
         has_expired
     }
 }

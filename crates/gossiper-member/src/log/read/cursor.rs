@@ -1,30 +1,42 @@
 //! A subscription without I/O. It only remembers how far it has read, so a slow subscriber costs
 //! nothing, and history and live messages work the same way.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use gossiper_core::RumorId;
 use tokio::sync::futures::OwnedNotified;
 
 use super::feed::{Feed, Known, Watch};
-use super::scan::{Frontier, Look, View, Wants};
+use super::frontier::Frontier;
+use super::scan::{Look, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
 use crate::log::index::journal::Ending;
-use crate::log::{Found, Gap, Log, Next, Stored};
+use crate::log::index::origins::Mark;
+use crate::log::{Found, Log, Next, Stored};
 use crate::model::numbers::Position;
+use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 
-/// After this many positions, a cursor asks the log again which publishers still have messages.
+/// After this many positions, a cursor asks the log again which publishers still have messages. It waits
+/// longer if that takes more steps.
 const FRONTIER_LASTS: u64 = 4_096;
+/// How many publishers a bookmark names [in full](Cursor::bookmark_in_full): those with messages, and others.
+const KEPT_MAX: usize = 16_384;
+const SPENT_MAX: usize = 1_024;
 
 /// Where a subscription begins.
 #[derive(Clone, Debug)]
 pub enum Begin {
+    /// With the oldest message.
     Start,
+    /// With the next message that becomes visible.
     Now,
+    /// With the messages that a bookmark doesn't cover.
     After(Bookmark),
+    /// With the messages that none of these bookmarks covers.
+    AfterAll(Vec<Bookmark>),
     /// With the newest value of each key, and then its changes.
     Latest,
     /// The same for a subscriber that has older values. It also gets the removed keys.
@@ -39,9 +51,21 @@ pub enum Yield {
     /// A message and its position.
     Message(Position, Stored),
     /// A key no longer has a value.
-    Ended { topic: Arc<str>, key: Arc<str>, ending: Ending },
+    Ended {
+        /// The key's topic.
+        topic: Arc<str>,
+        /// The key.
+        key: Arc<str>,
+        /// The change that has ended it.
+        ending: Ending,
+    },
     /// The value of a key is damaged. It comes when it is repaired, and the history isn't over before.
-    Damaged { topic: Arc<str>, key: Arc<str> },
+    Damaged {
+        /// The key's topic.
+        topic: Arc<str>,
+        /// The key.
+        key: Arc<str>,
+    },
     /// Messages up to this position are missing.
     Truncated(Position),
     /// The subscription begins again.
@@ -53,64 +77,82 @@ pub enum Yield {
 /// The host's next step.
 #[derive(Debug)]
 pub enum Step {
+    /// Give this to the subscriber.
     Yield(Yield),
     /// Pass this to [`Log::load_all`], and the result to [`Cursor::loaded`].
     Load(Vec<(Position, Found)>),
+    /// Take the next step when this has ended.
     Wait(OwnedNotified),
+    /// The node has shut down, and nothing is left.
     Closed,
 }
 
+/// One subscriber's way through the log.
+///
+/// The host calls [`step`](Self::step) in a loop, and does what that says. The subscriber has read
+/// everything up to a position of this log, and everything that the [`Progress`] it has brought from other
+/// nodes covers. Both only move forward. A [`bookmark`](Self::bookmark) combines them.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     log: Log,
     epochs: Arc<Epochs>,
     view: View,
-    /// Everything up to this position was read from the log.
+    /// Everything up to this position is yielded, in `ready`, or left out.
     after: Position,
     ready: VecDeque<Yield>,
     /// Where the history ends, until the subscriber knows that it is over.
     history_end: Option<Position>,
     /// Of a watcher. It takes the steps, and the cursor only makes the bookmarks.
     feed: Option<Box<Feed>>,
-    /// The bookmark of another node at which it began, until it has yielded something.
+    /// The bookmark of another node at which it began, until it has yielded something. Its sums may say
+    /// more than this log can resolve.
     foreign: Option<Bookmark>,
-    /// For bookmarks, with the position at which the log was asked.
-    frontier: Option<(Position, Frontier)>,
+    frontier: Option<Cached>,
+}
+
+/// The log's frontier at some position, and the messages that were yielded since.
+#[derive(Clone, Debug)]
+struct Cached {
+    frontier: Frontier,
+    lasts_until: Position,
+}
+
+/// A subscriber's progress, ready for a bookmark.
+struct Reached {
+    /// The last ids of the publishers that still have messages here, and of the others.
+    kept: Vec<RumorId>,
+    spent: Vec<RumorId>,
+    is_ahead: bool,
 }
 
 impl Cursor {
     /// If the log can't use a bookmark, the subscription begins with [`Yield::Restarted`].
     pub fn new(log: Log, selection: Selection, begin: Begin) -> Self {
         let (epochs, newest) = log.end();
-        let view = View { selection, wants: Wants::All, covered: BTreeMap::new() };
-        let (ready, history_end) = (VecDeque::new(), Some(newest));
-        let (foreign, frontier) = (None, None);
         let mut cursor = Self {
             log,
             epochs,
-            view,
+            view: View { selection, wants: Wants::All, covered: Progress::default() },
             after: Position::START,
-            ready,
-            history_end,
+            ready: VecDeque::new(),
+            history_end: Some(newest),
             feed: None,
-            foreign,
-            frontier,
+            foreign: None,
+            frontier: None,
         };
         match begin {
             Begin::Start => {}
             Begin::Now => cursor.after = newest,
-            Begin::After(bookmark) if !cursor.skip(&bookmark) => {
-                cursor.ready.push_back(Yield::Restarted)
-            }
             Begin::After(bookmark) => {
-                cursor.foreign =
-                    Some(bookmark).filter(|it| !cursor.log.knows(it.epoch, it.position));
-                let may_skip_unread = cursor.foreign.is_some() && cursor.may_skip_unread(newest);
-                cursor.ready.extend(may_skip_unread.then_some(Yield::Truncated(Position::START)));
+                cursor.resume(std::slice::from_ref(&bookmark), newest);
+                if bookmark.read.is_some() && !cursor.knows(&bookmark) {
+                    cursor.foreign = Some(bookmark);
+                }
             }
+            Begin::AfterAll(bookmarks) => cursor.resume(&bookmarks, newest),
             Begin::Latest => cursor.watch(Watch::default()),
             Begin::LatestAgain => {
-                cursor.watch(Watch { known: Known::Something, ..Watch::default() })
+                cursor.watch(Watch { known: Known::Something, ..Watch::default() });
             }
             Begin::Watch(watch) => cursor.watch(watch),
         }
@@ -121,44 +163,70 @@ impl Cursor {
         self.feed = Some(Box::new(Feed::new(self.log.clone(), self.view.selection.clone(), watch)));
     }
 
-    /// Whether the log knows too little of a publisher to tell which of its messages were read elsewhere.
-    fn may_skip_unread(&self, newest: Position) -> bool {
+    fn knows(&self, bookmark: &Bookmark) -> bool {
+        self.log.knows(bookmark.epoch, bookmark.position)
+    }
+
+    fn resume(&mut self, bookmarks: &[Bookmark], newest: Position) {
+        if bookmarks.iter().filter(|bookmark| self.skip(bookmark)).count() == 0 {
+            return self.ready.push_back(Yield::Restarted);
+        }
+        let (own, foreign): (Vec<_>, Vec<_>) = bookmarks.iter().partition(|it| self.knows(it));
+        if foreign.is_empty() {
+            return;
+        }
+        // The log must know all streams between its own last message of a publisher and a covered one.
+        // Otherwise it can't tell whether the publisher was restored, and has left unread messages behind.
+        let named = own.iter().filter_map(|it| it.read.as_ref()).flat_map(|read| &read.named);
+        let checked = Progress::from_iter(named.copied());
         let shown = self.log.frontier(&self.view.selection, newest);
-        let mut covered = self.view.covered.iter();
-        covered
-            .any(|(origin, &id)| self.log.sources().lacks_any(shown.get(origin).map(|it| it.1), id))
+        let sources = self.log.sources();
+        let mut unchecked = self.view.covered.ids().iter().filter(|&&id| !checked.covers(id));
+        if unchecked.any(|&id| sources.lacks_any(shown.last_of(id.origin), id)) {
+            self.ready.push_back(Yield::Truncated(Position::START));
+        }
     }
 
     /// Leaves out everything that a bookmark covers. Returns whether the log can use it.
-    pub fn skip(&mut self, bookmark: &Bookmark) -> bool {
-        let is_known = self.log.knows(bookmark.epoch, bookmark.position);
-        self.after = self.after.max(if is_known { bookmark.position } else { Position::START });
-        (self.epochs, self.foreign, self.frontier) = (self.log.end().0, None, None);
-        let covered = bookmark.read.iter().flat_map(|read| {
-            if !is_known || read.is_ahead {
-                return self.log.resolve(&self.view.selection, read);
-            }
-            // After a restart, the log may not know the ids of what it has removed.
-            let frontier = self.log.frontier(&self.view.selection, bookmark.position);
-            let forgotten = read
-                .named
-                .iter()
-                .filter(|&id| frontier.get(&id.origin).is_none_or(|last| last.1 < *id));
-            forgotten.map(|&id| (id.origin, id)).collect()
-        });
-        for (origin, id) in covered {
-            let last = self.view.covered.entry(origin).or_insert(id);
-            *last = id.max(*last);
+    fn skip(&mut self, bookmark: &Bookmark) -> bool {
+        let (is_known, selection) = (self.knows(bookmark), &self.view.selection);
+        if is_known {
+            self.after = self.after.max(bookmark.position);
         }
-        is_known || bookmark.read.is_some()
+        (self.epochs, self.foreign, self.frontier) = (self.log.end().0, None, None);
+        let Some(read) = &bookmark.read else { return is_known };
+        let covered = if is_known && !read.is_ahead {
+            // The position says it all, except for ids of removed messages that the log has forgotten.
+            let frontier = self.log.frontier(selection, bookmark.position);
+            read.named.iter().copied().filter(|&id| !frontier.covers(id)).collect()
+        } else {
+            self.log.resolve(selection, read)
+        };
+        self.view.covered.merge(&covered);
+        true
     }
 
+    /// Moves past a bookmark. Returns whether the subscriber is further than before, or `None` if the log
+    /// can't use the bookmark.
+    pub(super) fn acknowledge(&mut self, upto: &Bookmark) -> Option<bool> {
+        self.log.seek(&self.view, &mut self.after);
+        let (after, covered) = (self.after, self.view.covered.clone());
+        if !self.skip(upto) {
+            return None;
+        }
+        let has_moved = self.after > after || self.view.covered != covered || self.has_ready();
+        self.log.seek(&self.view, &mut self.after);
+        self.epochs = self.log.end().0;
+        Some(has_moved)
+    }
+
+    /// Says what the host must do next.
     pub fn step(&mut self) -> Step {
         if let Some(feed) = &mut self.feed {
             let step = feed.step();
             self.epochs = self.log.end().0;
             return match step {
-                Step::Yield(next @ Yield::Message(..)) => Step::Yield(self.pass(next)),
+                Step::Yield(next @ Yield::Message(..)) => Step::Yield(self.hand_over(next)),
                 step => step,
             };
         }
@@ -170,7 +238,7 @@ impl Cursor {
                 return Step::Yield(Yield::Live);
             }
             if let Some(next) = self.ready.pop_front() {
-                return Step::Yield(self.pass(next));
+                return Step::Yield(self.hand_over(next));
             }
             match self.scan() {
                 Look::Found(found) => return Step::Load(found),
@@ -187,25 +255,29 @@ impl Cursor {
     }
 
     /// Looks for the next messages, and moves past those that are left out.
-    pub fn scan(&mut self) -> Look {
+    fn scan(&mut self) -> Look {
         let before = self.after;
         let look = self.log.scan(&self.view, &mut self.after);
         self.epochs = self.log.end().0;
-        self.frontier.take_if(|_| self.after != before && !self.view.covered.is_empty());
+        if self.after != before {
+            // The frontier hasn't seen the covered messages that were passed.
+            let covered = self.view.covered.ids();
+            self.frontier.take_if(|it| !covered.iter().all(|&id| it.frontier.covers(id)));
+        }
         look
     }
 
+    /// Takes the result of a [`Step::Load`].
     pub fn loaded(&mut self, next: Next) {
         if let Some(feed) = &mut self.feed {
             return feed.loaded(next);
         }
         match next {
             Next::Messages(messages) => {
-                self.after = self
-                    .after
-                    .max(messages.last().map_or(Position::START, |(position, _)| *position));
-                self.ready
-                    .extend(messages.into_iter().map(|(at, stored)| Yield::Message(at, stored)));
+                for (position, stored) in messages {
+                    self.after = self.after.max(position);
+                    self.ready.push_back(Yield::Message(position, stored));
+                }
             }
             Next::Removed(upto) | Next::Damaged(upto) => {
                 self.after = self.after.max(upto);
@@ -216,15 +288,13 @@ impl Cursor {
     }
 
     /// The subscriber gets this now.
-    fn pass(&mut self, next: Yield) -> Yield {
+    fn hand_over(&mut self, next: Yield) -> Yield {
         self.foreign = None;
-        let &Yield::Message(position, Stored { id, .. }) = &next else {
-            self.frontier = None;
-            return next;
-        };
-        if let Some((_, frontier)) = &mut self.frontier {
-            let last = frontier.get(&id.origin).map_or(id, |it| it.1.max(id));
-            frontier.insert(id.origin, (position, last, true));
+        match (&next, &mut self.frontier) {
+            (&Yield::Message(position, Stored { id, .. }), Some(cached)) => {
+                cached.frontier.add(Mark { position, id }, true);
+            }
+            _ => self.frontier = None,
         }
         next
     }
@@ -234,15 +304,16 @@ impl Cursor {
         !self.ready.is_empty() || self.feed.as_ref().is_some_and(|feed| feed.has_ready())
     }
 
-    /// About how many messages are still to come.
-    pub fn behind(&self) -> usize {
-        let mut rest = self.clone();
-        let is_over = matches!(rest.scan(), Look::Closed | Look::Nothing(_));
+    /// About how many messages are still to come. With more than `effort` topics to look at, this
+    /// extrapolates from that many.
+    pub fn behind(&self, effort: usize) -> usize {
+        let mut after = self.after;
+        let has_more = self.log.seek(&self.view, &mut after);
         self.ready.len()
-            + if is_over { 0 } else { self.log.count_after(&self.view.selection, rest.after) }
+            + if has_more { self.log.count_after(&self.view, after, effort) } else { 0 }
     }
 
-    /// The number of the start that a position belongs to.
+    /// The number of the epoch that a position belongs to.
     pub fn epoch_of(&self, position: Position) -> u32 {
         self.epochs.number(position)
     }
@@ -261,39 +332,52 @@ impl Cursor {
     /// Whether it leaves out later messages, because they were read at another node. The position alone
     /// doesn't say that.
     pub fn is_ahead(&mut self) -> bool {
-        let is_ahead = |read: Read| read.is_ahead;
-        !self.view.covered.is_empty()
-            && (self.foreign.is_some() || self.bookmark().read.is_some_and(is_ahead))
+        !self.view.covered.is_empty() && (self.foreign.is_some() || self.reached().is_ahead)
     }
 
-    /// The same for all nodes.
+    /// Where the subscriber is, for all nodes.
     pub fn bookmark(&mut self) -> Bookmark {
         if let Some(bookmark) = &self.foreign {
             return bookmark.clone();
         }
+        let Reached { kept, spent, is_ahead } = self.reached();
+        let watched = self.feed.as_ref().and_then(|feed| feed.watched());
+        self.bookmark_with(Read { watched, ..Read::new(kept, &spent, is_ahead) })
+    }
+
+    /// The same without sums, and so without the limit on its length as text.
+    pub(super) fn bookmark_in_full(&mut self) -> Bookmark {
+        let Reached { kept, spent, is_ahead } = self.reached();
+        let named = kept.into_iter().take(KEPT_MAX).chain(spent.into_iter().take(SPENT_MAX));
+        self.bookmark_with(Read { is_ahead, named: named.collect(), ..Read::default() })
+    }
+
+    fn bookmark_with(&self, read: Read) -> Bookmark {
         let position = self.position();
-        self.frontier.take_if(|(since, _)| since.0 + FRONTIER_LASTS < position.0);
-        let ask = || (position, self.log.frontier(&self.view.selection, position));
-        let mut frontier = self.frontier.get_or_insert_with(ask).1.clone();
-        // Other nodes may have what was missing here.
-        let is_open = |gap: &&Gap| gap.closed_at.is_none_or(|end| position < end);
-        for Gap { after: gap, .. } in self.log.lock().gaps.iter().filter(is_open) {
-            if let Some(last) = frontier.get_mut(&gap.origin).filter(|last| last.1 > *gap) {
-                *last = (Position::END, *gap, true);
+        Bookmark { epoch: self.epoch_of(position), position, read: Some(read) }
+    }
+
+    /// The progress at this log's position, but never beyond an open gap, merged with that from elsewhere.
+    fn reached(&mut self) -> Reached {
+        let position = self.position();
+        self.frontier.take_if(|cached| cached.lasts_until < position);
+        let cached = self.frontier.get_or_insert_with(|| {
+            let frontier = self.log.frontier(&self.view.selection, position);
+            let lasts = FRONTIER_LASTS.max(frontier.cost);
+            Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
+        });
+        let mut frontier = cached.frontier.clone();
+        for gap in &self.log.lock().gaps {
+            if gap.closed_at.is_none_or(|end| position < end) {
+                frontier.stop_at(gap.after);
             }
         }
         let mut is_ahead = false;
-        for (&origin, &id) in &self.view.covered {
-            is_ahead |= frontier.get(&origin).is_none_or(|last| last.1 < id);
-            let last = frontier.entry(origin).or_insert((Position::START, id, false));
-            last.1 = last.1.max(id);
+        for &id in self.view.covered.ids() {
+            is_ahead |= !frontier.covers(id);
+            frontier.add(Mark { position: Position::START, id }, false);
         }
-        let mut lasts = Vec::from_iter(frontier.into_values());
-        lasts.sort_unstable_by_key(|&last| Reverse(last));
-        let ids =
-            |are_kept| Vec::from_iter(lasts.iter().filter(|it| it.2 == are_kept).map(|it| it.1));
-        let watched = self.feed.as_ref().and_then(|feed| feed.watched());
-        let read = Some(Read { watched, ..Read::new(ids(true), &ids(false), is_ahead) });
-        Bookmark { epoch: self.epoch_of(position), position, read }
+        let (kept, spent) = frontier.into_kept_and_spent();
+        Reached { kept, spent, is_ahead }
     }
 }

@@ -1,6 +1,6 @@
 //! The feed of a watcher: the value of each key, and then the changes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Bound::{self, Excluded, Included};
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use crate::log::index::journal::{Ending, Event, Serial, Watching};
 use crate::log::index::keys::{EndReason, Key};
 use crate::log::{Log, Next, Stored};
 use crate::model::numbers::Position;
+use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 use crate::model::time::LogTime;
 
@@ -136,7 +137,7 @@ impl Feed {
         let listing = Listing::new(begin.position, !is_new, old_mark);
         Self {
             log,
-            view: View { selection, wants: Wants::Changes, covered: BTreeMap::new() },
+            view: View { selection, wants: Wants::Changes, covered: Progress::default() },
             prefix: watch.prefix,
             phase: Phase::Listing(Box::new(listing)),
             after: begin.position,

@@ -1,9 +1,19 @@
 //! Subscriptions and queries.
 
+mod attribute;
 pub(super) mod cursor;
+mod elsewhere;
 pub(super) mod export;
 pub(super) mod feed;
+mod frontier;
 pub(super) mod history;
 mod holdings;
+mod lag;
+mod notices;
+pub(super) mod readers;
 pub(super) mod scan;
 pub(super) mod values;
+mod window;
+
+#[cfg(test)]
+mod tests;

@@ -187,7 +187,7 @@ impl Log {
 /// The last message of each publisher in a topic, and the messages that have removed it.
 fn last_ids(topic: &Topic, index: &Index) -> impl Iterator<Item = RumorId> {
     let removals = topic.removal().parts().iter().filter_map(|it| index.messages.id(it.position));
-    topic.origins.0.iter().map(|origin| origin.last.1).chain(removals)
+    topic.origins.last_ids().chain(removals)
 }
 
 /// The index only ends a TTL at the next tick.

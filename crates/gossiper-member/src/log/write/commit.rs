@@ -11,10 +11,11 @@ use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use bytes::Bytes;
-use gossiper_core::{NodeId, RumorId, StreamDigest};
+use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{Notify, oneshot};
 
 use crate::format::record::Record;
+use crate::log::write::missed::Missed;
 use crate::log::write::previews::Step;
 use crate::log::write::{Gone, Writer};
 use crate::model::ranges::StreamId;
@@ -38,9 +39,9 @@ pub enum Task {
     /// Add a message. They come in the order of their places in the core.
     Add(RumorId, Record),
     /// This node will never get these messages.
-    Missed(StreamDigest),
+    Missed(Box<Missed>),
     /// No member that this node can reach has these messages.
-    Skip(StreamDigest),
+    Skip(Box<Missed>),
     /// Tell subscribers that messages may be missing.
     Notice,
     /// The node is catching up, so hidden messages go on waiting.
@@ -361,7 +362,7 @@ impl<P> Worker<P> {
     }
 
     fn forget(&mut self, gone: Gone) {
-        if !gone.expired.is_empty() || !gone.evicted.is_empty() {
+        if gone.expired.len() + gone.beyond_total.len() + gone.evicted.len() > 0 {
             (self.forget)(gone);
         }
     }

@@ -20,13 +20,15 @@ use crate::store::{Disk, Location, Store};
 
 mod append;
 pub mod commit;
+mod loss_notes;
+pub mod missed;
 mod notes;
 pub mod previews;
 pub mod reorder;
 mod repair;
 mod space;
 
-use notes::MISSED;
+use missed::Outlook;
 
 /// The only one that writes to a log. It collects entries, until [`commit`](Self::commit) writes
 /// them together.
@@ -46,6 +48,7 @@ pub struct Writer {
     quota_lasts: u64,
     unsynced: append::Unsynced,
     scrub: repair::Scrub,
+    loss_notes: loss_notes::LossNotes,
     previews: previews::Previews,
     /// The offsets of the hidden messages that were damaged when their turn came.
     unshown: BTreeSet<Offset>,
@@ -68,8 +71,11 @@ struct Staged {
 /// The places in the core of messages that are removed.
 #[derive(Debug, Default)]
 pub struct Gone {
+    /// Their topics' retention has ended.
     pub expired: Vec<usize>,
-    /// They were removed for lack of room. Other nodes may still have them.
+    /// The total limit has removed them. They count as expired, because all nodes have that limit.
+    pub beyond_total: Vec<usize>,
+    /// A full volume has forced them out. Other nodes may still have them.
     pub evicted: Vec<usize>,
 }
 
@@ -93,6 +99,7 @@ impl Writer {
             quota_lasts: 0,
             unsynced: append::Unsynced::default(),
             scrub: repair::Scrub::default(),
+            loss_notes: loss_notes::LossNotes::default(),
             previews: previews::Previews::default(),
             unshown: BTreeSet::new(),
             newest: Position::START,
@@ -183,8 +190,8 @@ impl Writer {
     pub fn carry_out(&mut self, task: Task, now: Instant) {
         match task {
             Task::Add(id, record) => self.add(id, record, now),
-            Task::Missed(rumors) => self.missed(&rumors, true),
-            Task::Skip(rumors) => self.missed(&rumors, false),
+            Task::Missed(missed) => self.missed(*missed, Outlook::Never),
+            Task::Skip(missed) => self.missed(*missed, Outlook::MayCome),
             Task::Notice => self.miss(),
             Task::Wait => self.order.wait(now),
             Task::StoreHidden => self.store_hidden(),
@@ -192,6 +199,7 @@ impl Writer {
             Task::Drop(stream) => {
                 self.order.drop_stream(stream);
                 self.log.uncover(stream);
+                self.log.lock().outline.drop_stream(stream);
             }
             Task::Preview(step) => self.carry_out_preview(step),
         }
@@ -212,26 +220,6 @@ impl Writer {
         self.show_ready();
     }
 
-    /// Later messages stop waiting for these. Their topics are unknown, so the subscribers of all
-    /// topics get a notice.
-    pub fn missed(&mut self, rumors: &StreamDigest, is_final: bool) {
-        if is_final {
-            self.log.cover(rumors);
-        }
-        if self.order.missed(rumors, is_final) {
-            self.miss();
-        }
-        self.show_ready();
-    }
-
-    /// Subscribers learn that messages may be missing.
-    fn miss(&mut self) {
-        self.has_new_gaps = true;
-        let position = self.next_position();
-        let misses = self.log.add_miss(position).into_iter().rev();
-        self.set_note(MISSED, misses.flat_map(|it| it.0.to_le_bytes()).collect());
-    }
-
     /// Does what is due from time to time, and removes messages that have expired or are too many.
     pub fn tick(&mut self, now: Now) -> Gone {
         self.log.sources().now = now;
@@ -242,8 +230,8 @@ impl Writer {
         self.scrub(now.at);
         let expired = self.expire();
         self.retire_previews();
-        let evicted = self.keep_total();
-        Gone { expired, evicted }
+        let beyond_total = self.keep_total();
+        Gone { expired, beyond_total, evicted: Vec::new() }
     }
 
     /// Shows the messages that have waited too long for earlier ones, after a notice.

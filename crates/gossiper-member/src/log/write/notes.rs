@@ -7,8 +7,9 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use gossiper_core::{NodeId, RumorId};
 
 use super::Writer;
+use super::loss_notes::read_removals;
 use crate::format::epochs::Epochs;
-use crate::log::{Expiry, Gap, Removals};
+use crate::log::{Expiry, Gap};
 use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
 use crate::model::time::LogTime;
@@ -19,8 +20,6 @@ use crate::store::Store;
 const HELD: &str = "held";
 pub(super) const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
-/// The note with the offsets at which the node has learned that it has missed messages, the last one first.
-pub(super) const MISSED: &str = "missed";
 /// The note with the first position whose entry couldn't be written yet.
 pub(super) const UNWRITTEN: &str = "unwritten";
 /// The note with the time at which the node last removed messages for lack of room, and the one in
@@ -36,12 +35,6 @@ const DAMAGE: &str = "damage";
 /// So many offsets are left out after damage, because lost messages may have had them. Otherwise,
 /// subscribers could take new messages for those.
 const OFFSETS_LOST: u64 = 1 << 32;
-/// The notes that have the [`Removals`] of a topic begin with this. Each publisher's last removed message
-/// follows, which version 0.4.0 and earlier ignore.
-const REMOVED: &str = "removed ";
-
-/// How many ids these notes have in all. Each file repeats them. A topic stores all of its ids or none.
-const REMOVED_IDS_MAX: usize = 4_096;
 
 impl Writer {
     /// The last value of a note.
@@ -102,7 +95,9 @@ impl Writer {
     /// Later positions belong to another start.
     pub(super) fn begin_epoch(&mut self, mut epochs: Epochs, number: u32) {
         epochs.begin(self.newest, number);
-        self.set_note(EPOCHS, self.log.set_epochs(epochs).encode());
+        let note = self.log.set_epochs(epochs).encode();
+        self.note_checked(&self.note(EPOCHS).cloned().unwrap_or_default(), &note);
+        self.set_note(EPOCHS, note);
     }
 
     /// Returns when the notes are on disk.
@@ -130,11 +125,8 @@ impl Writer {
         }
         let gap = |(after, at)| Gap { after, closed_at: (at != Position::END).then_some(at) };
         self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).map(gap).collect());
-        for mut miss in self.note(MISSED).cloned().unwrap_or_default().rchunks_exact(8) {
-            self.log.add_miss(Position(miss.get_u64_le()));
-        }
-        self.newest =
-            self.newest.max(Position(self.number(MISSED)?.max(self.number(NEWEST)?).unwrap_or(0)));
+        self.newest = self.newest.max(Position(self.number(NEWEST)?.unwrap_or(0)));
+        self.load_losses(&self.note(EPOCHS).cloned().unwrap_or_default())?;
         if is_new {
             self.newest.0 += OFFSETS_LOST;
         }
@@ -166,31 +158,15 @@ impl Writer {
         self.set_number(NEWEST, self.newest.0);
         let hidden = self.order.hidden().chain(offsets);
         self.set_note(HIDDEN, encode_hidden(self.newest.offset(), hidden.collect()));
-        let removed = self.log.removed();
-        let Some(store) = &mut self.store else { return };
-        let topics = store.notes().filter_map(|(name, _)| name.strip_prefix(REMOVED));
-        let is_forgotten =
-            |topic: &&str| removed.binary_search_by(|(name, _)| (**name).cmp(*topic)).is_err();
-        let forgotten: Vec<_> = topics.filter(is_forgotten).map(str::to_owned).collect();
-        for topic in forgotten {
-            store.set_note(&format!("{REMOVED}{topic}"), Bytes::new());
-        }
-        let mut room = REMOVED_IDS_MAX;
-        for (topic, Removals { all, last }) in removed {
-            let ids = Some(self.log.last_removed(&topic)).filter(|ids| ids.len() <= room);
-            room -= ids.as_ref().map_or(0, Vec::len);
-            let ids = ids.into_iter().flatten().flat_map(|(at, id)| encode_id(id, at));
-            let upto = [all.0, last.0].into_iter().flat_map(u64::to_le_bytes).chain(ids).collect();
-            store.set_note(&format!("{REMOVED}{topic}"), upto);
-        }
+        self.note_removals();
     }
 }
 
-fn encode_id(id: RumorId, position: Position) -> impl Iterator<Item = u8> {
+pub(super) fn encode_id(id: RumorId, position: Position) -> impl Iterator<Item = u8> {
     [id.origin.0, id.incarnation, id.sequence, position.0].into_iter().flat_map(u64::to_le_bytes)
 }
 
-fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, Position)> {
+pub(super) fn decode_ids(bytes: &[u8]) -> impl Iterator<Item = (RumorId, Position)> {
     bytes.chunks_exact(32).map(|mut numbers| {
         let [origin, incarnation, sequence, position] = [(); 4].map(|()| numbers.get_u64_le());
         (RumorId { origin: NodeId(origin), incarnation, sequence }, Position(position))
@@ -221,14 +197,6 @@ fn decode_hidden(mut bytes: Bytes) -> io::Result<(Offset, BTreeSet<Offset>)> {
 pub(super) fn expiry(store: &Store) -> io::Result<Expiry> {
     let hidden = store.note(HIDDEN).cloned().map(decode_hidden).transpose()?;
     let mut expiry = Expiry { hidden, ..Expiry::default() };
-    for (name, value) in store.notes() {
-        let (Some(topic), mut value) = (name.strip_prefix(REMOVED), &value[..]) else { continue };
-        let all = Position(value.try_get_u64_le()?);
-        expiry.topics.insert(
-            topic.into(),
-            Removals { all, last: value.try_get_u64_le().map_or(all, Position) },
-        );
-        expiry.origins.insert(topic.into(), decode_ids(value).map(|(id, at)| (at, id)).collect());
-    }
+    read_removals(store, &mut expiry)?;
     Ok(expiry)
 }

@@ -29,6 +29,7 @@ impl Writer {
     pub(super) fn keep_total(&mut self) -> Vec<usize> {
         self.set_quota();
         let Some(total) = self.retentions.total else { return Vec::new() };
+        self.log.prepare_to_shrink();
         self.shrink(total - self.log.pinned().bytes().min(total / 2))
     }
 
@@ -80,9 +81,6 @@ impl Writer {
     /// Evicts the oldest messages of the largest topics, until all have at most `bytes` together.
     pub(super) fn shrink(&mut self, bytes: u64) -> Vec<usize> {
         let Removed { places, on_disk } = self.log.shrink(bytes);
-        if !places.is_empty() {
-            self.note_eviction();
-        }
         self.forget(on_disk);
         places
     }
@@ -117,10 +115,11 @@ impl Writer {
             evicted.extend(self.shrink(0));
         }
         if !evicted.is_empty() {
+            self.note_eviction();
             let count = evicted.len();
             tracing::warn!("the volume is nearly full, so the {count} oldest messages are removed");
         }
-        Gone { expired: Vec::new(), evicted }
+        Gone { evicted, ..Gone::default() }
     }
 
     /// Hidden messages fill the volume. Only visible ones can be removed, and there is no room to

@@ -43,6 +43,10 @@ fn record(topic: &str, number: u64) -> Record {
     Record::new(topic, TIME_MS, format!("{number:0100}").as_bytes())
 }
 
+fn missed(rumors: StreamDigest) -> missed::Missed {
+    missed::Missed { rumors: vec![rumors], attribution: Default::default() }
+}
+
 fn number(record: &Record) -> u64 {
     str::from_utf8(&record.payload()).unwrap().parse().unwrap()
 }
@@ -405,9 +409,9 @@ fn topics_without_messages_are_forgotten_when_there_are_many() {
     writer.tick(now());
     writer.commit().unwrap();
     drop(writer);
-    let topics = open_with(&disk, retentions).0.log().removed();
-    assert_eq!(topics.len(), 20);
-    assert!(topics.iter().all(|(topic, _)| (81..=100).contains(&topic.parse().unwrap())));
+    let (writer, _) = open_with(&disk, retentions);
+    let reports_loss = |topic: &u64| next(writer.log(), &topic.to_string(), 0).is_some();
+    assert!((1..=100).filter(reports_loss).eq(81..=100));
 }
 
 #[test]
@@ -432,7 +436,7 @@ fn the_total_limit_removes_the_oldest_messages_of_the_largest_topic() {
     writer.add(id(2, 1), record("s", 1), now().at);
     add(&mut writer, 1, 1..=150);
     let gone = writer.tick(now());
-    assert_eq!((gone.expired, gone.evicted), (vec![], Vec::from_iter(1..=51)));
+    assert_eq!((gone.expired, gone.beyond_total), (vec![], Vec::from_iter(1..=51)));
     assert!(matches!(next(writer.log(), "s", 0), Some(Next::Messages(_))));
     assert_eq!(visible_after(writer, "t", 0), Vec::from_iter(52..=150));
 }
@@ -513,7 +517,10 @@ fn a_notice_of_missing_messages_hides_no_others() {
     for sequence in 1..=20_000 {
         writer.add(id(1, sequence), record("t", sequence), now().at);
         let (origin, beyond) = (NodeId(2), vec![]);
-        writer.missed(&StreamDigest { origin, incarnation: 1, upto: sequence, beyond }, true);
+        writer.missed(
+            missed(StreamDigest { origin, incarnation: 1, upto: sequence, beyond }),
+            Outlook::Never,
+        );
         writer.commit().unwrap();
     }
     drop(writer);
@@ -591,7 +598,10 @@ fn try_everything(seed: u64) {
                     expired.insert(next);
                     let RumorId { origin, incarnation, sequence } = id;
                     let beyond = vec![(sequence, sequence)];
-                    writer.missed(&StreamDigest { origin, incarnation, upto: 0, beyond }, true);
+                    writer.missed(
+                        missed(StreamDigest { origin, incarnation, upto: 0, beyond }),
+                        Outlook::Never,
+                    );
                 } else {
                     let payload = vec![7; random.below(4000) as usize];
                     writer.add(id, Record::new(topic, TIME_MS, &payload), now().at);

@@ -1,44 +1,105 @@
-//! When a node gives up on messages that a peer no longer has.
+//! Decides when a node gives up on messages that a peer no longer has.
 //!
-//! That peer may have a shorter retention, a wrong clock, or a full disk. So the node first asks all
-//! members whether they still have any of these messages. In a large cluster, it begins with its peers,
-//! and other members answer only if they have some.
+//! That peer may have a shorter retention, a wrong clock, or a full volume. So the node asks the members
+//! whether they still have any of these messages. One such question is a [`Round`], and this is its rule:
+//!
+//! | the answers say | [`Verdict`] | the node |
+//! | --- | --- | --- |
+//! | a member has some | | fetches them, and asks again for the rest |
+//! | a reachable member stays silent | `Unanswered` | lets later messages go on, and asks again |
+//! | an absent member may have them | `Unreachable` | the same, and doesn't wait for them to catch up |
+//! | no member will ever offer them | `Gone` | gives them up |
+//!
+//! Absent members count only if a full volume may have forced the messages out. Messages that retention or
+//! the total limit has removed have *expired*, and are taken to have expired everywhere. In each case,
+//! subscribers get a notice. The answers [attribute](Attribution) it to the topics concerned.
+//!
+//! In a large cluster, the node asks its peers first. It then floods the question, and other members answer
+//! only if they have some. There, some member is always absent, so the wait for them has an end.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::{ANSWERS_IN, CONNECTS_IN};
-use crate::format::packet::Packet;
+use crate::format::attribution::Attribution;
+use crate::format::packet::{Packet, Searched};
 use crate::log::write::commit::Task;
+use crate::log::write::missed::Missed;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::model::time::LogTime;
 use crate::node::context::Context;
 use crate::node::{Output, TICK};
 
-/// In a large cluster, some member is always away. If it may have the messages, a node asks all members
-/// once more after this time, and then gives up.
+/// How long a node in a large cluster waits for absent members. Then it asks all members once more.
 const LAST_CALL: Duration = Duration::from_secs(3_600);
-/// How many gaps may stay open for a member that is away. Every digest lists them.
+/// How many gaps may stay open for a member that is absent. Every digest lists them.
 const GAPS_MAX: usize = 16_384;
-/// For this long after a node has removed messages for lack of room, it tells others that they may not
-/// have expired. This is the default retention.
+/// For this long after a full volume has forced messages out, a node tells others that they may not have
+/// expired. This is the default retention.
 const EVICTED_FOR_MS: i64 = 7 * 24 * 3_600_000;
 
+/// Asks for messages that peers have forgotten, and answers such questions.
+///
+/// At most one round is open. Messages that peers name meanwhile wait in `wanted` for the next one. A
+/// message that isn't given up stays missing, so the next comparison with a peer names it again.
 #[derive(Default)]
 pub(in crate::node) struct Search {
-    /// The messages that peers have forgotten, and this node lacks.
     wanted: BTreeMap<StreamId, Ranges>,
-    /// The peers that have said so. Only their answers show whether it was for lack of room.
+    /// The peers that have named the wanted messages or those of the round. Only their answers show
+    /// whether these have expired.
     tellers: BTreeSet<NodeId>,
     round: Option<Round>,
-    /// See [`LAST_CALL`].
-    last_call: Option<Instant>,
-    /// When this node last removed messages for lack of room, by the log's clock.
+    absentees: Absentees,
+    /// When a full volume last forced messages out of this node.
     evicted_at: Option<LogTime>,
     /// The messages that no reachable member has, until the node [takes](Self::take_skipped) them.
     skipped: Vec<StreamDigest>,
+    /// How often it has told the log that messages are gone.
+    given_up: u64,
+}
+
+/// The wait for absent members in a large cluster.
+#[derive(Clone, Copy, Default)]
+enum Absentees {
+    #[default]
+    NotAwaited,
+    /// Until then, no round floods the cluster for messages that may not have expired.
+    AwaitedUntil(Instant),
+}
+
+/// One question to all members, and their answers so far.
+struct Round {
+    query: u64,
+    rumors: Vec<StreamDigest>,
+    /// Since when the node has been able to read answers.
+    since: Instant,
+    stage: Stage,
+    /// When the connections began on which the question went out.
+    asked: BTreeMap<NodeId, Instant>,
+    answered: BTreeSet<NodeId>,
+    /// Whether a full volume has recently forced messages out of a member that has answered.
+    has_evicted: bool,
+    /// Whether a member has one of the messages damaged, and may still get a copy.
+    has_damaged: bool,
+    attribution: Attribution,
+}
+
+/// Who has got the question.
+#[derive(Clone, Copy)]
+enum Stage {
+    Peers,
+    FloodedAt(Instant),
+}
+
+/// How a round ends in which no member offers a message. See the table above.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Verdict {
+    Unanswered,
+    Unreachable,
+    Gone,
 }
 
 impl Search {
@@ -46,41 +107,31 @@ impl Search {
         Self { evicted_at, ..Self::default() }
     }
 
-    /// This node has removed messages for lack of room.
+    /// A full volume has forced messages out of this node.
     pub(in crate::node) fn on_evicted(&mut self, cx: &Context) {
         self.evicted_at = Some(cx.clock.at(cx.now.at));
     }
 
+    /// Whether this node may have forgotten messages that haven't expired.
+    pub(in crate::node) fn has_evicted(&self, cx: &Context) -> bool {
+        self.evicted_at.is_some_and(|at| cx.clock.at(cx.now.at) - at < EVICTED_FOR_MS)
+    }
+
     /// Returns the messages that were found at no reachable member since the last call.
     pub(in crate::node) fn take_skipped(&mut self) -> Vec<StreamDigest> {
-        std::mem::take(&mut self.skipped)
+        mem::take(&mut self.skipped)
     }
 
     /// A peer has connected. If it was restored meanwhile, it no longer knows why it had removed
     /// messages. So the search ends, and the next comparison begins another one.
     pub(in crate::node) fn on_connected(&mut self, peer: NodeId) {
         if self.tellers.contains(&peer) {
-            (self.wanted, self.tellers, self.round) = Default::default();
+            self.wanted.clear();
+            self.tellers.clear();
+            self.round = None;
         }
     }
-}
 
-/// One question to all members.
-struct Round {
-    query: u64,
-    since: Instant,
-    rumors: Vec<StreamDigest>,
-    /// When the connections began on which the question went out.
-    asked: BTreeMap<NodeId, Instant>,
-    answered: BTreeSet<NodeId>,
-    has_evicted: bool,
-    /// Whether a member has one of them damaged, and may still get a copy.
-    has_damaged: bool,
-    /// When it went to the members that aren't peers.
-    flooded: Option<Instant>,
-}
-
-impl Search {
     /// A peer has forgotten these messages.
     pub(in crate::node) fn on_forgotten(
         &mut self,
@@ -89,148 +140,24 @@ impl Search {
         forgotten: &[StreamDigest],
     ) {
         // If a peer is about to send some, asking again before the next tick would go in circles.
-        let is_new = self.wanted.is_empty();
+        let was_idle = self.wanted.is_empty();
         for rumors in forgotten.iter().filter_map(|rumors| cx.core.missing(rumors)) {
-            let stream = (rumors.origin, rumors.incarnation);
-            self.wanted.entry(stream).or_default().add_all(&rumors);
+            self.want(&rumors);
             self.tellers.insert(from);
         }
-        if is_new {
+        if was_idle {
             self.resume(cx);
         }
     }
 
-    /// Begins a round, asks members that have connected since, or ends it.
-    pub(in crate::node) fn resume(&mut self, cx: &mut Context) {
-        let Some(mut round) = self.round.take().or_else(|| self.begin_round(cx)) else {
+    /// A member has answered.
+    pub(in crate::node) fn on_answer(&mut self, cx: &mut Context, from: NodeId, answer: &Searched) {
+        let Some(mut round) = self.round.take_if(|round| round.query == answer.query) else {
             return;
         };
-        if !cx.backlog.takes_packets(cx.now.at) {
-            // Answers may have arrived that the node can't read yet.
-            round.since = cx.now.at;
-        }
-        // A peer can leave before it says why it removed the messages. Earlier versions never say why.
-        let mut unanswered = self.tellers.difference(&round.answered);
-        let have_expired =
-            !round.has_evicted && unanswered.all(|&teller| cx.peers.is_outdated(teller));
-        let (mut waits, mut is_complete) = (false, true);
-        for (to, peer) in cx.peers.iter() {
-            if round.answered.contains(&to) || peer.is_outdated() {
-                is_complete &= !(peer.is_outdated() && round.has_evicted);
-                continue;
-            }
-            if peer.is_up() && round.asked.insert(to, peer.since) != Some(peer.since) {
-                let packet = Packet::Search { query: round.query, rumors: round.rumors.clone() };
-                cx.outputs.push(Output::Send { to, packet });
-            }
-            waits |= peer.is_up() || cx.now.at - peer.since < CONNECTS_IN;
-            is_complete &= have_expired;
-        }
-        if cx.peers.is_sparse && !waits {
-            (waits, is_complete) = self.search_beyond_peers(cx, &mut round);
-        }
-        if waits && cx.now.at - round.since < ANSWERS_IN {
-            self.round = Some(round);
-            return;
-        }
-        is_complete &= !round.has_damaged;
-        // If a member that hasn't answered may have them, only later messages stop waiting.
-        let gaps: usize = round.rumors.iter().map(|rumors| rumors.beyond.len()).sum();
-        for rumors in &round.rumors {
-            if !waits {
-                self.skipped.push(rumors.clone());
-            }
-            cx.batch.tasks.extend(match !waits && (is_complete || gaps > GAPS_MAX) {
-                true => cx.core.give_up(rumors).map(Task::Missed),
-                false => cx.core.missing(rumors).map(Task::Skip),
-            });
-        }
-        if self.wanted.is_empty() {
-            self.tellers.clear();
-        }
-        self.resume(cx);
-    }
-
-    /// Returns whether the round still waits, and whether its result is final.
-    fn search_beyond_peers(&mut self, cx: &mut Context, round: &mut Round) -> (bool, bool) {
-        let now = cx.now.at;
-        let have_expired = !round.has_evicted && self.tellers.is_subset(&round.answered);
-        self.last_call.take_if(|at| now > *at + LAST_CALL);
-        if cx.peers.is_empty() || !have_expired && self.last_call.is_some_and(|at| now < at) {
-            return (false, false);
-        }
-        if now - round.since < TICK {
-            // After a partition, all nodes search at once, and each new connection can begin a round.
-            return (true, false);
-        }
-        if round.flooded.is_none() {
-            cx.ask_members(Packet::Search { query: round.query, rumors: round.rumors.clone() });
-        }
-        let waits = now - *round.flooded.get_or_insert(now) < CONNECTS_IN;
-        if !waits && !have_expired {
-            self.last_call = self.last_call.xor(Some(now + LAST_CALL));
-        }
-        (waits, have_expired || self.last_call.is_none())
-    }
-
-    fn begin_round(&mut self, cx: &mut Context) -> Option<Round> {
-        let wanted = std::mem::take(&mut self.wanted).into_iter();
-        let rumors = wanted.filter_map(|(stream, it)| cx.core.missing(&it.to_digest(stream)));
-        let rumors = Some(Vec::from_iter(rumors)).filter(|rumors| !rumors.is_empty())?;
-        let (query, since, (asked, answered)) = (cx.next_query(), cx.now.at, Default::default());
-        Some(Round {
-            query,
-            since,
-            rumors,
-            asked,
-            answered,
-            has_evicted: false,
-            has_damaged: false,
-            flooded: None,
-        })
-    }
-
-    /// Returns the answer, if the member needs one.
-    pub(in crate::node) fn on_query(
-        &self,
-        cx: &Context,
-        to: NodeId,
-        query: u64,
-        rumors: &[StreamDigest],
-    ) -> Option<Packet> {
-        let has_any = rumors.iter().any(|rumors| cx.core.offers_any(rumors));
-        let damaged = cx.log.damaged_ids();
-        let has_damaged = rumors.iter().any(|rumors| {
-            let id = |sequence| RumorId {
-                origin: rumors.origin,
-                incarnation: rumors.incarnation,
-                sequence,
-            };
-            let mut ranges = rumors.beyond.iter().filter(|(first, last)| first <= last);
-            ranges.any(|&(first, last)| damaged.range(id(first)..=id(last)).next().is_some())
-        });
-        let packet =
-            Packet::Searched { query, has_any, has_evicted: self.has_evicted(cx), has_damaged };
-        (has_any || cx.peers.is_connected(to)).then_some(packet)
-    }
-
-    pub(in crate::node) fn on_answer(
-        &mut self,
-        cx: &mut Context,
-        from: NodeId,
-        query: u64,
-        has_any: bool,
-        has_evicted: bool,
-        has_damaged: bool,
-    ) {
-        let Some(mut round) = self.round.take_if(|round| round.query == query) else {
-            return;
-        };
-        if has_any {
-            // The next round asks for what is still missing then.
+        if answer.has_any {
             for rumors in &round.rumors {
-                let stream = (rumors.origin, rumors.incarnation);
-                self.wanted.entry(stream).or_default().add_all(rumors);
+                self.want(rumors);
             }
             if cx.peers.is_sparse {
                 cx.outputs.push(Output::Visit(from));
@@ -239,14 +166,189 @@ impl Search {
             return;
         }
         round.answered.insert(from);
-        round.has_evicted |= has_evicted;
-        round.has_damaged |= has_damaged;
+        round.has_evicted |= answer.has_evicted;
+        round.has_damaged |= answer.has_damaged;
+        round.attribution.complete_with(&answer.attribution, &round.rumors);
         self.round = Some(round);
         self.resume(cx);
     }
 
-    /// Whether this node may have forgotten messages that haven't expired.
-    pub(in crate::node) fn has_evicted(&self, cx: &Context) -> bool {
-        self.evicted_at.is_some_and(|at| cx.clock.at(cx.now.at) - at < EVICTED_FOR_MS)
+    /// Asks the members that haven't got the question, and ends rounds until one has to wait.
+    pub(in crate::node) fn resume(&mut self, cx: &mut Context) {
+        while let Some(mut round) = self.round.take().or_else(|| self.begin_round(cx)) {
+            if !cx.backlog.takes_packets(cx.now.at) {
+                round.since = cx.now.at;
+            }
+            round.ask_peers(cx);
+            let Some(verdict) = self.judge(cx, &mut round) else {
+                self.round = Some(round);
+                return;
+            };
+            self.end_round(cx, round, verdict);
+        }
     }
+
+    fn want(&mut self, rumors: &StreamDigest) {
+        self.wanted.entry((rumors.origin, rumors.incarnation)).or_default().add_all(rumors);
+    }
+
+    /// `None` if no wanted message is still missing.
+    fn begin_round(&mut self, cx: &mut Context) -> Option<Round> {
+        let wanted = mem::take(&mut self.wanted).into_iter();
+        let missing = wanted.filter_map(|(stream, it)| cx.core.missing(&it.to_digest(stream)));
+        let rumors = Vec::from_iter(missing);
+        if rumors.is_empty() {
+            return None;
+        }
+        Some(Round {
+            query: cx.next_query(),
+            rumors,
+            since: cx.now.at,
+            stage: Stage::Peers,
+            asked: BTreeMap::new(),
+            answered: BTreeSet::new(),
+            has_evicted: false,
+            has_damaged: false,
+            attribution: Attribution::default(),
+        })
+    }
+
+    /// `None` while the round waits.
+    fn judge(&mut self, cx: &mut Context, round: &mut Round) -> Option<Verdict> {
+        let verdict = if round.awaits_a_peer(cx) {
+            None
+        } else if cx.peers.is_sparse {
+            self.judge_beyond_peers(cx, round)
+        } else {
+            Some(self.judge_in_full_mesh(cx, round))
+        };
+        let gaps: usize = round.rumors.iter().map(|rumors| rumors.beyond.len()).sum();
+        match verdict {
+            None if cx.now.at - round.since < ANSWERS_IN => None,
+            None => Some(Verdict::Unanswered),
+            Some(_) if gaps > GAPS_MAX => Some(Verdict::Gone),
+            Some(_) if round.has_damaged => Some(Verdict::Unreachable),
+            verdict => verdict,
+        }
+    }
+
+    fn judge_in_full_mesh(&self, cx: &Context, round: &Round) -> Verdict {
+        // A teller can leave before it says why it removed the messages. Outdated ones never say why.
+        let mut silent_tellers = self.tellers.difference(&round.answered);
+        let have_expired =
+            !round.has_evicted && silent_tellers.all(|&teller| cx.peers.is_outdated(teller));
+        let may_have_them = cx.peers.iter().any(|(number, peer)| {
+            if peer.is_outdated() { round.has_evicted } else { !round.answered.contains(&number) }
+        });
+        if may_have_them && !have_expired { Verdict::Unreachable } else { Verdict::Gone }
+    }
+
+    /// All peers have answered or are absent. This floods the question, and waits for offers.
+    fn judge_beyond_peers(&mut self, cx: &mut Context, round: &mut Round) -> Option<Verdict> {
+        let now = cx.now.at;
+        let have_expired = !round.has_evicted && self.tellers.is_subset(&round.answered);
+        // A wait that ended long ago was for other messages.
+        if matches!(self.absentees, Absentees::AwaitedUntil(end) if now > end + LAST_CALL) {
+            self.absentees = Absentees::NotAwaited;
+        }
+        let is_awaiting = matches!(self.absentees, Absentees::AwaitedUntil(end) if now < end);
+        if cx.peers.is_empty() || is_awaiting && !have_expired {
+            return Some(Verdict::Unreachable);
+        }
+        // After a partition, all nodes search at once, and each new connection can begin a round.
+        if now - round.since < TICK {
+            return None;
+        }
+        match round.stage {
+            Stage::Peers => {
+                cx.ask_members(round.question());
+                round.stage = Stage::FloodedAt(now);
+                None
+            }
+            Stage::FloodedAt(at) if now - at < CONNECTS_IN => None,
+            Stage::FloodedAt(_) if have_expired => Some(Verdict::Gone),
+            Stage::FloodedAt(_) => Some(match mem::take(&mut self.absentees) {
+                Absentees::AwaitedUntil(_) => Verdict::Gone,
+                Absentees::NotAwaited => {
+                    self.absentees = Absentees::AwaitedUntil(now + LAST_CALL);
+                    Verdict::Unreachable
+                }
+            }),
+        }
+    }
+
+    fn end_round(&mut self, cx: &mut Context, round: Round, verdict: Verdict) {
+        let Round { rumors: asked, attribution, .. } = round;
+        let is_gone = verdict == Verdict::Gone;
+        let missing = |it| if is_gone { cx.core.give_up(it) } else { cx.core.missing(it) };
+        let rumors = Vec::from_iter(asked.iter().filter_map(missing));
+        if !rumors.is_empty() {
+            let missed = Box::new(Missed { rumors, attribution });
+            cx.batch.tasks.push(if is_gone { Task::Missed(missed) } else { Task::Skip(missed) });
+            self.given_up += u64::from(is_gone);
+        }
+        if verdict != Verdict::Unanswered {
+            self.skipped.extend(asked);
+        }
+        if self.wanted.is_empty() {
+            self.tellers.clear();
+        }
+    }
+
+    /// A member lacks these messages. Returns the answer, if it needs one.
+    pub(in crate::node) fn on_query(
+        &self,
+        cx: &Context,
+        to: NodeId,
+        query: u64,
+        rumors: &[StreamDigest],
+    ) -> Option<Packet> {
+        let has_any = rumors.iter().any(|rumors| cx.core.offers_any(rumors));
+        if !has_any && !cx.peers.is_connected(to) {
+            return None;
+        }
+        let damaged = cx.log.damaged_ids();
+        let has_damaged = rumors.iter().any(|rumors| has_any_of(&damaged, rumors));
+        // The log knows the topics only of what it has removed or given up, and may be behind the core.
+        let attribution = if has_any || has_damaged || cx.log.given_up() < self.given_up {
+            Attribution::default()
+        } else {
+            cx.log.attribute(rumors.iter().filter(|rumors| cx.core.missing(rumors).is_none()))
+        };
+        let has_evicted = self.has_evicted(cx);
+        Some(Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution }))
+    }
+}
+
+impl Round {
+    fn question(&self) -> Packet {
+        Packet::Search { query: self.query, rumors: self.rumors.clone() }
+    }
+
+    /// Sends the question once on each connection to a peer that still has to answer.
+    fn ask_peers(&mut self, cx: &mut Context) {
+        for (to, peer) in cx.peers.iter() {
+            if peer.answers_queries()
+                && !self.answered.contains(&to)
+                && self.asked.insert(to, peer.since) != Some(peer.since)
+            {
+                cx.outputs.push(Output::Send { to, packet: self.question() });
+            }
+        }
+    }
+
+    /// Whether a peer hasn't answered that is connected, or may be about to connect.
+    fn awaits_a_peer(&self, cx: &Context) -> bool {
+        let mut silent = cx.peers.iter().filter(|(number, _)| !self.answered.contains(number));
+        silent.any(|(_, peer)| {
+            !peer.is_outdated() && (peer.is_up() || cx.now.at - peer.since < CONNECTS_IN)
+        })
+    }
+}
+
+fn has_any_of(ids: &BTreeSet<RumorId>, rumors: &StreamDigest) -> bool {
+    let StreamDigest { origin, incarnation, .. } = *rumors;
+    let id = |sequence| RumorId { origin, incarnation, sequence };
+    let mut ranges = rumors.beyond.iter().filter(|(first, last)| first <= last);
+    ranges.any(|&(first, last)| ids.range(id(first)..=id(last)).next().is_some())
 }

@@ -311,7 +311,7 @@ impl Process {
                 }
                 Done::Send(to, packet) => self.send(to, *packet),
                 Done::Gone(gone) => {
-                    *evicted.get_or_insert(0) += gone.evicted.len();
+                    *evicted.get_or_insert(0) += gone.beyond_total.len() + gone.evicted.len();
                     self.pass(node::Input::Gone(gone));
                 }
             }

@@ -43,7 +43,7 @@ fn the_total_limit_takes_only_the_oldest_of_many_small_topics() {
     let mut writer = Writer::in_memory(limited(970 * 117), 1, now());
     (0..990).for_each(|number| push(&mut writer, record(&format!("order.{number:04}"), number)));
     writer.commit().unwrap();
-    assert_eq!(writer.tick(now()).evicted, Vec::from_iter(0..20));
+    assert_eq!(writer.tick(now()).beyond_total, Vec::from_iter(0..20));
 }
 
 #[test]

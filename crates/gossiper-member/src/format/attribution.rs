@@ -1,0 +1,205 @@
+//! The topics of messages that are gone.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use gossiper_core::{NodeId, RumorId, StreamDigest};
+
+use super::fields::{Field, Malformed, Reader, put_bytes, put_list, put_number, put_with};
+use super::record::TOPIC_BYTES_MAX;
+use crate::model::progress::Progress;
+use crate::model::ranges::StreamId;
+
+/// How many topics an attribution names at most.
+pub const ATTRIBUTED_TOPICS_MAX: usize = 4_096;
+/// How many ids its topics have at most, and how many streams it names.
+pub const ATTRIBUTED_IDS_MAX: usize = 65_536;
+
+/// The tags of its fields, which follow those of [`Searched`](super::packet::Packet::Searched).
+const STREAM: u64 = 5;
+const TOPIC: u64 = 6;
+
+/// Each topic that may have lost messages, with the last such message of each publisher.
+pub type TopicLosses = BTreeMap<Arc<str>, Progress>;
+
+/// Says which topics some missing messages may have had.
+///
+/// An id doesn't name its topic, so a node that never gets a message learns that from a member that has
+/// removed it. An attribution answers one question about some ids, and errs only in one direction: each
+/// of those ids whose stream is in `streams` is covered by its own topic in `topics`, unless no subscriber
+/// would have got it. Other topics may cover it, too. The default attributes nothing, which is what earlier versions say.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Attribution {
+    /// The streams for which `topics` is complete.
+    pub streams: BTreeSet<StreamId>,
+    /// The topics that are concerned.
+    pub topics: TopicLosses,
+}
+
+/// The first and the last of some messages of one publisher.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Extent {
+    /// The lowest id.
+    pub first: RumorId,
+    /// The highest id.
+    pub last: RumorId,
+}
+
+impl Extent {
+    /// The extent of a digest, unless it is empty.
+    pub fn of(digest: &StreamDigest) -> Option<Self> {
+        let StreamDigest { origin, incarnation, .. } = *digest;
+        let id = |sequence| RumorId { origin, incarnation, sequence };
+        let first = digest.ranges().map(|(first, _)| first).min()?;
+        let last = digest.ranges().map(|(_, last)| last).max()?;
+        Some(Self { first: id(first), last: id(last) })
+    }
+
+    /// The extent of each publisher's messages in several digests.
+    pub fn by_publisher<'a>(
+        digests: impl IntoIterator<Item = &'a StreamDigest>,
+    ) -> BTreeMap<NodeId, Self> {
+        let mut extents = BTreeMap::new();
+        for extent in digests.into_iter().filter_map(Self::of) {
+            let all = extents.entry(extent.first.origin).or_insert(extent);
+            *all = Self { first: all.first.min(extent.first), last: all.last.max(extent.last) };
+        }
+        extents
+    }
+
+    /// A topic has lost messages up to `lost`. Returns the last one within the extent that it may have lost.
+    pub fn clip(self, lost: RumorId) -> Option<RumorId> {
+        (lost >= self.first).then(|| lost.min(self.last))
+    }
+}
+
+impl Attribution {
+    /// Whether it knows the topics of these messages.
+    pub fn explains(&self, rumors: &StreamDigest) -> bool {
+        self.streams.contains(&(rumors.origin, rumors.incarnation))
+    }
+
+    /// The topics that may have had any of these messages, as far as it [explains](Self::explains) them.
+    pub fn topics_of(&self, rumors: &[StreamDigest]) -> TopicLosses {
+        let extents = Extent::by_publisher(rumors.iter().filter(|it| self.explains(it)));
+        let clip = |id: &RumorId| extents.get(&id.origin)?.clip(*id);
+        let clipped = self.topics.iter().map(|(topic, lost)| {
+            (topic.clone(), Progress::from_iter(lost.ids().iter().filter_map(clip)))
+        });
+        clipped.filter(|(_, lost)| !lost.is_empty()).collect()
+    }
+
+    /// Takes in another answer to the same question, for the streams that this one leaves open.
+    pub fn complete_with(&mut self, other: &Self, question: &[StreamDigest]) {
+        let is_new = |rumors: &&StreamDigest| !self.explains(rumors) && other.explains(rumors);
+        let new = Vec::from_iter(question.iter().filter(is_new).cloned());
+        for (topic, lost) in other.topics_of(&new) {
+            self.topics.entry(topic).or_default().merge(&lost);
+        }
+        self.streams.extend(new.iter().map(|rumors| (rumors.origin, rumors.incarnation)));
+    }
+
+    /// Whether it is small enough for a packet.
+    pub fn is_within_limits(&self) -> bool {
+        self.topics.len() <= ATTRIBUTED_TOPICS_MAX
+            && self.streams.len() <= ATTRIBUTED_IDS_MAX
+            && self.topics.values().map(Progress::len).sum::<usize>() <= ATTRIBUTED_IDS_MAX
+    }
+
+    /// Appends its fields to a packet.
+    pub fn put(&self, out: &mut Vec<u8>) {
+        for &(origin, incarnation) in &self.streams {
+            put_list(out, STREAM, [origin.0, incarnation]);
+        }
+        for (topic, lost) in &self.topics {
+            put_with(out, TOPIC, |out| {
+                put_bytes(out, topic.as_bytes());
+                for id in lost.ids() {
+                    for number in [id.origin.0, id.incarnation, id.sequence] {
+                        put_number(out, number);
+                    }
+                }
+            });
+        }
+    }
+
+    /// Reads it from the fields of a packet. One that exceeds the limits attributes nothing.
+    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let (mut attribution, mut id_count) = (Self::default(), 0);
+        while !reader.is_empty() {
+            match reader.field()? {
+                Field::Bytes(STREAM, mut stream) => {
+                    attribution.streams.insert((NodeId(stream.number()?), stream.number()?));
+                }
+                Field::Bytes(TOPIC, mut loss) => {
+                    let topic = Reader(loss.bytes()?).text()?;
+                    if topic.len() > TOPIC_BYTES_MAX {
+                        return Err(Malformed);
+                    }
+                    let mut ids = Vec::new();
+                    while !loss.is_empty() && id_count <= ATTRIBUTED_IDS_MAX {
+                        ids.push(loss.id()?);
+                        id_count += 1;
+                    }
+                    attribution.topics.insert(topic.into(), ids.into_iter().collect());
+                }
+                _ => {}
+            }
+            if attribution.topics.len() > ATTRIBUTED_TOPICS_MAX
+                || attribution.streams.len().max(id_count) > ATTRIBUTED_IDS_MAX
+            {
+                return Ok(Self::default());
+            }
+        }
+        Ok(attribution)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(origin: u64, sequence: u64) -> RumorId {
+        RumorId { origin: NodeId(origin), incarnation: 7, sequence }
+    }
+
+    fn range(origin: u64, first: u64, last: u64) -> StreamDigest {
+        let beyond = vec![(first, last)];
+        StreamDigest { origin: NodeId(origin), incarnation: 7, upto: 0, beyond }
+    }
+
+    fn topics(topics: &[(&str, RumorId)]) -> TopicLosses {
+        topics.iter().map(|&(topic, id)| (topic.into(), Progress::from_iter([id]))).collect()
+    }
+
+    fn answer(origin: u64, lost: &[(&str, RumorId)]) -> Attribution {
+        Attribution { streams: [(NodeId(origin), 7)].into(), topics: topics(lost) }
+    }
+
+    #[test]
+    fn the_first_answer_counts_for_each_stream() {
+        let (question, mut all) = ([range(1, 5, 9), range(2, 1, 3)], Attribution::default());
+        all.complete_with(&answer(3, &[("not asked for", id(3, 8))]), &question);
+        assert_eq!(all, Attribution::default());
+        let first = answer(1, &[("before", id(1, 4)), ("within", id(1, 6)), ("beyond", id(1, 20))]);
+        all.complete_with(&first, &question);
+        all.complete_with(&answer(1, &[("late", id(1, 9))]), &question);
+        assert_eq!(all.topics_of(&question), topics(&[("within", id(1, 6)), ("beyond", id(1, 9))]));
+        assert_eq!(all.topics_of(&[range(1, 7, 8)]), topics(&[("beyond", id(1, 8))]));
+        assert!(all.explains(&question[0]) && !all.explains(&question[1]));
+    }
+
+    #[test]
+    fn an_attribution_beyond_the_limits_says_nothing() {
+        for (count, fits) in [(ATTRIBUTED_TOPICS_MAX, true), (ATTRIBUTED_TOPICS_MAX + 1, false)] {
+            let mut sent = answer(1, &[]);
+            let loss = |it: usize| (it.to_string().into(), Progress::from_iter([id(1, 1)]));
+            sent.topics.extend((0..count).map(loss));
+            let mut out = Vec::new();
+            sent.put(&mut out);
+            assert_eq!(sent.is_within_limits(), fits);
+            let expected = if fits { sent } else { Attribution::default() };
+            assert_eq!(Attribution::take(Reader(out.into())), Ok(expected));
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The topics by their sizes, for a node that is short of space.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use super::age::Second;
+use super::topic::Topic;
+use crate::model::numbers::Position;
+
+/// How many topics have each size, except 0.
+#[derive(Debug, Default)]
+pub(super) struct Histogram {
+    counts: BTreeMap<u64, u64>,
+    total: u64,
+}
+
+impl Histogram {
+    fn add(&mut self, size: u64) {
+        if size > 0 {
+            *self.counts.entry(size).or_default() += 1;
+            self.total += size;
+        }
+    }
+
+    fn remove(&mut self, size: u64) {
+        if let Some(count) = self.counts.get_mut(&size) {
+            (*count, self.total) = (*count - 1, self.total - size);
+            if *count == 0 {
+                self.counts.remove(&size);
+            }
+        }
+    }
+
+    /// To which size the largest topics must shrink, so that all together have at most `max` bytes. It is
+    /// `u64::MAX` if they fit. This looks only at the sizes above the result.
+    pub(super) fn fair_size(&self, max: u64) -> u64 {
+        // `large` topics share what the others leave.
+        let (mut others, mut large, mut fair) = (self.total, 0, None);
+        if others <= max {
+            return u64::MAX;
+        }
+        for (&size, &count) in self.counts.iter().rev() {
+            if fair.is_some_and(|fair| fair >= size) {
+                break;
+            }
+            (others, large) = (others - size * count, large + count);
+            fair = max.checked_sub(others).map(|rest| rest / large);
+        }
+        fair.expect("without any others, something is left")
+    }
+}
+
+/// A topic as [`Sizes`] knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Measure {
+    pinned: u64,
+    evictable: u64,
+    /// The same without the message that eviction takes next, if the topic knows which that is.
+    remainder: u64,
+    /// The age of that message.
+    age: Age,
+}
+
+/// Older messages come first.
+pub(super) type Age = (Second, Position);
+
+impl Measure {
+    pub(super) fn of(topic: &Topic) -> Self {
+        let (evictable, victim) = (topic.evictable_bytes(), topic.known_victim());
+        Self {
+            pinned: topic.pinned().bytes(),
+            evictable,
+            remainder: evictable - victim.map_or(0, |item| item.bytes()),
+            age: victim.map(|item| item.age_order()).unwrap_or_default(),
+        }
+    }
+}
+
+/// Finds the topics that must give way, without looking at the others.
+///
+/// A node at its total limit evicts at every tick. Other nodes never need this, so the log builds it when
+/// it first does. From then on, it agrees with the topics.
+#[derive(Debug, Default)]
+pub(super) struct Sizes {
+    pub(super) pinned: Histogram,
+    pub(super) evictable: Histogram,
+    /// Both have only the topics with evictable bytes.
+    by_size: BTreeSet<(u64, Age, Arc<str>)>,
+    by_remainder: BTreeSet<(Reverse<u64>, Arc<str>)>,
+}
+
+impl Sizes {
+    pub(super) fn add(&mut self, name: &Arc<str>, measure: Measure) {
+        self.pinned.add(measure.pinned);
+        self.evictable.add(measure.evictable);
+        if measure.evictable > 0 {
+            self.by_size.insert((measure.evictable, measure.age, name.clone()));
+            self.by_remainder.insert((Reverse(measure.remainder), name.clone()));
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: &Arc<str>, measure: Measure) {
+        self.pinned.remove(measure.pinned);
+        self.evictable.remove(measure.evictable);
+        self.by_size.remove(&(measure.evictable, measure.age, name.clone()));
+        self.by_remainder.remove(&(Reverse(measure.remainder), name.clone()));
+    }
+
+    /// The topics whose next victim may lie wholly above a size.
+    pub(super) fn wholly_above(&self, size: u64) -> Vec<Arc<str>> {
+        let large = self.by_remainder.iter().take_while(|(remainder, _)| remainder.0 >= size);
+        large.map(|(_, name)| name.clone()).collect()
+    }
+
+    /// The sizes above this one that any topic has.
+    pub(super) fn sizes_above(&self, size: u64) -> impl Iterator<Item = u64> {
+        self.evictable.counts.range((Excluded(size), Unbounded)).map(|(&size, _)| size)
+    }
+
+    /// Among the topics of one size, the one whose next victim is the oldest.
+    pub(super) fn oldest_of(&self, size: u64) -> Option<(Age, Arc<str>)> {
+        let (found, age, name) = self.by_size.range((size, Age::default(), "".into())..).next()?;
+        (*found == size).then(|| (*age, name.clone()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_topics_shrink() {
+        for (sizes, max, expected) in [
+            (vec![], 0, u64::MAX),
+            (vec![5, 1], 6, u64::MAX),
+            (vec![5, 1], 5, 4),
+            (vec![100, 3, 90, 80], 203, 66),
+            (vec![100, 3, 90, 80], 263, 90),
+            (vec![7, 7], 0, 0),
+        ] {
+            let mut histogram = Histogram::default();
+            for &size in sizes.iter().chain(&[7]) {
+                histogram.add(size);
+            }
+            histogram.remove(7);
+            assert_eq!(histogram.fair_size(max), expected, "{sizes:?} to {max}");
+        }
+    }
+}

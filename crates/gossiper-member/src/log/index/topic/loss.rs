@@ -1,0 +1,89 @@
+//! The record of the messages that a topic has discarded, and how it outlasts a restart.
+
+use super::Topic;
+use crate::log::index::messages::Messages;
+use crate::log::index::origins::Mark;
+use crate::log::index::outline::BlockNumber;
+use crate::log::index::timeline::Timeline;
+use crate::model::numbers::Position;
+
+/// Which positions a topic has discarded.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Removals {
+    /// Retention has passed all up to this one.
+    pub all: Position,
+    /// This one, and none after it.
+    pub last: Position,
+}
+
+impl Topic {
+    fn first_unpassed(&self) -> Position {
+        self.timeline().and_then(Timeline::first_position).unwrap_or(Position::END)
+    }
+
+    /// Notes that subscribers who haven't read a message will never get it.
+    pub(super) fn record_loss(&mut self, position: Position, messages: &Messages) {
+        if let Some(id) = messages.id(position) {
+            self.origins.remove(position, id);
+        }
+        let first = self.first_unpassed();
+        let Removals { all, last } = &mut self.removed;
+        *last = position.max(*last);
+        // `all` stays before every run. During a replay, it also stays before the messages to come.
+        let furthest = self.last.min(*last);
+        if furthest < first {
+            *all = furthest.max(*all);
+        } else if position < first {
+            *all = position.max(*all);
+        }
+    }
+
+    /// The positions at which a subscriber can get a notice about discarded messages.
+    pub(crate) fn notice_positions(&self) -> impl Iterator<Item = Position> {
+        let marks = self.origins.removed().flatten().map(|mark| mark.position);
+        marks.chain([self.removed.all, self.removed.last]).filter(|&it| it > Position::START)
+    }
+
+    /// Whether it has a message or a notice in a block.
+    pub(crate) fn is_in(&self, block: BlockNumber) -> bool {
+        self.last_before(block.end().next()).is_some_and(|item| item.position > block.start())
+            || self.notice_positions().any(|position| BlockNumber::of(position) == block)
+    }
+
+    /// Whether a start needs a note to know what the topic has discarded.
+    ///
+    /// A node can have very many removed topics. Their loss usually follows from the removal, which names
+    /// the last message of each publisher. So a removal without a note stands for
+    /// [that loss](Self::restore_implied_loss), and any other removal has a note, even if nothing is lost.
+    pub(crate) fn needs_note(&self, messages: &Messages) -> bool {
+        let [part] = self.removal.parts() else {
+            return self.removed.last > Position::START || !self.removal.parts().is_empty();
+        };
+        let is_original = !messages.is_preview(part.position.offset());
+        let Some(own) = messages.id(part.position).filter(|_| is_original) else { return true };
+        // Bookmarks will cover these ids, so each must be known to come before the removal in this log.
+        let came_before = |&id| {
+            self.origins.last_removed().any(|mark| mark.id == id)
+                || id.origin == own.origin && id < own
+        };
+        let is_implied = self.removed.last <= part.position
+            && self.first_unpassed() > part.position
+            && self.origins.last_removed().all(|mark| part.upto.covers(mark.id))
+            && part.upto.ids().iter().all(came_before);
+        !is_implied
+    }
+
+    /// After a restart: the removal at this position has no [note](Self::needs_note).
+    pub(crate) fn restore_implied_loss(&mut self, position: Position) {
+        let Some(part) = self.removal.parts().iter().find(|part| part.position == position) else {
+            return;
+        };
+        for &id in part.upto.ids() {
+            self.origins.restore(Mark { position, id });
+        }
+        self.removed.last = position;
+        if self.first_unpassed() > position {
+            self.removed.all = position;
+        }
+    }
+}

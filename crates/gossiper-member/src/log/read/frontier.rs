@@ -1,0 +1,197 @@
+//! Translates between a position of this log and [`Progress`], which means the same at every node.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Bound::Included;
+use std::sync::Arc;
+
+use gossiper_core::{NodeId, RumorId};
+
+use super::window::{Named, merged};
+use crate::format::bookmark::{GROUPS, Read, group, summand};
+use crate::log::Log;
+use crate::log::index::Index;
+use crate::log::index::origins::Mark;
+use crate::log::index::outline::BLOCK_POSITIONS;
+use crate::model::numbers::Position;
+use crate::model::progress::Progress;
+use crate::model::selection::Selection;
+
+/// How many topics or messages it looks at while it holds the log's lock.
+const AT_ONCE: usize = BLOCK_POSITIONS as usize;
+
+/// The [`Progress`] of a subscriber at a position, with what a bookmark needs to choose among publishers.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Frontier {
+    lasts: BTreeMap<NodeId, Last>,
+    /// How many topics it took to find it.
+    pub(super) cost: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Last {
+    mark: Mark,
+    /// Whether the log still has that message.
+    is_kept: bool,
+}
+
+impl Frontier {
+    pub(super) fn last_of(&self, publisher: NodeId) -> Option<RumorId> {
+        self.lasts.get(&publisher).map(|last| last.mark.id)
+    }
+
+    pub(super) fn covers(&self, id: RumorId) -> bool {
+        self.last_of(id.origin).is_some_and(|last| id <= last)
+    }
+
+    pub(super) fn add(&mut self, mark: Mark, is_kept: bool) {
+        let last = self.lasts.entry(mark.id.origin).or_insert(Last { mark, is_kept });
+        *last = Last { mark: last.mark.join(mark), is_kept: last.is_kept || is_kept };
+    }
+
+    /// Goes back to before a gap, because another node may have what is missing here. A bookmark always
+    /// names such a publisher.
+    pub(super) fn stop_at(&mut self, before_gap: RumorId) {
+        if let Some(last) = self.lasts.get_mut(&before_gap.origin)
+            && last.mark.id > before_gap
+        {
+            *last = Last { mark: Mark { position: Position::END, id: before_gap }, is_kept: true };
+        }
+    }
+
+    /// The last ids of the publishers whose messages are still there, and of the others. Both begin with
+    /// the most recent one.
+    pub(super) fn into_kept_and_spent(self) -> (Vec<RumorId>, Vec<RumorId>) {
+        let mut lasts = Vec::from_iter(self.lasts.into_values());
+        lasts.sort_unstable_by_key(|last| Reverse((last.mark.position, last.mark.id)));
+        let ids = |are_kept| lasts.iter().filter(move |it| it.is_kept == are_kept);
+        (ids(true).map(|it| it.mark.id).collect(), ids(false).map(|it| it.mark.id).collect())
+    }
+
+    /// Takes in the messages of some topics up to a position.
+    fn add_topics(&mut self, index: &Index, topics: &[Named<'_>], position: Position) {
+        self.cost += topics.len() as u64;
+        let is_passed = |mark: &Mark| mark.position <= position;
+        for (_, topic) in topics {
+            let origins = &topic.origins;
+            for mark in origins.removed().flatten().copied().filter(is_passed) {
+                self.add(mark, false);
+            }
+            for mark in origins.last_live().filter(is_passed) {
+                self.add(mark, true);
+            }
+            if origins.last_live().all(|mark| is_passed(&mark)) {
+                continue;
+            }
+            let checkpoint = origins.checkpoint_upto(position);
+            for &mark in checkpoint.iter().flat_map(|checkpoint| &checkpoint.lasts) {
+                self.add(mark, index.messages.id(mark.position).is_some());
+            }
+            let start = checkpoint.map_or(Position::START, |checkpoint| checkpoint.position);
+            for run in topic.runs_after(start) {
+                for position in run.map(|item| item.position).take_while(|&it| it <= position) {
+                    index.count_steps(1);
+                    if let Some(id) = index.messages.id(position) {
+                        self.add(Mark { position, id }, true);
+                    }
+                }
+            }
+        }
+    }
+
+    /// A subscriber that has passed a position has nothing left to read before it, in whichever topic. So
+    /// the progress of the whole log serves it, too. `None` if the log doesn't keep that.
+    fn of_whole_log(index: &Index, selection: &Selection, position: Position) -> Option<Self> {
+        let (mut frontier, whole) = (Self::default(), index.outline.progress()?);
+        let before = if index.topics.active_after(position).next().is_none() {
+            whole
+        } else if let Some((_, block)) = index.outline.block_upto(position) {
+            frontier.add_topics(index, &index.topics_in(block, selection), position);
+            block.before.as_ref()?
+        } else {
+            return Some(frontier);
+        };
+        for &id in before.ids() {
+            frontier.add(Mark { position: Position::START, id }, true);
+        }
+        Some(frontier)
+    }
+}
+
+impl Log {
+    /// How far each publisher of the selected topics has come at a position.
+    pub(super) fn frontier(&self, selection: &Selection, position: Position) -> Frontier {
+        let mut frontier = Frontier::default();
+        {
+            let index = self.lock();
+            if let Some(topics) = index.narrow(selection, Position::START) {
+                frontier.add_topics(&index, &topics, position);
+                return frontier;
+            }
+            if let Some(frontier) = Frontier::of_whole_log(&index, selection, position) {
+                return frontier;
+            }
+        }
+        let mut next = Some(Arc::<str>::from(""));
+        while let Some(first) = next.take() {
+            self.let_others_in();
+            let index = self.lock();
+            let mut topics = Vec::from_iter(index.topics.from(Included(&first)).take(AT_ONCE + 1));
+            index.count_steps(topics.len());
+            if topics.len() > AT_ONCE {
+                next = topics.pop().map(|(name, _)| name.clone());
+            }
+            topics.retain(|(name, _)| selection.has(name));
+            frontier.add_topics(&index, &topics, position);
+        }
+        frontier
+    }
+
+    /// The progress that a bookmark stands for. If it has sums, this looks for the last point in the log
+    /// at which each group of publishers has the same sum.
+    pub(super) fn resolve(&self, selection: &Selection, read: &Read) -> Progress {
+        let named = Progress::from_iter(read.named.iter().copied());
+        if read.sums.is_empty() {
+            return named;
+        }
+        let (mut groups, mut covered) = (vec![Group::default(); GROUPS], BTreeMap::new());
+        let mut next = Some(Position::START);
+        while let Some(after) = next {
+            self.let_others_in();
+            let index = self.lock();
+            let window = index.window(selection, after);
+            next = window.end;
+            let items = merged(&window.topics, |_| after).map(|(_, item)| item.position);
+            for (count, position) in (1..).zip(items.take_while(|&it| window.reaches(it))) {
+                index.count_steps(1);
+                let id = index.messages.id(position);
+                if let Some(id) = id.filter(|id| named.last_of(id.origin).is_none()) {
+                    let number = group(id.origin);
+                    if groups[number].add(id) == read.sums[number] {
+                        covered.extend(&groups[number].lasts);
+                    }
+                }
+                if count == 8 * AT_ONCE {
+                    next = Some(position);
+                    break;
+                }
+            }
+        }
+        covered.into_values().chain(named.ids().iter().copied()).collect()
+    }
+}
+
+/// The publishers that share one sum of a bookmark.
+#[derive(Clone, Default)]
+struct Group {
+    sum: u64,
+    lasts: BTreeMap<NodeId, RumorId>,
+}
+
+impl Group {
+    /// Returns the new sum.
+    fn add(&mut self, id: RumorId) -> u64 {
+        self.sum ^= summand(id) ^ self.lasts.insert(id.origin, id).map_or(0, summand);
+        self.sum
+    }
+}

@@ -1,0 +1,66 @@
+//! Subscribers, readers, and notices, on logs that are fed by hand.
+
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::bookmark::Bookmark;
+use crate::format::record::Record;
+use crate::log::write::Writer;
+use crate::log::write::tests::{TIME_MS, now};
+use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::model::retention::{Retention, Retentions};
+use crate::model::selection::Selection;
+
+mod costs;
+mod losses;
+
+fn id(origin: u64, sequence: u64) -> RumorId {
+    RumorId { origin: NodeId(origin), incarnation: 7, sequence }
+}
+
+/// Every topic keeps this many messages.
+fn keeping(count: usize) -> Retentions {
+    Retentions { default: Retention { count, ..Retention::default() }, ..Retentions::default() }
+}
+
+fn add<T: AsRef<str>>(writer: &mut Writer, messages: impl IntoIterator<Item = (RumorId, T)>) {
+    for (id, topic) in messages {
+        writer.add(id, Record::new(topic.as_ref(), TIME_MS, b""), now().at);
+    }
+    writer.commit().unwrap();
+}
+
+fn cursor(log: &Log, pattern: &str, begin: Begin) -> Cursor {
+    Cursor::new(log.clone(), Selection::parse(&[pattern.into()]).unwrap(), begin)
+}
+
+/// Up to `max` messages, with `None` for a notice.
+fn take(log: &Log, cursor: &mut Cursor, max: usize) -> Vec<Option<RumorId>> {
+    let mut items = Vec::new();
+    while items.len() < max {
+        match cursor.step() {
+            Step::Yield(Yield::Message(_, stored)) => items.push(Some(stored.id)),
+            Step::Yield(Yield::Truncated(_)) => items.push(None),
+            Step::Yield(Yield::Live) => {}
+            Step::Yield(other) => panic!("{other:?}"),
+            Step::Load(found) => cursor.loaded(log.load_all(found).unwrap()),
+            Step::Wait(_) | Step::Closed => break,
+        }
+    }
+    items
+}
+
+/// Reads after a bookmark, and returns the next one, too.
+fn read(
+    log: &Log,
+    pattern: &str,
+    from: Option<&Bookmark>,
+    max: usize,
+) -> (Vec<Option<RumorId>>, Bookmark) {
+    let begin = from.map_or(Begin::Start, |it| Begin::After(it.to_string().parse().unwrap()));
+    let mut cursor = cursor(log, pattern, begin);
+    (take(log, &mut cursor, max), cursor.bookmark())
+}
+
+fn read_all(log: &Log, pattern: &str) -> Vec<Option<RumorId>> {
+    read(log, pattern, None, usize::MAX).0
+}

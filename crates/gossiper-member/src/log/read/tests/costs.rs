@@ -1,0 +1,156 @@
+//! A request costs what it returns, and shortcuts change no answer.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::format::record::Previous;
+use crate::format::source::Source;
+use crate::model::random::Random;
+
+fn in_memory(seed: u64) -> Writer {
+    Writer::in_memory(keeping(usize::MAX), seed, now())
+}
+
+/// `count` messages of three publishers, which take turns over the topics.
+fn filled(seed: u64, count: u64, topics: u64) -> Writer {
+    let mut writer = in_memory(seed);
+    add(&mut writer, (0..count).map(|it| (id(it % 3, 1 + it / 3), format!("t.{}", it % topics))));
+    writer
+}
+
+fn steps(log: &Log, request: impl FnOnce()) -> u64 {
+    let before = log.steps();
+    request();
+    log.steps() - before
+}
+
+#[test]
+fn a_pattern_over_many_topics_costs_what_it_returns() {
+    for count in [1_000, 8_000] {
+        let writer = filled(1, count, count);
+        let (log, mut all) = (writer.log(), cursor(writer.log(), "t.*", Begin::Start));
+        let cost = steps(log, || {
+            for number in 0..count {
+                assert_eq!(take(log, &mut all, 1), [Some(id(number % 3, 1 + number / 3))]);
+                all.bookmark();
+            }
+        });
+        assert!(cost < 8 * count, "{cost} steps for {count} messages");
+    }
+}
+
+#[test]
+fn a_pattern_over_few_topics_ignores_the_others() {
+    let mut writer = filled(1, 8_000, 8_000);
+    add(&mut writer, [(id(9, 1), "few.a"), (id(9, 2), "few.b")]);
+    let log = writer.log();
+    let cost = steps(log, || assert_eq!(read_all(log, "few.*").len(), 2));
+    assert!(cost < 200, "{cost} steps");
+}
+
+#[test]
+fn a_bookmark_of_another_node_skips_the_history_in_a_few_steps() {
+    for (pattern, topics) in [("t.0", 1), ("t.*", 4), ("t.*", 9_000), ("*.*", 500)] {
+        let (here, there) = (filled(1, 9_000, topics), filled(2, 9_000, topics));
+        for unread in [0, 30] {
+            let (_, bookmark) = read(there.log(), pattern, None, 9_000 - unread);
+            let cost = steps(here.log(), || {
+                let mut cursor = cursor(here.log(), pattern, Begin::After(bookmark));
+                assert_eq!(cursor.behind(1_000).min(1), unread.min(1));
+                assert_eq!(take(here.log(), &mut cursor, usize::MAX).len(), unread);
+                cursor.bookmark();
+            });
+            assert!(cost < 2_500, "{cost} steps for {unread} of {pattern} in {topics} topics");
+        }
+    }
+}
+
+#[test]
+fn the_lag_in_many_topics_is_exact_or_sampled() {
+    let mut writer = in_memory(1);
+    let topic = |it: u64| format!("{}.{it}", ["t", "other"][it as usize % 2]);
+    add(&mut writer, (1..=8_000).map(|it| (id(1, it), topic(it))));
+    let (log, mut cursor) = (writer.log(), cursor(writer.log(), "t.*", Begin::Start));
+    take(log, &mut cursor, 1_000);
+    assert_eq!(cursor.behind(8_000), 3_000);
+    let cost = steps(log, || assert!((2_400..3_600).contains(&cursor.behind(200))));
+    assert!(cost < 600, "{cost} steps");
+}
+
+#[test]
+fn a_client_of_many_topics_that_changes_nodes_gets_each_message_once() {
+    for (seed, publishers) in [(1, 3), (2, 30), (3, 40)] {
+        let (mut random, each) = (Random(seed), 1_200 / publishers);
+        let topic = |it: RumorId| {
+            format!("{}.{}", ["t", "t", "u"][it.sequence as usize % 3], it.sequence * 7 % 200)
+        };
+        let logs = [1, 2].map(|seed| {
+            let (mut writer, mut next) = (in_memory(seed), vec![1..=each; publishers as usize]);
+            while next.iter().any(|rest| !rest.is_empty()) {
+                let (origin, burst) = (random.below(publishers as u32), 1 << random.below(6));
+                let ids =
+                    next[origin as usize].by_ref().take(burst).map(|it| id(origin.into(), it));
+                add(&mut writer, ids.map(|id| (id, topic(id))));
+            }
+            writer
+        });
+        let (mut got, mut bookmark) = (BTreeSet::new(), None);
+        let all = BTreeSet::from_iter(read_all(logs[0].log(), "t.*"));
+        while got.len() < all.len() {
+            let log = logs[random.below(2) as usize].log();
+            let max = if publishers > 34 { 700 } else { 1 + random.below(100) as usize };
+            let (items, next) = read(log, "t.*", bookmark.as_ref(), max);
+            assert!(!items.is_empty(), "seed {seed}");
+            for item in items {
+                assert!(got.insert(item) || publishers > 34, "seed {seed}: {item:?} came again");
+            }
+            bookmark = Some(next);
+        }
+        assert_eq!(got, all);
+    }
+}
+
+#[test]
+fn shortcuts_stop_at_the_messages_that_a_restored_publisher_has_forgotten() {
+    let restored = |sequence| RumorId { incarnation: 8, ..id(1, sequence) };
+    for topics in [1, 300] {
+        let [mut here, mut there] = [1, 2].map(in_memory);
+        for (writer, known) in [(&mut here, 200), (&mut there, 100)] {
+            let previous = Some(Previous { incarnation: 7, sequence: 100 });
+            let source =
+                Source { stream: (NodeId(1), 8), name: "a".into(), clock_ms: None, previous };
+            writer.log().sources().learn(source, now().at);
+            let ids = (1..=known).map(|it| id(1, it)).chain((1..=200).map(restored));
+            add(writer, ids.map(|id| (id, format!("t.{}", id.sequence % topics))));
+        }
+        let (_, bookmark) = read(there.log(), "t.*", None, usize::MAX);
+        let (forgotten, _) = read(here.log(), "t.*", Some(&bookmark), usize::MAX);
+        assert_eq!(forgotten, Vec::from_iter((101..=200).map(|it| Some(id(1, it)))));
+    }
+}
+
+#[test]
+fn the_outline_shrinks_with_the_messages() {
+    let mut writer = Writer::in_memory(keeping(1), 1, now());
+    for round in 0..100 {
+        add(&mut writer, (1..=100).map(|it| (id(1, 100 * round + it), format!("t.{it}"))));
+        writer.tick(now());
+    }
+    let index = writer.log().lock();
+    let blocks = index.outline.blocks_after(Default::default());
+    assert!(blocks.map(|(_, block)| block.topics.len()).sum::<usize>() < 1_000);
+    drop(index);
+    let items = read_all(writer.log(), "t.*");
+    assert!(items.len() == 101 && items[0].is_none(), "one notice stands for all topics");
+}
+
+#[test]
+fn the_total_limit_looks_only_at_the_topics_that_it_shrinks() {
+    let (count, size) = (5_000, Record::new("t.1000", 0, b"").as_bytes().len() as u64);
+    let retentions = Retentions { total: Some((count - 10) * size), ..Retentions::default() };
+    let mut writer = Writer::in_memory(retentions, 1, now());
+    add(&mut writer, (1..=count).map(|it| (id(1, it), format!("t.{}", 9_999 - it))));
+    let log = writer.log().clone();
+    let cost = steps(&log, || assert_eq!(writer.tick(now()).beyond_total, Vec::from_iter(0..10)));
+    assert_eq!(cost, 10);
+}

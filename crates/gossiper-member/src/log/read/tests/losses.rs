@@ -1,0 +1,151 @@
+//! Which topics report messages that never arrived, and what a node can tell its peers about them.
+
+use bytes::Bytes;
+use gossiper_core::StreamDigest;
+
+use super::*;
+use crate::format::attribution::Attribution;
+use crate::format::meaning::MEANINGS;
+use crate::log::write::missed::{Missed, Outlook};
+use crate::log::write::tests::{FILE_BYTES, disk};
+use crate::store::Store;
+use crate::store::faulty::Faulty;
+
+fn open(disk: &Faulty, seed: u64) -> Writer {
+    let mut retentions = keeping(0);
+    retentions.topics.insert("audit".into(), Retention::FOREVER);
+    Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions, seed, now()).unwrap()
+}
+
+fn range(first: u64, last: u64) -> StreamDigest {
+    StreamDigest { origin: NodeId(1), incarnation: 7, upto: 0, beyond: vec![(first, last)] }
+}
+
+/// The topics that a node names for some messages, if it knows them.
+fn named(writer: &Writer, rumors: &StreamDigest) -> Option<Vec<String>> {
+    let attribution = writer.log().attribute([rumors].into_iter());
+    let topics = attribution.topics.keys().map(|topic| topic.to_string());
+    attribution.explains(rumors).then(|| topics.collect())
+}
+
+fn give_up(writer: &mut Writer, rumors: StreamDigest, teller: Option<&Writer>) {
+    let attribute = |teller: &Writer| teller.log().attribute([&rumors].into_iter());
+    let attribution = teller.map_or_else(Attribution::default, attribute);
+    writer.missed(Missed { rumors: vec![rumors], attribution }, Outlook::Never);
+    writer.commit().unwrap();
+}
+
+/// A node that has removed messages 1 to 4, and keeps the fifth.
+fn teller(disk: &Faulty) -> Writer {
+    let mut writer = open(disk, 1);
+    add(&mut writer, (1..).map(|it| id(1, it)).zip(["old", "beats", "jobs", "beats", "audit"]));
+    writer.tick(now());
+    writer
+}
+
+fn reports(writer: &Writer) -> [bool; 5] {
+    ["beats", "jobs", "audit", "unused", "*"].map(|it| read_all(writer.log(), it).contains(&None))
+}
+
+#[test]
+fn only_the_topics_that_a_peer_names_report_a_loss_and_the_node_can_name_them_in_turn() {
+    let (teller, folder) = (teller(&disk()), disk());
+    let mut writer = open(&folder, 2);
+    add(&mut writer, [(id(1, 1), "old"), (id(1, 5), "audit")]);
+    give_up(&mut writer, range(2, 4), Some(&teller));
+    for seed in 3..6 {
+        assert_eq!(reports(&writer), [true, true, false, false, true]);
+        assert_eq!(named(&writer, &range(4, 4)), Some(vec!["beats".into()]));
+        drop(writer);
+        writer = open(&folder, seed);
+    }
+}
+
+#[test]
+fn all_topics_report_a_loss_that_no_peer_can_attribute() {
+    let mut writer = open(&disk(), 2);
+    give_up(&mut writer, range(1, 4), None);
+    add(&mut writer, [(id(1, 5), "beats")]);
+    assert_eq!(reports(&writer), [true; 5]);
+    writer.tick(now());
+    assert_eq!(named(&writer, &range(4, 5)), None);
+    assert_eq!(named(&writer, &range(5, 5)), Some(vec!["beats".into()]));
+}
+
+#[test]
+fn a_subscriber_that_has_read_the_lost_messages_elsewhere_gets_no_notice() {
+    let (teller, mut writer) = (teller(&disk()), open(&disk(), 2));
+    give_up(&mut writer, range(1, 4), Some(&teller));
+    let mut other = Writer::in_memory(keeping(9), 3, now());
+    add(&mut other, (1..).map(|it| id(1, it)).zip(["old", "beats", "jobs", "beats"]));
+    for (count, expected) in [(1, vec![None]), (2, vec![])] {
+        let (_, bookmark) = read(other.log(), "beats", None, count);
+        assert_eq!(read(writer.log(), "beats", Some(&bookmark), 9).0, expected);
+    }
+}
+
+#[test]
+fn a_node_attributes_nothing_to_topics_or_publishers_that_it_has_forgotten() {
+    let mut writer = open(&disk(), 1);
+    add(&mut writer, (1..=100).map(|it| (id(1, it), it.to_string())));
+    add(&mut writer, (2..=30).map(|it| (id(it, 1), "crowded")));
+    writer.tick(now());
+    assert_eq!(named(&writer, &range(1, 100)), None);
+    assert_eq!(named(&writer, &range(100, 100)), Some(vec!["100".into()]));
+    let of = |origin| StreamDigest { origin: NodeId(origin), ..range(1, 1) };
+    assert_eq!([2, 30].map(|it| named(&writer, &of(it))), [None, Some(vec!["crowded".into()])]);
+}
+
+#[test]
+fn the_oldest_notices_go_to_all_topics_if_too_many_topics_have_one() {
+    let (mut teller, mut writer) = (open(&disk(), 1), open(&disk(), 2));
+    for sequence in 1..=70 {
+        add(&mut teller, [(id(1, sequence), sequence.to_string())]);
+        teller.tick(now());
+        give_up(&mut writer, range(sequence, sequence), Some(&teller));
+    }
+    assert!((1..=70).all(|topic| read_all(writer.log(), &topic.to_string()) == [None]));
+    assert_eq!([1, 70].map(|it| named(&writer, &range(it, it))), [None, Some(vec!["70".into()])]);
+}
+
+#[test]
+fn after_an_earlier_release_has_run_on_the_folder_its_losses_concern_all_topics() {
+    let (teller, folder) = (teller(&disk()), disk());
+    let mut writer = open(&folder, 2);
+    give_up(&mut writer, range(1, 4), Some(&teller));
+    let mut epochs = crate::format::epochs::Epochs::clone(&writer.log().end().0);
+    epochs.begin(writer.log().end().1, 77);
+    drop(writer);
+    // Each start of any release begins an epoch.
+    let mut store =
+        Store::open(Box::new(folder.clone()), 1, FILE_BYTES, &mut |_, _, _| {}).unwrap();
+    assert_ne!(store.note("missed"), None::<&Bytes>, "earlier releases report it, too");
+    store.set_note("log", epochs.encode());
+    store.sync().unwrap();
+    drop(store);
+    let writer = open(&folder, 3);
+    assert_eq!(reports(&writer), [true; 5]);
+    assert_eq!(named(&writer, &range(4, 4)), None);
+}
+
+#[test]
+fn a_removed_topic_needs_no_note_to_report_its_loss_after_a_restart() {
+    let folder = disk();
+    let mut writer = open(&folder, 1);
+    add(&mut writer, [(id(1, 1), "audit"), (id(2, 1), "audit")]);
+    let bookmarks = [1, 2].map(|count| read(writer.log(), "audit", None, count).1);
+    let removal = writer.log().clearing("audit", now().wall()).remove(0).encode();
+    let record = Record::new("audit", TIME_MS, b"").with_fields(MEANINGS, &removal);
+    writer.add(id(1, 2), record, now().at);
+    add(&mut writer, (3..3_000).map(|it| (id(1, it), "filler")));
+    for seed in 2..4 {
+        writer.tick(now());
+        while writer.compact().unwrap() {}
+        drop(writer);
+        writer = open(&folder, seed);
+        assert_eq!(writer.note("removed audit"), None);
+        let rest = bookmarks.each_ref().map(|it| read(writer.log(), "audit", Some(it), 9).0);
+        assert_eq!(rest, [vec![None], vec![]]);
+        assert_eq!(named(&writer, &range(1, 1)), Some(vec!["audit".into(), "filler".into()]));
+    }
+}

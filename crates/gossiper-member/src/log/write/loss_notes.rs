@@ -1,0 +1,203 @@
+//! The notes that say which messages are gone, and from which topics.
+//!
+//! Earlier releases can run on the same folder in between. They keep [`MISSED`] and [`REMOVED`] up to date,
+//! and leave the other notes as they are. [`CHECKED`] shows whether that has happened.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use gossiper_core::{RumorId, StreamDigest};
+
+use super::Writer;
+use super::notes::{decode_ids, encode_id};
+use crate::format::attribution::Extent;
+use crate::format::fields::{Field, Malformed, Reader, put, put_ids};
+use crate::format::meaning::hash;
+use crate::log::index::losses::{Losses, Notices, TopicLoss};
+use crate::log::{Expiry, Removals};
+use crate::model::numbers::Position;
+use crate::model::progress::Progress;
+use crate::store::Store;
+
+/// The positions of the last notices, the last one first, whichever topics they are for.
+const MISSED: &str = "missed";
+/// Each topic's [`TopicLoss`] is in a note whose name begins with this.
+const TOPIC_MISSED: &str = "topic missed ";
+/// The notices for all topics, and the messages that are gone and whose topics are unknown. It sorts before
+/// the notes that drop such knowledge, because a new segment repeats the notes in that order.
+const ANY_MISSED: &str = "any topic missed";
+/// The hashes of the last two values that this release has given the note with the epochs. Every start
+/// changes that note.
+const CHECKED: &str = "any topic checked";
+/// Each topic's [`Removals`] are in a note whose name begins with this. Each publisher's last removed
+/// message follows, which version 0.4.0 and earlier ignore.
+const REMOVED: &str = "removed ";
+
+/// How many ids the [`REMOVED`] notes have in all. Each segment repeats them. A topic stores all of its ids
+/// or none.
+const REMOVED_IDS_MAX: usize = 4_096;
+
+/// What the writer knows of these notes.
+#[derive(Default)]
+pub(super) struct LossNotes {
+    /// Covers the removed messages whose ids didn't fit. After a restart, their topics are unknown.
+    unstored: Progress,
+    /// How many ids the [`REMOVED`] notes have.
+    id_count: usize,
+}
+
+impl Writer {
+    /// After a restart, and before anything expires. `epochs` is the note as the start has found it.
+    pub(super) fn load_losses(&mut self, epochs: &[u8]) -> io::Result<()> {
+        let Some(store) = &self.store else { return Ok(()) };
+        let decode = |note: Option<&Bytes>| {
+            decode_loss(note.cloned().unwrap_or_default()).map_err(io::Error::other)
+        };
+        let mut topics = BTreeMap::new();
+        for (name, note) in store.notes() {
+            if let Some(topic) = name.strip_prefix(TOPIC_MISSED) {
+                topics.insert(Arc::from(topic), decode(Some(note))?);
+            } else if name.starts_with(REMOVED) {
+                self.loss_notes.id_count += id_count(note);
+            }
+        }
+        let TopicLoss { notices: mut anywhere, lost: mut unattributed } =
+            decode(store.note(ANY_MISSED))?;
+        let missed = store.note(MISSED).map_or(&[][..], |note| note);
+        let latest =
+            Notices::from_iter(missed.chunks_exact(8).map(|mut it| Position(it.get_u64_le())));
+        let held = self.order.held();
+        let mut index = self.log.lock();
+        let checked = store.note(CHECKED).map_or(&[][..], |note| note);
+        if !checked.chunks_exact(8).any(|known| known == hash(epochs).to_le_bytes()) {
+            anywhere = anywhere.positions().iter().chain(latest.positions()).copied().collect();
+            let lacks_any = |held: &&StreamDigest| {
+                let count: u64 = held.ranges().map(|(first, last)| last - first + 1).sum();
+                count > index.messages.count_of((held.origin, held.incarnation)) as u64
+            };
+            let gone = held.iter().filter(lacks_any).filter_map(Extent::of);
+            unattributed.merge(&gone.map(|extent| extent.last).collect());
+        }
+        index.losses = Losses::load(anywhere, topics, latest, unattributed);
+        index.outline.extend_streams(held.iter().filter_map(Extent::of).map(|it| it.last));
+        let ends = index.losses.topics().values().flat_map(|topic| topic.lost.ids());
+        let ends = Vec::from_iter(ends.copied());
+        index.outline.extend_streams(ends);
+        self.newest = self.newest.max(index.losses.shown());
+        drop(index);
+        self.note_losses();
+        Ok(())
+    }
+
+    /// Comes before each change of the note with the epochs. A crash in between leaves either value.
+    pub(super) fn note_checked(&mut self, old: &[u8], new: &[u8]) {
+        self.set_note(
+            CHECKED,
+            [old, new].into_iter().flat_map(|it| hash(it).to_le_bytes()).collect(),
+        );
+    }
+
+    /// Writes down the notices that have changed.
+    pub(super) fn note_losses(&mut self) {
+        let notes = {
+            let losses = &mut self.log.lock().losses;
+            let changed = losses.take_unstored();
+            let mut unattributed = losses.unattributed().clone();
+            unattributed.merge(&self.loss_notes.unstored);
+            let latest = losses.latest().positions().iter().rev();
+            let mut notes = vec![
+                (ANY_MISSED.to_owned(), encode_loss(losses.anywhere(), &unattributed)),
+                (MISSED.to_owned(), latest.flat_map(|it| it.0.to_le_bytes()).collect()),
+            ];
+            for topic in changed {
+                let note = losses.topics().get(&topic).map(|it| encode_loss(&it.notices, &it.lost));
+                notes.push((format!("{TOPIC_MISSED}{topic}"), note.unwrap_or_default()));
+            }
+            notes
+        };
+        for (name, note) in notes {
+            self.set_note(&name, note);
+        }
+    }
+
+    /// Writes down what the topics have discarded since the last call.
+    pub(super) fn note_removals(&mut self) {
+        let names = self.log.lock().topics.take_unnoted();
+        let notes = Vec::from_iter(names.iter().map(|topic| self.removed_note(topic)));
+        let held = BTreeSet::from_iter(self.order.held().iter().map(|held| held.origin));
+        self.log.lock().losses.keep_publishers(|publisher| held.contains(&publisher));
+        let unstored = self.loss_notes.unstored.ids().iter().copied();
+        self.loss_notes.unstored = unstored.filter(|id| held.contains(&id.origin)).collect();
+        // This has the ids that the other notes are about to drop.
+        self.note_losses();
+        for (name, note) in notes {
+            self.set_note(&name, note);
+        }
+    }
+
+    /// The name and the next value of a topic's [`REMOVED`] note.
+    fn removed_note(&mut self, topic: &str) -> (String, Bytes) {
+        let name = format!("{REMOVED}{topic}");
+        self.loss_notes.id_count -= self.note(&name).map_or(0, |note| id_count(note));
+        let mut index = self.log.lock();
+        let mut note = Vec::new();
+        if let Some(topic) = index.topics.get(topic).filter(|it| it.needs_note(&index.messages)) {
+            note.extend([topic.removed.all.0, topic.removed.last.0].map(u64::to_le_bytes).concat());
+            let marks = Vec::from_iter(topic.origins.last_removed());
+            if self.loss_notes.id_count + marks.len() <= REMOVED_IDS_MAX {
+                self.loss_notes.id_count += marks.len();
+                note.extend(marks.iter().flat_map(|mark| encode_id(mark.id, mark.position)));
+            } else {
+                self.loss_notes.unstored.merge(&marks.iter().map(|mark| mark.id).collect());
+            }
+        }
+        index.topics.set_noted(topic, !note.is_empty());
+        (name, note.into())
+    }
+}
+
+fn id_count(removed_note: &[u8]) -> usize {
+    decode_ids(removed_note.get(16..).unwrap_or_default()).count()
+}
+
+/// Adds the [`REMOVED`] notes to what a start knows.
+pub(super) fn read_removals(store: &Store, expiry: &mut Expiry) -> io::Result<()> {
+    for (name, value) in store.notes() {
+        let (Some(topic), mut value) = (name.strip_prefix(REMOVED), &value[..]) else { continue };
+        let all = Position(value.try_get_u64_le()?);
+        let removals = Removals { all, last: value.try_get_u64_le().map_or(all, Position) };
+        expiry.topics.insert(topic.into(), removals);
+        expiry.origins.insert(topic.into(), decode_ids(value).map(|(id, at)| (at, id)).collect());
+    }
+    Ok(())
+}
+
+/// Nothing is stored for a loss without notices and ids.
+fn encode_loss(notices: &Notices, lost: &Progress) -> Bytes {
+    let mut out = Vec::new();
+    for notice in notices.positions() {
+        put(&mut out, 1, notice.0);
+    }
+    if !lost.is_empty() {
+        put_ids(&mut out, 2, lost.ids());
+    }
+    out.into()
+}
+
+fn decode_loss(note: Bytes) -> Result<TopicLoss, Malformed> {
+    let (mut reader, mut notices, mut lost) = (Reader(note), Vec::new(), Vec::<RumorId>::new());
+    while !reader.is_empty() {
+        match reader.field()? {
+            Field::Number(1, position) => notices.push(Position(position)),
+            Field::Bytes(2, mut ids) => {
+                while !ids.is_empty() {
+                    lost.push(ids.id()?);
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(TopicLoss { notices: notices.into_iter().collect(), lost: lost.into_iter().collect() })
+}
