@@ -147,10 +147,19 @@ class Cluster {
     );
   }
 
-  async nodes(count, ...flags) {
+  nodes(count, ...flags) {
+    return this.#nodes(GOSSIPERD, count, flags);
+  }
+
+  newestNodes(count) {
+    return this.#nodes(NEWEST, count, []);
+  }
+
+  async #nodes(program, count, flags) {
     const nodes = [];
     while (nodes.length < count) {
-      nodes.push(await this.node(...flags, ...nodes.map((node) => `--join=${node.address}`)));
+      const joins = nodes.map((node) => `--join=${node.address}`);
+      nodes.push(await this.#node(program, [...flags, ...joins]));
     }
     for (const client of nodes.map((node) => this.client(node, { token: "abc" }))) {
       const connected = async () => (await client.members()).filter((it) => it.connected);

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 import pytest
-from cluster import CLIENTS, Cluster, http, wait_until
+from cluster import CLIENTS, NEWEST, Cluster, http, wait_until
 
 from gossiper import Change, Gossiper, GossiperError, RefusedError
 
@@ -26,7 +26,7 @@ def write_examples(folder, readme):
 
 
 def test_the_examples_in_the_readme_run(cluster):
-    nodes = cluster.nodes(2)
+    nodes = cluster.nodes(2, program=NEWEST)
     readme = re.sub(r"http://127.0.0.1:808(\d)", lambda it: nodes[int(it[1])].url, README)
     for path in write_examples(cluster.folder, readme):
         command = [sys.executable, path]
