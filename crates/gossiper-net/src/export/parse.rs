@@ -115,6 +115,10 @@ fn objects(text: &str) -> Result<Vec<&RawValue>, InvalidExport> {
             "is the file cut off?"
         } else if line.contains(['“', '”']) {
             "use straight quotes"
+        } else if ["#", "//", "```"].iter().any(|mark| line.trim_start().starts_with(mark)) {
+            "JSON has no comments or Markdown, so remove this line"
+        } else if follows_comma(text, &error) {
+            "remove the comma before the closing bracket"
         } else {
             FORM
         };
@@ -122,6 +126,14 @@ fn objects(text: &str) -> Result<Vec<&RawValue>, InvalidExport> {
             format!("invalid JSON in column {}: {}; {advice}", error.column(), words(&error));
         InvalidExport { line: error.line(), reason }
     })
+}
+
+/// Whether the error is at a closing bracket after a comma.
+fn follows_comma(text: &str, error: &serde_json::Error) -> bool {
+    let lines = text.split_inclusive('\n').take(error.line().saturating_sub(1));
+    let end = lines.map(str::len).sum::<usize>() + error.column();
+    let before = text.get(..end).and_then(|it| it.strip_suffix(['}', ']']));
+    before.is_some_and(|it| it.trim_end().ends_with(','))
 }
 
 /// An error without its position.
@@ -181,6 +193,8 @@ fn lifetime(ms: &Value) -> Result<Duration, String> {
     // Some programs write every number with a fraction.
     let whole = ms.as_u64().or(ms.as_f64().filter(|it| it.fract() == 0.0).map(|it| it as u64));
     whole.filter(|ms| *ms > 0).map(Duration::from_millis).ok_or_else(|| {
-        format!("\"lifetime_ms\" is {ms}: give a whole number above 0, or leave it out")
+        format!(
+            "\"lifetime_ms\" is {ms}: give a whole number above 0 without quotes, or leave it out"
+        )
     })
 }

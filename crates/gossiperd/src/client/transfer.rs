@@ -107,6 +107,9 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
             return Err(error);
         }
     }
+    if file.entries().is_empty() {
+        note("the file has no keys; has its export failed?");
+    }
     note(&summary(&plan, args.dry_run));
     applied::wait(waiter.filter(|_| !args.dry_run), awaited.into_values().collect()).await
 }

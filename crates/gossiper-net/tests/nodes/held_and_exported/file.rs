@@ -53,6 +53,8 @@ fn a_flaw_is_named_with_its_line() {
         (br#"{"key":"k","payload":"v","lifetime_ms":-1}"#, "whole number above 0"),
         (br#"{"key":"k","damaged":true,"payload_base64":"damaged!"}"#, "has no value"),
         (br#"{"mode":"on"}"#, "one object per key"),
+        (br#"{"key":"k","payload":"v", }"#, "remove the comma"),
+        (b"# The shop", "no comments"),
         (br#"{"key":"k","pay"#, "cut off"),
         (b"{\"key\":\"k\",\"payload\":\"K\xf6ln\"}", "save the file as UTF-8"),
         ("{“key”:“k”}".as_bytes(), "straight quotes"),
