@@ -5,6 +5,7 @@ mod failover;
 pub(crate) mod manual;
 mod readers;
 pub(crate) mod scripts;
+pub(crate) mod sync;
 mod terminal;
 mod tls;
 
