@@ -15,6 +15,11 @@ const SCRIPT: &str = concat!(
     include_str!("page/cluster.js"),
     include_str!("page/way.js"),
     include_str!("page/payload.js"),
+    include_str!("page/diff.js"),
+    include_str!("page/access.js"),
+    include_str!("page/agents.js"),
+    include_str!("page/history.js"),
+    include_str!("page/editor.js"),
     include_str!("page/topics.js"),
     include_str!("page/main.js"),
 );

@@ -18,14 +18,17 @@ const storedToken = (value) => stored("sessionStorage", `token for ${API}`, valu
 let token = storedToken();
 
 /** `path` is a list of names, which may have any characters. */
-async function api(method, path, query = {}, body) {
+async function api(method, path, query = {}, body, condition = {}) {
   // The browser would resolve them, and send the request to another route.
   if (path.includes(".") || path.includes("..")) throw new Error("URLs can't carry the names “.” and “..”");
   const url = new URL(API + path.map(encodeURIComponent).join("/"));
   url.search = new URLSearchParams(Object.entries(query).filter(([, value]) => value));
-  const headers = token ? { Authorization: `Bearer ${token}` } : {};
+  // Behind a load balancer, an older node refuses this parameter, where it might ignore the condition.
+  if (Object.keys(condition).length) url.searchParams.set("conditional", "true");
+  const headers = token ? { ...condition, Authorization: `Bearer ${token}` } : condition;
   const options = { method, headers, body, cache: "no-store", redirect: "error", signal: AbortSignal.timeout(PATIENCE_MS) };
   const response = await fetch(url, options).catch(() => Promise.reject(new Error("the node doesn't answer")));
+  if (path[0] === "cluster") showStatus(response.headers);
   const answer = await response.json().catch(() => null);
   if (response.ok && answer) return answer;
   throw Object.assign(new Error(answer?.error ?? `the server answered with status ${response.status}`), { status: response.status });

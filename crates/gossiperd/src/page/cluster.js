@@ -46,7 +46,9 @@ async function refreshCluster() {
   if (Date.now() < logResumes) return;
   if (logged.size) logChanges(logged, members);
   logged = cluster;
-  for (const it of members) if (it.state === "up") uplinks.set(it.name, it.uplink);
+  // The log names a takeover after its cause, so it waits until a silent uplink counts as down.
+  const isSettled = (it) => it.state === "up" && cluster.get(uplinks.get(it.name))?.state !== "silent";
+  for (const it of members) if (isSettled(it)) uplinks.set(it.name, it.uplink);
 }
 
 function showNoContact() {
@@ -106,7 +108,7 @@ function logChanges(before, members) {
   const moved = members.filter((it) => it.state === "up" && it.uplink !== uplinks.get(it.name));
   for (const lost of new Set(moved.map((it) => uplinks.get(it.name)))) {
     const heirs = new Set(moved.filter((it) => uplinks.get(it.name) === lost).map((it) => it.uplink ?? it.name));
-    if (isAway(cluster.get(lost))) log(members.filter((it) => heirs.has(it.name)), `took over from ${lost}`);
+    if (cluster.get(lost)?.state === "down") log(members.filter((it) => heirs.has(it.name)), `took over from ${lost}`);
   }
   while ($("changes").children.length > CHANGES_MAX) $("changes").firstChild.remove();
 }

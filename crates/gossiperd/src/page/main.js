@@ -42,6 +42,7 @@ function showProblem(problem) {
   say($("offline"), problem && `${problem} This page is out of date, and keeps trying.`);
   document.body.classList.toggle("offline", Boolean(problem));
   if (problem) showNoContact();
+  if (problem) say($("status"), "");
 }
 
 async function watchCluster() {
@@ -68,4 +69,4 @@ async function repeat(refresh) {
 }
 
 showTheme();
-for (const refresh of [watchCluster, refreshWay, refreshTopics]) repeat(refresh);
+for (const refresh of [watchCluster, refreshWay, refreshTopics, refreshAgents, refreshPublishing]) repeat(refresh);

@@ -41,6 +41,9 @@ function unseen(payload = "") {
   return payload !== payload.trimStart() && "begins with white space";
 }
 
+/** Names who has made a change, if the token had a name, and the node that has accepted it. */
+const originOf = ({ author, publisher }) => `${author ? `by ${author} ` : ""}via node ${publisher}`;
+
 /** Names a message in a sentence. */
 function describe({ key, payload, removed }, topic) {
   if (key) return `${removed ? "the removal" : "a value"} of “${shortened(key, 40)}” in ${topic}`;

@@ -5,14 +5,16 @@
 
 /** With large payloads, a list ends after about this many bytes, until its reader asks for more. */
 const LIST_BYTES = 2 << 20;
+/** On a phone, the lists don't scroll by themselves, so they begin shorter. */
+const FIRST_ROWS = matchMedia("(max-width: 640px)").matches ? 10 : ROWS;
 
 /** One of the API's lists, with its pages. */
 class List {
   items = [];
-  wanted = ROWS;
+  wanted = FIRST_ROWS;
 
-  constructor(box, field, row) {
-    Object.assign(this, { field, row });
+  constructor(box, field, row, onShow) {
+    Object.assign(this, { field, row, onShow });
     this.list = el("ul", { class: "items", tabindex: "-1" });
     this.note = el("p", { class: "rest small", role: "status" });
     this.more = el("button", { class: "rest", hidden: "", onclick: () => this.extend() }, "Show more");
@@ -20,7 +22,7 @@ class List {
   }
 
   open(path, contains, whenEmpty) {
-    Object.assign(this, { path, contains, whenEmpty, wanted: ROWS, items: [] });
+    Object.assign(this, { path, contains, whenEmpty, wanted: FIRST_ROWS, items: [] });
     this.show();
     return this.load();
   }
@@ -57,6 +59,7 @@ class List {
 
   show() {
     update(this.list, this.items.map(this.row));
+    this.onShow?.();
   }
 }
 
@@ -65,22 +68,28 @@ let topic = null;
 const expanded = new Set();
 /** The newest message at the last look. During a search, the history may not show it. */
 let newestId;
+/** The newest message when the draft and the open history were last compared with their keys. */
+let comparedId;
 
 const topicList = new List($("topic-list"), "topics", ({ name, keys, messages }) => {
   const counts = el("span", { class: "small" }, keys && `${count(keys, "value")} · `, count(messages, "message"));
   const props = { "aria-current": name === topic && "true", onclick: () => openTopic(name) };
   return el("li", { "data-key": name }, el("button", props, el("b", {}, name), counts));
 });
-const valueList = new List($("values"), "keys", (it) => (it.damaged ? damagedRow(it) : messageRow(it, true)));
+const valueList = new List($("values"), "keys", (it) => (it.damaged ? damagedRow(it) : messageRow(it, true)), showAgents);
 const messageList = new List($("messages"), "messages", (it) => messageRow(it, false));
 
 function messageRow(message, isValue) {
-  const { id, key, publisher, time_ms, lifetime_ms, removed, payload_base64 } = message;
+  const { id, key, time_ms, lifetime_ms, removed, payload_base64 } = message;
   const max = expanded.has(id) ? Infinity : PREVIEW;
   const [text, what] = [payloadText(message, $("format").value, max), describe(message, topic)];
   const payload = text ? el("bdi", {}, shortened(text, max)) : el("i", {}, removed ? "was removed" : "(empty)");
-  const facts = [payload_base64 && "bytes", unseen(message.payload), lifetime_ms && `lasts ${duration(lifetime_ms * 1000)}`, `by ${publisher}`, clock(time_ms)];
+  const facts = [payload_base64 && "bytes", unseen(message.payload), lifetime_ms && `lasts ${duration(lifetime_ms * 1000)}`, originOf(message), clock(time_ms)];
+  const mayChange = isValue && may("write");
+  const whyNot = mayChange && whyNotEditable(message);
+  if (whyNot) facts.push(`${whyNot}, so change it with “gossiperd set”`);
   const button = (name, onclick) => el("button", { "aria-label": `${name}: ${isValue ? key : what}`, onclick }, name);
+  const applied = isValue && appliedSummary(key, message);
   const buttons = [
     text.length > max && button("Show all", () => {
       expanded.add(id);
@@ -90,18 +99,18 @@ function messageRow(message, isValue) {
       await trace(id, what).finally(() => $("way").scrollIntoView());
       $("story").focus({ preventScroll: true });
     })),
-    // Form fields would change these line ends.
-    isValue && !payload_base64 && !/[\r\n]/.test(key) && !message.payload.includes("\r") && button("Edit", () => {
-      draft(key, message.payload, lifetime_ms);
+    key && button(isValue ? "History" : "Key's history", () => openKeyHistory(key)),
+    mayChange && !whyNot && button("Edit", () => {
+      draft(key, message);
       $("payload").focus();
     }),
-    isValue && button("Remove", action("topic-error", () => remove(`the key “${key}”`, ["keys", key]))),
+    mayChange && button("Remove", action("topic-error", () => remove(`the key “${key}”`, ["keys", key], conditionOn(message)))),
   ];
   return el(
     "li",
     { class: "item", "data-key": isValue ? key : id, "data-id": id },
     el("pre", {}, key && [el("bdi", { class: "key" }, key), isValue ? " = " : removed ? " " : el("i", {}, " was set to ")], payload),
-    el("span", { class: "small" }, facts.filter(Boolean).join(" · ")),
+    el("span", { class: "small" }, facts.filter(Boolean).join(" · "), applied && [" · ", applied]),
     el("span", { class: "buttons" }, buttons),
   );
 }
@@ -122,9 +131,10 @@ function openTopic(name) {
   $("search").value = "";
   say($("topic-name"), name);
   for (const id of ["topic-error", "done"]) say($(id), "");
-  draft("", "");
+  draft();
   topicList.show();
   searchTopic();
+  refreshPermissions().catch(console.warn);
 }
 
 function showTitles() {
@@ -151,7 +161,8 @@ async function refreshTopics() {
     const first = topicList.items.find((it) => it.keys) ?? topicList.items[0];
     return first && openTopic(first.name);
   }
-  if (!$("follow").checked || valueList.run || messageList.run) return;
+  await refreshPermissions();
+  if (!may("read") || !$("follow").checked || valueList.run || messageList.run) return;
   const { messages } = await api("GET", messageList.path, { limit: 1 });
   const known = messageList.contains ? newestId : messageList.items[0]?.id;
   newestId = messages[0]?.id;
@@ -160,27 +171,29 @@ async function refreshTopics() {
   if (messageList.contains ? messageList.hasFailed : hasChanged) await messageList.load();
   // The values come second, so they are never older than the newest message. Lifetimes end without one.
   if (hasChanged || valueList.items.some((it) => it.lifetime_ms || it.damaged)) await valueList.load();
+  // The user's own writes load the lists too, so these two keep track by themselves.
+  if (newestId === comparedId) return;
+  await Promise.all([refreshDraft(), refreshKeyHistory()]);
+  comparedId = newestId;
 }
 
-/** An edited value keeps its lifetime. */
-let edited = {};
-
-function draft(key, payload, lifetime_ms) {
-  edited = { key, query: lifetime_ms && { lifetime: `${lifetime_ms}ms` } };
-  [$("key").value, $("payload").value] = [key, payload];
-  $("key").oninput();
-}
-
-async function change(method, path, body, done, query = {}) {
+async function change(method, path, body, done, query = {}, condition = {}) {
   say($("done"), "");
-  await api(method, ["topics", topic, ...path], query, body);
+  await api(method, ["topics", topic, ...path], query, body, condition);
   say($("done"), done);
+  reloadLists();
+}
+
+function reloadLists() {
   for (const list of [topicList, messageList, valueList]) list.load();
 }
 
-async function remove(what, path) {
+async function remove(what, path, condition) {
   if (!confirm(`Remove ${what} at every node?`)) return;
-  await change("DELETE", path, undefined, `Removed ${what}.`);
+  await change("DELETE", path, undefined, `Removed ${what}.`, {}, condition).catch((error) => {
+    reloadLists();
+    throw error.status === 412 ? new Error(`${what} has just changed, so it stays. Look at its value first`) : error;
+  });
   $("topic-name").focus();
 }
 
@@ -188,15 +201,8 @@ $("topic-search").oninput = searchTopics;
 $("search").oninput = searchTopic;
 $("follow").onchange = showTitles;
 $("format").onchange = showTopic;
-$("key").oninput = () => say($("send"), $("key").value ? "Set value" : "Publish");
 $("remove-topic").onclick = action("topic-error", () => remove(`all messages and values of “${topic}”`, []));
 $("open-topic").onsubmit = action("topic-error", async () => {
   openTopic($("topic-search").value);
   $("topic-name").focus();
-});
-$("write").onsubmit = action("topic-error", async () => {
-  const [key, payload] = [$("key").value, $("payload").value];
-  const query = key === edited.key ? edited.query : {};
-  await (key ? change("PUT", ["keys", key], payload, `Set “${key}”.`, query) : change("POST", ["messages"], payload, "Published."));
-  draft("", "");
 });

@@ -1,5 +1,7 @@
 //! The page in a browser, against real nodes.
 
+mod values;
+
 use crate::browser::Browser;
 use crate::support::{Cluster, Node, TOKEN, wait_until};
 
@@ -19,6 +21,9 @@ fn the_page_follows_a_message_past_a_killed_root() {
     nodes[0].kill();
     page.wait_for("#cluster-tree .discs.down", "");
     page.wait_for("#about", "b has taken over from a");
+    page.wait_for("#changes", "b took over from a");
+    let log = page.eval("changes.textContent").to_string();
+    assert!(log.split("took over").next().unwrap().contains("a went down"), "{log}");
     page.submit("#publish-payload", "second");
     page.wait_for("#story", "c published “second” in greetings. It reached b by");
     page.wait_for("#story", "a is down");
@@ -73,11 +78,13 @@ fn values_can_be_browsed_and_changed_and_stay_text() {
 }
 
 #[test]
-fn the_page_has_the_rights_of_its_token() {
+fn the_page_shows_only_the_buttons_that_its_token_may_use() {
     let cluster = Cluster::new();
     cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken guest\nread flags"));
     let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
-    node.api.expect(200, "PUT /v1/topics/flags/keys/dark_mode", "on");
+    for value in ["off", "on"] {
+        node.api.expect(200, "PUT /v1/topics/flags/keys/dark_mode", value);
+    }
     node.api.publish("hidden", "x");
     let Some(mut page) = open(&cluster, &node) else { return };
     page.submit("#token", "wrong");
@@ -85,8 +92,14 @@ fn the_page_has_the_rights_of_its_token() {
     page.submit("#token", "guest");
     page.wait_for("#values", "dark_mode = on");
     page.wait_for("#topic-list li:only-child", "flags");
-    page.submit("#key", "dark_mode");
-    page.wait_for("#topic-error", "lacks the right `write flags`");
+    page.wait_for("#publish-note", "can't publish to “greetings”");
+    page.press("#values [aria-label^=History]");
+    page.wait_for("#key-changes", "off");
+    let buttons = "[...new Set([...document.querySelectorAll('main button')]
+        .filter((it) => it.checkVisibility() && !it.closest('#topic-list'))
+        .map((it) => it.textContent))].join()";
+    assert_eq!(page.eval(buttons), "Trace,History,Key's history,Close,Show value");
+    page.press("#key-close");
     page.press("#sign-out");
     page.wait_for("main:not(:has(.item)) #sign-in", "needs a token");
 }

@@ -1,0 +1,114 @@
+//! Editing values on the page: conflicts, history, and agents.
+
+use super::open;
+use crate::commands::sync::Agent;
+use crate::support::{Cluster, Node, TOKEN, wait_until};
+
+const KEY: &str = "/v1/topics/t/keys/site";
+
+fn value(node: &Node) -> String {
+    node.api.call(&format!("GET {KEY}"), "").unwrap().1
+}
+
+fn set(node: &Node, text: &str) {
+    node.api.expect(200, &format!("PUT {KEY}"), text);
+}
+
+#[test]
+fn edit_overwrites_only_a_value_that_it_has_shown() {
+    let cluster = Cluster::new();
+    cluster.write("token", &format!("token {TOKEN}\n# name: bob\nadmin >"));
+    let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
+    set(&node, "one\r\ntwo\r\n");
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.submit("#token", TOKEN);
+    page.wait_for("#values", "by bob via node a");
+    page.press("#values [aria-label^=Edit]");
+    page.fill("#payload", "one\nmine\n");
+    set(&node, "one\r\n<u>theirs\r\n");
+    page.wait_for("#conflict-story", "was changed while you were editing, by bob");
+    for (part, text) in
+        [("#theirs", "<u>theirs"), ("#yours", "mine"), ("#conflict del", "<u>theirs")]
+    {
+        page.wait_for(part, text);
+    }
+    page.press("#overwrite");
+    page.wait_for("#done", "Set “site”");
+    assert_eq!(value(&node), "one\r\nmine\r\n");
+
+    // A paused page learns of the change from the node's refusal.
+    page.wait_for("#values", "mine");
+    page.eval("follow.click()");
+    page.press("#values [aria-label^=Edit]");
+    set(&node, "unseen");
+    page.press("#send");
+    page.wait_for("#theirs", "unseen");
+    page.press("#discard");
+    assert_eq!(page.eval("payload.value"), "unseen");
+    set(&node, "a\r\nb\n");
+    page.eval("confirm = () => true");
+    page.press("#values [aria-label^=Remove]");
+    page.wait_for("#topic-error", "has just changed, so it stays");
+    page.wait_for("#values", "has mixed line ends");
+
+    page.press("#topic-list button");
+    page.submit("#key", "site");
+    page.wait_for("#conflict-story", "already has a value");
+    assert_eq!(value(&node), "a\r\nb\n");
+    assert_eq!(page.eval("document.querySelectorAll('u').length"), 0);
+}
+
+#[test]
+fn a_history_shows_diffs_and_agents_and_restores() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let good = "1\n2\n3\n4\ngood\n5\n";
+    set(&node, good);
+    let _strict = Agent::new(&cluster, "web1", &[&node], &["--check", "! grep -q bad web1/site"]);
+    let mut lax = Agent::new(&cluster, "web2", &[&node], &[]);
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.wait_for("#values", "applied by 2 of 2");
+    set(&node, &good.replace("good", "bad"));
+    page.wait_for("#values", "applied by 1 of 2, 1 failed");
+    page.wait_for("#agent-list [data-key=web1]", "site failed: check: exit status: 1");
+
+    page.press("#values [aria-label^=History]");
+    page.wait_for("#key-changes li:first-child .diff", "…  3  4- good+ bad  5");
+    page.wait_for("#key-agents [data-key=web2]", "applied");
+    lax.kill();
+    page.eval("confirm = () => true");
+    page.press("#key-changes [aria-label^=Restore]");
+    page.wait_for("#key-changes li:first-child ins", "good");
+    page.wait_for("#key-agents [data-key=web2]", "hasn't applied it yet");
+    assert_eq!(value(&node), good);
+
+    page.press("#key-close");
+    page.press("#agent-list [data-key=web2] button");
+    page.wait_for("#values", "applied by 1 of 1");
+    assert_eq!(page.printed(), [""; 0]);
+}
+
+#[test]
+fn an_isolated_node_says_so_and_its_write_shows_as_a_conflict() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let first = nodes[0].api.expect(200, &format!("PUT {KEY}?reach=2&timeout=1m"), "first");
+    let condition = format!("If-Match: {}\r\n", first["id"]);
+    let Some(mut page) = open(&cluster, &nodes[0]) else { return };
+    page.wait_for("#values", "first");
+    nodes[1].kill();
+    page.wait_for("#status", "This node is isolated");
+    nodes[0].api.expect_with(200, &format!("PUT {KEY}"), &condition, "left");
+    nodes[0].kill();
+    nodes[1].start();
+    nodes[1].api.expect_with(200, &format!("PUT {KEY}"), &condition, "right");
+    nodes[0].start();
+
+    page.wait_for("#values", "right");
+    page.press("#values [aria-label^=History]");
+    page.wait_for("#key-changes li:first-child", "Made without knowing of the change via node a");
+    page.wait_for("#key-changes li:nth-child(2):has(.badge.trouble)", "left");
+    wait_until("the warning is gone", || {
+        page.eval("document.querySelector('#status').textContent") == ""
+    });
+}
