@@ -119,6 +119,8 @@ def _item_of(data: object, prefix: str) -> Item:
         raise ValueError(f"a URL can't carry the key {key!r}")
     if not key.startswith(prefix):
         raise ValueError(f"the key {key!r} doesn't begin with {prefix!r}")
+    if isinstance(lifetime_ms, float) and lifetime_ms.is_integer():
+        lifetime_ms = int(lifetime_ms)
     if lifetime_ms is not None and not (
         type(lifetime_ms) is int and 0 < lifetime_ms < LIFETIME_MAX
     ):
