@@ -194,23 +194,22 @@ impl Changes {
         self.unstored.forget_stored_writes(cx);
         let now = cx.clock.at(cx.now.at);
         let (mut seen, mut unstored) = (cx.log.seen(topic, key, now), None);
-        let mut has_value = cx.log.value(topic, key, cx.now.at).is_some();
         if let Some(write) = self.unstored.write(topic, key)
             && seen.id.is_none_or(|id| (seen.version, id) < (write.version, write.id))
             && seen.version <= write.version
         {
             (seen.version, seen.id) = (write.version, Some(write.id));
-            has_value = write.has_value(now);
+            seen.has_value = write.has_value(now);
             unstored = Some(write.id);
         }
         if let Some(removal) = self.unstored.removal(topic)
             && seen.version <= removal.version
         {
             (seen.version, seen.id) = (removal.version, None);
-            has_value = false;
+            seen.has_value = false;
             unstored = Some(removal.id);
         }
-        (seen, Unmet { value: seen.id.filter(|_| has_value), unstored })
+        (seen, Unmet { value: seen.id.filter(|_| seen.has_value), unstored })
     }
 }
 

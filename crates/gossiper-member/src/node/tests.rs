@@ -13,6 +13,8 @@ use crate::model::numbers::Version;
 use crate::model::retention::Retentions;
 use crate::model::time::LogTime;
 
+mod writes;
+
 /// Its messages win ties against the node's.
 const PEER: NodeId = NodeId(u64::MAX - 1);
 

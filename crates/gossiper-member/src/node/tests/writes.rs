@@ -1,0 +1,150 @@
+//! Conditions and retries while earlier writes aren't stored yet.
+
+use std::io;
+
+use super::*;
+use crate::format::meaning::Replaced;
+use crate::model::random::Random;
+
+type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
+
+fn expects(value: Option<RumorId>) -> Condition {
+    match value {
+        Some(id) => Condition { if_match: Some(OneOf::Of(vec![id])), if_none_match: None },
+        None => Condition { if_match: None, if_none_match: Some(OneOf::Any) },
+    }
+}
+
+fn is_present() -> Condition {
+    Condition { if_match: Some(OneOf::Any), if_none_match: None }
+}
+
+impl Host {
+    /// Gives the node a write, and the disk nothing.
+    fn begin(&mut self, meaning: Meaning, condition: Option<Condition>) -> Answer {
+        let (publisher, answer) = oneshot::channel();
+        let record = Record::new("t", self.now.wall().0 as u64, b"");
+        let input = match condition {
+            Some(condition) => Input::ChangeIf { record, meaning, condition, publisher },
+            None => Input::Change { record, meaning, publisher },
+        };
+        self.node.handle(input, self.now);
+        answer
+    }
+
+    fn finish(&mut self, mut answer: Answer) -> Result<RumorId, Unmet> {
+        loop {
+            match answer.try_recv() {
+                Ok(result) => {
+                    return result.map_err(|it| *it.get_ref().unwrap().downcast_ref().unwrap());
+                }
+                Err(_) => self.wake_up(),
+            }
+        }
+    }
+
+    /// The key's value, and the state that its write has replaced.
+    fn value(&self) -> Option<(RumorId, Option<Replaced>)> {
+        let log = &self.node.cx.log;
+        let stored = log.load(log.value("t", "k", self.now.at)?.1).unwrap().unwrap();
+        let Some(Meaning::Value { extras, .. }) = stored.record.meaning() else { unreachable!() };
+        Some((stored.id, extras.replaces))
+    }
+}
+
+#[test]
+fn conditions_hold_as_if_each_write_were_stored_at_once() {
+    for seed in 0..100 {
+        let (mut host, mut random) = (Host::new(), Random(seed));
+        for _ in 0..10 {
+            if random.bits() % 2 == 0 {
+                // The next change needs a higher version, and is held back.
+                host.set();
+                host.overwrite();
+            }
+            let stored = host.value().map(|(id, _)| id);
+            let (mut has_value, mut is_stored, mut writes) = (stored.is_some(), true, Vec::new());
+            for _ in 0..5 {
+                let (condition, holds) = match random.bits() % 4 {
+                    0 => (None, true),
+                    1 => (Some(is_present()), has_value),
+                    2 if stored.is_some() => (Some(expects(stored)), is_stored),
+                    _ => (Some(expects(None)), !has_value),
+                };
+                let sets = random.bits() % 3 > 0;
+                let meaning = Meaning::value("k", if sets { None } else { Some(0) });
+                writes.push((host.begin(meaning, condition), holds, sets));
+                if holds {
+                    (has_value, is_stored) = (sets, false);
+                }
+            }
+            let mut value = stored;
+            for (answer, holds, sets) in writes {
+                match host.finish(answer) {
+                    Ok(id) if holds => value = sets.then_some(id),
+                    Err(unmet) if !holds => assert_eq!(unmet.value, value, "seed {seed}"),
+                    other => panic!("seed {seed}: {other:?}"),
+                }
+            }
+            assert_eq!(host.value().map(|(id, _)| id), value, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_conditional_write_names_the_change_that_it_replaces() {
+    let mut host = Host::new();
+    let created = host.begin(Meaning::value("k", None), Some(expects(None)));
+    let created = host.finish(created).unwrap();
+    assert_eq!(host.value(), Some((created, Some(Replaced::Nothing))));
+    let removal = host.begin(Meaning::value("k", Some(0)), None);
+    let again = host.begin(Meaning::value("k", None), Some(expects(None)));
+    let [removal, again] = [removal, again].map(|answer| host.finish(answer).unwrap());
+    assert_eq!(host.value(), Some((again, Some(Replaced::Change(removal)))));
+}
+
+#[test]
+fn a_condition_sees_a_removal_of_the_topic_that_is_not_stored() {
+    let mut host = Host::new();
+    host.set();
+    let old = host.value().map(|(id, _)| id);
+    let removal = host.node.cx.log.clearing("t", host.now.wall()).remove(0);
+    host.begin(removal, None);
+    let answers = [old, None].map(|it| host.begin(Meaning::value("k", None), Some(expects(it))));
+    let [stale, created] = answers.map(|answer| host.finish(answer));
+    assert_eq!(stale.unwrap_err().value, None);
+    assert_eq!(host.value().map(|(id, _)| id), Some(created.unwrap()));
+}
+
+#[test]
+fn a_retry_finds_a_first_attempt_that_is_held_back_or_not_stored() {
+    let mut host = Host::new();
+    host.set();
+    host.overwrite();
+    let write = || Meaning::value_once("t", "k", None, "name", b"");
+    let first = host.begin(write(), None);
+    let later = host.begin(Meaning::value("k", None), None);
+    let retry = host.begin(write(), Some(expects(None)));
+    let [first, later, retry] = [first, later, retry].map(|answer| host.finish(answer).unwrap());
+    assert_eq!((retry, host.value()), (first, Some((later, None))));
+}
+
+#[test]
+fn a_message_has_an_author_only_if_every_peer_can_skip_it() {
+    let mut host = Host::new();
+    let mut has_author = |events: &[Event]| {
+        events.iter().for_each(|event| host.pass(Input::Member(event.clone())));
+        let (record, (publisher, _)) =
+            (Record::new("t", 0, b"").with_author("a"), oneshot::channel());
+        host.pass(Input::Publish { record, publisher });
+        let log = &host.node.cx.log;
+        let found = log.find(&[log.arrived() - 1]).remove(0).unwrap();
+        log.load(found).unwrap().unwrap().record.author().is_some()
+    };
+    let other = NodeId(5);
+    assert!(!has_author(&[Event::Known(other)]));
+    assert!(!has_author(&[Event::Up(other), Event::Outdated(other)]));
+    assert!(!has_author(&[Event::Down(other)]));
+    assert!(has_author(&[Event::Up(other), Event::Down(other)]));
+    assert!(has_author(&[Event::Known(NodeId(6))]), "the cluster needs that format by now");
+}
