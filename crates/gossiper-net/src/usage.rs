@@ -23,6 +23,12 @@ pub struct Usage {
     /// These aren't pinned, but no [topic](Gossiper::topics) shows them either: earlier acknowledgements of
     /// readers, and hashes of batches. They expire after a week at most.
     pub internal_messages: u64,
+    /// How many idempotency keys of the last hour the node remembers. They aren't pinned either.
+    pub idempotency_keys: u64,
+    /// About how much memory they take.
+    pub idempotency_bytes: u64,
+    /// How many it has forgotten before their hour was over, for lack of space.
+    pub idempotency_keys_evicted: u64,
 }
 
 impl Gossiper {
@@ -36,7 +42,7 @@ impl Gossiper {
     /// How much of this node's space is pinned.
     #[must_use]
     pub fn usage(&self) -> Usage {
-        let usage = self.0.log.usage();
+        let (usage, attempts) = (self.0.log.usage(), self.0.log.attempts_usage());
         Usage {
             values: usage.pinned.values,
             tombstones: usage.pinned.tombstones,
@@ -45,6 +51,9 @@ impl Gossiper {
             share: usage.quota.share,
             is_refusing: usage.quota.topic_max.is_some(),
             internal_messages: usage.internal_messages,
+            idempotency_keys: attempts.count,
+            idempotency_bytes: attempts.bytes,
+            idempotency_keys_evicted: attempts.evicted,
         }
     }
 }

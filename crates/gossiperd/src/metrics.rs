@@ -77,6 +77,13 @@ impl Metrics {
         self.gauge("gossiper_pinned_refusing", help, usage.is_refusing.into());
         let help = "The size of earlier acknowledgements of readers, and of hashes of batches.";
         self.gauge("gossiper_internal_bytes", help, usage.internal_messages);
+        let help = "The idempotency keys of the last hour that the node remembers.";
+        self.gauge("gossiper_idempotency_keys", help, usage.idempotency_keys);
+        let help = "About how much memory the idempotency keys of the last hour take.";
+        self.gauge("gossiper_idempotency_bytes", help, usage.idempotency_bytes);
+        let help = "Idempotency keys that the node has forgotten early, for lack of space.";
+        let evicted = usage.idempotency_keys_evicted;
+        self.figure("counter", "gossiper_idempotency_keys_evicted_total", help, evicted);
     }
 
     pub(crate) fn conflicts(&mut self, count: u64) {

@@ -31,6 +31,7 @@ use crate::format::values::Exchange;
 use crate::model::ranges::{StreamId, stream_of};
 
 mod parts;
+mod recall;
 mod values;
 
 pub(crate) use parts::{put_digest, take_digest};
@@ -89,6 +90,8 @@ const AUDIT: u64 = 17;
 const AUDITED: u64 = 18;
 const CLOCK: u64 = 19;
 const VALUES: u64 = 24;
+const RECALL: u64 = 30;
+const RECALLED: u64 = 31;
 /// The kinds that can be within another packet.
 const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT];
 
@@ -261,6 +264,10 @@ impl Encoder {
                 put_number(out, CLOCK);
                 source.put(out);
             }
+            Packet::Recall { query, rumors, cursor } => {
+                recall::put_query(out, *query, rumors, *cursor)
+            }
+            Packet::Recalled { query, keys, rest } => recall::put_answer(out, *query, keys, *rest),
             Packet::Values(exchange) => {
                 put_number(out, VALUES);
                 values::put_exchange(out, exchange);
@@ -454,6 +461,8 @@ impl Decoder {
                 let attribution = Attribution::take(reader)?;
                 Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution })
             }
+            RECALL => recall::take_query(reader)?,
+            RECALLED => recall::take_answer(reader)?,
             VALUES => return Ok(values::take_exchange(reader)?.map(Packet::Values)),
             SURVEY => Packet::Survey(Question::take(reader)?),
             REPORT => Packet::Report(Report::take(reader)?),

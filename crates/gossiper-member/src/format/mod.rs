@@ -1,5 +1,6 @@
 //! The bytes on the wire and on disk. Every release must be able to read them.
 
+pub mod attempts;
 pub mod attribution;
 pub mod bookmark;
 pub mod codec;

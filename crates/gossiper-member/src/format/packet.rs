@@ -2,6 +2,7 @@
 
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
+use super::attempts::{Aged, Rest};
 use super::attribution::Attribution;
 use super::identity::Identity;
 use super::member::Member;
@@ -61,6 +62,24 @@ pub enum Packet {
     Clock(Source),
     /// A step in fetching values ahead of the history. The host reads the records of an outgoing part.
     Values(Exchange),
+    /// The sender has missed messages, and wants their idempotency keys.
+    Recall {
+        /// The answer repeats it.
+        query: u64,
+        /// The messages.
+        rumors: Vec<StreamDigest>,
+        /// Where the previous answer has ended, or 0.
+        cursor: u64,
+    },
+    /// A part of those keys.
+    Recalled {
+        /// The number of the query.
+        query: u64,
+        /// The keys.
+        keys: Vec<Aged>,
+        /// Whether there are more.
+        rest: Rest,
+    },
 }
 
 impl Packet {

@@ -228,7 +228,7 @@ fn the_newest_value_wins_whatever_the_order_and_outlasts_restarts_and_years() {
 }
 
 #[test]
-fn requests_and_ended_values_stay_for_an_hour_beyond_the_retention() {
+fn idempotency_keys_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     let disk = disk();
     let mut writer = open(&disk, 0, 1, now());
     change(&mut writer, id(1, 1), &Meaning::request("r", b""));
@@ -236,8 +236,8 @@ fn requests_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     for (ms, stay) in [(0, true), (HOUR_MS, true), (HOUR_MS + 62_000, false)] {
         drop(writer);
         writer = open(&disk, 0, 1, after(ms));
-        assert_eq!(writer.log().request("t", "r").is_some(), stay);
-        assert_eq!(writer.log().restored().count(), if stay { 2 } else { 0 });
+        assert_eq!(writer.log().first_attempt("t", &Meaning::request("r", b"")).is_some(), stay);
+        assert_eq!(writer.log().restored().count(), usize::from(stay));
     }
     // Now the request is a new message, although a start still finds the old one.
     let (later, fields) = (after(2 * HOUR_MS), Meaning::request("r", b"").encode());
@@ -247,7 +247,10 @@ fn requests_and_ended_values_stay_for_an_hour_beyond_the_retention() {
         later.at,
     );
     drop(writer);
-    assert_eq!(open(&disk, 1, 1, later).log().request("t", "r").unwrap().0, id(1, 3));
+    assert_eq!(
+        open(&disk, 1, 1, later).log().first_attempt("t", &Meaning::request("r", b"")).unwrap().0,
+        id(1, 3)
+    );
 }
 
 #[test]

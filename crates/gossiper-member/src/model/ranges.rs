@@ -66,6 +66,14 @@ impl Ranges {
         }
     }
 
+    /// Whether it has any number of a closed range.
+    #[must_use]
+    pub fn overlaps(&self, first: u64, last: u64) -> bool {
+        self.0
+            .get(self.0.partition_point(|range| range.1 < first))
+            .is_some_and(|range| range.0 <= last)
+    }
+
     /// The first number from this one on that isn't in the set.
     pub fn gap_from(&self, number: u64) -> u64 {
         let range = self.0.get(self.0.partition_point(|range| range.1 < number));

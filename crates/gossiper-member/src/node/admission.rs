@@ -30,11 +30,11 @@ impl Admission {
 
     pub(super) fn on_connection(&mut self, peer: NodeId, connection: Connection) {
         match connection {
-            Connection::Up if self.required_format < SKIPS_FIELDS => {
+            Connection::Up | Connection::Older if self.required_format < SKIPS_FIELDS => {
                 _ = self.skip_fields.insert(peer)
             }
             Connection::Outdated => _ = self.skip_fields.remove(&peer),
-            Connection::Up | Connection::Down => {}
+            Connection::Up | Connection::Older | Connection::Down => {}
         }
     }
 

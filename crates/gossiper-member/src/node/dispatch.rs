@@ -83,7 +83,7 @@ impl Node {
             self.catch_ups.on_skipped(&rumors);
         }
         self.resume_values();
-        self.catch_ups.resume(&mut self.cx);
+        self.catch_ups.resume(&mut self.cx, self.recall.is_fetching());
     }
 
     pub(super) fn resume_values(&mut self) {
@@ -115,6 +115,7 @@ impl Node {
         self.values.tick(cx);
         self.repair.tick(cx);
         self.reach.tick(cx, &self.relay);
+        self.recall.tick(cx);
         self.relay.tick(cx);
         self.changes.tick(cx);
         self.lags.answer_if_due(cx);
@@ -156,7 +157,10 @@ impl Node {
                 self.search.resume(&mut self.cx);
             }
             Event::Outdated(peer) => self.set_connection(peer, Connection::Outdated),
-            Event::OffersNoValues(peer) => self.values.on_older_peer(peer),
+            Event::OffersNoValues(peer) => {
+                cx.peers.set_older(peer);
+                self.values.on_older_peer(peer);
+            }
             Event::Down(peer) => {
                 self.values.on_disconnected(cx, peer);
                 self.set_connection(peer, Connection::Down);
@@ -200,6 +204,12 @@ impl Node {
             }
             Packet::Audited { query, lacking, sizes } => {
                 self.audits.on_answer(query, &lacking, sizes)
+            }
+            Packet::Recall { query, rumors, cursor } => {
+                self.recall.on_query(cx, from, query, &rumors, cursor)
+            }
+            Packet::Recalled { query, keys, rest } => {
+                self.recall.on_answer(cx, from, query, &keys, rest)
             }
             Packet::Count { count, asks } => self.lags.on_count(cx, from, count, asks),
             Packet::Survey(question) => {
@@ -254,6 +264,7 @@ impl Node {
             self.values.on_history(&self.cx, from);
         }
         if !forgotten.is_empty() {
+            self.recall.on_forgotten(&mut self.cx, from, &forgotten);
             self.search.on_forgotten(&mut self.cx, from, &forgotten);
         }
     }

@@ -20,6 +20,7 @@ use self::ask::audit::Audits;
 use self::ask::catch_up::CatchUps;
 use self::ask::lag::Lags;
 use self::ask::reach::Reach;
+use self::ask::recall::Recall;
 use self::ask::relay::Relay;
 use self::ask::repair::Repair;
 use self::ask::search::Search;
@@ -100,6 +101,7 @@ pub struct Node {
     catch_ups: CatchUps,
     lags: Lags,
     reach: Reach,
+    recall: Recall,
     relay: Relay,
     repair: Repair,
     search: Search,
@@ -166,6 +168,7 @@ impl Node {
             catch_ups: CatchUps::default(),
             lags: Lags::default(),
             reach: Reach::default(),
+            recall: Recall::new(&cx, past.missed_at),
             relay: Relay::default(),
             repair: Repair::default(),
             search: Search::new(past.evicted_at),

@@ -17,6 +17,8 @@ pub(crate) const INCARNATION: &str = "incarnation";
 /// The notes in the log with the node's number, and the name that it belongs to.
 const NUMBER: &str = "number";
 const NAME: &str = "name";
+/// The note with the time at which the node last missed messages, whose idempotency keys it must fetch.
+pub(crate) const MISSED_KEYS: &str = "missed keys";
 /// The note with the member list.
 pub(crate) const MEMBERS: &str = "members";
 /// Nodes of all versions must use the same scale.
@@ -54,6 +56,8 @@ pub struct Past {
     held: Vec<StreamDigest>,
     /// See [`Writer::evicted_at`].
     pub(crate) evicted_at: Option<LogTime>,
+    /// See [`MISSED_KEYS`].
+    pub(crate) missed_at: Option<LogTime>,
 }
 
 impl Past {
@@ -79,6 +83,7 @@ impl Past {
         let incarnation = next_incarnation(last.unwrap_or(0), now, random);
         writer.set_number(INCARNATION, incarnation);
         let evicted_at = writer.evicted_at()?;
+        let missed_at = writer.number(MISSED_KEYS)?.map(|ms| LogTime(ms as i64));
         // Both numbers are on disk before anyone else sees them.
         writer.commit_notes()?;
         let (required, held) = (writer.number(REQUIRED)?.unwrap_or(0), writer.held());
@@ -97,6 +102,7 @@ impl Past {
             is_new,
             held,
             evicted_at,
+            missed_at,
         })
     }
 

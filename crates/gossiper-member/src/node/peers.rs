@@ -10,6 +10,8 @@ use gossiper_core::NodeId;
 pub(super) enum Connection {
     Down,
     Up,
+    /// It is up, but the peer knows no packets of [format](crate::format::record::FORMAT) 5.
+    Older,
     /// It is up, but the peer answers no queries. See [`Event::Outdated`](crate::cluster::links::Event).
     Outdated,
 }
@@ -31,6 +33,11 @@ impl Peer {
     }
 
     pub(super) fn answers_queries(&self) -> bool {
+        matches!(self.connection, Connection::Up | Connection::Older)
+    }
+
+    /// Whether it keeps idempotency keys without their messages.
+    pub(super) fn keeps_attempts(&self) -> bool {
         self.connection == Connection::Up
     }
 }
@@ -49,6 +56,15 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn set(&mut self, number: NodeId, connection: Connection, since: Instant) {
         self.by_number.insert(number, Peer { connection, since });
+    }
+
+    /// The peer that has just connected is [older](Connection::Older), or even outdated.
+    pub(super) fn set_older(&mut self, number: NodeId) {
+        if let Some(peer) =
+            self.by_number.get_mut(&number).filter(|it| it.connection == Connection::Up)
+        {
+            peer.connection = Connection::Older;
+        }
     }
 
     pub(super) fn remove(&mut self, number: NodeId) {

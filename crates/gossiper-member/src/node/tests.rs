@@ -13,6 +13,8 @@ use crate::model::numbers::Version;
 use crate::model::retention::Retentions;
 use crate::model::time::LogTime;
 
+pub(super) mod cluster;
+mod recall;
 mod writes;
 
 /// Its messages win ties against the node's.

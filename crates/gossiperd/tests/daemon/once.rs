@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::support::{Cluster, GOSSIPERD, Process, stdout};
+use crate::support::{Api, Cluster, GOSSIPERD, Process, stdout, wait_until};
 
 #[test]
 fn a_repeated_request_gets_the_same_answer_at_any_node() {
@@ -76,4 +76,26 @@ fn lines_arrive_once_and_in_order_although_the_node_crashes() {
     let events = node.api.events("t", None).unwrap().take(LINES);
     assert!(events.map(|event| event.payload().parse::<usize>().unwrap()).eq(0..LINES));
     assert_eq!(node.api.get("/v1/topics")["topics"][0]["messages"], LINES);
+}
+
+#[test]
+fn idempotency_keys_outlive_their_messages_also_at_a_node_that_joins() {
+    let (cluster, limit) = (Cluster::new(), ["--retain-count", "10"]);
+    let mut first = cluster.node("a", &limit);
+    // These fill more than a segment.
+    let lines = format!("{}\n", "x".repeat(2_000)).repeat(5_000);
+    let publish = |api: &Api, key| {
+        let header = format!("Idempotency-Key: {key}\r\n");
+        api.expect_with(201, "POST /v1/topics/t/batch", &header, &lines)
+    };
+    let ids = ["k", "l"].map(|key| publish(&first.api, key));
+    wait_until("the limit holds", || first.api.metric("gossiper_retained_bytes") < 30_000.0);
+    first.kill();
+    first.start();
+    let joined = cluster.node("b", &[&limit[..], &["--join", &first.address]].concat());
+    wait_until("it has the keys", || joined.api.metric("gossiper_idempotency_keys") == 10_002.0);
+    for api in [&first.api, &joined.api] {
+        assert_eq!(["k", "l"].map(|key| publish(api, key)), ids);
+        assert_eq!(api.metric("gossiper_idempotency_keys"), 10_002.0);
+    }
 }

@@ -7,7 +7,9 @@ use proptest::test_runner::TestRunner;
 use gossiper_core::StreamDigest;
 
 use super::*;
+use crate::format::attempts::{Aged, Rest};
 use crate::format::identity::Fingerprint;
+use crate::format::meaning::{Attempt, Digest};
 use crate::format::member::Key;
 use crate::format::member::Member;
 use crate::format::survey::{Step, Via};
@@ -134,6 +136,13 @@ fn packet() -> impl Strategy<Value = Packet> {
             let uplink = holds.then_some(NodeId(7));
             let step = uplink.map(|from| Step { via: Via::CatchUp, from, hops: 2, age_us });
             Packet::Report(Report { query, time_us, count, delivered, published, uplink, holds, step })
+        }),
+        1 => (any::<[u64; 2]>(), vec(digest(), 0..3))
+            .prop_map(|([query, cursor], rumors)| Packet::Recall { query, rumors, cursor }),
+        1 => (any::<u64>(), vec((any::<([u8; 16], u64, u32)>(), name()), 0..4), 0..3_usize).prop_map(|(query, keys, rest)| {
+            let aged = |((key, hash, age_s), id)| Aged { attempt: Attempt { key: Digest(key), hash }, id, age_s };
+            let rest = [Rest::Unknown, Rest::Complete, Rest::From(!query)][rest];
+            Packet::Recalled { query, keys: keys.into_iter().map(aged).collect(), rest }
         }),
         1 => any::<bool>().prop_map(Packet::Need),
         1 => (any::<(u64, u64)>(), name()).prop_map(|(number, id)| {

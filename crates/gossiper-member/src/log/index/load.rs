@@ -8,6 +8,7 @@ use std::sync::Arc;
 use gossiper_core::RumorId;
 
 use super::age::Times;
+use super::attempts::Attempts;
 use super::coverage::Coverage;
 use super::entry::{Head, PREVIEW, record_bytes};
 use super::messages::{Messages, Names, Slot};
@@ -26,6 +27,8 @@ use crate::store::Location;
 /// Collects what is on disk.
 #[derive(Debug, Default)]
 pub struct Loader {
+    /// The stored idempotency keys. The messages add theirs.
+    pub(crate) attempts: Attempts,
     /// In the order of writing.
     slots: Vec<Slot>,
     names: Names,
@@ -175,8 +178,13 @@ impl Loader {
         });
         visible.map(|slot| self.names.id(slot.name)).for_each(each_visible);
         let messages = Messages::load(self.slots.into(), self.delayed, self.names, self.previews);
-        let mut index =
-            Index { messages, coverage: self.coverage, newest: self.newest, ..Index::default() };
+        let mut index = Index {
+            messages,
+            attempts: self.attempts,
+            coverage: self.coverage,
+            newest: self.newest,
+            ..Index::default()
+        };
         let (messages, times) = (&mut index.messages, Times::new(sources));
         messages.removed.on_disk = surplus;
         let (newest, hidden) = expiry.hidden.unwrap_or_default();
@@ -204,7 +212,6 @@ impl Loader {
                     let (published, ahead_ms) =
                         (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
                     let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
-                    fx.attempts.on_shown(&name, &shown, times.now);
                     topic.push(shown, times, fx);
                     if note.is_none() && position <= newest.position() {
                         topic.restore_implied_loss(position);

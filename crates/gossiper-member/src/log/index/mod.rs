@@ -352,7 +352,6 @@ impl Log {
                         ahead_ms,
                         meaning: record.meaning(),
                     };
-                    fx.attempts.on_shown(record.topic(), &shown, times.now);
                     topic.push(shown, times, fx);
                 }
             });
@@ -405,7 +404,6 @@ impl Log {
             // Otherwise, a key whose TTL has ended could come back after a start without the time of day.
             sources.clock.note_soon();
         }
-        index.attempts.expire(sources.log_time());
         let removed = mem::take(&mut index.messages.removed);
         drop(sources);
         wake(index);

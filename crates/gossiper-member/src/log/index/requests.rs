@@ -1,19 +1,17 @@
-//! The idempotency keys of a topic.
+//! The idempotency keys of a topic's retained messages.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use super::timeline::Item;
+use super::attempts::{Attempts, First};
+use super::removal::Removal;
 use crate::format::meaning::HOUR_MS;
 use crate::model::numbers::Position;
 use crate::model::time::LogTime;
 
-/// How long a request stays at least. One that comes after that must not pass for a repetition.
-const LINGERS_MS: i64 = HOUR_MS + 60_000;
-
-/// A message with an idempotency key.
+/// A retained message with an idempotency key.
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The hash of its payload.
@@ -24,47 +22,63 @@ pub(crate) struct Request {
     pub(crate) ids: Vec<RumorId>,
 }
 
-/// The recent requests of a topic, by idempotency key.
+/// A message with an idempotency key that becomes visible.
+pub(crate) struct Keyed {
+    pub(crate) position: Position,
+    pub(crate) name: Arc<str>,
+    pub(crate) write: First,
+}
+
+/// Decides which messages of a topic are duplicates.
 ///
-/// They follow from the messages alone. So the message of a request lingers for an hour, even if
-/// retention has passed it. Subscribers no longer get it then.
+/// A key belongs to the first message that has it, for as long as the topic retains that message, and through
+/// the log's [`Attempts`] for at least an hour. A removal of the topic frees it. Another message that was
+/// published with the key within an hour of the first is a duplicate if it has the same payload. With another
+/// payload, it is an ordinary message, because its node has acknowledged it.
+///
+/// Invariant: both maps have the same requests, and their messages are in the topic.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
     by_name: BTreeMap<Arc<str>, Request>,
     names: BTreeMap<Position, Arc<str>>,
-    lingering: VecDeque<Item>,
-    lingering_bytes: u64,
 }
 
 impl Requests {
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_name.is_empty() && self.lingering.is_empty()
+        debug_assert_eq!(self.by_name.len(), self.names.len());
+        self.by_name.is_empty()
     }
 
-    /// Takes in a request. Returns whether it repeats an earlier one.
+    /// Takes in a message. Returns whether it is a duplicate.
     pub(crate) fn add(
         &mut self,
-        position: Position,
-        id: RumorId,
-        name: Arc<str>,
-        hash: u64,
-        time: LogTime,
+        Keyed { position, name, write }: Keyed,
+        removal: &Removal,
+        attempts: &mut Attempts,
+        now: LogTime,
     ) -> bool {
-        // An older one may only be here because a start has found it again.
-        match self.by_name.get_mut(&name).filter(|it| (time - it.time).abs() <= HOUR_MS) {
-            Some(request) if request.hash == hash => {
+        let First { attempt, id, time } = write;
+        // The attempts round their times down to a second.
+        let is_close = |other: LogTime| (time - other).abs() <= HOUR_MS + 1_000;
+        if let Some(request) = self.by_name.get_mut(&name).filter(|it| is_close(it.time)) {
+            let is_duplicate = request.hash == attempt.hash;
+            if is_duplicate {
                 request.ids.push(id);
-                return true;
             }
-            // Another node has acknowledged another payload, which must not get lost.
-            Some(_) => {}
-            None => {
-                self.names.insert(position, name.clone());
-                let request = Request { hash, position, time, ids: vec![id] };
-                if let Some(old) = self.by_name.insert(name, request) {
-                    self.names.remove(&old.position);
-                }
+            return is_duplicate;
+        }
+        match attempts.get(attempt.key, now) {
+            // A start or a peer has brought the key ahead of its message.
+            Some(first) if first.id == id => {}
+            Some(first) if is_close(first.time) && !removal.covers(first.id) => {
+                return first.attempt.hash == attempt.hash;
             }
+            _ => _ = attempts.replace(write, now),
+        }
+        self.names.insert(position, name.clone());
+        let request = Request { hash: attempt.hash, position, time, ids: vec![id] };
+        if let Some(old) = self.by_name.insert(name, request) {
+            self.names.remove(&old.position);
         }
         false
     }
@@ -78,37 +92,10 @@ impl Requests {
         self.by_name.get(self.names.get(&position)?)
     }
 
-    /// A message has left the topic. Returns whether it must stay in the log, for its request.
-    pub(crate) fn linger(&mut self, item: Item) -> bool {
-        let stays = self.at(item.position).is_some();
-        if stays {
-            self.lingering_bytes += item.bytes();
-            self.lingering.push_back(item);
-        }
-        stays
-    }
-
-    /// The messages that only stay for their requests, the oldest first.
-    pub(crate) fn lingering(&self) -> impl Iterator<Item = &Item> {
-        self.lingering.iter()
-    }
-
-    pub(crate) fn lingering_bytes(&self) -> u64 {
-        self.lingering_bytes
-    }
-
-    /// Forgets the oldest lingering request, and returns its message.
-    pub(crate) fn forget_oldest(&mut self) -> Option<Item> {
-        let item = self.lingering.pop_front()?;
-        if let Some(name) = self.names.remove(&item.position) {
+    /// The message at a position has left the topic.
+    pub(crate) fn remove(&mut self, position: Position) {
+        if let Some(name) = self.names.remove(&position) {
             self.by_name.remove(&name);
         }
-        self.lingering_bytes -= item.bytes();
-        Some(item)
-    }
-
-    /// When the oldest lingering request may be forgotten.
-    pub(crate) fn next_due(&self) -> Option<LogTime> {
-        self.lingering.front().map(|item| item.time.start() + LINGERS_MS + 1000)
     }
 }

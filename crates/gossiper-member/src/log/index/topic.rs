@@ -6,7 +6,7 @@ use std::sync::Arc;
 use gossiper_core::RumorId;
 
 use super::age::{Claim, Dated, Needed, Times};
-use super::attempts::Attempts;
+use super::attempts::{Attempts, First};
 use super::changes::{Changes, Offer, Outcome};
 use super::history::KeyHash;
 use super::journal::{Event, Journal, Logged};
@@ -14,7 +14,7 @@ use super::keys::Keys;
 use super::messages::Messages;
 use super::origins::Origins;
 use super::removal::{Part, Removal};
-use super::requests::Requests;
+use super::requests::{Keyed, Requests};
 use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
 use crate::format::meaning::{Meaning, YEAR_MS};
@@ -36,7 +36,7 @@ pub use loss::Removals;
 /// 2. Retention passes the oldest message while the topic exceeds a limit. So does eviction.
 /// 3. A passed message stays while it has a [`Role`], which [`Changes`] gives and takes.
 /// 4. Any other passed message is *discarded*: the topic records the loss, so that subscribers learn of it.
-///    It is then gone from the log, unless it lingers for its [request](Requests).
+///    It is then gone from the log. Only its idempotency key stays, in the [`Attempts`].
 ///
 /// A start replays the messages on disk in the order of their positions. Some of them were passed before,
 /// which [`removed`](Self::removed) tells, and those are passed again at once.
@@ -95,6 +95,11 @@ pub(crate) struct Effects<'a> {
 }
 
 impl Effects<'_> {
+    /// The idempotency key of a message that was published at this time.
+    fn attempt_of(&self, shown: &Shown, time: LogTime) -> Option<First> {
+        Some(First { attempt: shown.meaning.as_ref()?.attempt(self.topic)?, id: shown.id, time })
+    }
+
     pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
         let (time, end, topic) = (self.now, self.end, self.topic);
         self.journal.record(|| Logged { time, end, topic: topic.clone(), event: event() });
@@ -104,7 +109,6 @@ impl Effects<'_> {
 /// The next message that eviction removes.
 #[derive(Clone, Copy)]
 enum Victim {
-    Lingering,
     Previous(KeyHash),
     Oldest,
 }
@@ -134,11 +138,16 @@ impl Topic {
             None => self.removal.covers(id),
         };
         let contents = self.contents.get_or_insert_default();
-        if let Some(Meaning::Request { name, hash }) = shown.meaning
-            && !is_covered
-            && contents.requests.get_or_insert_default().add(position, id, name, hash, dated.exact)
-        {
-            item.set(Item::IS_SILENT);
+        match (fx.attempt_of(&shown, dated.exact), shown.meaning) {
+            (Some(write), Some(Meaning::Request { name, .. })) if !is_covered => {
+                let requests = contents.requests.get_or_insert_default();
+                if requests.add(Keyed { position, name, write }, &self.removal, fx.attempts, fx.now)
+                {
+                    item.set(Item::IS_SILENT);
+                }
+            }
+            (Some(write), Some(Meaning::Value { .. })) => _ = fx.attempts.add(write, fx.now),
+            _ => {}
         }
         let was_passed = position <= self.removed.all || position == self.removed.last;
         if is_covered || was_passed {
@@ -158,6 +167,9 @@ impl Topic {
         }
         self.last = self.last.max(shown.position);
         let time = self.date_alone(&shown, times).exact;
+        if let Some(write) = fx.attempt_of(&shown, time) {
+            fx.attempts.add(write, fx.now);
+        }
         let outcome = Offer::of(&shown, time, times.now, true).map(|offer| self.offer(offer, fx));
         if !outcome.is_some_and(Outcome::decides) {
             fx.messages.remove(shown.position);
@@ -223,7 +235,6 @@ impl Topic {
         for item in covered {
             self.pass(item, fx);
         }
-        while self.forget_request(fx) {}
         self.settle(fx);
     }
 
@@ -248,9 +259,10 @@ impl Topic {
         if let Some(changes) = changes.as_mut().filter(|_| item.has(Item::IS_VALUE)) {
             changes.on_gone();
         }
-        if !requests.as_mut().is_some_and(|requests| requests.linger(item)) {
-            fx.messages.remove(item.position);
+        if let Some(requests) = requests {
+            requests.remove(item.position);
         }
+        fx.messages.remove(item.position);
     }
 
     /// Ends each operation: discards the released messages, and frees the parts that are empty.
@@ -273,14 +285,6 @@ impl Topic {
         }
     }
 
-    /// Forgets the oldest lingering request. Returns whether there was one.
-    fn forget_request(&mut self, fx: &mut Effects<'_>) -> bool {
-        let requests = self.contents.as_mut().and_then(|it| it.requests.as_mut());
-        let Some(item) = requests.and_then(|it| it.forget_oldest()) else { return false };
-        fx.messages.remove(item.position);
-        true
-    }
-
     /// Removes what has expired, and ends TTLs.
     pub(crate) fn expire(&mut self, retention: &Retention, fx: &mut Effects<'_>) {
         while let Some(timeline) = self.timeline()
@@ -291,9 +295,6 @@ impl Topic {
                 || expiry(oldest, retention) <= fx.now)
         {
             self.remove(self.replaced_by(oldest).map_or(Victim::Oldest, |it| it.0), fx);
-        }
-        while self.requests().and_then(Requests::next_due).is_some_and(|due| due <= fx.now) {
-            self.forget_request(fx);
         }
         if let Some(Contents { timeline, changes: Some(changes), .. }) =
             self.contents.as_deref_mut()
@@ -312,7 +313,6 @@ impl Topic {
         let times = [
             self.timeline().and_then(Timeline::oldest).map(|item| expiry(item, retention)),
             self.keys().and_then(Keys::next_due),
-            self.requests().and_then(Requests::next_due),
             self.removal.next_due(),
         ];
         times.into_iter().flatten().min()
@@ -331,7 +331,6 @@ impl Topic {
     fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
         let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
         match (victim, changes) {
-            (Victim::Lingering, _) => _ = self.forget_request(fx),
             (Victim::Previous(key), Some(changes)) => changes.release_previous(key, timeline, fx),
             (Victim::Previous(_), None) => unreachable!("a previous value belongs to a key"),
             (Victim::Oldest, _) => {
@@ -346,9 +345,6 @@ impl Topic {
 
     /// The oldest message that isn't pinned. `None` also if retention must first pass one with a role.
     fn first_victim(&self) -> Option<(Victim, Item)> {
-        if let Some(&item) = self.requests().and_then(|it| it.lingering().next()) {
-            return Some((Victim::Lingering, item));
-        }
         if let Some(oldest) = self.timeline()?.oldest() {
             let ordinary = (oldest.role() == Role::Ordinary).then_some((Victim::Oldest, oldest));
             return self.replaced_by(oldest).or(ordinary);
@@ -379,13 +375,10 @@ impl Topic {
         self.next_victim(fx).map(|(_, item)| item)
     }
 
-    /// Removes the oldest message that isn't pinned, and forgets its request.
+    /// Removes the oldest message that isn't pinned.
     pub(crate) fn evict_oldest(&mut self, fx: &mut Effects<'_>) {
         let Some((victim, _)) = self.next_victim(fx) else { return };
         self.remove(victim, fx);
-        if matches!(victim, Victim::Oldest) {
-            self.forget_request(fx);
-        }
         self.settle(fx);
     }
 
@@ -396,8 +389,7 @@ impl Topic {
 
     /// The bytes of its other messages.
     pub(crate) fn evictable_bytes(&self) -> u64 {
-        let visible = self.timeline().map_or(0, |timeline| timeline.sums().evictable_bytes);
-        visible + self.requests().map_or(0, Requests::lingering_bytes)
+        self.timeline().map_or(0, |timeline| timeline.sums().evictable_bytes)
     }
 }
 

@@ -111,12 +111,6 @@ impl Log {
         Seen { version, id, has_value: has_value(&state, now), needed_ms: needed_ms as u64 }
     }
 
-    /// The id of a request, and the hash of its payload.
-    pub fn request(&self, topic: &str, name: &str) -> Option<(RumorId, u64)> {
-        let index = self.lock();
-        index.topics.get(topic)?.requests()?.get(name).map(|request| (request.ids[0], request.hash))
-    }
-
     /// Whether a topic has taken in this message of this node, or a later one.
     pub fn has_shown(&self, topic: &str, id: RumorId) -> bool {
         let index = self.lock();

@@ -76,6 +76,9 @@ impl Writer {
             self.store_copies();
             result = self.write_previews();
         }
+        if result.is_ok() && must_sync {
+            self.store_learned_attempts();
+        }
         if result.is_ok() {
             // Looking for it takes time, so it may be up to a tick old.
             let find = |_| self.first_hidden.or_else(|| self.order.hidden().min());

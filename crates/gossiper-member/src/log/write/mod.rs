@@ -19,6 +19,7 @@ use crate::model::time::Now;
 use crate::store::{Disk, Location, Store};
 
 mod append;
+mod attempts;
 pub mod commit;
 mod loss_notes;
 pub mod missed;
@@ -119,9 +120,14 @@ impl Writer {
     ) -> io::Result<Self> {
         let (mut loader, mut order, mut random) =
             (Loader::default(), ReorderBuffer::default(), Random(seed));
-        let load = &mut |place, kind, head: &[u8]| loader.add(place, kind, head);
-        let store = Store::open(disk, random.bits(), file_bytes, load)?;
+        let mut blocks = Vec::new();
+        let load = &mut |place, kind, head: &[u8]| match kind {
+            attempts::BLOCK => blocks.push(place),
+            _ => loader.add(place, kind, head),
+        };
+        let mut store = Store::open(disk, random.bits(), file_bytes, load)?;
         let (expiry, sources) = (notes::expiry(&store)?, Sources::load(Some(&store), now));
+        loader.attempts = attempts::load(&mut store, blocks, sources.log_time())?;
         let committed = previews::Committed::load(&store)?;
         let previews = loader.keep_previews(&committed.offsets);
         let (log, hidden) =
@@ -229,6 +235,7 @@ impl Writer {
         self.store_hidden();
         self.scrub(now.at);
         let expired = self.expire();
+        self.expire_attempts();
         self.retire_previews();
         let beyond_total = self.keep_total();
         Gone { expired, beyond_total, evicted: Vec::new() }
@@ -293,13 +300,18 @@ impl Writer {
         let Some(file) = store.surplus(is_full) else { return Ok(false) };
         // The notes also count the hidden messages. If the volume is full, the file must go anyway.
         self.store_hidden();
-        match self.commit() {
+        match self.commit().and_then(|()| self.store_attempts()) {
             Err(error) if error.kind() != io::ErrorKind::StorageFull => return Err(error),
             _ => self.write_notes(),
         }
         let Some(store) = &mut self.store else { return Ok(false) };
         let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
+        let mut lost_blocks = Vec::new();
+        let blocks = self.log.lock().attempts.stored_in(file);
         let is_needed = &mut |place, kind, head: &[u8]| {
+            if kind == attempts::BLOCK {
+                return blocks.contains_key(&place);
+            }
             // Later versions may have other kinds. This one can't tell whether they are needed.
             let Some(head) = Head::decode(kind, head) else { return true };
             let is_needed = self.log.is_at(head.offset, place);
@@ -312,9 +324,18 @@ impl Writer {
         let moved = &mut |old, new| match (needed.borrow().get(&old), new) {
             (Some(&offset), Some(new)) => _ = self.log.locate([(offset, new)]),
             (Some(&offset), None) => damaged.push(offset),
-            (None, _) => {}
+            // A damaged block is written again from memory.
+            (None, new) => {
+                if let Some(&block) = blocks.get(&old) {
+                    self.log.lock().attempts.locate(block, new);
+                    if new.is_none() {
+                        lost_blocks.push(old);
+                    }
+                }
+            }
         };
         let compacted = store.compact(file, is_needed, moved);
+        self.forget(lost_blocks);
         // Reading them begins their repair.
         damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
         compacted.map(|()| true).map_err(|error| self.explain(error))

@@ -6,6 +6,7 @@
 //! | --- | --- | --- | --- |
 //! | [`search`] | who still has these messages? | on each new connection | after [`ANSWERS_IN`] |
 //! | [`catch_up`] | which messages do you have? | at each tick | after [`ANSWERS_IN`] without progress |
+//! | [`recall`] | which idempotency keys had these? | after 5 s, then to the next peer | after an hour |
 //! | [`repair`] | send me a copy of these | to all peers, after a tick | after 5 s without a copy |
 //! | [`lag`] | how many messages have you had? | never | after a tick |
 //! | [`reach`] | tell me when you have stored this | at each tick | when the application stops waiting |
@@ -20,6 +21,7 @@ pub(super) mod audit;
 pub(super) mod catch_up;
 pub(super) mod lag;
 pub(super) mod reach;
+pub(super) mod recall;
 pub(super) mod relay;
 pub(super) mod repair;
 pub(super) mod search;

@@ -1,11 +1,8 @@
 //! The rules of the module, on a few nodes. The lab's swarm checks them under random faults.
 
-mod cluster;
-
 use std::ops::Range;
 use std::time::Duration;
 
-use self::cluster::{Cluster, STEP};
 use super::status::Currency::{CatchingUp, CaughtUp, Isolated};
 use crate::cluster::links::Event;
 use crate::format::meaning::Meaning;
@@ -13,6 +10,7 @@ use crate::format::packet::Packet;
 use crate::format::values::Exchange;
 use crate::log::Begin;
 use crate::node::Input;
+use crate::node::tests::cluster::{Cluster, STEP};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -115,8 +115,7 @@ impl Topic {
 
     /// The positions of the messages that another node with the same retention may have removed.
     pub(crate) fn edge(&self) -> Vec<Position> {
-        let lingering = self.requests().into_iter().flat_map(Requests::lingering);
-        let edge = self.edge_of_runs().flat_map(|(run, len)| run.range(..len)).chain(lingering);
+        let edge = self.edge_of_runs().flat_map(|(run, len)| run.range(..len));
         let edge = edge.filter(|item| item.role() != Role::Deciding).map(|item| item.position);
         // Nodes before version 0.5 don't keep these.
         let previous = self.changes().into_iter().flat_map(|it| it.history().all_previous());

@@ -24,11 +24,11 @@ use crate::node::{Input, Limits, Node, Output, Status};
 use crate::store::faulty::Faulty;
 
 /// Each connection carries one packet per step.
-pub(super) const STEP: Duration = Duration::from_millis(5);
+pub(in crate::node) const STEP: Duration = Duration::from_millis(5);
 
-pub(super) struct Host {
-    pub(super) disk: Faulty,
-    pub(super) log: Log,
+pub(in crate::node) struct Host {
+    pub(in crate::node) disk: Faulty,
+    pub(in crate::node) log: Log,
     node: Node,
     worker: Worker<Packet>,
     /// The inputs and packets that the worker has produced.
@@ -36,18 +36,19 @@ pub(super) struct Host {
     stored: mpsc::Receiver<(NodeId, Packet)>,
 }
 
-pub(super) struct Cluster {
-    pub(super) hosts: Vec<Host>,
-    pub(super) now: Now,
+pub(in crate::node) struct Cluster {
+    pub(in crate::node) hosts: Vec<Host>,
+    pub(in crate::node) now: Now,
+    retentions: Retentions,
     wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
     /// Packets for which this returns `true` are lost.
-    pub(super) loses: Box<dyn FnMut(&Packet) -> bool>,
+    pub(in crate::node) loses: Box<dyn FnMut(&Packet) -> bool>,
 }
 
 impl Host {
-    fn start(at: usize, disk: Faulty, now: Now) -> Self {
+    fn start(at: usize, disk: Faulty, retentions: Retentions, now: Now) -> Self {
         let boxed = Box::new(disk.clone());
-        let mut writer = Writer::open(boxed, FILE_BYTES, Retentions::default(), 1, now).unwrap();
+        let mut writer = Writer::open(boxed, FILE_BYTES, retentions, 1, now).unwrap();
         let past = Past::load(&mut writer, &format!("n{at}"), at as u64, now.time).unwrap();
         let log = writer.log().clone();
         let ((send, stored), (report, reports)) = (mpsc::channel(), mpsc::channel());
@@ -63,11 +64,17 @@ impl Host {
 }
 
 impl Cluster {
-    pub(super) fn new(size: usize) -> Self {
-        let hosts = (0..size).map(|at| Host::start(at, Faulty::new(1, usize::MAX), now()));
+    pub(in crate::node) fn new(size: usize) -> Self {
+        Self::retaining(size, Retentions::default())
+    }
+
+    pub(in crate::node) fn retaining(size: usize, retentions: Retentions) -> Self {
+        let hosts = (0..size)
+            .map(|at| Host::start(at, Faulty::new(1, usize::MAX), retentions.clone(), now()));
         Self {
             hosts: hosts.collect(),
             now: now(),
+            retentions,
             wires: BTreeMap::new(),
             loses: Box::new(|_| false),
         }
@@ -77,11 +84,11 @@ impl Cluster {
         self.hosts[at].node.cx.me
     }
 
-    pub(super) fn status(&self, at: usize) -> Status {
+    pub(in crate::node) fn status(&self, at: usize) -> Status {
         self.hosts[at].node.status()
     }
 
-    pub(super) fn pass(&mut self, at: usize, input: Input) {
+    pub(in crate::node) fn pass(&mut self, at: usize, input: Input) {
         let host = &mut self.hosts[at];
         host.node.handle(input, self.now);
         let sends = host.node.outputs().filter_map(|output| match output {
@@ -119,7 +126,7 @@ impl Cluster {
     }
 
     /// Makes two nodes members of each other's lists.
-    pub(super) fn introduce(&mut self, one: usize, other: usize) {
+    pub(in crate::node) fn introduce(&mut self, one: usize, other: usize) {
         for (at, peer) in [(one, other), (other, one)] {
             let number = self.number(peer);
             if self.hosts[at].node.cx.peers.get(number).is_none() {
@@ -128,25 +135,25 @@ impl Cluster {
         }
     }
 
-    pub(super) fn connect(&mut self, one: usize, other: usize) {
+    pub(in crate::node) fn connect(&mut self, one: usize, other: usize) {
         self.introduce(one, other);
         self.wires.extend([((one, other), VecDeque::new()), ((other, one), VecDeque::new())]);
         self.tell(one, other, Event::Up);
     }
 
-    pub(super) fn disconnect(&mut self, one: usize, other: usize) {
+    pub(in crate::node) fn disconnect(&mut self, one: usize, other: usize) {
         self.wires.retain(|&ends, _| ends != (one, other) && ends != (other, one));
         self.tell(one, other, Event::Down);
     }
 
     /// Tells each of two nodes something about the other.
-    pub(super) fn tell(&mut self, one: usize, other: usize, event: fn(NodeId) -> Event) {
+    pub(in crate::node) fn tell(&mut self, one: usize, other: usize, event: fn(NodeId) -> Event) {
         self.pass(one, Input::Member(event(self.number(other))));
         self.pass(other, Input::Member(event(self.number(one))));
     }
 
     /// Starts a node again after a power failure. It has no connections then.
-    pub(super) fn crash(&mut self, at: usize) {
+    pub(in crate::node) fn crash(&mut self, at: usize) {
         let disk = self.hosts[at].disk.fork();
         disk.lose_power();
         let peers = self.wires.keys().filter(|ends| ends.0 == at).map(|ends| ends.1);
@@ -154,15 +161,15 @@ impl Cluster {
             self.disconnect(at, peer);
         }
         self.advance(STEP);
-        self.hosts[at] = Host::start(at, disk, self.now);
+        self.hosts[at] = Host::start(at, disk, self.retentions.clone(), self.now);
     }
 
     /// Lets time pass in which no node runs.
-    pub(super) fn advance(&mut self, time: Duration) {
+    pub(in crate::node) fn advance(&mut self, time: Duration) {
         self.now = Now { at: self.now.at + time, time: self.now.time + time };
     }
 
-    pub(super) fn step(&mut self) {
+    pub(in crate::node) fn step(&mut self) {
         self.advance(STEP);
         for (from, to) in Vec::from_iter(self.wires.keys().copied()) {
             if let Some(packet) = self.wires.get_mut(&(from, to)).and_then(VecDeque::pop_front) {
@@ -180,7 +187,10 @@ impl Cluster {
     }
 
     /// Steps until something is true, and returns how long that took.
-    pub(super) fn run_until(&mut self, mut is_true: impl FnMut(&mut Self) -> bool) -> Duration {
+    pub(in crate::node) fn run_until(
+        &mut self,
+        mut is_true: impl FnMut(&mut Self) -> bool,
+    ) -> Duration {
         let start = self.now.at;
         while !is_true(self) {
             assert!(self.now.at - start < Duration::from_secs(120), "it never happens");
@@ -189,24 +199,30 @@ impl Cluster {
         self.now.at - start
     }
 
-    pub(super) fn run_for(&mut self, time: Duration) {
+    pub(in crate::node) fn run_for(&mut self, time: Duration) {
         let end = self.now.at + time;
         self.run_until(|cluster| cluster.now.at >= end);
     }
 
-    pub(super) fn change(&mut self, at: usize, topic: &str, meaning: Meaning, payload: &str) {
+    pub(in crate::node) fn change(
+        &mut self,
+        at: usize,
+        topic: &str,
+        meaning: Meaning,
+        payload: &str,
+    ) {
         let record = Record::new(topic, self.now.wall().0 as u64, payload.as_bytes());
         self.pass(at, Input::Change { record, meaning, publisher: oneshot::channel().0 });
         self.step();
     }
 
     /// Sets a key of the topic `flags`.
-    pub(super) fn set(&mut self, at: usize, key: &str, value: &str) {
+    pub(in crate::node) fn set(&mut self, at: usize, key: &str, value: &str) {
         self.change(at, "flags", Meaning::value(key, None), value);
     }
 
     /// Publishes messages of 10 kB in the topic `logs`, which begin with these numbers.
-    pub(super) fn publish(&mut self, at: usize, numbers: std::ops::Range<usize>) {
+    pub(in crate::node) fn publish(&mut self, at: usize, numbers: std::ops::Range<usize>) {
         for number in numbers {
             let payload = format!("{number:<10000}");
             let record = Record::new("logs", self.now.wall().0 as u64, payload.as_bytes());
@@ -214,31 +230,31 @@ impl Cluster {
         }
     }
 
-    pub(super) fn get(&self, at: usize, topic: &str, key: &str) -> Option<String> {
+    pub(in crate::node) fn get(&self, at: usize, topic: &str, key: &str) -> Option<String> {
         let log = &self.hosts[at].log;
         let (_, found) = log.value(topic, key, self.now.at)?;
         Some(text(&log.load(found).unwrap().unwrap().record))
     }
 
-    pub(super) fn subscribe(&self, at: usize, topic: &str, begin: Begin) -> Subscriber {
+    pub(in crate::node) fn subscribe(&self, at: usize, topic: &str, begin: Begin) -> Subscriber {
         let log = self.hosts[at].log.clone();
         Subscriber { cursor: Cursor::new(log.clone(), Selection::Topic(topic.into()), begin), log }
     }
 
     /// The messages of a topic.
-    pub(super) fn history(&self, at: usize, topic: &str) -> Vec<String> {
+    pub(in crate::node) fn history(&self, at: usize, topic: &str) -> Vec<String> {
         self.subscribe(at, topic, Begin::Start).read()
     }
 }
 
-pub(super) struct Subscriber {
+pub(in crate::node) struct Subscriber {
     cursor: Cursor,
     log: Log,
 }
 
 impl Subscriber {
     /// Everything that it can get now, except `Live`.
-    pub(super) fn read(&mut self) -> Vec<String> {
+    pub(in crate::node) fn read(&mut self) -> Vec<String> {
         let mut all = Vec::new();
         loop {
             match self.cursor.step() {

@@ -1,0 +1,159 @@
+//! Idempotency keys outlive their messages.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::meaning::{HOUR_MS, MEANINGS, Meaning};
+use crate::format::record::Record;
+use crate::log::write::Writer;
+use crate::log::write::tests::{FILE_BYTES, disk, now};
+use crate::model::numbers::Version;
+use crate::model::ranges::{Ranges, stream_of};
+use crate::model::retention::{Retention, Retentions};
+use crate::model::time::Now;
+use crate::store::faulty::Faulty;
+
+/// So many messages fill several segments.
+const MANY: u64 = 400;
+
+fn after(ms: i64) -> Now {
+    let time = Duration::from_millis(ms as u64);
+    Now { at: now().at + time, time: now().time + time }
+}
+
+fn keeps_ten(total: Option<u64>) -> Retentions {
+    Retentions {
+        default: Retention { count: 10, ..Retention::default() },
+        total,
+        ..Retentions::default()
+    }
+}
+
+fn open(disk: &Faulty, now: Now) -> Writer {
+    Writer::open(Box::new(disk.clone()), FILE_BYTES, keeps_ten(None), 1, now).unwrap()
+}
+
+fn id(origin: u64, sequence: u64) -> RumorId {
+    RumorId { origin: NodeId(origin), incarnation: 7, sequence }
+}
+
+/// Even numbers are messages, and odd ones are changes of a key.
+fn write(number: u64) -> Meaning {
+    match number % 2 {
+        0 => Meaning::request(&number.to_string(), b""),
+        _ => Meaning::value_once("t", "k", None, &number.to_string(), b""),
+    }
+}
+
+fn add(writer: &mut Writer, id: RumorId, meaning: &Meaning, now: Now) {
+    let record = Record::new("t", now.wall().0 as u64, &[7; 1_000]);
+    writer.add(id, record.with_fields(MEANINGS, &meaning.encode()), now.at);
+    writer.commit().unwrap();
+}
+
+fn add_many(writer: &mut Writer) {
+    (1..=MANY).for_each(|number| add(writer, id(1, number), &write(number), now()));
+    writer.tick(now());
+}
+
+fn first(writer: &Writer, number: u64) -> Option<RumorId> {
+    writer.log().first_attempt("t", &write(number)).map(|(id, _)| id)
+}
+
+fn remembered(writer: &Writer) -> u64 {
+    (1..=MANY).filter(|&number| first(writer, number) == Some(id(1, number))).count() as u64
+}
+
+fn visible(writer: &Writer) -> usize {
+    writer.log().next_topic(None, now().at).map_or(0, |topic| topic.messages)
+}
+
+#[test]
+fn keys_stay_for_an_hour_after_their_segments_are_deleted() {
+    let disk = disk();
+    let mut writer = open(&disk, now());
+    add_many(&mut writer);
+    for ms in [0, HOUR_MS / 2, HOUR_MS] {
+        while writer.compact().unwrap() {}
+        assert!(writer.log().bytes() < 12_000 && writer.log().restored().count() < MANY as usize);
+        // The copy is the disk after `kill -9`.
+        assert_eq!(remembered(&open(&disk.copy(), after(ms))), MANY);
+        drop(writer);
+        writer = open(&disk, after(ms));
+        assert_eq!((remembered(&writer), writer.log().attempts_usage().count), (MANY, MANY));
+    }
+    writer.tick(after(HOUR_MS + 62_000));
+    assert_eq!(writer.log().attempts_usage().count, 0);
+    assert_eq!(remembered(&writer), 5, "the retained messages keep their keys");
+    drop(writer);
+    assert_eq!(open(&disk, after(HOUR_MS + 62_000)).log().attempts_usage().count, 0);
+}
+
+#[test]
+fn a_duplicate_stays_hidden_after_the_first_message_is_gone() {
+    let disk = disk();
+    let mut writer = open(&disk, now());
+    add_many(&mut writer);
+    while writer.compact().unwrap() {}
+    let before = visible(&writer);
+    add(&mut writer, id(2, 1), &write(2), now());
+    assert_eq!((visible(&writer), first(&writer, 2)), (before, Some(id(1, 2))));
+    add(&mut writer, id(2, 2), &Meaning::request("2", b"another payload"), now());
+    assert_eq!((visible(&writer), first(&writer, 2)), (before + 1, Some(id(1, 2))));
+    writer.tick(now());
+    let before = visible(&writer);
+    drop(writer);
+    assert_eq!(visible(&open(&disk, now())), before);
+}
+
+#[test]
+fn a_removal_of_the_topic_frees_the_keys_of_messages_but_not_of_changes() {
+    let disk = disk();
+    let mut writer = open(&disk, now());
+    add_many(&mut writer);
+    add(
+        &mut writer,
+        id(2, 1),
+        &Meaning::Clear { upto: vec![id(1, MANY)], version: Version(1) },
+        now(),
+    );
+    add(&mut writer, id(2, 2), &write(2), now());
+    for _ in 0..2 {
+        assert_eq!([1, 2, 4].map(|it| first(&writer, it)), [Some(id(1, 1)), Some(id(2, 2)), None]);
+        assert_eq!(visible(&writer), 1);
+        while writer.compact().unwrap() {}
+        drop(writer);
+        writer = open(&disk, now());
+    }
+}
+
+#[test]
+fn keys_from_a_peer_keep_their_age_and_survive_a_crash() {
+    let mut peer = Writer::in_memory(keeps_ten(None), 1, now());
+    add_many(&mut peer);
+    let (disk, half) = (disk(), after(HOUR_MS / 2));
+    let mut writer = open(&disk, half);
+    peer.tick(half);
+    let wanted = BTreeMap::from([(stream_of(id(1, 1)), Ranges(vec![(1, 10), (101, 200)]))]);
+    let (keys, next) = peer.log().attempts_of(&wanted, 0);
+    assert_eq!((keys.len(), next), (110, None));
+    writer.log().learn_attempts(&keys);
+    writer.commit().unwrap();
+    assert_eq!(remembered(&open(&disk.copy(), after(HOUR_MS))), 110);
+    assert_eq!(remembered(&open(&disk.copy(), after(HOUR_MS + 62_000))), 0);
+    // Another peer still has a message.
+    add(&mut writer, id(1, 1), &write(1), now());
+    add(&mut writer, id(1, 2), &write(2), now());
+    assert_eq!(visible(&writer), 2);
+}
+
+#[test]
+fn the_total_limit_takes_the_oldest_keys_and_counts_them() {
+    let mut writer = Writer::in_memory(keeps_ten(Some(4 * 200 * super::KEY_BYTES)), 1, now());
+    add_many(&mut writer);
+    let usage = writer.log().attempts_usage();
+    assert_eq!((usage.count, usage.evicted), (200, MANY - 200));
+    assert_eq!((first(&writer, 200), first(&writer, 201)), (None, Some(id(1, 201))));
+}

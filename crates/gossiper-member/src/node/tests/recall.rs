@@ -1,0 +1,79 @@
+//! A node gets the idempotency keys of messages that it has missed.
+
+use std::time::Duration;
+
+use super::cluster::Cluster;
+use crate::format::attempts::LISTED_MAX;
+use crate::format::meaning::Meaning;
+use crate::format::packet::Packet;
+use crate::model::retention::{Retention, Retentions};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn request(number: usize) -> Meaning {
+    Meaning::request(&number.to_string(), b"")
+}
+
+/// The first node publishes this many messages, and keeps one.
+fn cluster(count: usize) -> Cluster {
+    let default = Retention { count: 1, ..Retention::default() };
+    let mut cluster = Cluster::retaining(3, Retentions { default, ..Retentions::default() });
+    (0..count).for_each(|number| cluster.change(0, "t", request(number), ""));
+    cluster.run_for(2 * SECOND);
+    assert_eq!(cluster.hosts[0].log.next_topic(None, cluster.now.at).unwrap().messages, 1);
+    cluster
+}
+
+fn count(cluster: &Cluster, at: usize) -> usize {
+    cluster.hosts[at].log.attempts_usage().count as usize
+}
+
+#[test]
+fn a_node_that_joins_gets_all_keys_although_packets_are_lost() {
+    const KEYS: usize = LISTED_MAX + 100;
+    let (mut cluster, mut packets) = (cluster(KEYS), 0..);
+    cluster.loses = Box::new(move |packet| {
+        matches!(packet, Packet::Recall { .. } | Packet::Recalled { .. })
+            && matches!(packets.next(), Some(0 | 4))
+    });
+    cluster.connect(0, 1);
+    cluster.run_until(|cluster| count(cluster, 1) == KEYS);
+    for request in (0..KEYS).map(request) {
+        let [first, joined] = [0, 1].map(|at| cluster.hosts[at].log.first_attempt("t", &request));
+        assert!(first.is_some() && joined == first);
+    }
+    cluster.loses = Box::new(|packet| {
+        assert!(!matches!(packet, Packet::Recall { .. }), "it has all keys");
+        false
+    });
+    cluster.run_for(30 * SECOND);
+}
+
+#[test]
+fn a_node_asks_again_after_a_crash_although_it_has_given_up_on_the_messages() {
+    let mut cluster = cluster(20);
+    cluster.loses = Box::new(|packet| matches!(packet, Packet::Recalled { .. }));
+    cluster.connect(0, 1);
+    cluster.run_for(8 * SECOND);
+    cluster.crash(1);
+    assert_eq!(count(&cluster, 1), 1);
+    cluster.loses = Box::new(|_| false);
+    cluster.connect(0, 1);
+    cluster.run_until(|cluster| count(cluster, 1) == 20);
+}
+
+#[test]
+fn a_peer_that_lacks_the_keys_itself_does_not_end_the_search() {
+    let mut cluster = cluster(20);
+    cluster.loses = Box::new(|packet| matches!(packet, Packet::Recalled { .. }));
+    cluster.connect(0, 1);
+    cluster.run_for(8 * SECOND);
+    cluster.disconnect(0, 1);
+    cluster.loses = Box::new(|_| false);
+    cluster.introduce(0, 2);
+    cluster.connect(1, 2);
+    cluster.run_for(30 * SECOND);
+    assert_eq!(count(&cluster, 2), 1);
+    cluster.connect(0, 2);
+    cluster.run_until(|cluster| count(cluster, 2) == 20);
+}
