@@ -3,6 +3,7 @@
 mod held_and_exported;
 mod membership;
 mod state;
+mod status;
 mod ways;
 
 use std::fs::{self, File};

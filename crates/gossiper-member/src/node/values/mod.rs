@@ -31,7 +31,7 @@ use self::fetch::{Fetched, Fetcher};
 use self::history::History;
 use self::offers::Offers;
 use self::serve::Server;
-use self::status::{STALL, Standing, Status};
+use self::status::{Comparison, STALL, Standing, Status};
 use super::admission::Admission;
 use super::ask::catch_up::CatchUps;
 use super::context::Context;
@@ -51,6 +51,31 @@ const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
 /// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
 const GAPS_MAX: usize = 1 << 16;
 
+/// How long the history has waited since the node last had the values of its peers.
+#[derive(Default)]
+struct Delay {
+    /// Since when the node is behind without a break.
+    since: Option<Instant>,
+    earlier: Duration,
+}
+
+impl Delay {
+    fn update(&mut self, comparison: Comparison, has_peers: bool, now: Instant) {
+        if let Some(since) = self.since.take() {
+            self.earlier += now - since;
+        }
+        if comparison.is_behind {
+            self.since = Some(now);
+        } else if has_peers && !comparison.is_open {
+            self.earlier = Duration::ZERO;
+        }
+    }
+
+    fn applies(&self, now: Instant) -> bool {
+        self.since.is_some_and(|since| self.earlier + (now - since) < HISTORY_WAITS_FOR)
+    }
+}
+
 /// See the [module](self).
 pub(super) struct Values {
     standing: Standing,
@@ -63,7 +88,7 @@ pub(super) struct Values {
     /// How many batches the log has got, and how many it must show before the node is no longer behind.
     batches_committed: u64,
     batches_awaited: u64,
-    behind_since: Option<Instant>,
+    delay: Delay,
     /// The last request for history that each peer hasn't got yet.
     withheld: BTreeMap<NodeId, Frame>,
     /// When the node last had an input.
@@ -84,7 +109,7 @@ impl Values {
             following: None,
             batches_committed: 0,
             batches_awaited: 0,
-            behind_since: None,
+            delay: Delay::default(),
             withheld: BTreeMap::new(),
             ran: cx.now.at,
             due: Some(cx.now.at),
@@ -172,7 +197,7 @@ impl Values {
         exchange: Exchange,
     ) {
         match exchange {
-            Exchange::Ask { query } => self.offers.tell(cx, from, self.offer(Some(query))),
+            Exchange::Ask { query } => _ = self.offers.tell(cx, from, self.offer(Some(query))),
             Exchange::Fetch(fetch) => self.server.on_fetch(cx, from, fetch),
             Exchange::Offer(offer) => {
                 self.offers.on_offer(from, offer, cx.now.at);
@@ -217,11 +242,7 @@ impl Values {
     }
 
     fn withholds(&self, cx: &Context, to: NodeId) -> bool {
-        self.offers.awaits(to) || self.delays_history(cx)
-    }
-
-    fn delays_history(&self, cx: &Context) -> bool {
-        self.behind_since.is_some_and(|since| cx.now.at - since < HISTORY_WAITS_FOR)
+        self.offers.awaits(to) || self.delay.applies(cx.now.at)
     }
 
     /// Call this after each input. Returns the requests for history that may go out now.
@@ -251,8 +272,8 @@ impl Values {
         comparison.is_behind |= is_storing;
         comparison.is_open |= !self.history.is_complete();
         self.standing.update(cx, comparison);
-        self.behind_since = comparison.is_behind.then(|| self.behind_since.unwrap_or(now));
-        if self.delays_history(cx) && !self.withheld.is_empty() {
+        self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
+        if self.delay.applies(now) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
             cx.batch.tasks.push(Task::Wait);
             catch_ups.on_progress(now);

@@ -5,15 +5,17 @@ use std::time::{Duration, Instant};
 
 use gossiper_core::{NodeId, StreamDigest};
 
-use super::send;
 use super::status::Comparison;
+use super::{bounded, send};
 use crate::format::values::{Exchange, Offer};
 use crate::node::context::Context;
 
 /// How long a change may take the usual way, after a connected peer has said that it has it.
 const GRACE: Duration = Duration::from_secs(2);
-/// How many peers a node tells of new changes per tick. Each node then hears about as many.
-const TOLD_PER_TICK: usize = 4;
+/// How many streams a node lists per tick in offers that no peer has asked for, and the least that an offer
+/// counts for. That is about 5 kB per second, and at most four offers. Each node hears about as many.
+const STREAMS_PER_TICK: usize = 256;
+const STREAMS_PER_OFFER: usize = 64;
 
 /// This node's knowledge of a connected peer's values.
 enum Knowledge {
@@ -46,6 +48,8 @@ pub(super) struct Offers {
     peers: BTreeMap<NodeId, Knowledge>,
     /// The revision of the coverage that each peer has last got.
     told: BTreeMap<NodeId, u64>,
+    /// The streams in recent offers that the ticks haven't made up for yet.
+    listed: usize,
 }
 
 impl Offers {
@@ -73,13 +77,16 @@ impl Offers {
         self.told.remove(&peer);
     }
 
-    /// Sends a peer `offer`, with the node's coverage.
-    pub(super) fn tell(&mut self, cx: &mut Context, peer: NodeId, offer: Offer) {
-        if self.peers.contains_key(&peer) {
-            self.told.insert(peer, cx.log.coverage_revision());
-            let coverage = super::bounded(cx.log.coverage());
-            send(cx, peer, Exchange::Offer(Offer { coverage, ..offer }));
+    /// Sends a peer `offer`, with the node's coverage. Returns how many streams that has.
+    pub(super) fn tell(&mut self, cx: &mut Context, peer: NodeId, offer: Offer) -> usize {
+        if !self.peers.contains_key(&peer) {
+            return 0;
         }
+        self.told.insert(peer, cx.log.coverage_revision());
+        let coverage = bounded(cx.log.coverage());
+        let streams = coverage.len();
+        send(cx, peer, Exchange::Offer(Offer { coverage, ..offer }));
+        streams
     }
 
     /// Repeats open queries, and tells the peers whose last offer is the most outdated.
@@ -93,8 +100,12 @@ impl Offers {
         let outdated = self.told.iter().filter(|&(_, &told)| told < revision);
         let mut outdated = Vec::from_iter(outdated.map(|(&peer, &told)| (told, peer)));
         outdated.sort_unstable();
-        for (_, peer) in outdated.into_iter().take(TOLD_PER_TICK) {
-            self.tell(cx, peer, offer.clone());
+        self.listed = self.listed.saturating_sub(STREAMS_PER_TICK);
+        for (_, peer) in outdated {
+            if self.listed >= STREAMS_PER_TICK {
+                break;
+            }
+            self.listed += self.tell(cx, peer, offer.clone()).max(STREAMS_PER_OFFER);
         }
     }
 
