@@ -14,8 +14,8 @@ use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
 use crate::remote::{Remote, refusal};
 use crate::{Failure, escape, note, output, print};
 
-/// A line of the history shows this many bytes of a value.
-const PREVIEW_BYTES: usize = 60;
+/// The beginning of a value is shown in at most this many characters, including escapes.
+const PREVIEW_WIDTH: usize = 60;
 
 /// Visits the changes of a key, newest first.
 async fn each_change(
@@ -106,13 +106,16 @@ pub(super) fn preview(value: &[u8]) -> String {
     if value.is_empty() {
         return r#""""#.into();
     }
-    if value.len() <= PREVIEW_BYTES {
-        return escape::field(value, &["(", "…"]);
+    let shown = |end: usize| escape::field(&value[..end], &["(", "…"]);
+    let is_boundary = |end: usize| value.get(end).is_none_or(|byte| byte & 0xc0 != 0x80);
+    let fits = |end: &usize| is_boundary(*end) && shown(*end).chars().count() <= PREVIEW_WIDTH;
+    // A character has up to four bytes.
+    let end = (0..=value.len().min(4 * PREVIEW_WIDTH)).rev().find(fits).unwrap_or(0);
+    if end == value.len() {
+        shown(end)
+    } else {
+        format!("{}… ({} bytes)", shown(end), value.len())
     }
-    // The cut doesn't divide a character.
-    let is_start = |end: &usize| value[*end] & 0xc0 != 0x80;
-    let end = (PREVIEW_BYTES - 3..=PREVIEW_BYTES).rev().find(is_start).unwrap_or(PREVIEW_BYTES);
-    format!("{}… ({} bytes)", escape::field(&value[..end], &["(", "…"]), value.len())
 }
 
 /// `gossiperd restore`.
@@ -164,4 +167,16 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
     confirm(args.reach, &answer)?;
     applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preview_is_cut_between_characters_and_counts_escapes() {
+        assert_eq!(preview("ä".repeat(60).as_bytes()), "ä".repeat(60));
+        assert_eq!(preview("ä".repeat(61).as_bytes()), "ä".repeat(60) + "… (122 bytes)");
+        assert_eq!(preview(&[b'\n'; 40]), format!(r#""{}"… (40 bytes)"#, r"\n".repeat(29)));
+    }
 }

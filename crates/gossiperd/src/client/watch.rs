@@ -40,6 +40,7 @@ async fn values(args: &WatchArgs) -> Result<(), Failure> {
     let printer = Printer::new(args);
     // The values that have come since `restarted`. Scripts take the others for gone, unless they follow.
     let mut repeated: Option<HashSet<MessageId>> = None;
+    let mut is_complete = false;
     loop {
         match view.next().await? {
             Update::Renewed(_) | Update::Restarted if args.changes => {}
@@ -62,7 +63,9 @@ async fn values(args: &WatchArgs) -> Result<(), Failure> {
                 printer.note("all current values follow again");
                 printer.event("restarted", json!({}))?;
             }
+            Update::Live if args.changes && is_complete => {}
             Update::Live => {
+                is_complete = true;
                 if let Some(repeated) = repeated.take() {
                     let mut rest = view.entries().filter(|entry| !repeated.contains(&entry.id));
                     rest.try_for_each(|entry| printer.value(entry))?;
