@@ -9,9 +9,13 @@ use bytes::Bytes;
 use gossiper_member::format::meaning::Meaning;
 use gossiper_member::format::record::AUTHOR_BYTES_MAX;
 use gossiper_member::node::{Condition, OneOf};
+use tokio::time::{sleep, timeout};
 
 use crate::subscription::MessageId;
 use crate::topic::{PublishError, Sent, Topic, check_key};
+
+/// A stored change is visible after this time. The reorder buffer holds it back for a minute at most.
+const SHOWN_WITHIN: Duration = Duration::from_secs(120);
 
 /// The name of a person or a program, for [`Topic::by`]. Create it with [`str::parse`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -180,12 +184,19 @@ impl Edit {
             topic.gossiper.wait_for_values().await?;
         }
         let sent = topic.submit_if(&payload, meaning.clone(), condition).await?;
-        // A retry can find its first attempt only as an idempotency key, without the message.
         let log = &topic.gossiper.0.log;
-        while !log.has_shown(&topic.name, sent.id().0)
-            && log.first_attempt(&topic.name, &meaning).is_none()
-        {
-            tokio::time::sleep(Duration::from_millis(10)).await;
+        let shown = async {
+            // A retry can find its first attempt only as an idempotency key, without the message.
+            while !log.has_shown(&topic.name, sent.id().0)
+                && log.first_attempt(&topic.name, &meaning).is_none()
+            {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        match request {
+            // The node may just have forgotten that key, too.
+            Some(_) => _ = timeout(SHOWN_WITHIN, shown).await,
+            None => shown.await,
         }
         Ok(sent)
     }
