@@ -27,7 +27,7 @@ use crate::format::record::Record;
 use crate::log::write::commit::Task;
 use crate::model::time::TOLERANCE_MS;
 
-/// How many bytes of unconfirmed messages a node keeps.
+/// The most bytes of unconfirmed messages to keep.
 const UNCONFIRMED_BYTES_MAX: usize = 4 << 20;
 /// A new peer is asked for samples of about this many bytes together, within these bounds on their count.
 const SAMPLED_BYTES: usize = 64 << 10;
