@@ -1,9 +1,12 @@
 //! A growing list whose items can be removed.
 
+mod old;
+
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 
 use smallvec::{Array, SmallVec};
+
+use self::old::Old;
 
 /// An item that can mark its own place as empty.
 pub(crate) trait Item: Copy {
@@ -20,9 +23,8 @@ pub(crate) struct List<A: Array> {
     first: u64,
     /// How many of the recent items are removed.
     removed: u64,
-    /// The earlier items that are left.
-    #[expect(clippy::box_collection, reason = "a node has many lists, and few have old items")]
-    old: Option<Box<BTreeMap<u64, A::Item>>>,
+    /// The earlier items that are left. A node has many lists, and few have any.
+    old: Option<Box<Old<A::Item>>>,
 }
 
 impl<A: Array<Item: Item>> List<A> {
@@ -36,13 +38,17 @@ impl<A: Array<Item: Item>> List<A> {
     }
 
     pub(crate) fn push(&mut self, item: A::Item) {
+        // Doubling would undo the saving of each trim.
+        if self.first > 0 && self.recent.len() == self.recent.capacity() {
+            self.recent.reserve_exact(self.recent.len() / 8 + 4);
+        }
         self.recent.push(item);
     }
 
     pub(crate) fn get(&self, index: u64) -> Option<A::Item> {
         let item = match index.checked_sub(self.first) {
             Some(at) => self.recent.get(at as usize),
-            None => self.old.as_ref()?.get(&index),
+            None => self.old.as_ref()?.get(index),
         };
         item.copied().filter(|item| !item.is_removed())
     }
@@ -50,7 +56,7 @@ impl<A: Array<Item: Item>> List<A> {
     pub(crate) fn get_mut(&mut self, index: u64) -> Option<&mut A::Item> {
         let item = match index.checked_sub(self.first) {
             Some(at) => self.recent.get_mut(at as usize),
-            None => self.old.as_mut()?.get_mut(&index),
+            None => self.old.as_mut()?.get_mut(index),
         };
         item.filter(|item| !item.is_removed())
     }
@@ -59,17 +65,19 @@ impl<A: Array<Item: Item>> List<A> {
     pub(crate) fn range(&self, start: u64, end: u64) -> impl Iterator<Item = (u64, A::Item)> {
         let (start, end) = (start.min(self.len()), end.min(self.len()));
         let end = end.max(start);
-        let old = self.old.iter().flat_map(move |old| old.range(start..end));
+        let old = self.old.iter().flat_map(move |old| old.range(start, end));
         let at = |index: u64| index.saturating_sub(self.first) as usize;
         let recent = self.recent[at(start)..at(end)].iter().enumerate();
         let recent = recent.map(move |(n, item)| (start.max(self.first) + n as u64, item));
-        let items = old.map(|(&index, item)| (index, item)).chain(recent);
+        let items = old.chain(recent);
         items.filter(|(_, item)| !item.is_removed()).map(|(index, item)| (index, *item))
     }
 
     pub(crate) fn remove(&mut self, index: u64) {
         if index < self.first {
-            self.old.as_mut().and_then(|old| old.remove(&index));
+            if let Some(old) = &mut self.old {
+                old.remove(index);
+            }
         } else if let Some(item) = self.get_mut(index) {
             *item = A::Item::REMOVED;
             self.removed += 1;
@@ -77,14 +85,14 @@ impl<A: Array<Item: Item>> List<A> {
         }
     }
 
-    /// Once half of the recent items are removed, cuts off the front until few of them are left.
+    /// Once a quarter of the recent items are removed, cuts off the front until few of them are left.
     fn trim(&mut self) {
         let len = self.recent.len();
-        if self.removed as usize * 2 <= len {
+        if self.removed as usize * 4 <= len {
             return;
         }
         let mut cut = 0;
-        while cut < len && (self.recent[cut].is_removed() || self.removed as usize * 4 > len - cut)
+        while cut < len && (self.recent[cut].is_removed() || self.removed as usize * 8 > len - cut)
         {
             self.removed -= u64::from(self.recent[cut].is_removed());
             cut += 1;
@@ -97,7 +105,7 @@ impl<A: Array<Item: Item>> List<A> {
     fn retire(&mut self, count: usize) {
         for (index, item) in (self.first..).zip(self.recent.drain(..count)) {
             if !item.is_removed() {
-                self.old.get_or_insert_default().insert(index, item);
+                self.old.get_or_insert_default().push(index, item);
             }
         }
         self.first += count as u64;
@@ -122,6 +130,8 @@ impl<A: Array<Item: Item>> List<A> {
 
 #[cfg(test)]
 mod tests {
+    use alloc::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;

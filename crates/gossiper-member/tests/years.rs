@@ -8,12 +8,14 @@ use allocation_counter::measure;
 use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
 use gossiper_member::cluster::links::Event;
 use gossiper_member::cluster::members::{Key, Member, Members};
+use gossiper_member::format::meaning::{Extras, MEANINGS, Meaning, YEAR_MS};
 use gossiper_member::format::packet::Packet;
 use gossiper_member::format::record::Record;
 use gossiper_member::format::source::Source;
 use gossiper_member::log::Log;
 use gossiper_member::log::write::commit::Worker;
 use gossiper_member::log::write::{Gone, Writer};
+use gossiper_member::model::numbers::Version;
 use gossiper_member::model::retention::{Retention, Retentions};
 use gossiper_member::model::time::Now;
 use gossiper_member::node::past::Past;
@@ -68,6 +70,26 @@ impl Host {
             for packet in [Packet::Source(source), Packet::Frame { frame, records }] {
                 self.node.handle(Input::Received { from: PEER, packet }, self.now);
             }
+        }
+        (0..4).for_each(|_| self.wait(Duration::from_secs(10)));
+    }
+
+    /// The peer publishes these messages in a start of its own.
+    fn receive_all(&mut self, incarnation: u64, records: &[Record]) {
+        let (stream, clock_ms) = ((PEER, incarnation), Some(self.now.wall().0));
+        let source = Packet::Source(Source { stream, name: "b".into(), clock_ms, previous: None });
+        self.node.handle(Input::Received { from: PEER, packet: source }, self.now);
+        for (first, some) in (1..).step_by(1_000).zip(records.chunks(1_000)) {
+            let rumor = |(sequence, record): (u64, &Record)| Rumor {
+                id: Some(RumorId { origin: PEER, incarnation, sequence }),
+                hops: 0,
+                payload: Payload::kept(record.as_bytes().len()),
+            };
+            let frame =
+                Frame { rumors: (first..).zip(some).map(rumor).collect(), ..Frame::default() };
+            let packet = Packet::Frame { frame, records: some.iter().cloned().map(Some).collect() };
+            self.node.handle(Input::Received { from: PEER, packet }, self.now);
+            self.wait(Duration::from_secs(1));
         }
         (0..4).for_each(|_| self.wait(Duration::from_secs(10)));
     }
@@ -134,4 +156,71 @@ fn a_volume_that_is_full_of_tiny_messages_from_many_starts_takes_new_ones() {
     assert!(host.node.backlog().failure(host.now.at).is_none());
     let kept = host.log.next_topic(None, host.now.at).unwrap().messages;
     assert!((100_000..400_000).contains(&kept), "{kept}");
+}
+
+/// The names of removed keys and topics have so many bytes.
+const NAME_BYTES: u64 = 16;
+
+/// The memory of a whole node that stays for each use of a name, besides that name: first while it runs,
+/// and then after a restart. `messages` gets the name and the id of its first message.
+fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>); 2]) -> [u64; 2] {
+    let memory = |count: u64| {
+        let disk = Faulty::new(1, usize::MAX);
+        let mut host = Host::start(&disk, 0);
+        let time_ms = host.now.wall().0 as u64;
+        let records = (0..count).flat_map(|number| {
+            // They don't come in the order of their names.
+            let name = format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+            messages(&name, RumorId { origin: PEER, incarnation: 1, sequence: 2 * number + 1 })
+        });
+        let records = records.map(|(topic, meaning)| {
+            let record = Record::new(&topic, time_ms, b"");
+            meaning.map_or(record.clone(), |it| record.with_fields(MEANINGS, &it.encode()))
+        });
+        host.receive_all(1, &Vec::from_iter(records));
+        // These push the others out of the cache of recent messages, which has a fixed size.
+        let filler =
+            Vec::from_iter((0..10).map(|_| Record::new("filler", time_ms, &vec![0; 1_000_000])));
+        host.receive_all(2, &filler);
+        assert_eq!(host.log.pinned().count, count);
+        let restarted = disk.copy();
+        [(host, disk), (Host::start(&restarted, 0), restarted)].map(|(host, disk)| {
+            // The disk's own memory doesn't count, so it must not change any more.
+            disk.stop();
+            -measure(|| drop(host)).bytes_current as u64
+        })
+    };
+    let (few, many) = (memory(1_000), memory(18_000));
+    let each = [0, 1].map(|at| (many[at] - few[at]) / 17_000 - NAME_BYTES);
+    eprintln!("{each:?} bytes");
+    each
+}
+
+#[test]
+fn a_removed_key_takes_at_most_150_bytes() {
+    let each = memory_for_each(|key, id| {
+        let version = Version(id.sequence);
+        let value = Meaning::versioned(key, version, None);
+        let removal = Meaning::Value {
+            key: key.into(),
+            version: version.next(),
+            lifetime_ms: Some(0),
+            guards_ms: YEAR_MS as u64,
+            extras: Extras::default(),
+        };
+        [value, removal].map(|meaning| ("sessions".into(), Some(meaning)))
+    });
+    assert!(each.iter().all(|&bytes| bytes <= 150), "{each:?}");
+}
+
+#[test]
+fn a_removed_topic_takes_at_most_400_bytes() {
+    for has_key in [false, true] {
+        let each = memory_for_each(|topic, id| {
+            let first = has_key.then(|| Meaning::versioned("k", Version(1), None));
+            let removal = Meaning::Clear { upto: vec![id], version: Version(1) };
+            [first, Some(removal)].map(|meaning| (topic.into(), meaning))
+        });
+        assert!(each.iter().all(|&bytes| bytes <= 400), "{each:?}");
+    }
 }

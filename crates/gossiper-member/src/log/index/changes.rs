@@ -17,6 +17,9 @@ use crate::format::meaning::{Extras, HOUR_MS, Meaning};
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
+#[cfg(test)]
+pub(crate) mod fixture;
+
 /// A start computes the end of each TTL again, and can find one this much earlier than the node did before.
 const RESTART_SLACK_MS: i64 = 60_000;
 

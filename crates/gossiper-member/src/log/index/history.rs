@@ -232,3 +232,6 @@ impl History {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,6 +11,8 @@ use crate::model::time::LogTime;
 
 /// How long a watcher may take to read an entry. Then it gets all values again.
 const KEPT_MS: i64 = 600_000;
+/// The same as a number of entries, which take about 100 bytes each.
+const KEPT_MAX: usize = 1 << 20;
 
 /// Why a key has no value any more, and which change says so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -99,7 +101,9 @@ impl Journal {
 
     /// Drops the first entry if no watcher needs it any more. Returns its serial and its topic.
     pub(crate) fn drop_next(&mut self, now: LogTime) -> Option<(Serial, Arc<str>)> {
-        if self.is_watched() && now <= self.entries.front()?.time + KEPT_MS {
+        let is_recent =
+            now <= self.entries.front()?.time + KEPT_MS && self.entries.len() <= KEPT_MAX;
+        if is_recent && self.is_watched() {
             return None;
         }
         let (serial, entry) = (self.first, self.entries.pop_front()?);

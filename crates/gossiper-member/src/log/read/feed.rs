@@ -20,6 +20,8 @@ use crate::model::selection::Selection;
 use crate::model::time::LogTime;
 
 mod listing;
+#[cfg(test)]
+mod tests;
 
 use listing::Listing;
 
