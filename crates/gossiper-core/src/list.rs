@@ -8,6 +8,9 @@ use smallvec::{Array, SmallVec};
 
 use self::old::Old;
 
+/// A longer list grows by a quarter, because its items can stay for years.
+const DOUBLES_UPTO: usize = 4_096;
+
 /// An item that can mark its own place as empty.
 pub(crate) trait Item: Copy {
     const REMOVED: Self;
@@ -38,9 +41,8 @@ impl<A: Array<Item: Item>> List<A> {
     }
 
     pub(crate) fn push(&mut self, item: A::Item) {
-        // Doubling would undo the saving of each trim.
-        if self.first > 0 && self.recent.len() == self.recent.capacity() {
-            self.recent.reserve_exact(self.recent.len() / 8 + 4);
+        if self.recent.len() == self.recent.capacity() && self.recent.len() >= DOUBLES_UPTO {
+            self.recent.reserve_exact(self.recent.len() / 4);
         }
         self.recent.push(item);
     }

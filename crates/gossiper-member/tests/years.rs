@@ -74,12 +74,15 @@ impl Host {
         (0..4).for_each(|_| self.wait(Duration::from_secs(10)));
     }
 
-    /// The peer publishes these messages in a start of its own.
+    /// The peer publishes these messages in a start of its own. The first ones arrive last, so that the
+    /// others become visible late, which takes more memory.
     fn receive_all(&mut self, incarnation: u64, records: &[Record]) {
         let (stream, clock_ms) = ((PEER, incarnation), Some(self.now.wall().0));
         let source = Packet::Source(Source { stream, name: "b".into(), clock_ms, previous: None });
         self.node.handle(Input::Received { from: PEER, packet: source }, self.now);
-        for (first, some) in (1..).step_by(1_000).zip(records.chunks(1_000)) {
+        let mut frames = Vec::from_iter((1..).step_by(1_000).zip(records.chunks(1_000)));
+        frames.rotate_left(1);
+        for (first, some) in frames {
             let rumor = |(sequence, record): (u64, &Record)| Rumor {
                 id: Some(RumorId { origin: PEER, incarnation, sequence }),
                 hops: 0,
@@ -178,9 +181,8 @@ fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>
             meaning.map_or(record.clone(), |it| record.with_fields(MEANINGS, &it.encode()))
         });
         host.receive_all(1, &Vec::from_iter(records));
-        // These push the others out of the cache of recent messages, which has a fixed size.
-        let filler =
-            Vec::from_iter((0..10).map(|_| Record::new("filler", time_ms, &vec![0; 1_000_000])));
+        // These fill the caches of recent messages and of traces, which have fixed sizes.
+        let filler = vec![Record::new("filler", time_ms, &[0; 800]); 10_000];
         host.receive_all(2, &filler);
         assert_eq!(host.log.pinned().count, count);
         let restarted = disk.copy();
@@ -190,8 +192,8 @@ fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>
             -measure(|| drop(host)).bytes_current as u64
         })
     };
-    let (few, many) = (memory(1_000), memory(18_000));
-    let each = [0, 1].map(|at| (many[at] - few[at]) / 17_000 - NAME_BYTES);
+    let (few, many) = (memory(500), memory(9_000));
+    let each = [0, 1].map(|at| (many[at] - few[at]) / 8_500 - NAME_BYTES);
     eprintln!("{each:?} bytes");
     each
 }
