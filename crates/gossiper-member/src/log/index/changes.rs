@@ -358,6 +358,7 @@ impl Changes {
             }
         }
         let ending = Ending { reason: EndReason::Removed, version, id: None };
+        covered.sort_unstable_by(|(key, _), (other, _)| key.cmp(other));
         for (key, change) in covered {
             removal.extend(change.needed);
             self.keys.remove(&key);

@@ -14,6 +14,9 @@ use crate::log::write::commit::GROUP_BYTES;
 use crate::model::numbers::Position;
 use crate::store::{self, Location, Store};
 
+/// The queues keep room for so many entries.
+const QUEUED_USUALLY: usize = 1_024;
+
 /// Entries that readers see, but that a power failure could take.
 #[derive(Default)]
 pub(super) struct Unsynced {
@@ -55,6 +58,13 @@ impl Unsynced {
 }
 
 impl Writer {
+    /// Frees the memory that a burst has taken. A gigabyte of messages can become visible at once.
+    pub(super) fn shrink_queues(&mut self) {
+        self.staged.shrink_to(QUEUED_USUALLY.max(2 * self.staged.len()));
+        let written = &mut self.unsynced.written;
+        written.shrink_to(QUEUED_USUALLY.max(2 * written.len()));
+    }
+
     /// Writes what was added, and returns when it is on disk. Then readers see it. After a failure,
     /// the next call tries again with what is left.
     pub fn commit(&mut self) -> io::Result<()> {

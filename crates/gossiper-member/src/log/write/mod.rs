@@ -233,6 +233,7 @@ impl Writer {
         self.give_up(now.at);
         self.has_new_gaps |= self.gaps.iter().any(|gap| gap.closed_at.is_none());
         self.store_hidden();
+        self.shrink_queues();
         self.scrub(now.at);
         let expired = self.expire();
         self.expire_attempts();
