@@ -100,6 +100,8 @@ enum Part {
     Servers,
     /// Clusters of 16, 60, and 150 nodes, beside iroh-gossip
     Sizes,
+    /// One daemon with up to 100,000 topics or keys, or 1,000 readers
+    Scale,
 }
 
 impl Args {
@@ -136,7 +138,8 @@ fn main() -> ExitCode {
         (None, true) => one(&args),
         (None, false) => args.parts().iter().try_for_each(|part| match part {
             Part::Rates => libraries::rates(&args),
-            Part::Servers => servers::compare(&args),
+            Part::Servers => servers::run(&args, "servers"),
+            Part::Scale => servers::run(&args, "scale"),
             Part::Sizes => libraries::sizes(&args),
         }),
     };
@@ -152,6 +155,9 @@ fn main() -> ExitCode {
 /// Measures inside the network namespace.
 fn one(args: &Args) -> Result {
     network::set_up(args.mbit.unwrap_or(0))?;
+    if args.only == [Part::Scale] {
+        return servers::scale::measure();
+    }
     let Some(subject) = args.subject.first() else { return servers::measure(args) };
     let runtime = tokio::runtime::Runtime::new()?;
     match subject {

@@ -26,8 +26,17 @@ pub(crate) fn disk_bytes() -> f64 {
 }
 
 pub(crate) fn peak_megabytes() -> Result<u64> {
-    let status = fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("no VmHWM")?;
+    megabytes(process::id(), "VmHWM:")
+}
+
+/// The memory of a process, without the pages of its program.
+pub(crate) fn resident_megabytes(process: u32) -> Result<u64> {
+    megabytes(process, "RssAnon:")
+}
+
+fn megabytes(process: u32, field: &str) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).ok_or(field)?;
     Ok(line.trim_end_matches("kB").trim().parse::<u64>()? * 1_024 / 1_000_000)
 }
 

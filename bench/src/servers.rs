@@ -2,6 +2,7 @@
 
 mod daemons;
 mod jetstream;
+pub(crate) mod scale;
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -76,10 +77,11 @@ async fn eventually<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
 }
 
 /// Builds the daemon, unless `GOSSIPERD` names one, and measures in a network namespace.
-pub(crate) fn compare(args: &Args) -> Result {
+pub(crate) fn run(args: &Args, part: &str) -> Result {
     let daemon = env::var_os("GOSSIPERD").map_or_else(daemons::build, |path| Ok(path.into()))?;
     let (folder, mut command) = (tempfile::tempdir()?, isolated()?);
     command.env("GOSSIPERD", daemon.canonicalize()?).env("TMPDIR", folder.path());
+    command.arg(format!("--only={part}"));
     command.arg(format!("--seconds={}", args.seconds())).args(args.full.then_some("--full"));
     command
         .args(args.bytes.map(|it| format!("--bytes={it}")))

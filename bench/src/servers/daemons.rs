@@ -35,17 +35,19 @@ pub(super) fn build() -> Result<PathBuf> {
         .ok_or("can't build gossiperd")?)
 }
 
+/// Starts a daemon that joins the first one. The secret must be in the temporary folder.
+pub(super) fn spawn(servers: &mut Servers, program: &Path, number: u16) -> Result {
+    let at = format!("127.0.0.1:{}", PORT + number);
+    let own = format!("--name n{number} --data n{number} --listen {at} --http {at}");
+    servers.spawn(program, &format!("serve {own} --secret-file secret --join n0@127.0.0.1:{PORT}"))
+}
+
 impl Daemons {
     pub(super) async fn start(program: &Path) -> Result<Self> {
         fs::write(env::temp_dir().join("secret"), "07".repeat(32))?;
         let mut servers = Servers::default();
         for number in 0..3 {
-            let at = format!("127.0.0.1:{}", PORT + number);
-            let own = format!("--name n{number} --data n{number} --listen {at} --http {at}");
-            servers.spawn(
-                program,
-                &format!("serve {own} --secret-file secret --join n0@127.0.0.1:{PORT}"),
-            )?;
+            spawn(&mut servers, program, number)?;
             _ = eventually(async || {
                 Client::connect(number).await?.ask(Method::GET, "/readyz", Bytes::new()).await
             })
@@ -105,10 +107,10 @@ impl Cluster for Daemons {
     }
 }
 
-struct Client(SendRequest<Full<Bytes>>);
+pub(super) struct Client(SendRequest<Full<Bytes>>);
 
 impl Client {
-    async fn connect(server: u16) -> Result<Self> {
+    pub(super) async fn connect(server: u16) -> Result<Self> {
         let stream = TcpStream::connect(("127.0.0.1", PORT + server)).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
@@ -116,12 +118,24 @@ impl Client {
         Ok(Self(sender))
     }
 
-    async fn ask(&mut self, method: Method, path: &str, body: Bytes) -> Result<Incoming> {
+    /// Makes a request, and reads the whole answer.
+    pub(super) async fn call(&mut self, method: Method, path: &str, body: &str) -> Result<Bytes> {
+        Ok(self.ask(method, path, body.to_owned().into()).await?.collect().await?.to_bytes())
+    }
+
+    pub(super) async fn ask(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Incoming> {
         let request = Request::builder().method(method).uri(path).header("host", "127.0.0.1");
         self.0.ready().await?;
         let response = self.0.send_request(request.body(Full::new(body))?).await?;
         match response.status() {
-            StatusCode::OK | StatusCode::CREATED => Ok(response.into_body()),
+            StatusCode::OK | StatusCode::CREATED | StatusCode::NO_CONTENT => {
+                Ok(response.into_body())
+            }
             status => Err(format!("{path}: {status}").into()),
         }
     }
