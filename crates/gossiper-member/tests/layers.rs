@@ -48,3 +48,14 @@ fn an_import_in_the_wrong_direction_is_found() {
         violations("use crate::model::time::Now;\n/// [`Log`](crate::log::Log)", 1, 2).is_empty()
     );
 }
+
+#[test]
+fn the_files_that_the_guide_names_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let guide = fs::read_to_string(root.join("src/lib.rs")).unwrap();
+    let names = Vec::from_iter(guide.split('`').filter(|it| it.ends_with(".rs")));
+    assert!(names.len() > 10);
+    for name in names {
+        assert!(root.join("src").join(name).exists() || root.join(name).exists(), "{name}");
+    }
+}
