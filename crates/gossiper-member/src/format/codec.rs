@@ -56,9 +56,11 @@ pub const DIGEST_MAX: (usize, usize) = (1 << 18, 1 << 20);
 /// From this size on, messages aren't copied into packets.
 const LARGE: usize = 1024;
 
-/// A stream doesn't repeat messages of at least this size, and remembers this many. At 250 kbit/s, such
+/// A stream doesn't repeat messages of at least this size. At 250 kbit/s, such
 /// a message takes longer than the core's time-out, and its copies would block the link.
-const HUGE: (usize, usize) = (16 << 10, 64);
+const HUGE: usize = 16 << 10;
+/// How many of them it remembers.
+const HUGE_KEPT: usize = 64;
 /// How often it forgets them, because a peer that has retired their stream needs them again.
 const HUGE_KEPT_FOR: Duration = Duration::from_secs(300);
 /// How often a stream with new messages repeats its publisher's clock. Clocks run at different rates,
@@ -171,6 +173,7 @@ impl Said {
 }
 
 impl Encoder {
+    /// Creates an encoder for a connection to this member.
     pub fn new(to: NodeId) -> Self {
         Self { to: Some(to), ..Self::default() }
     }
@@ -222,7 +225,7 @@ impl Encoder {
                 let found = frame.rumors.iter().zip(records);
                 let found = found.filter_map(|(rumor, record)| Some((rumor, record.as_ref()?)));
                 let is_repeated = |(rumor, record): &(&Rumor, &Record)| {
-                    record.as_bytes().len() >= HUGE.0
+                    record.as_bytes().len() >= HUGE
                         && rumor.id.is_some_and(|id| self.huge.contains(&id))
                 };
                 let rumors = Vec::from_iter(found.filter(|it| !is_repeated(it)));
@@ -398,9 +401,9 @@ impl Encoder {
         }
         *last = Stream { id, hops: rumor.hops };
         put_number(out, record.as_bytes().len() as u64);
-        if record.as_bytes().len() >= HUGE.0 && self.to != Some(id.origin) {
+        if record.as_bytes().len() >= HUGE && self.to != Some(id.origin) {
             self.huge.push_front(id);
-            self.huge.truncate(HUGE.1);
+            self.huge.truncate(HUGE_KEPT);
         }
         if record.as_bytes().len() >= LARGE {
             self.large.push((out.len(), record.as_bytes().clone()));

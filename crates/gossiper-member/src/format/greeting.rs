@@ -38,7 +38,9 @@ impl Greeting {
         put(&mut out, 3, self.format);
         put(&mut out, 5, self.known);
         put_with(&mut out, 6, |out| out.extend(self.proofs.as_flattened()));
-        self.sparse.into_iter().for_each(|hash| put(&mut out, 7, hash));
+        if let Some(hash) = self.sparse {
+            put(&mut out, 7, hash);
+        }
         if let Some(identity) = &self.identity {
             put_with(&mut out, 8, |out| identity.put(out));
         }

@@ -16,6 +16,7 @@ use super::values::Exchange;
 pub enum Packet {
     /// A frame of the core.
     Frame {
+        /// The frame, with the ids of its messages.
         frame: Frame,
         /// The messages of the frame's rumors, in the same order. In an outgoing frame, `None`
         /// stands for a message that the log still has to be asked for.
@@ -24,18 +25,36 @@ pub enum Packet {
     /// Members whose records are news to the receiver. They don't get past the links.
     Members(Vec<Member>),
     /// The sender wants to know when the receiver holds a message.
-    Ask { query: u64, id: RumorId },
+    Ask {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+        /// The message.
+        id: RumorId,
+    },
     /// The sender holds the message of that query.
-    Has { query: u64 },
+    Has {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+    },
     /// The sender's [secrets](crate::format::greeting::Greeting::proofs) have changed. This doesn't get past
     /// the links either.
     Proofs(Vec<[u8; 32]>),
-    /// How many messages the sender has ever held. With `asks`, it wants the receiver's count.
-    Count { count: u64, asks: bool },
+    /// Tells a member how far the sender is, so that it can estimate lag.
+    Count {
+        /// How many messages the sender has ever held.
+        count: u64,
+        /// Whether it wants the receiver's count.
+        asks: bool,
+    },
     /// The publisher of a stream whose messages follow.
     Source(Source),
     /// The sender lacks these messages, and wants to know whether the receiver has any.
-    Search { query: u64, rumors: Vec<StreamDigest> },
+    Search {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+        /// The messages.
+        rumors: Vec<StreamDigest>,
+    },
     /// The answer to that.
     Searched(Searched),
     /// The sender wants the receiver's last message of each of these, to compare it with its own, or to
@@ -44,9 +63,21 @@ pub enum Packet {
     /// Whether the sender needs this connection. It does until it says otherwise.
     Need(bool),
     /// A question for all members. Later ones of the same origin have higher numbers.
-    Flood { origin: NodeId, number: (u64, u64), question: Box<Packet> },
+    Flood {
+        /// The member that asks.
+        origin: NodeId,
+        /// Its incarnation, and a counter.
+        number: (u64, u64),
+        /// The packet that every member gets.
+        question: Box<Packet>,
+    },
     /// Answers on their way back to that origin, each with its sender.
-    Answers { to: NodeId, answers: Vec<(NodeId, Packet)> },
+    Answers {
+        /// The member that has asked.
+        to: NodeId,
+        /// Each answer with its sender.
+        answers: Vec<(NodeId, Packet)>,
+    },
     /// The sender wants to know how the receiver is, or how it got a message.
     Survey(Question),
     /// The answer to that.
@@ -55,9 +86,23 @@ pub enum Packet {
     Identity(Identity),
     /// The sender wants to know which of these messages the receiver doesn't have on its disk now, and how
     /// much it keeps of these topics.
-    Audit { query: u64, rumors: Vec<StreamDigest>, topics: Vec<String> },
+    Audit {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+        /// The messages.
+        rumors: Vec<StreamDigest>,
+        /// The topics.
+        topics: Vec<String>,
+    },
     /// The answer.
-    Audited { query: u64, lacking: Vec<StreamDigest>, sizes: Vec<Size> },
+    Audited {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+        /// The messages that the sender doesn't have on its disk.
+        lacking: Vec<StreamDigest>,
+        /// The size of each topic, in the order of the question.
+        sizes: Vec<Size>,
+    },
     /// A new reading of the clock of a [source](Self::Source) that the sender has already told.
     Clock(Source),
     /// A step in fetching values ahead of the history. The host reads the records of an outgoing part.
@@ -108,7 +153,9 @@ pub struct Searched {
 /// How much a node keeps of a topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Size {
+    /// How many messages it has.
     pub count: u64,
+    /// Their size.
     pub bytes: u64,
 }
 

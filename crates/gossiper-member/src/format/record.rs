@@ -21,8 +21,10 @@ const FOLLOWS: u64 = 1 << 47;
 /// must know, and then the fields as one byte string. So readers can skip fields.
 const FIELDS: u64 = 1 << 46;
 
-/// The largest message that shares an allocation, and the most messages in one.
-const SHARED_MAX: (usize, usize) = (512, 32);
+/// The largest message that shares an allocation.
+const SHARED_BYTES_MAX: usize = 512;
+/// The most messages in one.
+const SHARED_MAX: usize = 32;
 
 /// The newest format of messages that this version reads. Members tell each other theirs. A message
 /// in a later format would be misread, so it may only be published when all members know that format.
@@ -47,7 +49,9 @@ pub const SPARSE: u64 = 3;
 /// it must not overtake the others.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Previous {
+    /// The incarnation of its stream.
     pub incarnation: u64,
+    /// Its number in that stream.
     pub sequence: u64,
 }
 
@@ -58,8 +62,10 @@ pub struct Record(Bytes);
 /// The reason why bytes can't be read as a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidRecord {
+    /// The bytes are cut off or invalid.
     #[error("these bytes are no message")]
     Malformed,
+    /// The message has a later [format](FORMAT).
     #[error("a message needs a newer version of gossiper")]
     Newer,
 }
@@ -135,10 +141,10 @@ impl Record {
     /// everything that arrived with it, and would keep all of it. Small neighbors in a topic expire
     /// together, so they can share theirs.
     pub fn detach(records: &mut [&mut Self]) {
-        let shares = |it: &Self| it.0.len() <= SHARED_MAX.0 && it.time() & FIELDS == 0;
+        let shares = |it: &Self| it.0.len() <= SHARED_BYTES_MAX && it.time() & FIELDS == 0;
         let runs =
             records.chunk_by_mut(|it, next| shares(it) && shares(next) && it.has_topic_of(next));
-        for run in runs.flat_map(|run| run.chunks_mut(SHARED_MAX.1)) {
+        for run in runs.flat_map(|run| run.chunks_mut(SHARED_MAX)) {
             let mut bytes = Vec::with_capacity(run.iter().map(|it| it.0.len()).sum());
             run.iter().for_each(|it| bytes.extend_from_slice(&it.0));
             let mut bytes = Bytes::from(bytes);
@@ -146,10 +152,12 @@ impl Record {
         }
     }
 
+    /// The name of its topic.
     pub fn topic(&self) -> &str {
         str::from_utf8(&self.0[1..self.topic_end()]).expect("checked on arrival")
     }
 
+    /// Whether both have the same topic.
     pub fn has_topic_of(&self, other: &Self) -> bool {
         other.0.starts_with(&self.0[..self.topic_end()])
     }
@@ -159,7 +167,7 @@ impl Record {
         self.time() & !(FOLLOWS | FIELDS)
     }
 
-    /// The same as a type.
+    /// When it was published, by the publisher's clock.
     pub fn published(&self) -> WallTime {
         WallTime(self.time_ms() as i64)
     }
@@ -170,6 +178,7 @@ impl Record {
         u64::from_le_bytes(bytes)
     }
 
+    /// The message that it follows, if it is the first of its stream.
     pub fn previous(&self) -> Option<Previous> {
         self.checked_extras().previous
     }
@@ -179,16 +188,19 @@ impl Record {
         self.checked_extras().format
     }
 
+    /// Its operation on the topic. A plain message has none.
     pub fn meaning(&self) -> Option<Meaning> {
         let extras = Some(self.checked_extras()).filter(|extras| extras.format >= MEANINGS)?;
         let fields = extras.payload_start - extras.fields_len..extras.payload_start;
         Meaning::decode(Reader(self.0.slice(fields))).ok()?
     }
 
+    /// The bytes that the application has published.
     pub fn payload(&self) -> Bytes {
         self.0.slice(self.payload_start()..)
     }
 
+    /// How many bytes come before the payload.
     pub fn payload_start(&self) -> usize {
         self.checked_extras().payload_start
     }

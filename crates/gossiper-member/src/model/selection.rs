@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 /// The names of the node's own topics begin with this. No pattern matches them.
 pub const INTERNAL: char = '\0';
-/// How many patterns a subscription may have, and how many bytes each.
-const PATTERNS_MAX: (usize, usize) = (256, 512);
+/// How many patterns a subscription may have.
+const PATTERNS_MAX: usize = 256;
+/// How many bytes each may have.
+const PATTERN_BYTES_MAX: usize = 512;
 
 /// The topics of a subscription.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,8 +60,8 @@ impl Selection {
 
     /// Reads patterns as NATS writes them. A backslash makes the next character an ordinary one.
     pub fn parse(patterns: &[String]) -> Result<Self, String> {
-        if !(1..=PATTERNS_MAX.0).contains(&patterns.len()) {
-            return Err(format!("give 1 to {} topics or patterns", PATTERNS_MAX.0));
+        if !(1..=PATTERNS_MAX).contains(&patterns.len()) {
+            return Err(format!("give 1 to {} topics or patterns", PATTERNS_MAX));
         }
         let parsed =
             patterns.iter().map(|it| parse(it).map_err(|why| format!("{it:.100?}: {why}")));
@@ -100,7 +102,7 @@ pub fn escape(topic: &str) -> String {
 }
 
 fn parse(pattern: &str) -> Result<Vec<Token>, &'static str> {
-    if !(1..=PATTERNS_MAX.1).contains(&pattern.len()) {
+    if !(1..=PATTERN_BYTES_MAX).contains(&pattern.len()) {
         return Err("a pattern has 1 to 512 bytes");
     }
     let last = pattern.matches('.').count();

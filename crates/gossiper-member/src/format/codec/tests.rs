@@ -323,7 +323,7 @@ fn a_huge_message_is_repeated_only_after_a_while() {
     let now = crate::log::write::tests::now();
     let mut encoder = Encoder::new(NodeId(2));
     let id = Some(RumorId { origin: NodeId(1), incarnation: 1, sequence: 1 });
-    let record = record(HUGE.0);
+    let record = record(HUGE);
     let rumors = vec![Rumor { id, hops: 0, payload: Payload::kept(record.as_bytes().len()) }];
     let frame = Frame { rumors, ..Frame::default() };
     let packet = Packet::Frame { frame, records: vec![Some(record)] };
@@ -331,7 +331,7 @@ fn a_huge_message_is_repeated_only_after_a_while() {
         let mut out = Vec::new();
         encoder.introduce(&packet, |_| None, now.at + HUGE_KEPT_FOR / 2 * halves, &mut out);
         encoder.encode(&packet, &mut out);
-        encoder.take(&mut out).concat().len() > HUGE.0
+        encoder.take(&mut out).concat().len() > HUGE
     });
     assert_eq!(is_sent, [true, false, true, false]);
 }

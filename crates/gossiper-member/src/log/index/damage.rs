@@ -66,7 +66,7 @@ impl Index {
     }
 
     fn repair(&mut self, offset: Offset, copy: Record) {
-        let len = self.messages.slot(offset).map(|slot| record_bytes(slot.on_disk) as usize);
+        let len = self.messages.location(offset).map(|it| record_bytes(it) as usize);
         // After a snapshot, another message can have the same id.
         if len == Some(copy.as_bytes().len())
             && let Some(repair @ (Repair::Wanted | Repair::Overdue)) =
@@ -116,6 +116,7 @@ impl Log {
         !matches!(self.next_after_damage(position), Next::Damaged(_))
     }
 
+    /// How many messages are damaged, and how many were repaired.
     pub fn damage(&self) -> Damage {
         let index = self.lock();
         let open = index.messages.damaged.values().filter(|it| !matches!(it, Repair::Found(_)));
@@ -132,8 +133,9 @@ impl Log {
     /// The files that must stay, because they have the only trace of a message.
     pub fn damaged_files(&self) -> BTreeSet<u32> {
         let index = self.lock();
-        let slots = index.messages.damaged.keys().filter_map(|&offset| index.messages.slot(offset));
-        slots.map(|slot| slot.on_disk.file).collect()
+        let locations =
+            index.messages.damaged.keys().filter_map(|&offset| index.messages.location(offset));
+        locations.map(|location| location.file).collect()
     }
 
     /// Whether the message at this place in the core is damaged, and has no copy.
@@ -154,7 +156,7 @@ impl Log {
     /// after an offset. There are none while too many copies wait for the disk.
     pub fn wanted_copies(&self, overdue_after: Offset) -> BTreeMap<RumorId, Offset> {
         let messages = &self.lock().messages;
-        let size = |offset| messages.slot(offset).map_or(0, |slot| slot.on_disk.len as usize);
+        let size = |offset| messages.location(offset).map_or(0, |it| it.len as usize);
         let offsets = |is_it: fn(&Repair) -> bool| {
             messages.damaged.iter().filter(move |it| is_it(it.1)).map(|(&offset, _)| offset)
         };
@@ -240,8 +242,9 @@ impl Log {
             let (first, last) = (run[0].1, run[run.len() - 1].1);
             disk.drop_cache(first.file, first.start, last.start + last.len - first.start);
         }
-        let mut found =
-            Vec::from_iter(places.iter().map(|&(offset, place)| Found::Disk { offset, place }));
+        let mut found = Vec::from_iter(
+            places.iter().map(|&(offset, place)| Found::Disk { offset, location: place }),
+        );
         self.read_ahead(found.iter_mut());
         let is_damaged = !self.lock().messages.damaged.is_empty();
         for (&(offset, _), found) in places.iter().zip(found) {

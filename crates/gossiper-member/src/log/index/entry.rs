@@ -35,11 +35,14 @@ pub struct Entry {
     pub offset: Offset,
     /// `None` while it is hidden.
     pub position: Option<Position>,
+    /// Its id.
     pub id: RumorId,
+    /// The message itself.
     pub record: Record,
 }
 
 impl Entry {
+    /// Appends it to a store, and returns where it is.
     pub fn append_to(&self, store: &mut Store) -> io::Result<Location> {
         self.append_as(if self.record.format() < MEANINGS { MESSAGE } else { MEANINGFUL }, store)
     }
@@ -80,11 +83,17 @@ impl Entry {
 
 /// The parts of an entry that the index needs.
 pub struct Head<'a> {
+    /// Where it is in the log.
     pub offset: Offset,
+    /// `None` while it is hidden.
     pub position: Option<Position>,
+    /// Its id.
     pub id: RumorId,
+    /// The name of its topic.
     pub topic: &'a str,
+    /// By its publisher's clock.
     pub published: WallTime,
+    /// Its operation on the topic.
     pub meaning: Option<Meaning>,
 }
 

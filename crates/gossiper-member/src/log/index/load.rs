@@ -11,7 +11,8 @@ use super::age::Times;
 use super::attempts::Attempts;
 use super::coverage::Coverage;
 use super::entry::{Head, PREVIEW, record_bytes};
-use super::messages::{Messages, Names, Slot};
+use super::messages::{Messages, Slot};
+use super::names::Names;
 use super::origins::Mark;
 use super::outline::{Outline, OutlineLoader};
 use super::previews::Preview;
@@ -97,7 +98,7 @@ impl Loader {
             // A write has failed halfway, and so has its repetition.
             return self.surplus.push(place);
         }
-        self.slots.push(Slot { offset, place: 0, on_disk: place, name: self.names.add(id) });
+        self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
         self.newest = self.newest.max(position.unwrap_or(offset.position()));
         let Some(position) = position else {
             self.hidden.insert(offset);
@@ -125,12 +126,7 @@ impl Loader {
         for (preview, place) in found {
             let Preview { offset, id, .. } = preview;
             if committed.gap_from(offset.0) > offset.0 && self.previews.insert(offset) {
-                self.slots.push(Slot {
-                    offset,
-                    place: 0,
-                    on_disk: place,
-                    name: self.names.add(id),
-                });
+                self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
                 kept.push(preview);
             } else {
                 self.surplus.push(place);
@@ -163,12 +159,12 @@ impl Loader {
         let mut surplus = self.surplus;
         if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
-            self.slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk));
+            self.slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk()));
             self.slots.dedup_by(|slot, last| {
                 let is_same = slot.offset == last.offset;
                 if is_same {
                     self.names.remove(last.name);
-                    surplus.push(mem::replace(last, *slot).on_disk);
+                    surplus.extend(mem::replace(last, *slot).on_disk());
                 }
                 is_same
             });

@@ -7,10 +7,11 @@ use std::ops::Bound::Included;
 use gossiper_core::RumorId;
 
 use super::damage::Repair;
+use super::names::{Name, Names};
 use super::packed::PackedSet;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
-use crate::model::ranges::{StreamId, stream_of};
+use crate::model::ranges::StreamId;
 use crate::store::Location;
 
 /// How many bytes of messages stay in memory if they are also on disk. Peers and subscribers ask
@@ -24,7 +25,9 @@ pub(crate) const OVERHEAD_BYTES: usize = 100;
 /// A message with its name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stored {
+    /// Its id.
     pub id: RumorId,
+    /// The message itself.
     pub record: Record,
 }
 
@@ -38,52 +41,54 @@ pub(crate) struct Slot {
     pub(crate) offset: Offset,
     /// The lower half of its place in the core, which counts the messages of each start from 0.
     pub(crate) place: u32,
-    /// [`NOWHERE`] if it isn't on disk, and [`GONE`] if it is removed.
-    pub(crate) on_disk: Location,
-    /// The number of its stream in [`Names`], and its sequence. The core's sequences have 32 bits.
-    pub(crate) name: (u32, u32),
+    /// Its [`Presence`], in a third less memory than that takes.
+    packed: Location,
+    pub(crate) name: Name,
 }
 
-/// The store's files count from 1.
-const NOWHERE: Location = Location { file: 0, start: 0, len: 0 };
-const GONE: Location = Location { start: 1, ..NOWHERE };
+/// Where the bytes of a message are.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Presence {
+    /// It isn't on disk.
+    InMemory,
+    OnDisk(Location),
+    /// It is removed, and its slot waits to be dropped.
+    Gone,
+}
+
+impl Presence {
+    /// The store's files count from 1, so file 0 is free for the other states.
+    fn pack(self) -> Location {
+        match self {
+            Self::InMemory => Location { file: 0, start: 0, len: 0 },
+            Self::Gone => Location { file: 0, start: 1, len: 0 },
+            Self::OnDisk(location) => location,
+        }
+    }
+}
 
 impl Slot {
+    /// A message that a start has found on disk. It gets its place later.
+    pub(crate) fn loaded(offset: Offset, location: Location, name: Name) -> Self {
+        Self { offset, place: 0, packed: Presence::OnDisk(location).pack(), name }
+    }
+
+    fn presence(&self) -> Presence {
+        match self.packed {
+            Location { file: 0, start: 0, .. } => Presence::InMemory,
+            Location { file: 0, .. } => Presence::Gone,
+            location => Presence::OnDisk(location),
+        }
+    }
+
+    fn is_gone(&self) -> bool {
+        self.presence() == Presence::Gone
+    }
+
     pub(crate) fn on_disk(&self) -> Option<Location> {
-        (self.on_disk.file > 0).then_some(self.on_disk)
-    }
-}
-
-/// Gives each stream a short number while it has messages.
-#[derive(Debug, Default)]
-pub(crate) struct Names {
-    /// Each stream, and how many messages it has.
-    streams: Vec<(StreamId, usize)>,
-    numbers: BTreeMap<StreamId, u32>,
-    free: Vec<u32>,
-}
-
-impl Names {
-    pub(crate) fn add(&mut self, id: RumorId) -> (u32, u32) {
-        let number = *self.numbers.entry(stream_of(id)).or_insert_with(|| {
-            self.streams.extend(self.free.is_empty().then_some((stream_of(id), 0)));
-            self.free.pop().unwrap_or(self.streams.len() as u32 - 1)
-        });
-        let stream = &mut self.streams[number as usize];
-        *stream = (stream_of(id), stream.1 + 1);
-        (number, id.sequence as u32)
-    }
-
-    pub(crate) fn id(&self, (number, sequence): (u32, u32)) -> RumorId {
-        let (origin, incarnation) = self.streams[number as usize].0;
-        RumorId { origin, incarnation, sequence: sequence.into() }
-    }
-
-    pub(crate) fn remove(&mut self, (number, _): (u32, u32)) {
-        let (stream, count) = &mut self.streams[number as usize];
-        *count -= 1;
-        if *count == 0 {
-            self.free.extend(self.numbers.remove(stream));
+        match self.presence() {
+            Presence::OnDisk(location) => Some(location),
+            Presence::InMemory | Presence::Gone => None,
         }
     }
 }
@@ -91,8 +96,15 @@ impl Names {
 /// Where a message is.
 #[derive(Clone, Debug)]
 pub enum Found {
+    /// It is in memory.
     Memory(Stored),
-    Disk { offset: Offset, place: Location },
+    /// It must be read from the disk.
+    Disk {
+        /// Finds it again if compaction has moved it.
+        offset: Offset,
+        /// Where it was when the index was asked.
+        location: Location,
+    },
 }
 
 impl Found {
@@ -111,19 +123,24 @@ pub struct Removed {
     pub on_disk: Vec<Location>,
 }
 
-/// All messages, by offset.
+/// All messages, by offset. It translates between offsets, positions, and the core's places.
+///
+/// # Invariants
+///
+/// - Offsets rise, and places never fall.
+/// - A message that isn't on disk has its record in `recent`.
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     /// Offsets and places rise. A preview isn't in the core, and has the place of the next message.
     slots: VecDeque<Slot>,
     /// The offsets of the [previews](super::previews) among them.
     previews: BTreeSet<Offset>,
-    /// How many of them are [`GONE`].
+    /// How many of them are gone.
     gone: usize,
     /// The offsets of messages that became visible later, by position. All others became visible at
     /// their offsets.
     delayed: PackedSet<(Position, Offset)>,
-    /// The records of the last slots, unless they are [`GONE`].
+    /// The records of the last slots, unless they are gone.
     recent: VecDeque<Option<Record>>,
     recent_bytes: usize,
     /// The place of the next message.
@@ -156,7 +173,7 @@ impl Messages {
 
     /// Gives all messages their places.
     pub(crate) fn number(&mut self) {
-        self.slots.retain(|slot| slot.on_disk != GONE);
+        self.slots.retain(|slot| !slot.is_gone());
         self.slots.shrink_to_fit();
         self.gone = 0;
         self.arrived = 0;
@@ -196,11 +213,16 @@ impl Messages {
         let at = beside.find(|&at| self.slots.get(at).is_some_and(|slot| slot.offset == offset));
         let at = at.unwrap_or_else(|| self.slots.partition_point(|slot| slot.offset < offset));
         self.hint.set(at);
-        self.slots.get(at).filter(|slot| slot.offset == offset && slot.on_disk != GONE).map(|_| at)
+        self.slots.get(at).filter(|slot| slot.offset == offset && !slot.is_gone()).map(|_| at)
     }
 
     pub(crate) fn slot(&self, offset: Offset) -> Option<&Slot> {
         self.at(offset).map(|at| &self.slots[at])
+    }
+
+    /// Where on disk the message with this offset is.
+    pub(crate) fn location(&self, offset: Offset) -> Option<Location> {
+        self.slot(offset)?.on_disk()
     }
 
     /// The offset of the message that the core has at this place, unless it is removed.
@@ -208,7 +230,7 @@ impl Messages {
         let end = self.slots.partition_point(|slot| self.place(slot) <= place);
         let slot =
             self.slots.get(end.checked_sub(1)?).filter(|slot| !self.is_preview(slot.offset))?;
-        (self.place(slot) == place && slot.on_disk != GONE).then_some(slot.offset)
+        (self.place(slot) == place && !slot.is_gone()).then_some(slot.offset)
     }
 
     pub(crate) fn is_preview(&self, offset: Offset) -> bool {
@@ -221,14 +243,14 @@ impl Messages {
 
     /// Whether a stream has any messages or previews here.
     pub(crate) fn has_stream(&self, stream: StreamId) -> bool {
-        self.names.numbers.contains_key(&stream)
+        self.names.count(stream) > 0
     }
 
     /// After a restart, before anything else: the message in this slot, and where it is on disk. The inner
     /// `None` is a preview.
     pub(crate) fn restored(&self, at: usize) -> Option<Option<(RumorId, Location)>> {
         let slot = self.slots.get(at)?;
-        Some((!self.is_preview(slot.offset)).then(|| (self.names.id(slot.name), slot.on_disk)))
+        Some((!self.is_preview(slot.offset)).then(|| (self.names.id(slot.name), slot.packed)))
     }
 
     /// The offset of the message that became visible at this position.
@@ -254,12 +276,12 @@ impl Messages {
     /// The messages after an offset.
     pub(crate) fn slots_after(&self, offset: Offset) -> impl Iterator<Item = &Slot> {
         let later = self.slots.range(self.slots.partition_point(|slot| slot.offset <= offset)..);
-        later.filter(|slot| slot.on_disk != GONE)
+        later.filter(|slot| !slot.is_gone())
     }
 
     /// How many messages of a stream there are.
     pub(crate) fn count_of(&self, stream: StreamId) -> usize {
-        self.names.numbers.get(&stream).map_or(0, |&number| self.names.streams[number as usize].1)
+        self.names.count(stream)
     }
 
     /// The name of the message with this offset.
@@ -287,7 +309,7 @@ impl Messages {
         };
         Some(match self.recent_at(at).and_then(|at| self.recent[at].clone()).or_else(copy) {
             Some(record) => Found::Memory(Stored { id: self.names.id(slot.name), record }),
-            None => Found::Disk { offset, place: slot.on_disk()? },
+            None => Found::Disk { offset, location: slot.on_disk()? },
         })
     }
 
@@ -314,17 +336,18 @@ impl Messages {
         if self.slots.len() == self.slots.capacity() {
             self.slots.reserve_exact(spare(self.slots.len()));
         }
+        debug_assert!(self.slots.back().is_none_or(|last| last.offset < offset));
         self.slots.push_back(Slot {
             offset,
             place,
-            on_disk: NOWHERE,
+            packed: Presence::InMemory.pack(),
             name: self.names.add(stored.id),
         });
         self.recent_bytes += size(&stored.record);
         self.recent.push_back(Some(stored.record));
         // If a message isn't on disk, this is the only copy.
         while self.recent_bytes > RECENT_BYTES
-            && self.slots[self.slots.len() - self.recent.len()].on_disk != NOWHERE
+            && self.slots[self.slots.len() - self.recent.len()].presence() != Presence::InMemory
         {
             self.recent_bytes -= self.recent.pop_front().flatten().as_ref().map_or(0, size);
         }
@@ -334,7 +357,7 @@ impl Messages {
     pub(crate) fn locate(&mut self, offset: Offset, place: Location) -> Option<Location> {
         let Some(at) = self.at(offset) else { return Some(place) };
         let before = self.slots[at].on_disk();
-        self.slots[at].on_disk = place;
+        self.slots[at].packed = Presence::OnDisk(place).pack();
         self.damaged.remove(&offset);
         before
     }
@@ -359,16 +382,16 @@ impl Messages {
         self.removed.on_disk.extend(slot.on_disk());
         self.names.remove(slot.name);
         self.damaged.remove(&offset);
-        self.slots[at].on_disk = GONE;
+        self.slots[at].packed = Presence::Gone.pack();
         self.gone += 1;
-        while self.slots.front().is_some_and(|slot| slot.on_disk == GONE) {
+        while self.slots.front().is_some_and(|slot| slot.is_gone()) {
             self.slots.pop_front();
             self.gone -= 1;
         }
         self.recent.drain(..self.recent.len().saturating_sub(self.slots.len()));
         if self.gone > spare(self.slots.len()) {
             self.recent.retain(Option::is_some);
-            self.slots.retain(|slot| slot.on_disk != GONE);
+            self.slots.retain(|slot| !slot.is_gone());
             self.gone = 0;
         }
         if self.slots.capacity() > self.slots.len() + 2 * spare(self.slots.len()) {

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::{Arc, MutexGuard};
-use std::{fmt, io, mem};
+use std::{fmt, mem};
 
 use gossiper_core::RumorId;
 use tokio::sync::Notify;
@@ -14,7 +14,7 @@ use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
-use crate::store::{self, Location, Read, Span};
+use crate::store::{Location, Read};
 
 pub(super) mod age;
 pub(super) mod attempts;
@@ -22,6 +22,8 @@ pub(super) mod changes;
 pub(super) mod coverage;
 pub(super) mod damage;
 pub(super) mod entry;
+mod fetch;
+pub(super) mod gaps;
 pub(super) mod history;
 pub(super) mod journal;
 pub(super) mod keys;
@@ -29,6 +31,7 @@ pub(super) mod load;
 mod lock;
 pub(super) mod losses;
 pub(super) mod messages;
+mod names;
 pub(super) mod origins;
 pub(super) mod outline;
 pub(super) mod packed;
@@ -46,6 +49,7 @@ use age::Times;
 use attempts::Attempts;
 use coverage::Coverage;
 use entry::Entry;
+use gaps::Gaps;
 use journal::Journal;
 use load::{Expiry, Loader};
 use lock::Lock;
@@ -57,16 +61,10 @@ use space::Quota;
 use topic::Shown;
 use topics::{Topics, wake};
 
-/// Messages of a publisher that its later ones didn't wait for.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Gap {
-    /// The publisher's last message before them.
-    pub after: RumorId,
-    /// The position up to which they were missing. `None` while they still are.
-    pub closed_at: Option<Position>,
-}
-
 /// Reads the log. Clones share it.
+///
+/// Any thread may read. Only the [`Writer`](super::write::Writer) changes messages. The index is behind one lock,
+/// which is never held while the disk is read, and for no more than a bounded number of steps.
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Shared>);
 
@@ -87,9 +85,9 @@ impl fmt::Debug for Shared {
 /// The next part of a topic.
 #[derive(Debug)]
 pub enum Next {
-    /// The next messages, each with the offset at which it became visible.
+    /// The next messages, each with its position.
     Messages(Vec<(Position, Stored)>),
-    /// Messages up to this offset have expired, here or before they arrived.
+    /// Messages up to this position have expired, here or before they arrived.
     Removed(Position),
     /// The next message is damaged. This ends when there may be a copy.
     Repairing(OwnedNotified),
@@ -97,6 +95,7 @@ pub enum Next {
     Damaged(Position),
 }
 
+/// Everything that the log has in memory. Each field is a part that keeps its own invariants.
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     /// They tell positions of this log from others.
@@ -110,7 +109,7 @@ pub(crate) struct Index {
     /// Wakes the subscribers of patterns.
     pub(crate) news: Arc<Notify>,
     pub(crate) journal: Journal,
-    pub(crate) gaps: Vec<Gap>,
+    pub(crate) gaps: Gaps,
     pub(crate) quota: Quota,
     /// Wakes the subscribers that wait for a damaged message.
     pub(crate) repairs: Arc<Notify>,
@@ -122,7 +121,8 @@ pub(crate) struct Index {
     pub(crate) outline: Outline,
     /// See [`Log::steps`].
     steps: Cell<u64>,
-    /// The highest offset in use.
+    /// The last position that readers may see. The writer has given out later ones, to entries that it hasn't
+    /// written yet.
     pub(crate) newest: Position,
     pub(crate) is_closed: bool,
 }
@@ -164,6 +164,7 @@ impl Log {
         self.lock().messages.number();
     }
 
+    /// No message before this offset is hidden. `None` says that none is.
     pub fn set_first_hidden(&self, offset: Option<Offset>) {
         self.lock().first_hidden = offset;
     }
@@ -181,71 +182,11 @@ impl Log {
         self.lock().steps.get()
     }
 
-    /// Replaces the gaps, which bookmarks must not cover.
-    pub fn set_gaps(&self, gaps: Vec<Gap>) {
-        self.lock().gaps = gaps;
-    }
-
     /// Where the messages are that the core has at these places. Those that have expired are `None`.
     pub fn find(&self, places: &[usize]) -> Vec<Option<Found>> {
         let index = self.lock();
         let find = |&place| index.messages.find(index.messages.offset(place)?);
         places.iter().map(find).collect()
-    }
-
-    /// Reads the message with this offset, like [`load`](Self::load).
-    pub fn stored(&self, offset: Offset) -> io::Result<Option<Stored>> {
-        let found = self.lock().messages.find(offset);
-        found.map_or(Ok(None), |found| self.load(found))
-    }
-
-    /// Reads a message. This can wait for the disk. Returns `None` if it has expired.
-    pub fn load(&self, found: Found) -> io::Result<Option<Stored>> {
-        let (offset, mut place) = match found {
-            Found::Memory(stored) => return Ok(Some(stored)),
-            Found::Disk { offset, place } => (offset, place),
-        };
-        loop {
-            let disk = self.0.disk.as_ref().expect("the message is on disk");
-            match store::read(&**disk, place).and_then(Entry::decode) {
-                Ok(Entry { id, record, .. }) => return Ok(Some(Stored { id, record })),
-                // It may have moved or expired in the meantime.
-                Err(error) => {
-                    let mut index = self.lock();
-                    match index.messages.slot(offset).and_then(|slot| slot.on_disk()) {
-                        Some(now) if now == place => {
-                            if store::is_damage(&error) {
-                                index.note_damage(offset, &error);
-                            }
-                            if let Some(Found::Memory(copy)) = index.messages.find(offset) {
-                                return Ok(Some(copy));
-                            }
-                            return Err(error);
-                        }
-                        Some(now) => place = now,
-                        None => return Ok(None),
-                    }
-                }
-            }
-        }
-    }
-
-    /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
-    /// memory. Errors are left to that.
-    pub fn read_ahead<'a>(&self, found: impl Iterator<Item = &'a mut Found>) {
-        let Some(disk) = &self.0.disk else { return };
-        let mut on_disk = Vec::from_iter(found.filter_map(|found| match *found {
-            Found::Disk { place, .. } => Some((place, found)),
-            Found::Memory(_) => None,
-        }));
-        for run in on_disk.chunk_by_mut(|it, next| it.0.is_just_before(next.0)) {
-            let Ok(span) = Span::read(&**disk, run[0].0, run[run.len() - 1].0) else { continue };
-            for (place, found) in run {
-                if let Ok(Entry { id, record, .. }) = span.entry(*place).and_then(Entry::decode) {
-                    **found = Found::Memory(Stored { id, record });
-                }
-            }
-        }
     }
 
     /// Whether a message from this node's application is stored.
@@ -254,7 +195,7 @@ impl Log {
         index.messages.offset(place).is_some_and(|offset| offset.position() <= index.newest)
     }
 
-    /// The starts of the log, and the highest offset in use.
+    /// The epochs of the log, and its last position.
     pub fn end(&self) -> (Arc<Epochs>, Position) {
         let index = self.lock();
         (index.epochs.clone(), index.newest)
@@ -266,7 +207,7 @@ impl Log {
         position <= index.newest && epoch == index.epochs.number(position)
     }
 
-    /// Replaces the starts. Returns them without those that are no longer needed.
+    /// Replaces the epochs. Returns them without those that are no longer needed.
     pub fn set_epochs(&self, mut epochs: Epochs) -> Arc<Epochs> {
         let mut index = self.lock();
         epochs.prune(|first, last| index.messages.has_any(first, last));
@@ -274,33 +215,9 @@ impl Log {
         index.epochs.clone()
     }
 
+    /// Locks the sources of the streams, and the clock.
     pub fn sources(&self) -> MutexGuard<'_, Sources> {
         self.0.sources.lock()
-    }
-
-    /// Reads what [`look`](Self::look) has found. This can wait for the disk.
-    pub fn load_all(&self, mut found: Vec<(Position, Found)>) -> io::Result<Next> {
-        self.read_ahead(found.iter_mut().map(|(_, found)| found));
-        let mut messages = Vec::with_capacity(found.len());
-        let mut found = found.into_iter();
-        while let Some((position, next)) = found.next() {
-            match self.load(next) {
-                Ok(Some(stored)) => messages.push((position, stored)),
-                // These are returned first.
-                _ if !messages.is_empty() => break,
-                Ok(None) => return Ok(Next::Removed(position)),
-                Err(error) if store::is_damage(&error) => {
-                    let next = self.next_after_damage(position);
-                    if matches!(next, Next::Repairing(_)) {
-                        // Its neighbors may be damaged, too. Then peers are asked for all at once.
-                        found.for_each(|(_, later)| _ = self.load(later));
-                    }
-                    return Ok(next);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(Next::Messages(messages))
     }
 
     /// Adds a message that isn't stored yet. Peers can have it, but subscribers don't see it.
@@ -374,20 +291,22 @@ impl Log {
         wake(index);
     }
 
+    /// The id of the message with this offset.
     pub fn id(&self, offset: Offset) -> Option<RumorId> {
         self.lock().messages.id_of(offset)
     }
 
+    /// Whether the log still has the message with this offset.
     pub fn has(&self, offset: Offset) -> bool {
         self.lock().messages.slot(offset).is_some()
     }
 
-    /// Whether a message is at this place on disk.
+    /// Whether a message is at this location on disk.
     pub fn is_at(&self, offset: Offset, place: Location) -> bool {
-        self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk == place)
+        self.lock().messages.slot(offset).is_some_and(|slot| slot.on_disk() == Some(place))
     }
 
-    /// The messages with these offsets are on disk now, or have moved. Returns the places that are no
+    /// The messages with these offsets are on disk now, or have moved. Returns the locations that are no
     /// longer needed.
     pub fn locate(&self, places: impl IntoIterator<Item = (Offset, Location)>) -> Vec<Location> {
         let mut index = self.lock();

@@ -367,7 +367,7 @@ impl Cursor {
             Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
         });
         let mut frontier = cached.frontier.clone();
-        for gap in &self.log.lock().gaps {
+        for gap in self.log.lock().gaps.all() {
             if gap.closed_at.is_none_or(|end| position < end) {
                 frontier.stop_at(gap.after);
             }

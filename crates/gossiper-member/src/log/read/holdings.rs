@@ -18,6 +18,7 @@ impl Log {
         offsets.filter_map(|offset| Some((offset, messages.id_of(offset)?))).collect()
     }
 
+    /// How much this node keeps of a topic.
     pub fn size(&self, topic: &str) -> Size {
         let size = |it: &Topic| Size { count: it.len() as u64, bytes: it.bytes() };
         self.lock().topics.get(topic).map(size).unwrap_or_default()

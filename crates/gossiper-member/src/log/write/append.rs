@@ -90,14 +90,10 @@ impl Writer {
             self.store_learned_attempts();
         }
         if result.is_ok() {
-            // Looking for it takes time, so it may be up to a tick old.
-            let find = |_| self.first_hidden.or_else(|| self.order.hidden().min());
-            self.first_hidden = self.order.hidden().next().and_then(find);
-            self.log.set_first_hidden(self.first_hidden);
+            self.log.set_first_hidden(self.order.first_offset());
         }
         let result = result.map_err(|error| self.explain(error));
-        self.is_volume_full =
-            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        self.volume.on_commit(&result);
         result
     }
 
@@ -119,7 +115,7 @@ impl Writer {
                 Err(_) => {
                     self.staged.remove(entries.len());
                     // Later messages don't wait for the copy. After a restart, peers send it anyway.
-                    self.unshown.insert(offset);
+                    self.repairs.await_copy(offset);
                     self.order.lose(id);
                     self.miss();
                     continue;
@@ -156,7 +152,7 @@ impl Writer {
             entries.truncate(places.len());
         }
         if !entries.is_empty() {
-            self.evicted_bytes = 0;
+            self.volume.on_stored();
         }
         self.staged.drain(..entries.len());
         // Subscribers who get the notice never look at what comes before it.

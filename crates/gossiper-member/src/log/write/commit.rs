@@ -17,9 +17,11 @@ use tokio::sync::{Notify, oneshot};
 use crate::format::record::Record;
 use crate::log::write::missed::Missed;
 use crate::log::write::previews::Step;
-use crate::log::write::{Gone, Writer};
 use crate::model::ranges::StreamId;
-use crate::model::time::Now;
+
+mod worker;
+
+pub use worker::Worker;
 
 /// How many bytes of messages may wait for the disk before the node stops taking in more.
 pub const BACKLOG_BYTES: usize = 64 << 20;
@@ -27,12 +29,6 @@ pub const BACKLOG_BYTES: usize = 64 << 20;
 pub const GROUP_BYTES: usize = 4 << 20;
 /// After this time, a disk that doesn't answer counts as failed.
 const HANGS: Duration = Duration::from_secs(10);
-/// How often the log syncs, removes what has expired, and gives up waiting for missing messages. An idle
-/// node has work for it once a second, so this is a little less.
-const TICK: Duration = Duration::from_millis(900);
-/// On a full volume, the room of so many files is given back at once.
-const COMPACTED_MAX: usize = 16;
-
 /// Something that the log must do.
 #[derive(Debug)]
 pub enum Task {
@@ -48,7 +44,7 @@ pub enum Task {
     Wait,
     /// Sync all messages, including the hidden ones.
     StoreHidden,
-    /// Later positions belong to the [start](crate::format::epochs) with this number.
+    /// Later positions belong to the [epoch](crate::format::epochs) with this number.
     Epoch(u32),
     /// The node no longer remembers this stream.
     Drop(StreamId),
@@ -59,6 +55,7 @@ pub enum Task {
 /// Work for the disk, and the answers and packets that wait for it.
 #[derive(Debug)]
 pub struct Batch<P> {
+    /// The work for the writer, in order.
     pub tasks: Vec<Task>,
     /// How many bytes their messages have.
     bytes: usize,
@@ -94,6 +91,7 @@ impl<P> Default for Batch<P> {
 }
 
 impl<P> Batch<P> {
+    /// Adds a message.
     pub fn push(&mut self, id: RumorId, record: Record) {
         self.bytes += record.as_bytes().len();
         self.tasks.push(Task::Add(id, record));
@@ -106,12 +104,16 @@ impl<P> Batch<P> {
         self.tasks.push(Task::Preview(Step::Add(changes)));
     }
 
+    /// How many bytes its messages have.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 }
 
-/// The node's side.
+/// Numbers the node's batches, and registers their publishers.
+///
+/// The node holds it, and never waits for the disk. Publishers wait in the shared [`Backlog`], not in their batch,
+/// so that they can get an error while the [`Worker`] hangs.
 #[derive(Debug)]
 pub struct Committer {
     backlog: Arc<Backlog>,
@@ -163,6 +165,10 @@ impl State {
 }
 
 impl Committer {
+    fn new(backlog: Arc<Backlog>) -> Self {
+        Self { backlog, submitted: 0, notes: BTreeMap::new() }
+    }
+
     /// Prepares a batch for the worker, which must get all of them in this order. The node must do this
     /// at least once a second, with an empty batch if there is nothing to do. Otherwise nothing
     /// expires, and after a failure nothing is tried again.
@@ -236,165 +242,3 @@ impl Backlog {
         self.packets_dropped.load(Ordering::Relaxed)
     }
 }
-
-/// Carries out batches.
-pub struct Worker<P> {
-    writer: Writer,
-    send: Box<dyn FnMut(NodeId, P) + Send>,
-    forget: Box<dyn FnMut(Gone) + Send>,
-    backlog: Arc<Backlog>,
-    /// How many bytes of the backlog are in the writer.
-    unwritten: usize,
-    ticked: Instant,
-    /// Why expired messages couldn't be deleted. If the next write fails, too, that says enough.
-    uncompacted: Option<io::Error>,
-    /// Whether some were deleted since the last write.
-    has_compacted: bool,
-    /// Whether the log says that they can't be deleted.
-    is_growing: bool,
-}
-
-impl<P> Worker<P> {
-    /// `send` gets each packet, and `forget` the messages that were removed.
-    pub fn new(
-        writer: Writer,
-        send: impl FnMut(NodeId, P) + Send + 'static,
-        forget: impl FnMut(Gone) + Send + 'static,
-        now: Instant,
-    ) -> (Committer, Self) {
-        let backlog = Arc::new(Backlog::default());
-        let worker = Self {
-            writer,
-            send: Box::new(send),
-            forget: Box::new(forget),
-            backlog: backlog.clone(),
-            unwritten: 0,
-            ticked: now,
-            uncompacted: None,
-            has_compacted: false,
-            is_growing: false,
-        };
-        (Committer { backlog, submitted: 0, notes: BTreeMap::new() }, worker)
-    }
-
-    /// Whether carrying out a batch can wait for a disk.
-    pub fn can_wait(&self) -> bool {
-        self.writer.is_on_disk()
-    }
-
-    fn is_due(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.ticked) >= TICK
-    }
-
-    /// Carries out batches together. Before, the host calls [`compact`](Self::compact).
-    pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
-        let last = group.last().map_or(0, |batch| batch.number);
-        self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
-        self.writer.log().sources().now = now;
-        let has_failed = self.backlog.state().failure.is_some();
-        let must_sync =
-            has_failed || self.is_due(now.at) || group.iter().any(|batch| batch.must_sync);
-        if has_failed || now.at - self.ticked > HANGS {
-            // Meanwhile, the node hasn't listened to its peers.
-            self.writer.carry_out(Task::Wait, now.at);
-        }
-        if self.is_due(now.at) {
-            self.tick(now);
-        }
-        let mut packets = Vec::new();
-        for batch in group {
-            self.unwritten += batch.bytes();
-            batch.tasks.into_iter().for_each(|task| self.writer.carry_out(task, now.at));
-            batch.notes.into_iter().for_each(|(name, value)| self.writer.set_note(name, value));
-            packets.extend(batch.packets);
-        }
-        for (_, id, _) in self.backlog.state().publishers.iter().take_while(|it| it.0 <= last) {
-            if self.writer.is_hidden(*id) {
-                self.writer.store_hidden();
-            }
-        }
-        let mut result = self.writer.write_all(must_sync);
-        let is_full = |result: &io::Result<()>| {
-            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
-        };
-        if is_full(&result) {
-            // Messages that have expired since the last tick may make enough room.
-            self.tick(now);
-            self.compact_some();
-            result = self.writer.commit();
-        }
-        while is_full(&result)
-            && let gone = self.writer.make_room()
-            && !gone.evicted.is_empty()
-        {
-            self.forget(gone);
-            self.compact_some();
-            result = self.writer.commit();
-        }
-        let result = result.map_err(Arc::new);
-        {
-            let mut state = self.backlog.state();
-            state.writing_since = None;
-            state.set_failure(result.clone().err());
-            state.answer(last, &result);
-        }
-        let has_compacted = mem::take(&mut self.has_compacted);
-        if let Some(error) = self.uncompacted.take() {
-            if result.is_ok() && !mem::replace(&mut self.is_growing, true) {
-                tracing::error!("can't delete expired messages, so the log grows: {error}");
-            }
-        } else if has_compacted && mem::take(&mut self.is_growing) {
-            tracing::info!("expired messages can be deleted again");
-        }
-        if result.is_ok() {
-            packets.into_iter().for_each(|(to, packet)| (self.send)(to, packet));
-            self.backlog.bytes.fetch_sub(mem::take(&mut self.unwritten), Ordering::Relaxed);
-        } else {
-            self.backlog.packets_dropped.fetch_add(packets.len() as u64, Ordering::Relaxed);
-        }
-        self.backlog.progress.notify_waiters();
-    }
-
-    fn tick(&mut self, now: Now) {
-        self.ticked = now.at;
-        let gone = self.writer.tick(now);
-        self.forget(gone);
-    }
-
-    fn forget(&mut self, gone: Gone) {
-        if gone.expired.len() + gone.beyond_total.len() + gone.evicted.len() > 0 {
-            (self.forget)(gone);
-        }
-    }
-
-    fn compact_some(&mut self) {
-        for _ in 0..COMPACTED_MAX {
-            if !self.compact_file() {
-                break;
-            }
-        }
-    }
-
-    /// Once a second, this gives back the room of a file with removed messages. New messages wait
-    /// meanwhile. Returns whether there may be another one.
-    pub fn compact(&mut self, now: Instant) -> bool {
-        if !self.is_due(now) {
-            return false;
-        }
-        // The disk can hang here, too.
-        self.backlog.state().writing_since.get_or_insert(now);
-        self.compact_file()
-    }
-
-    fn compact_file(&mut self) -> bool {
-        let compacted = self.writer.compact();
-        self.has_compacted |= matches!(compacted, Ok(true));
-        compacted.unwrap_or_else(|error| {
-            self.uncompacted = Some(error);
-            false
-        })
-    }
-}
-
-#[cfg(test)]
-mod tests;

@@ -1,8 +1,6 @@
 //! Writes the log.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io;
+use std::collections::VecDeque;
 use std::time::Instant;
 
 use gossiper_core::{RumorId, StreamDigest};
@@ -11,28 +9,45 @@ use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::log::write::commit::Task;
 use crate::log::write::reorder::{Pending, ReorderBuffer};
-use crate::log::{Gap, Head, Loader, Log, Removed, Sources, Stored};
+use crate::log::{Log, Removed};
 use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
-use crate::store::{Disk, Location, Store};
+use crate::store::{Location, Store};
 
 mod append;
 mod attempts;
 pub mod commit;
+mod compaction;
 mod loss_notes;
 pub mod missed;
 mod notes;
 pub mod previews;
+mod recovery;
 pub mod reorder;
 mod repair;
 mod space;
 
 use missed::Outlook;
 
-/// The only one that writes to a log. It collects entries, until [`commit`](Self::commit) writes
-/// them together.
+/// The only one that writes to a log. It stages entries, until [`commit`](Self::commit) writes them together.
+///
+/// | file | job |
+/// | --- | --- |
+/// | `recovery.rs`, `notes.rs` | open a folder, and keep what its entries don't say |
+/// | `reorder.rs`, `missed.rs` | decide when a message becomes visible |
+/// | `append.rs` | write entries, and show them to readers |
+/// | `space.rs`, `compaction.rs` | evict messages, and free the space of removed ones |
+/// | `repair.rs` | find damage, and store copies |
+///
+/// # Invariants
+///
+/// - Offsets and positions only rise, also across restarts. The staged positions are in rising order.
+/// - Readers see an entry only after it is written, and a change of a key only after it is synced. The one
+///   exception is in `space.rs`, for a volume that hidden messages have filled.
+/// - A write that fails loses nothing: its entries stay, and the next commit tries again.
+/// - Before a segment is deleted, the notes have everything that only its entries said.
 pub struct Writer {
     log: Log,
     /// `None` if the log is only in memory.
@@ -41,24 +56,15 @@ pub struct Writer {
     retentions: Retentions,
     /// Entries that aren't stored yet, in the order in which they must be.
     staged: VecDeque<Staged>,
-    /// Whether the last write has found too little room.
-    is_volume_full: bool,
-    /// How many bytes were removed on a full volume since something was last stored.
-    evicted_bytes: u64,
-    /// How many more bytes of values may be written before the quota is set again.
-    quota_lasts: u64,
+    volume: space::Volume,
     unsynced: append::Unsynced,
-    scrub: repair::Scrub,
+    repairs: repair::Repairs,
     loss_notes: loss_notes::LossNotes,
     previews: previews::Previews,
-    /// The offsets of the hidden messages that were damaged when their turn came.
-    unshown: BTreeSet<Offset>,
-    /// The highest offset in use.
+    /// The last number that was given out, as an offset or a position.
     newest: Position,
-    gaps: Vec<Gap>,
-    /// Whether they may have changed.
+    /// Whether gaps may have opened or closed since the log last heard of them.
     has_new_gaps: bool,
-    first_hidden: Option<Offset>,
 }
 
 /// An entry to write. If the message was hidden, its record is still in the log.
@@ -95,90 +101,17 @@ impl Writer {
             order,
             retentions,
             staged: VecDeque::new(),
-            is_volume_full: false,
-            evicted_bytes: 0,
-            quota_lasts: 0,
+            volume: space::Volume::default(),
             unsynced: append::Unsynced::default(),
-            scrub: repair::Scrub::default(),
+            repairs: repair::Repairs::default(),
             loss_notes: loss_notes::LossNotes::default(),
             previews: previews::Previews::default(),
-            unshown: BTreeSet::new(),
             newest: Position::START,
-            gaps: Vec::new(),
             has_new_gaps: false,
-            first_hidden: None,
         }
     }
 
-    /// Opens the log in a folder, or creates it.
-    pub fn open(
-        disk: Box<dyn Disk + Send>,
-        file_bytes: u32,
-        retentions: Retentions,
-        seed: u64,
-        now: Now,
-    ) -> io::Result<Self> {
-        let (mut loader, mut order, mut random) =
-            (Loader::default(), ReorderBuffer::default(), Random(seed));
-        let mut blocks = Vec::new();
-        let load = &mut |place, kind, head: &[u8]| match kind {
-            attempts::BLOCK => blocks.push(place),
-            _ => loader.add(place, kind, head),
-        };
-        let mut store = Store::open(disk, random.bits(), file_bytes, load)?;
-        let (expiry, sources) = (notes::expiry(&store)?, Sources::load(Some(&store), now));
-        loader.attempts = attempts::load(&mut store, blocks, sources.log_time())?;
-        let committed = previews::Committed::load(&store)?;
-        let previews = loader.keep_previews(&committed.offsets);
-        let (log, hidden) =
-            Log::open(store.reader(), loader, expiry, sources, |id| order.restore(id));
-        let mut writer = Self::new(log, Some(store), order, retentions);
-        writer.load_notes(&mut random)?;
-        writer.load_previews(previews, committed);
-        writer.expire();
-        writer.log.number();
-        writer.load_hidden(hidden, now.at)?;
-        writer.load_coverage();
-        writer.note_gaps();
-        writer.set_quota();
-        Ok(writer)
-    }
-
-    /// Sentences about the damage that the start has found.
-    pub fn damage(&self) -> &[String] {
-        self.store.as_ref().map_or(&[], Store::damage)
-    }
-
-    fn load_hidden(&mut self, offsets: Vec<Offset>, since: Instant) -> io::Result<()> {
-        let mut hidden = Vec::new();
-        for offset in offsets {
-            let stored = match self.log.stored(offset) {
-                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                    // Later messages wait for its copy.
-                    self.unshown.insert(offset);
-                    if let Some(id) = self.log.id(offset) {
-                        self.order.lose(id);
-                    }
-                    continue;
-                }
-                stored => stored?,
-            };
-            let Some(Stored { id, record }) = stored else { continue };
-            hidden.push(Pending::new(id, offset, &record, since));
-        }
-        // After a crash, some may have nothing left to wait for. They become visible in their order.
-        hidden.sort_unstable_by_key(|early| early.id);
-        for early in hidden {
-            if self.order.arrive(&early) {
-                self.show(early);
-            }
-            self.show_ready();
-        }
-        // They are on disk already.
-        self.order.take_unstored();
-        Ok(())
-    }
-
+    /// Whether the log has a folder.
     pub fn is_on_disk(&self) -> bool {
         self.store.is_some()
     }
@@ -193,6 +126,7 @@ impl Writer {
         self.order.held()
     }
 
+    /// Carries out a task. Its entries wait for the next commit.
     pub fn carry_out(&mut self, task: Task, now: Instant) {
         match task {
             Task::Add(id, record) => self.add(id, record, now),
@@ -216,7 +150,7 @@ impl Writer {
         let offset = self.next_position().offset();
         self.log.arrive(offset, id, record.clone());
         if self.order.arrive(&Pending::new(id, offset, &record, since)) {
-            self.staged.push_back(Staged {
+            self.stage(Staged {
                 offset,
                 position: Some(offset.position()),
                 id,
@@ -229,9 +163,9 @@ impl Writer {
     /// Does what is due from time to time, and removes messages that have expired or are too many.
     pub fn tick(&mut self, now: Now) -> Gone {
         self.log.sources().now = now;
-        self.first_hidden = None;
+        self.order.refresh_first_offset();
         self.give_up(now.at);
-        self.has_new_gaps |= self.gaps.iter().any(|gap| gap.closed_at.is_none());
+        self.has_new_gaps |= self.log.lock().gaps.has_open();
         self.store_hidden();
         self.shrink_queues();
         self.scrub(now.at);
@@ -256,30 +190,14 @@ impl Writer {
         places
     }
 
-    /// Says what to do about a full volume.
-    fn explain(&self, error: io::Error) -> io::Error {
-        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
-            return error;
-        }
-        let reason = if self.has_backup() {
-            "the volume is full, and removing messages would free nothing, because a backup on it \
-             shares the log's files: move the backup to another volume"
-        } else if self.log.usage().quota.topic_max.is_some() {
-            "the volume is full, mostly with keys, which are never evicted: free some space on it, or \
-             remove keys at another node and restart this one"
-        } else {
-            "the volume is full: free some space or inodes on it, or keep fewer messages"
-        };
-        io::Error::new(io::ErrorKind::StorageFull, reason)
-    }
-
     /// These entries are no longer needed.
-    fn forget(&mut self, places: Vec<Location>) {
+    fn forget(&mut self, locations: Vec<Location>) {
         if let Some(store) = &mut self.store {
-            places.into_iter().for_each(|place| store.forget(place));
+            locations.into_iter().for_each(|location| store.forget(location));
         }
     }
 
+    /// Whether a message waits for earlier ones of its publisher.
     pub fn is_hidden(&self, id: RumorId) -> bool {
         self.order.is_hidden(id)
     }
@@ -291,66 +209,22 @@ impl Writer {
         }
     }
 
-    /// Gives back the room of a file, if expired messages have left one mostly empty. Returns whether
-    /// there may be another one.
-    pub fn compact(&mut self) -> io::Result<bool> {
-        // Moving messages out of a file that stays would only take room.
-        let is_full = self.is_volume_full && !self.has_backup();
-        let Some(store) = &mut self.store else { return Ok(false) };
-        store.keep_files(self.log.damaged_files());
-        let Some(file) = store.surplus(is_full) else { return Ok(false) };
-        // The notes also count the hidden messages. If the volume is full, the file must go anyway.
-        self.store_hidden();
-        match self.commit().and_then(|()| self.store_attempts()) {
-            Err(error) if error.kind() != io::ErrorKind::StorageFull => return Err(error),
-            _ => self.write_notes(),
-        }
-        let Some(store) = &mut self.store else { return Ok(false) };
-        let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
-        let mut lost_blocks = Vec::new();
-        let blocks = self.log.lock().attempts.stored_in(file);
-        let is_needed = &mut |place, kind, head: &[u8]| {
-            if kind == attempts::BLOCK {
-                return blocks.contains_key(&place);
-            }
-            // Later versions may have other kinds. This one can't tell whether they are needed.
-            let Some(head) = Head::decode(kind, head) else { return true };
-            let is_needed = self.log.is_at(head.offset, place);
-            if is_needed {
-                needed.borrow_mut().insert(place, head.offset);
-            }
-            is_needed
-        };
-        // Readers must know the new places before the file is gone.
-        let moved = &mut |old, new| match (needed.borrow().get(&old), new) {
-            (Some(&offset), Some(new)) => _ = self.log.locate([(offset, new)]),
-            (Some(&offset), None) => damaged.push(offset),
-            // A damaged block is written again from memory.
-            (None, new) => {
-                if let Some(&block) = blocks.get(&old) {
-                    self.log.lock().attempts.locate(block, new);
-                    if new.is_none() {
-                        lost_blocks.push(old);
-                    }
-                }
-            }
-        };
-        let compacted = store.compact(file, is_needed, moved);
-        self.forget(lost_blocks);
-        // Reading them begins their repair.
-        damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
-        compacted.map(|()| true).map_err(|error| self.explain(error))
-    }
-
     /// Makes the messages visible that no longer have to wait.
     fn show_ready(&mut self) {
-        self.order.take_ready().into_iter().for_each(|early| self.show(early));
+        self.order.take_ready().into_iter().for_each(|pending| self.show(pending));
     }
 
-    fn show(&mut self, early: Pending) {
-        let Pending { id, offset, .. } = early;
+    fn show(&mut self, pending: Pending) {
+        let Pending { id, offset, .. } = pending;
         let position = Some(self.next_position());
-        self.staged.push_back(Staged { offset, position, id, record: None });
+        self.stage(Staged { offset, position, id, record: None });
+    }
+
+    /// Stages an entry that makes its message visible.
+    fn stage(&mut self, entry: Staged) {
+        debug_assert!(entry.position >= Some(entry.offset.position()));
+        debug_assert!(self.staged.back().is_none_or(|last| last.position < entry.position));
+        self.staged.push_back(entry);
     }
 
     fn next_position(&mut self) -> Position {

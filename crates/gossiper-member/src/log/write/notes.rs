@@ -9,6 +9,7 @@ use gossiper_core::{NodeId, RumorId};
 use super::Writer;
 use super::loss_notes::read_removals;
 use crate::format::epochs::Epochs;
+use crate::log::index::gaps::Gaps;
 use crate::log::{Expiry, Gap};
 use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
@@ -22,12 +23,12 @@ pub(super) const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
 /// The note with the first position whose entry couldn't be written yet.
 pub(super) const UNWRITTEN: &str = "unwritten";
-/// The note with the time at which the node last removed messages for lack of room, and the one in
-/// which version 0.2 lists such messages.
-const EVICTED: (&str, &str) = ("evicted at", "evicted");
-/// The note with the log's [gaps](crate::log::Gap), and how many closed ones it has at most.
+/// The note with the time at which a full volume last forced messages out.
+const EVICTED_AT: &str = "evicted at";
+/// The note in which version 0.2 lists such messages.
+const EVICTED_IN_0_2: &str = "evicted";
+/// The note with the log's [gaps](crate::log::Gap).
 const GAPS: &str = "gaps";
-const GAPS_MAX: usize = 256;
 /// The note with the log's [`Epochs`].
 const EPOCHS: &str = "log";
 /// The note with the damage that the last start has found in the store.
@@ -55,44 +56,37 @@ impl Writer {
         Ok(self.note(name).map(|note| note.clone().try_get_u64_le()).transpose()?)
     }
 
+    /// Keeps a number under a name.
     pub fn set_number(&mut self, name: &str, number: u64) {
         self.set_note(name, Bytes::copy_from_slice(&number.to_le_bytes()));
     }
 
     pub(super) fn note_eviction(&mut self) {
         let now = self.log.sources().log_time();
-        self.set_number(EVICTED.0, now.0 as u64);
+        self.set_number(EVICTED_AT, now.0 as u64);
     }
 
     /// When the node last removed messages for lack of room, by the log's clock.
     pub fn evicted_at(&mut self) -> io::Result<Option<LogTime>> {
-        if self.note(EVICTED.1).is_some() {
+        if self.note(EVICTED_IN_0_2).is_some() {
             self.note_eviction();
-            self.set_note(EVICTED.1, Bytes::new());
+            self.set_note(EVICTED_IN_0_2, Bytes::new());
         }
-        Ok(self.number(EVICTED.0)?.map(|ms| LogTime(ms as i64)))
+        Ok(self.number(EVICTED_AT)?.map(|ms| LogTime(ms as i64)))
     }
 
     /// Tells the log which gaps have opened and closed.
     pub(super) fn note_gaps(&mut self) {
         let open = self.order.gaps(|stream| self.log.sources().previous(stream));
-        self.gaps.retain(|gap| !open.contains(&gap.after));
-        for gap in &mut self.gaps {
-            gap.closed_at = Some(gap.closed_at.map_or(self.newest, |at| at.min(self.newest)));
-        }
-        self.gaps.drain(..self.gaps.len().saturating_sub(GAPS_MAX));
-        self.gaps.extend(open.into_iter().map(|after| Gap { after, closed_at: None }));
-        self.set_note(
-            GAPS,
-            self.gaps
-                .iter()
-                .flat_map(|gap| encode_id(gap.after, gap.closed_at.unwrap_or(Position::END)))
-                .collect(),
-        );
-        self.log.set_gaps(self.gaps.clone());
+        let mut index = self.log.lock();
+        index.gaps.update(open, self.newest);
+        let encode = |gap: &Gap| encode_id(gap.after, gap.closed_at.unwrap_or(Position::END));
+        let note = index.gaps.all().iter().flat_map(encode).collect();
+        drop(index);
+        self.set_note(GAPS, note);
     }
 
-    /// Later positions belong to another start.
+    /// Later positions belong to another epoch.
     pub(super) fn begin_epoch(&mut self, mut epochs: Epochs, number: u32) {
         epochs.begin(self.newest, number);
         let note = self.log.set_epochs(epochs).encode();
@@ -116,18 +110,20 @@ impl Writer {
     pub(super) fn load_notes(&mut self, random: &mut Random) -> io::Result<()> {
         self.newest = self.log.end().1;
         let damage = self.damage().join("\n");
-        let is_new = !damage.is_empty() && self.note(DAMAGE).is_none_or(|known| *known != damage);
-        if is_new {
+        let has_new_damage =
+            !damage.is_empty() && self.note(DAMAGE).is_none_or(|known| *known != damage);
+        if has_new_damage {
             // The previous note also has the lost messages, and peers would never send them again.
             self.set_note(HELD, self.order.encode(&BTreeSet::new()));
         } else if let Some(held) = self.note(HELD).cloned() {
             self.order.restore_held(held)?;
         }
         let gap = |(after, at)| Gap { after, closed_at: (at != Position::END).then_some(at) };
-        self.gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).map(gap).collect());
+        let gaps = self.note(GAPS).map_or(Vec::new(), |gaps| decode_ids(gaps).map(gap).collect());
+        self.log.lock().gaps = Gaps::load(gaps);
         self.newest = self.newest.max(Position(self.number(NEWEST)?.unwrap_or(0)));
         self.load_losses(&self.note(EPOCHS).cloned().unwrap_or_default())?;
-        if is_new {
+        if has_new_damage {
             self.newest.0 += OFFSETS_LOST;
         }
         let mut epochs = match self.note(EPOCHS) {
@@ -139,7 +135,7 @@ impl Writer {
         }
         self.begin_epoch(epochs, random.bits());
         self.set_note(UNWRITTEN, Bytes::new());
-        if is_new {
+        if has_new_damage {
             self.miss();
         }
         self.set_note(DAMAGE, damage.into());

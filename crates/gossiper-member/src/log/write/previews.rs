@@ -179,7 +179,7 @@ impl Writer {
             return Err(error);
         }
         if !places.is_empty() {
-            self.evicted_bytes = 0;
+            self.volume.on_stored();
         }
         let offsets = unwritten.drain(..places.len()).map(|entry| entry.offset);
         let needless = self.log.locate(offsets.zip(places));

@@ -18,11 +18,21 @@ use crate::model::ranges::{Ranges, StreamId, stream_of};
 /// missing within seconds, so only messages that no reachable node has take longer. When these
 /// arrive, they are visible at once.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
-/// How many messages and bytes may wait. Retention doesn't apply to them. This is as much as a topic
-/// keeps by default.
-const HIDDEN_MAX: (usize, usize) = (1_000_000, 1 << 30);
+/// How many messages may wait. Retention doesn't apply to them. This is as many as a topic keeps by default.
+const HIDDEN_MAX: usize = 1_000_000;
+/// The same in bytes.
+const HIDDEN_BYTES_MAX: usize = 1 << 30;
 
 /// Which messages the log holds or has held, and which of them are hidden.
+///
+/// The writer reports each message that [arrives](Self::arrive), and each that [never will](Self::missed). It then
+/// takes the messages that are [ready](Self::take_ready), and shows them in that order.
+///
+/// # Invariants
+///
+/// - Each message leaves the buffer once.
+/// - A publisher's messages leave it in the order of their ids. Only one that was given up can come later.
+/// - `hidden_bytes` is the size of the hidden messages.
 #[derive(Debug, Default)]
 pub struct ReorderBuffer {
     streams: BTreeMap<StreamId, Stream>,
@@ -35,6 +45,8 @@ pub struct ReorderBuffer {
     waited_since: Option<Instant>,
     /// The hidden messages that may become visible now, in this order.
     ready: Vec<Pending>,
+    /// See [`first_offset`](Self::first_offset).
+    first_offset: Option<Offset>,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +62,9 @@ struct Stream {
 /// A message that may have to stay hidden.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pending {
+    /// Its id.
     pub id: RumorId,
+    /// Its offset in the log.
     pub offset: Offset,
     previous: Option<Previous>,
     bytes: usize,
@@ -59,6 +73,7 @@ pub struct Pending {
 }
 
 impl Pending {
+    /// Describes a message that has arrived at `since`.
     pub fn new(id: RumorId, offset: Offset, record: &Record, since: Instant) -> Self {
         let is_valid = |it: &Previous| id.sequence == 1 && it.incarnation < id.incarnation;
         let (previous, bytes) = (record.previous().filter(is_valid), record.as_bytes().len());
@@ -75,7 +90,9 @@ impl ReorderBuffer {
         let is_visible = is_first && self.is_due(message);
         if is_visible {
             self.advance(id.origin);
-            self.first_hidden(id.origin).into_iter().for_each(|first| first.since = message.since);
+            if let Some(first) = self.first_hidden(id.origin) {
+                first.since = message.since;
+            }
         } else {
             self.hidden_bytes += message.bytes;
             self.hidden.insert(id, *message);
@@ -94,6 +111,7 @@ impl ReorderBuffer {
         is_news
     }
 
+    /// Whether a message waits for earlier ones.
     pub fn is_hidden(&self, id: RumorId) -> bool {
         self.hidden.contains_key(&id)
     }
@@ -104,7 +122,7 @@ impl ReorderBuffer {
 
     fn first_hidden(&mut self, origin: NodeId) -> Option<&mut Pending> {
         let mut later = self.hidden.range_mut(RumorId { origin, incarnation: 0, sequence: 0 }..);
-        later.next().map(|(_, early)| early).filter(|early| early.id.origin == origin)
+        later.next().map(|(_, pending)| pending).filter(|pending| pending.id.origin == origin)
     }
 
     /// Whether nothing is missing before a message.
@@ -125,6 +143,7 @@ impl ReorderBuffer {
             self.hidden_bytes -= first.bytes;
             self.ready.push(first);
         }
+        debug_assert_eq!(self.hidden.is_empty(), self.hidden_bytes == 0);
     }
 
     /// The missing messages had no chance to arrive yet, because the node was busy with older ones.
@@ -140,7 +159,7 @@ impl ReorderBuffer {
             && let Some((&id, first)) = self.hidden.range_mut(from..).next()
         {
             let since = self.waited_since.map_or(first.since, |at| at.max(first.since));
-            let is_full = count > HIDDEN_MAX.0 || self.hidden_bytes > HIDDEN_MAX.1;
+            let is_full = count > HIDDEN_MAX || self.hidden_bytes > HIDDEN_BYTES_MAX;
             if is_full || now.saturating_duration_since(since) >= PATIENCE {
                 first.previous = None;
                 self.restore(id);
@@ -186,9 +205,24 @@ impl ReorderBuffer {
         gaps
     }
 
+    /// No message before this offset is hidden. `None` if none is.
+    ///
+    /// Finding the first one takes a walk, so the answer stays until it is [refreshed](Self::refresh_first_offset).
+    pub fn first_offset(&mut self) -> Option<Offset> {
+        if self.hidden.is_empty() || self.first_offset.is_none() {
+            self.first_offset = self.hidden().min();
+        }
+        self.first_offset
+    }
+
+    /// The next [`first_offset`](Self::first_offset) is exact.
+    pub fn refresh_first_offset(&mut self) {
+        self.first_offset = None;
+    }
+
     /// The offsets of the hidden messages.
     pub fn hidden(&self) -> impl Iterator<Item = Offset> {
-        self.hidden.values().map(|early| early.offset)
+        self.hidden.values().map(|pending| pending.offset)
     }
 
     /// The result of [`held`](Self::held) without some messages, as bytes.
@@ -250,7 +284,7 @@ impl Stream {
 mod tests {
     use super::*;
 
-    fn early(sequence: u64, since: Instant) -> Pending {
+    fn pending(sequence: u64, since: Instant) -> Pending {
         let id = RumorId { origin: NodeId(1), incarnation: 7, sequence };
         Pending::new(id, Offset::START, &Record::new("", 0, b""), since)
     }
@@ -260,14 +294,14 @@ mod tests {
     }
 
     fn ready(order: &mut ReorderBuffer) -> Vec<u64> {
-        order.take_ready().iter().map(|early| early.id.sequence).collect()
+        order.take_ready().iter().map(|pending| pending.id.sequence).collect()
     }
 
     /// Lets messages arrive, and returns them in the order in which they become visible.
     fn arrive(order: &mut ReorderBuffer, sequences: &[u64], now: Instant) -> Vec<u64> {
         let mut visible = Vec::new();
         for &sequence in sequences {
-            visible.extend(order.arrive(&early(sequence, now)).then_some(sequence));
+            visible.extend(order.arrive(&pending(sequence, now)).then_some(sequence));
             visible.extend(ready(order));
         }
         visible
@@ -310,20 +344,20 @@ mod tests {
         let mut order = ReorderBuffer::default();
         let now = Instant::now();
         let restarted = |incarnation, previous| {
-            let id = RumorId { incarnation, ..early(1, now).id };
+            let id = RumorId { incarnation, ..pending(1, now).id };
             let previous = Previous { incarnation: previous, sequence: 2 };
-            Pending { id, previous: Some(previous), ..early(1, now) }
+            Pending { id, previous: Some(previous), ..pending(1, now) }
         };
         assert!(!order.arrive(&restarted(9, 8)));
         assert!(!order.arrive(&restarted(8, 7)));
         assert_eq!(arrive(&mut order, &[2], now), []);
         let second =
-            Pending { id: RumorId { incarnation: 8, ..early(2, now).id }, ..early(2, now) };
+            Pending { id: RumorId { incarnation: 8, ..pending(2, now).id }, ..pending(2, now) };
         assert!(!order.arrive(&second));
-        assert!(order.arrive(&early(1, now)));
+        assert!(order.arrive(&pending(1, now)));
         let ready = order.take_ready();
         let ready: Vec<_> =
-            ready.iter().map(|early| (early.id.incarnation, early.id.sequence)).collect();
+            ready.iter().map(|pending| (pending.id.incarnation, pending.id.sequence)).collect();
         assert_eq!(ready, [(7, 2), (8, 1), (8, 2), (9, 1)]);
         // If they are gone, later messages don't wait forever.
         assert!(!order.arrive(&restarted(12, 11)));
@@ -337,14 +371,14 @@ mod tests {
         let now = Instant::now();
         // Each start waits for the one before it.
         for incarnation in (1..=50_000).rev() {
-            let id = RumorId { incarnation, ..early(1, now).id };
+            let id = RumorId { incarnation, ..pending(1, now).id };
             let previous = Previous { incarnation: incarnation - 1, sequence: 1 };
-            assert!(!order.arrive(&Pending { id, previous: Some(previous), ..early(1, now) }));
+            assert!(!order.arrive(&Pending { id, previous: Some(previous), ..pending(1, now) }));
         }
-        let id = RumorId { incarnation: 0, ..early(1, now).id };
-        assert!(order.arrive(&Pending { id, ..early(1, now) }));
+        let id = RumorId { incarnation: 0, ..pending(1, now).id };
+        assert!(order.arrive(&Pending { id, ..pending(1, now) }));
         let ready = order.take_ready();
-        assert!(ready.iter().map(|early| early.id.incarnation).eq(1..=50_000));
+        assert!(ready.iter().map(|pending| pending.id.incarnation).eq(1..=50_000));
     }
 
     #[test]

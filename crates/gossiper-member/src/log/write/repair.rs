@@ -1,5 +1,6 @@
 //! Looks for damage in the background, and stores the copies that peers send.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::Writer;
@@ -13,9 +14,24 @@ const SCRUB_BYTES: usize = if cfg!(test) { 16 << 10 } else { 1 << 20 };
 const REST_FACTOR: u32 = 9;
 const REST_MIN: Duration = Duration::from_secs(60);
 
+/// The writer's part in finding and repairing damage.
+#[derive(Default)]
+pub(super) struct Repairs {
+    scrub: Scrub,
+    /// The hidden messages that were damaged when their turn came. Each becomes visible with its copy.
+    unshown: BTreeSet<Offset>,
+}
+
+impl Repairs {
+    /// The hidden message with this offset can't be read.
+    pub(super) fn await_copy(&mut self, offset: Offset) {
+        self.unshown.insert(offset);
+    }
+}
+
 /// How far the verification of all messages is.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Scrub {
+enum Scrub {
     #[default]
     Due,
     Reading {
@@ -34,12 +50,12 @@ impl Writer {
     pub(super) fn scrub(&mut self, now: Instant) {
         let Some(store) = &mut self.store else { return };
         store.mark_synced();
-        let (since, after, end) = match self.scrub {
+        let (since, after, end) = match self.repairs.scrub {
             Scrub::Resting { until } if now < until => return,
             Scrub::Due | Scrub::Resting { .. } => (now, Offset::START, self.newest.offset()),
             Scrub::Reading { since, after, end } => (since, after, end),
         };
-        self.scrub = match self.log.scrub(after, SCRUB_BYTES) {
+        self.repairs.scrub = match self.log.scrub(after, SCRUB_BYTES) {
             Some(after) if after < end => Scrub::Reading { since, after, end },
             _ => Scrub::Resting { until: now + REST_MIN.max((now - since) * REST_FACTOR) },
         };
@@ -50,12 +66,12 @@ impl Writer {
     pub(super) fn store_copies(&mut self) {
         let mut places = Vec::new();
         for mut entry in self.log.copies() {
-            if self.unshown.remove(&entry.offset) {
+            if self.repairs.unshown.remove(&entry.offset) {
                 // Like any message that comes late.
-                let early =
+                let pending =
                     Pending::new(entry.id, entry.offset, &entry.record, self.log.sources().now.at);
-                if self.order.arrive(&early) {
-                    self.show(early);
+                if self.order.arrive(&pending) {
+                    self.show(pending);
                 }
                 self.show_ready();
                 continue;

@@ -4,6 +4,8 @@
 //! it has a share of one half. Above that, it no longer counts toward the total limit, and its clients are
 //! refused when the space is nearly full.
 
+use std::io;
+
 use super::{Gone, Writer};
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Entry, Pinned, Removed};
@@ -14,6 +16,36 @@ const EVICTED_FILES_MAX: u64 = 3;
 /// About how many bytes a value takes on disk besides its message: its entry's header and its part of
 /// the file's index.
 const ENTRY_BYTES: u64 = 150;
+
+/// The writer's knowledge of its volume.
+///
+/// Eviction must make progress: if several segments' worth of messages are evicted and still nothing fits, the
+/// space belongs to something else, and the remaining messages stay.
+#[derive(Default)]
+pub(super) struct Volume {
+    /// Whether the last write has found too little space.
+    is_full: bool,
+    /// How many bytes were evicted since something was last stored.
+    evicted_bytes: u64,
+    /// How many more bytes of values may be written before the quota is set again.
+    quota_lasts: u64,
+}
+
+impl Volume {
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// A commit has ended with this result.
+    pub(super) fn on_commit(&mut self, result: &io::Result<()>) {
+        self.is_full = result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::StorageFull);
+    }
+
+    /// An entry has fitted.
+    pub(super) fn on_stored(&mut self) {
+        self.evicted_bytes = 0;
+    }
+}
 
 /// The space of a node: its volume, or the total limit of a node in memory.
 struct Space {
@@ -66,14 +98,14 @@ impl Writer {
             (true, false) => tracing::info!("all topics accept new keys again"),
             _ => {}
         }
-        self.quota_lasts = space.map_or(u64::MAX, |space| space.bytes / 100);
+        self.volume.quota_lasts = space.map_or(u64::MAX, |space| space.bytes / 100);
     }
 
     /// Changes of keys were written. Clients can fill the space faster than ticks come.
     pub(super) fn on_changes<'a>(&mut self, changes: impl Iterator<Item = &'a Entry>) {
         let bytes = changes.map(|it| it.record.as_bytes().len() as u64 + ENTRY_BYTES).sum();
-        match self.quota_lasts.checked_sub(bytes) {
-            Some(rest) => self.quota_lasts = rest,
+        match self.volume.quota_lasts.checked_sub(bytes) {
+            Some(rest) => self.volume.quota_lasts = rest,
             None => self.set_quota(),
         }
     }
@@ -95,23 +127,23 @@ impl Writer {
         let are_few = self.log.usage().quota.topic_max.is_some()
             && self.log.bytes() < file_bytes / 8
             && self.order.hidden().next().is_none();
-        if self.evicted_bytes >= evicted_max || self.has_backup() || are_few {
+        if self.volume.evicted_bytes >= evicted_max || self.has_backup() || are_few {
             return Gone::default();
         }
         while let Some(store) = &self.store
             && store.can_shrink()
             && (evicted.is_empty() || store.surplus(true).is_none())
-            && self.evicted_bytes < evicted_max
+            && self.volume.evicted_bytes < evicted_max
             && let bytes @ 1.. = self.log.bytes()
         {
             evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
-            self.evicted_bytes += bytes - self.log.bytes();
+            self.volume.evicted_bytes += bytes - self.log.bytes();
         }
         while self.store.as_ref().is_some_and(|it| it.can_shrink() && it.surplus(true).is_none())
             && self.log.bytes() == 0
             && self.show_unwritten().is_some()
         {
-            self.evicted_bytes += self.log.bytes();
+            self.volume.evicted_bytes += self.log.bytes();
             evicted.extend(self.shrink(0));
         }
         if !evicted.is_empty() {
@@ -134,6 +166,23 @@ impl Writer {
         // Values of keys stay, and are written when there is room.
         self.unsynced.dropped.extend(entries);
         Some(())
+    }
+
+    /// Says what to do about a full volume.
+    pub(super) fn explain(&self, error: io::Error) -> io::Error {
+        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+            return error;
+        }
+        let reason = if self.has_backup() {
+            "the volume is full, and removing messages would free nothing, because a backup on it \
+             shares the log's files: move the backup to another volume"
+        } else if self.log.usage().quota.topic_max.is_some() {
+            "the volume is full, mostly with keys, which are never evicted: free some space on it, or \
+             remove keys at another node and restart this one"
+        } else {
+            "the volume is full: free some space or inodes on it, or keep fewer messages"
+        };
+        io::Error::new(io::ErrorKind::StorageFull, reason)
     }
 
     /// Whether a backup on the volume also has files of the log. Removing those frees nothing.

@@ -1,4 +1,6 @@
+use std::collections::BTreeMap;
 use std::collections::BTreeSet;
+use std::io;
 use std::ops::Range;
 use std::sync::LazyLock;
 use std::thread;
@@ -9,10 +11,12 @@ use gossiper_core::NodeId;
 
 use super::*;
 use crate::format::source::Source;
+use crate::log::Stored;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Found, Look, Next};
 use crate::model::numbers::Position;
 use crate::model::retention::Retention;
+use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
 mod damage;

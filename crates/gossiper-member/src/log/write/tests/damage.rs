@@ -34,7 +34,9 @@ fn set_keys(writer: &mut Writer) {
 /// Flips a bit in the payload of the message at a place of the core.
 fn damage(disk: &Faulty, place: usize) {
     let (copy, _) = open(&disk.copy());
-    let Some(Found::Disk { place, .. }) = copy.log().find(&[place]).remove(0) else { panic!() };
+    let Some(Found::Disk { location: place, .. }) = copy.log().find(&[place]).remove(0) else {
+        panic!()
+    };
     disk.damage(place.file, place.start + place.len - 1);
 }
 

@@ -1,8 +1,13 @@
 use std::task::{Context, Poll, Wake, Waker};
 use std::{pin, thread};
 
+use gossiper_core::RumorId;
+use tokio::sync::oneshot;
+
 use super::*;
+use crate::format::record::Record;
 use crate::log::Log;
+use crate::log::write::commit::*;
 use crate::log::write::tests::{TIME_MS, disk, now, open_with};
 use crate::model::retention::{Retention, Retentions};
 use crate::store::Disk as _;

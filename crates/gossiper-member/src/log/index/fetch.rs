@@ -1,0 +1,92 @@
+//! Reads the messages that the index has found, from memory or from the disk.
+
+use std::io;
+
+use super::entry::Entry;
+use super::messages::{Found, Stored};
+use super::{Log, Next};
+use crate::model::numbers::{Offset, Position};
+use crate::store::{self, Span};
+
+impl Log {
+    /// Reads the message with this offset, like [`load`](Self::load).
+    pub fn stored(&self, offset: Offset) -> io::Result<Option<Stored>> {
+        let found = self.lock().messages.find(offset);
+        found.map_or(Ok(None), |found| self.load(found))
+    }
+
+    /// Reads a message. This can wait for the disk. Returns `None` if it has expired.
+    pub fn load(&self, found: Found) -> io::Result<Option<Stored>> {
+        let (offset, mut location) = match found {
+            Found::Memory(stored) => return Ok(Some(stored)),
+            Found::Disk { offset, location } => (offset, location),
+        };
+        loop {
+            let disk = self.0.disk.as_ref().expect("the message is on disk");
+            match store::read(&**disk, location).and_then(Entry::decode) {
+                Ok(Entry { id, record, .. }) => return Ok(Some(Stored { id, record })),
+                // It may have moved or expired in the meantime.
+                Err(error) => {
+                    let mut index = self.lock();
+                    match index.messages.slot(offset).and_then(|slot| slot.on_disk()) {
+                        Some(now) if now == location => {
+                            if store::is_damage(&error) {
+                                index.note_damage(offset, &error);
+                            }
+                            if let Some(Found::Memory(copy)) = index.messages.find(offset) {
+                                return Ok(Some(copy));
+                            }
+                            return Err(error);
+                        }
+                        Some(now) => location = now,
+                        None => return Ok(None),
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
+    /// memory. Errors are left to that.
+    pub fn read_ahead<'a>(&self, found: impl Iterator<Item = &'a mut Found>) {
+        let Some(disk) = &self.0.disk else { return };
+        let mut on_disk = Vec::from_iter(found.filter_map(|found| match *found {
+            Found::Disk { location, .. } => Some((location, found)),
+            Found::Memory(_) => None,
+        }));
+        for run in on_disk.chunk_by_mut(|it, next| it.0.is_just_before(next.0)) {
+            let Ok(span) = Span::read(&**disk, run[0].0, run[run.len() - 1].0) else { continue };
+            for (location, found) in run {
+                if let Ok(Entry { id, record, .. }) = span.entry(*location).and_then(Entry::decode)
+                {
+                    **found = Found::Memory(Stored { id, record });
+                }
+            }
+        }
+    }
+
+    /// Reads what [`look`](Self::look) has found. This can wait for the disk.
+    pub fn load_all(&self, mut found: Vec<(Position, Found)>) -> io::Result<Next> {
+        self.read_ahead(found.iter_mut().map(|(_, found)| found));
+        let mut messages = Vec::with_capacity(found.len());
+        let mut found = found.into_iter();
+        while let Some((position, next)) = found.next() {
+            match self.load(next) {
+                Ok(Some(stored)) => messages.push((position, stored)),
+                // These are returned first.
+                _ if !messages.is_empty() => break,
+                Ok(None) => return Ok(Next::Removed(position)),
+                Err(error) if store::is_damage(&error) => {
+                    let next = self.next_after_damage(position);
+                    if matches!(next, Next::Repairing(_)) {
+                        // Its neighbors may be damaged, too. Then peers are asked for all at once.
+                        found.for_each(|(_, later)| _ = self.load(later));
+                    }
+                    return Ok(next);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Next::Messages(messages))
+    }
+}

@@ -1,0 +1,195 @@
+//! The disk's side of a group commit.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use std::{io, mem};
+
+use gossiper_core::NodeId;
+
+use super::{Backlog, Batch, Committer, HANGS, Task};
+use crate::log::write::{Gone, Writer};
+use crate::model::time::Now;
+
+/// How often the log syncs, removes what has expired, and gives up waiting for missing messages. An idle
+/// node has work for it once a second, so this is a little less.
+const TICK: Duration = Duration::from_millis(900);
+/// On a full volume, so many segments are compacted at once.
+const COMPACTED_MAX: usize = 16;
+
+/// Carries out batches, in the order in which they were submitted.
+///
+/// It answers a batch's publishers and sends its packets only when that batch and all earlier ones are stored.
+/// After a failure, publishers get the error and packets are dropped, but the messages stay with the writer,
+/// which tries again with the next group.
+pub struct Worker<P> {
+    writer: Writer,
+    send: Box<dyn FnMut(NodeId, P) + Send>,
+    forget: Box<dyn FnMut(Gone) + Send>,
+    backlog: Arc<Backlog>,
+    /// How many bytes of the backlog are in the writer.
+    unwritten: usize,
+    ticked: Instant,
+    /// Why expired messages couldn't be deleted. If the next write fails, too, that says enough.
+    uncompacted: Option<io::Error>,
+    /// Whether some were deleted since the last write.
+    has_compacted: bool,
+    /// Whether the log says that they can't be deleted.
+    is_growing: bool,
+}
+
+impl<P> Worker<P> {
+    /// `send` gets each packet, and `forget` the messages that were removed.
+    pub fn new(
+        writer: Writer,
+        send: impl FnMut(NodeId, P) + Send + 'static,
+        forget: impl FnMut(Gone) + Send + 'static,
+        now: Instant,
+    ) -> (Committer, Self) {
+        let backlog = Arc::new(Backlog::default());
+        let worker = Self {
+            writer,
+            send: Box::new(send),
+            forget: Box::new(forget),
+            backlog: backlog.clone(),
+            unwritten: 0,
+            ticked: now,
+            uncompacted: None,
+            has_compacted: false,
+            is_growing: false,
+        };
+        (Committer::new(backlog), worker)
+    }
+
+    /// Whether carrying out a batch can wait for a disk.
+    pub fn can_wait(&self) -> bool {
+        self.writer.is_on_disk()
+    }
+
+    fn is_due(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.ticked) >= TICK
+    }
+
+    /// Carries out batches together. Before, the host calls [`compact`](Self::compact).
+    pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
+        let last = group.last().map_or(0, |batch| batch.number);
+        self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
+        self.writer.log().sources().now = now;
+        let has_failed = self.backlog.state().failure.is_some();
+        let must_sync =
+            has_failed || self.is_due(now.at) || group.iter().any(|batch| batch.must_sync);
+        if has_failed || now.at - self.ticked > HANGS {
+            // Meanwhile, the node hasn't listened to its peers.
+            self.writer.carry_out(Task::Wait, now.at);
+        }
+        if self.is_due(now.at) {
+            self.tick(now);
+        }
+        let mut packets = Vec::new();
+        for batch in group {
+            self.unwritten += batch.bytes();
+            batch.tasks.into_iter().for_each(|task| self.writer.carry_out(task, now.at));
+            batch.notes.into_iter().for_each(|(name, value)| self.writer.set_note(name, value));
+            packets.extend(batch.packets);
+        }
+        for (_, id, _) in self.backlog.state().publishers.iter().take_while(|it| it.0 <= last) {
+            if self.writer.is_hidden(*id) {
+                self.writer.store_hidden();
+            }
+        }
+        let result = self.write(must_sync, now).map_err(Arc::new);
+        {
+            let mut state = self.backlog.state();
+            state.writing_since = None;
+            state.set_failure(result.clone().err());
+            state.answer(last, &result);
+        }
+        self.report_compaction(result.is_ok());
+        if result.is_ok() {
+            packets.into_iter().for_each(|(to, packet)| (self.send)(to, packet));
+            self.backlog.bytes.fetch_sub(mem::take(&mut self.unwritten), Ordering::Relaxed);
+        } else {
+            self.backlog.packets_dropped.fetch_add(packets.len() as u64, Ordering::Relaxed);
+        }
+        self.backlog.progress.notify_waiters();
+    }
+
+    /// Writes what the writer has. On a full volume, it first frees the space of expired messages, and then
+    /// evicts others until the write succeeds.
+    fn write(&mut self, must_sync: bool, now: Now) -> io::Result<()> {
+        let mut result = self.writer.write_all(must_sync);
+        let is_full = |result: &io::Result<()>| {
+            result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
+        };
+        if is_full(&result) {
+            // Messages that have expired since the last tick may make enough room.
+            self.tick(now);
+            self.compact_some();
+            result = self.writer.commit();
+        }
+        while is_full(&result)
+            && let gone = self.writer.make_room()
+            && !gone.evicted.is_empty()
+        {
+            self.forget(gone);
+            self.compact_some();
+            result = self.writer.commit();
+        }
+        result
+    }
+
+    /// Logs once when compaction begins to fail, and once when it works again. A failed write says enough.
+    fn report_compaction(&mut self, has_written: bool) {
+        let has_compacted = mem::take(&mut self.has_compacted);
+        if let Some(error) = self.uncompacted.take() {
+            if has_written && !mem::replace(&mut self.is_growing, true) {
+                tracing::error!("can't delete expired messages, so the log grows: {error}");
+            }
+        } else if has_compacted && mem::take(&mut self.is_growing) {
+            tracing::info!("expired messages can be deleted again");
+        }
+    }
+
+    fn tick(&mut self, now: Now) {
+        self.ticked = now.at;
+        let gone = self.writer.tick(now);
+        self.forget(gone);
+    }
+
+    fn forget(&mut self, gone: Gone) {
+        if gone.expired.len() + gone.beyond_total.len() + gone.evicted.len() > 0 {
+            (self.forget)(gone);
+        }
+    }
+
+    fn compact_some(&mut self) {
+        for _ in 0..COMPACTED_MAX {
+            if !self.compact_segment() {
+                break;
+            }
+        }
+    }
+
+    /// Once a second, this compacts a segment with removed messages. New messages wait
+    /// meanwhile. Returns whether there may be another one.
+    pub fn compact(&mut self, now: Instant) -> bool {
+        if !self.is_due(now) {
+            return false;
+        }
+        // The disk can hang here, too.
+        self.backlog.state().writing_since.get_or_insert(now);
+        self.compact_segment()
+    }
+
+    fn compact_segment(&mut self) -> bool {
+        let compacted = self.writer.compact();
+        self.has_compacted |= matches!(compacted, Ok(true));
+        compacted.unwrap_or_else(|error| {
+            self.uncompacted = Some(error);
+            false
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;
