@@ -46,6 +46,7 @@ class Readers:
         self.faults, self.names = [], []
         self.pinned = []
         """The views that know only one node."""
+        self.checks_holds = True
         self._shown = {}
         self._news = threading.Condition()
         self._processes = {}
@@ -68,9 +69,9 @@ class Readers:
     def shown(self, name, source, key):
         return self._shown.get((name, source, key))
 
-    def wait(self, names, key, value):
+    def wait(self, names, key, value, source="read"):
         def late():
-            return {it for it in names if self.shown(it, "read", key) != value}
+            return {it for it in names if self.shown(it, source, key) != value}
 
         with self._news:
             self._news.wait_for(lambda: self.faults or not late(), STUCK)
@@ -83,7 +84,8 @@ class Readers:
             with self._news:
                 before = self.shown(name, source, key) or self.shown(name, "first", key) or 0
                 # A view of a single node can't get renewals while that node is cut off.
-                if value is None and (key == "switch" or name not in self.pinned):
+                is_checked = self.checks_holds and name not in self.pinned
+                if value is None and (key in ("switch", "newer") or is_checked):
                     self.faults.append(f"{name} has lost the key {key}")
                 elif key == "switch" and int(value) < int(before):
                     self.faults.append(f"{name} has gone back from {before} to {value}")
@@ -98,7 +100,7 @@ class Scene:
     """Three nodes. The faults hit the victim, and the switch changes at another node."""
 
     def __init__(self, cluster):
-        self.volume = cluster.folder / "volume"
+        self.cluster, self.volume = cluster, cluster.folder / "volume"
         self.volume.mkdir()
         run(f"mount -t tmpfs -o size=400m tmpfs {self.volume}")
         cluster.callback(run, f"umount --lazy {self.volume}")
@@ -123,6 +125,14 @@ class Scene:
         self.flip(reach=3)
         self.readers.wait(self.readers.names, "switch", str(self.value))
         self.readers.wait(self.readers.names, "is_current", True)
+
+    def meet(self, names, node):
+        """Waits until the views have reported all that they make of the values of this node."""
+        flags = self.cluster.client(node).topic("flags")
+        # The first mark can come with those values, in any order. The second one follows them.
+        for mark in [f"first at {node.url}", f"second at {node.url}"]:
+            flags.set("mark", mark)
+            self.readers.wait(names, "mark", mark, source="callback")
 
     def round(self, fault):
         """Returns the time from the fault until all views with a choice of nodes have a change."""
@@ -225,6 +235,29 @@ def test_a_switch_is_never_missing_never_goes_back_and_arrives_in_time(scene):
             times.append(scene.round(fault))
         print(f"{fault.__name__}: {', '.join(f'{it:.2f} s' for it in times)}")
         assert min(times) <= limit, fault.__name__
+
+
+def test_a_switch_stays_if_the_only_node_left_is_behind_or_empty(scene):
+    readers, seed = scene.readers, scene.others[0]
+    # No node gets all renewals here.
+    readers.checks_holds = False
+    names = readers.open(*scene.others, scene.victim)
+    scene.settle()
+    with partitioned(scene):
+        scene.writer.topic("flags").set("newer", "1")
+        scene.flip()
+        readers.wait(names, "switch", str(scene.value))
+        readers.wait(readers.pinned, "is_current", False)
+        for node in scene.others:
+            node.kill()
+        scene.meet(names, scene.victim)
+        readers.wait(names, "is_current", False)
+        scene.victim.kill()
+    # Without its data and without `--join`, this node takes itself for a whole cluster.
+    seed.erase()
+    seed.start()
+    scene.meet(names, seed)
+    readers.wait(names, "switch", str(scene.value))
 
 
 def test_both_clients_read_the_cache_file_of_the_other(scene, tmp_path):
