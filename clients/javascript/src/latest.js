@@ -38,7 +38,8 @@ export class Latest {
   }
 
   get isCurrent() {
-    return this.#replica.isCurrent && !this.#hasChanges && !this.#isClosed;
+    const isFresh = performance.now() < this.#watch.freshUntil;
+    return isFresh && this.#replica.isCurrent && !this.#hasChanges && !this.#isClosed;
   }
 
   [Symbol.asyncIterator]() {

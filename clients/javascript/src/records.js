@@ -46,6 +46,14 @@ export function compare({ data: one }, { data: other }) {
   return first === 2 ? byId : undefined;
 }
 
+/**
+ * The removal of a topic has no id, and ends all values up to its version.
+ * @param {KeyRecord} removal @param {KeyRecord} value
+ */
+export function covers({ data: removal }, { data: value }) {
+  return removal.id === undefined && value.version <= removal.version;
+}
+
 /** Returns the publisher, its incarnation, and the sequence number. @param {string} id */
 export function partsOf(id) {
   const [origin, incarnation, sequence] = id.split("-");

@@ -1,6 +1,6 @@
 // Merges the values of one node after another, so that no key goes backwards. It does no I/O.
 
-import { compare, hasValue, nameOf, recordOf } from "./records.js";
+import { compare, covers, hasValue, nameOf, recordOf } from "./records.js";
 import { WORST, statusOfEvent } from "./status.js";
 
 /** @import { Event } from "./cursors.js" */
@@ -31,7 +31,7 @@ export const TOMBSTONES_MAX = 10_000;
  * - A newer change of a key replaces an older one, whichever node sends it.
  * - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key that
  *   is older than the time when the replica was last current. A trusted node has caught up. One
- *   that can't say so, or that has forgotten its cluster, must outlast `PROBATION` first.
+ *   that can't say so, or that knows fewer members than the replica, must outlast `PROBATION`.
  * - The node ends the TTLs of the values that it has. The replica ends the others.
  *
  * Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
@@ -56,6 +56,8 @@ export class Replica {
   #damaged = new Set();
   /** Whether the present node has sent `live`. */
   #hasAll = false;
+  /** It stays if the node finds more members, because their values come later. */
+  #isOnProbation = false;
   #isTrusted = false;
   #isUsable = false;
   /** No TTL that is up to the replica ends before this. */
@@ -109,6 +111,7 @@ export class Replica {
       case "connected":
         this.#status = data ?? WORST;
         this.#laggingSince = Infinity;
+        this.#isOnProbation = false;
         this.#begin(now);
         break;
       case "restarted":
@@ -128,7 +131,8 @@ export class Replica {
     }
     this.#judge(now, kind === "live");
     if (kind === "tick") {
-      if (this.isLive || now >= this.#liveUntil + FAILOVER_WAIT) this.#expire(now);
+      const hasWaited = this.#hasAll || now >= this.#liveUntil + FAILOVER_WAIT;
+      if (this.#isUsable && hasWaited) this.#expire(now);
     } else if (this.isCurrent && this.#isTrusted) {
       this.#currentAt = Date.now();
     }
@@ -166,9 +170,8 @@ export class Replica {
     this.#laggingSince = isLagging ? Math.min(this.#laggingSince, now) : Infinity;
     const isUsable = !isLagging || now >= this.#laggingSince + CATCH_UP_WAIT;
     let isTrusted = state === "caught_up" || state === "unknown";
-    if (state === "unknown" || (members === 1 && this.#members > 1)) {
-      isTrusted &&= now >= this.#began + PROBATION;
-    }
+    this.#isOnProbation ||= isTrusted && (state === "unknown" || members < this.#members);
+    if (this.#isOnProbation) isTrusted &&= now >= this.#began + PROBATION;
     if (isTrusted && members > 0) this.#members = members;
     mustMerge ||= (isUsable && !this.#isUsable) || (isTrusted && !this.#isTrusted);
     this.#isUsable = isUsable;
@@ -232,6 +235,8 @@ export class Replica {
       return this.#store(name, told);
     } else if (!held || !hasValue(held)) {
       this.#atNode.delete(name);
+    } else if (covers(told, held)) {
+      return this.#store(name, { ...told, data: { ...told.data, id: held.data.id } });
     } else if (hadOurs || this.#isTrusted || this.#status.state === "unknown") {
       return this.#inferEnd(name, held, told.data.reason === "expired");
     }

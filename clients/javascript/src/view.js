@@ -76,7 +76,6 @@ export class View {
   #entries = new Map();
   /** @type {Map<string, any>} */
   #pending = new Map();
-  #heardAt = 0;
   #isSaved = true;
   #nextSave = 0;
   /** @type {Promise<void> | undefined} */
@@ -122,7 +121,7 @@ export class View {
 
   /** It ends by itself, so it is also right after the process has stalled. */
   get isCurrent() {
-    const isFresh = performance.now() < this.#heardAt + this.#watch.silence;
+    const isFresh = performance.now() < this.#watch.freshUntil;
     return isFresh && this.#replica.isCurrent && !this.#closing;
   }
 
@@ -235,7 +234,6 @@ export class View {
     const events = await this.#watch.read();
     const now = performance.now();
     for (const event of events) {
-      if (event.kind !== "tick") this.#heardAt = now;
       const updates = this.#replica.handle(event, now);
       this.#stage(updates);
       if (this.#replica.isShowable) this.#publish([...this.#pending.values()]);

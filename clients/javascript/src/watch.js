@@ -38,6 +38,8 @@ export class Watch {
   outlastsRefusals = false;
   /** After this time without data, the present node counts as failed. */
   silence = SILENCE;
+  /** When that time is over, by `performance.now()`, even if the caller stops reading. */
+  freshUntil = -Infinity;
   #nodes;
   #replica;
   #stop = new AbortController();
@@ -168,6 +170,7 @@ export class Watch {
 
   /** @param {Event[]} events */
   #observe(events) {
+    this.freshUntil = performance.now() + this.silence;
     for (const { kind, data } of events) {
       if (kind === "status") this.#reported = statusOfEvent(data);
       if (kind !== "live") continue;

@@ -47,6 +47,8 @@ for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
         handle("message", { ...dataOf(words, isOld), payload: words[1] });
       } else if (kind === "removed" || kind === "expired") {
         handle("removed", { ...dataOf(words), reason: kind });
+      } else if (kind === "dropped") {
+        handle("removed", { ...dataOf([words[0]]), version: Number(words[1]) });
       } else if (kind === "damaged") {
         handle("truncated", dataOf(words));
       } else {

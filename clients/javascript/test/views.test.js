@@ -171,6 +171,14 @@ test("latest says when the first values are complete", async (cluster) => {
   assert.deepEqual(await take(changes, 1, "value"), [undefined]);
 });
 
+test("latest isn't current while changes may be waiting", async (cluster) => {
+  const node = await cluster.newestNode();
+  const changes = cluster.client(node).latest("t");
+  await changes.initial();
+  await node.kill();
+  await waitUntil(() => !changes.isCurrent);
+});
+
 test("a hold renews its key", async (cluster) => {
   const topic = cluster.client(await cluster.node()).topic("t");
   const hold = await topic.hold("w", "1", { ttl: 300 });

@@ -52,6 +52,8 @@ def test_case(title):
                 kind, data = "message", data_of(*words, is_old=is_old)
             case "removed" | "expired":
                 kind, data = "removed", data_of(*words) | {"reason": kind}
+            case "dropped":
+                kind, data = "removed", data_of(words[0]) | {"version": int(words[1])}
             case "damaged":
                 kind, data = "truncated", data_of(*words)
         values |= {it.key: it.value for it in replica.handle(Event("", kind, data), now)}

@@ -187,6 +187,17 @@ def test_a_worker_that_lags_does_not_take_a_shared_cache_back(cluster):
     assert [it.change.value for it in cache.load().records.values()] == ["2", "2"]
 
 
+def test_a_cache_is_never_ahead_of_its_own_writer(cluster):
+    topic, path = cluster.client(cluster.node()).topic("t"), cluster.folder / "flags.json"
+    topic.set("k", "1")
+    topic.view(cache=path).close()
+    cache = Cache(path, "t", "")
+    memory = cache.load()
+    memory = memory._replace(current_at=memory.current_at + 0.0018)
+    assert cache.save(memory) and cache.save(memory._replace(records={}))
+    assert cache.load().records == {}
+
+
 def test_latest_says_when_the_first_values_are_complete(cluster):
     topic = cluster.client(cluster.node()).topic("t")
     with topic.latest() as changes:
@@ -197,6 +208,21 @@ def test_latest_says_when_the_first_values_are_complete(cluster):
         assert sorted(it.key for it in changes.initial()) == ["a1", "a2"] and changes.is_current
         topic.remove("a2")
         assert next(changes) == Change("t", "a2", None)
+
+
+def test_latest_is_not_current_while_changes_may_be_waiting(cluster):
+    node = cluster.node(program=NEWEST)
+    topic = cluster.client(node).topic("t")
+    for key in ["k1", "k2"]:
+        topic.set(key, "1")
+    with topic.latest() as changes:
+        changes.initial()
+        # Both keys end at once, so their removals arrive together.
+        http.delete(f"{node.url}/v1/topics/t").raise_for_status()
+        assert next(changes).value is None and not changes.is_current
+        assert next(changes).value is None
+        node.kill()
+        wait_until(lambda: not changes.is_current)
 
 
 def test_a_hold_renews_its_key_without_waking_views(cluster):

@@ -54,7 +54,8 @@ class Cache:
             "topic": self._topic,
             "prefix": self._prefix,
             "position": memory.position,
-            "current_at_ms": round(memory.current_at * 1000),
+            # Rounded up, the file would look more recent than its own writer.
+            "current_at_ms": math.floor(memory.current_at * 1000),
             "members": memory.members,
             "keys": [_json_of(record) for record in memory.records.values()],
         }

@@ -32,7 +32,6 @@ class Follower:
         self._replica = Replica([pattern], prefix)
         self._watch = Watch(nodes, self._replica)
         self._pending: dict[str, Change] = {}
-        self._heard_at = time.monotonic()
         self._current_until = -math.inf
         self._is_inherited = False
         self._is_saved = True
@@ -118,8 +117,6 @@ class Follower:
     async def _step(self) -> list[Event]:
         events, now, replica = await self._watch.read(), time.monotonic(), self._replica
         for event in events:
-            if event.kind != "tick":
-                self._heard_at = now
             updates = replica.handle(event, now)
             self._pending.update((it.key, it) for it in updates)
             if replica.is_showable:
@@ -128,8 +125,7 @@ class Follower:
                 self._publish([it for it in updates if it.expired])
         self._is_inherited &= not replica.is_live
         if not self._is_inherited:
-            until = self._heard_at + self._watch.silence
-            self._current_until = until if replica.is_current else -math.inf
+            self._current_until = self._watch.fresh_until if replica.is_current else -math.inf
         return events
 
     def _publish(self, updates: list[Change]) -> None:

@@ -11,6 +11,8 @@ from ._replica import Replica
 from ._subscription import Subscription
 from ._watch import Watch
 
+NO_NEWS = ("tick", "heartbeat", "position")
+
 
 class LatestCursor:
     """Delivers only the updates that change a value."""
@@ -34,12 +36,16 @@ class Latest(Subscription[Change]):
 
     def __init__(self, nodes: Nodes, patterns: list[str], prefix: str) -> None:
         self._replica = Replica(patterns, prefix)
-        super().__init__(nodes, LatestCursor(self._replica), Watch(nodes, self._replica))
+        self._watch = Watch(nodes, self._replica)
+        super().__init__(nodes, LatestCursor(self._replica), self._watch)
 
     @property
     def is_current(self) -> bool:
         """Whether the changes so far were all that a caught-up node had sent."""
-        return self._replica.is_current and not self._items and not self._closing
+        # The blocking client asks from another thread, so this takes a copy.
+        has_news = any(it.kind not in NO_NEWS for it in list(self._events))
+        is_fresh = time.monotonic() < self._watch.fresh_until and not self._closing
+        return self._replica.is_current and is_fresh and not (self._items or has_news)
 
     async def initial(self) -> list[Change]:
         """Waits until the first values are complete, and returns those that weren't yielded yet.

@@ -53,6 +53,13 @@ def compare(one: Change, other: Change) -> int | None:
     return a[2] - b[2] if a[:2] == b[:2] else None
 
 
+def covers(removal: Change, value: Change) -> bool:
+    """The removal of a topic has no id, and ends all values up to its version."""
+    if removal.id is not None or removal.version is None or value.version is None:
+        return False
+    return value.version <= removal.version
+
+
 def id_parts(id: str) -> tuple[int, int, int]:
     """Returns the publisher, its incarnation, and the sequence number."""
     origin, incarnation, sequence = id.split("-")

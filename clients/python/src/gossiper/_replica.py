@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from ._cursors import Event
 from ._errors import log
 from ._models import Change
-from ._records import Name, Record, compare, record_of
+from ._records import Name, Record, compare, covers, record_of
 from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status
 
 # All times are in seconds.
@@ -40,7 +40,7 @@ class Replica:
     - A newer change of a key replaces an older one, whichever node sends it.
     - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key
       that is older than the time when the replica was last current. A trusted node has caught up.
-      One that can't say so, or that has forgotten its cluster, must outlast `PROBATION` first.
+      One that can't say so, or knows fewer members than the replica, must outlast `PROBATION`.
     - The node ends the TTLs of the values that it has. The replica ends the others.
 
     Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
@@ -95,7 +95,8 @@ class Replica:
             case "message" | "removed" | "truncated" if self._selects(event.data):
                 self._hear(event, now)
         self._judge(now, must_merge=event.kind == "live")
-        if event.kind == "tick" and (self.is_live or now >= self._live_until + FAILOVER_WAIT):
+        has_waited = self._has_all or now >= self._live_until + FAILOVER_WAIT
+        if event.kind == "tick" and self._is_usable and has_waited:
             self._expire(now)
         if self.is_current and self._is_trusted and event.kind != "tick":
             self._current_at = time.time()
@@ -120,6 +121,8 @@ class Replica:
     def _lose(self, now: float) -> None:
         self._status = Status(ISOLATED)
         self._lagging_since: float | None = None
+        self._is_on_probation = False
+        """It stays if the node finds more members, because their values come later."""
         self._begin(now)
 
     def _begin(self, now: float) -> None:
@@ -143,7 +146,8 @@ class Replica:
             self._lagging_since = now
         is_usable = self._lagging_since is None or now >= self._lagging_since + CATCH_UP_WAIT
         is_trusted = state in (CAUGHT_UP, UNKNOWN)
-        if state == UNKNOWN or members == 1 < self._members:
+        self._is_on_probation |= is_trusted and (state == UNKNOWN or members < self._members)
+        if self._is_on_probation:
             is_trusted &= now >= self._began + PROBATION
         if is_trusted and members:
             self._members = members
@@ -203,6 +207,8 @@ class Replica:
             self._store(told)
         elif held is None or not held.has_value:
             del self._at_node[told.name]
+        elif covers(told.change, held.change):
+            self._store(Record(replace(told.change, id=held.change.id)))
         elif had_ours or self._is_trusted or self._status.state == UNKNOWN:
             self._infer_end(held, told.change.expired)
         if held and self.records.get(told.name) is held:

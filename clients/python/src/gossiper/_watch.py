@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import time
 from collections.abc import Callable
 from contextlib import suppress
 
@@ -45,6 +46,8 @@ class Watch:
         self.outlasts_refusals = False
         self.silence = SILENCE
         """After this time without data, the present node counts as failed."""
+        self.fresh_until = -math.inf
+        """When that time is over, by `time.monotonic`, even if the caller stops reading."""
         self._nodes, self._replica = nodes, replica
         self._connection: Connection | None = None
         self._status = WORST
@@ -148,6 +151,7 @@ class Watch:
         return None
 
     def _observe(self, url: str, events: list[Event]) -> None:
+        self.fresh_until = time.monotonic() + self.silence
         for event in events:
             if event.kind == "status":
                 self._reported = Status.of_event(event.data)
