@@ -107,7 +107,7 @@ fn only_the_topic_that_has_lost_messages_reports_it_at_a_returning_node_and_at_i
     wait_until_caught_up(&nodes);
     assert_eq!(reports(&nodes[1].api), [true, false, false]);
 
-    // The second node has never had these messages, and passes on what it was told.
+    // The second node has never had these messages, and passes on the topics that it has learned.
     nodes[0].kill();
     nodes[1].kill();
     nodes[1].start();

@@ -33,6 +33,15 @@ pub(crate) struct Held {
     pub(crate) evictable: u64,
 }
 
+/// The losses of all topics together. They spare most subscribers a look at each topic.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Discards {
+    /// It rises whenever a topic discards messages.
+    pub(crate) revision: u64,
+    /// No topic has discarded a later position.
+    pub(crate) last: Position,
+}
+
 /// A topic, and its entry in [`Topics::due`].
 #[derive(Debug, Default)]
 struct Scheduled {
@@ -96,6 +105,7 @@ pub(crate) struct Topics {
     /// The subscribers that have news, until [`wake`] tells them.
     woken: Vec<Arc<Notify>>,
     has_news: bool,
+    pub(crate) discards: Discards,
     /// How many conditional writes have arrived in a conflict since the start.
     pub(crate) conflicts: u64,
 }
@@ -291,6 +301,8 @@ impl Index {
             sizes.remove(&name, before);
             sizes.add(&name, after);
         }
+        topics.discards.revision += u64::from(fx.has_lost);
+        topics.discards.last = topics.discards.last.max(topic.removed.last);
         if let Some(unnoted) = topics.unnoted.as_mut().filter(|_| fx.has_lost) {
             if *has_note || topic.needs_note(messages) {
                 unnoted.insert(name.clone());

@@ -7,13 +7,20 @@
 //! | a topic has removed messages | that of a removed message | the subscriber has read them elsewhere |
 //! | a topic may have [missed](crate::log::index::losses) messages | its own | the same |
 //! | messages of an unknown topic were missed | its own | the selected topics have removed all before it |
+//!
+//! A topic keeps only the last positions that it has removed. Messages of other topics can lie before those,
+//! and a bookmark that covers them also covers their publishers' removed messages. So a subscriber of
+//! patterns gets such a notice in advance: see [`Forewarning`].
 
 use std::ops::Bound::{Included, Unbounded};
 
 use super::elsewhere::ReadElsewhere;
-use super::window::Window;
+use super::scan::View;
+use super::window::{Named, Window};
+use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::losses::TopicLoss;
+use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::log::index::topic::Topic;
 use crate::model::numbers::Position;
 use crate::model::selection::{Selection, Stem};
@@ -86,4 +93,66 @@ fn selected_losses<'a>(index: &'a Index, selection: &Selection) -> Vec<&'a Topic
     }
     index.count_steps(selected.len());
     selected
+}
+
+/// Warns a subscriber of patterns before it gets any message in front of a notice about removed ones.
+///
+/// The warning has no position of its own. So a subscriber that resumes before that notice gets it again.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Forewarning {
+    /// The [revision](crate::log::index::topics::Discards) at which it has last looked.
+    checked: Option<u64>,
+    /// The revision at which it has last warned, and the last notice that it has warned of.
+    warned: Option<u64>,
+    upto: Position,
+}
+
+impl Forewarning {
+    /// Whether the subscriber needs a warning before it gets the messages after a position.
+    pub(super) fn is_due(&mut self, log: &Log, view: &View, after: Position) -> bool {
+        if matches!(view.selection, Selection::Topic(_)) {
+            return false;
+        }
+        let discards = log.lock().topics.discards;
+        if discards.last <= after.max(self.upto) || self.checked == Some(discards.revision) {
+            return false;
+        }
+        self.checked = Some(discards.revision);
+        let Some(last) = log.last_notice_of_removed(view, after.max(self.upto)) else {
+            return false;
+        };
+        (self.warned, self.upto) = (self.checked, last);
+        true
+    }
+
+    /// Whether a notice says nothing that the last warning hasn't said.
+    pub(super) fn has_told(&self, log: &Log, notice: Position) -> bool {
+        notice <= self.upto && self.warned == Some(log.lock().topics.discards.revision)
+    }
+}
+
+impl Log {
+    /// The subscriber's last notice about removed messages, if it comes after a position.
+    fn last_notice_of_removed(&self, view: &View, after: Position) -> Option<Position> {
+        let (mut last, mut next) = (None, Some(after));
+        while let Some(from) = next.take() {
+            self.let_others_in();
+            let (sources, index) = (self.sources(), self.lock());
+            let elsewhere = ReadElsewhere::new(&view.covered, &index, &sources);
+            let topics = index.narrow(&view.selection, from).unwrap_or_else(|| {
+                let names = index.topics.active_after(from.max(elsewhere.log_upto()));
+                let topics = names.filter_map(|name| index.topics.get_key_value(name));
+                let topics: Vec<Named<'_>> = topics.take(BLOCK_POSITIONS as usize).collect();
+                index.count_steps(topics.len());
+                next = topics.last().map(|(_, topic)| topic.last);
+                topics
+            });
+            for (name, topic) in topics {
+                if topic.removed.last > after && view.selection.has(name) {
+                    last = last.max(of_removed(topic, &elsewhere).into_iter().max());
+                }
+            }
+        }
+        last.filter(|&last| last > after)
+    }
 }

@@ -39,7 +39,7 @@ const REMOVED: &str = "removed ";
 /// or none.
 const REMOVED_IDS_MAX: usize = 4_096;
 
-/// What the writer knows of these notes.
+/// The writer's account of these notes.
 #[derive(Default)]
 pub(super) struct LossNotes {
     /// Covers the removed messages whose ids didn't fit. After a restart, their topics are unknown.

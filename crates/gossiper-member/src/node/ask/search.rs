@@ -24,10 +24,12 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::{ANSWERS_IN, CONNECTS_IN};
-use crate::format::attribution::Attribution;
+use crate::format::attribution::{Attribution, Extent, TopicLosses};
 use crate::format::packet::{Packet, Searched};
+use crate::log::Log;
 use crate::log::write::commit::Task;
 use crate::log::write::missed::Missed;
+use crate::model::progress::Progress;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::model::time::LogTime;
 use crate::node::context::Context;
@@ -57,8 +59,49 @@ pub(in crate::node) struct Search {
     evicted_at: Option<LogTime>,
     /// The messages that no reachable member has, until the node [takes](Self::take_skipped) them.
     skipped: Vec<StreamDigest>,
-    /// How often it has told the log that messages are gone.
-    given_up: u64,
+    given_up: GivenUp,
+}
+
+/// The messages that the core has given up, while the log may not know of that yet.
+#[derive(Default)]
+struct GivenUp {
+    /// How often the node has given up messages since the start. The log counts that, too.
+    count: u64,
+    topics: TopicLosses,
+    /// Covers those whose topics are unknown.
+    unattributed: Progress,
+}
+
+impl GivenUp {
+    fn add(&mut self, log: &Log, missed: &Missed) {
+        if log.given_up() == self.count {
+            *self = Self { count: self.count, ..Self::default() };
+        }
+        self.count += 1;
+        for (topic, lost) in missed.attribution.topics_of(&missed.rumors) {
+            self.topics.entry(topic).or_default().merge(&lost);
+        }
+        let unknown = missed.rumors.iter().filter(|rumors| !missed.attribution.explains(rumors));
+        self.unattributed.merge(&unknown.filter_map(Extent::of).map(|it| it.last).collect());
+    }
+
+    /// The topics of messages that the core has held or given up, by these and by the log.
+    fn attribute<'a>(
+        &self,
+        log: &Log,
+        rumors: impl Iterator<Item = &'a StreamDigest>,
+    ) -> Attribution {
+        if log.given_up() == self.count {
+            return log.attribute(rumors);
+        }
+        let is_unknown = |extent: Extent| self.unattributed.covers(extent.first);
+        let mut attribution =
+            log.attribute(rumors.filter(|it| !Extent::of(it).is_some_and(is_unknown)));
+        for (topic, lost) in &self.topics {
+            attribution.topics.entry(topic.clone()).or_default().merge(lost);
+        }
+        if attribution.is_within_limits() { attribution } else { Attribution::default() }
+    }
 }
 
 /// The wait for absent members in a large cluster.
@@ -87,7 +130,7 @@ struct Round {
     attribution: Attribution,
 }
 
-/// Who has got the question.
+/// The members that have got the question.
 #[derive(Clone, Copy)]
 enum Stage {
     Peers,
@@ -284,8 +327,10 @@ impl Search {
         let rumors = Vec::from_iter(asked.iter().filter_map(missing));
         if !rumors.is_empty() {
             let missed = Box::new(Missed { rumors, attribution });
+            if is_gone {
+                self.given_up.add(&cx.log, &missed);
+            }
             cx.batch.tasks.push(if is_gone { Task::Missed(missed) } else { Task::Skip(missed) });
-            self.given_up += u64::from(is_gone);
         }
         if verdict != Verdict::Unanswered {
             self.skipped.extend(asked);
@@ -309,11 +354,11 @@ impl Search {
         }
         let damaged = cx.log.damaged_ids();
         let has_damaged = rumors.iter().any(|rumors| has_any_of(&damaged, rumors));
-        // The log knows the topics only of what it has removed or given up, and may be behind the core.
-        let attribution = if has_any || has_damaged || cx.log.given_up() < self.given_up {
+        let attribution = if has_any || has_damaged {
             Attribution::default()
         } else {
-            cx.log.attribute(rumors.iter().filter(|rumors| cx.core.missing(rumors).is_none()))
+            let held = rumors.iter().filter(|rumors| cx.core.missing(rumors).is_none());
+            self.given_up.attribute(&cx.log, held)
         };
         let has_evicted = self.has_evicted(cx);
         Some(Packet::Searched(Searched { query, has_any, has_evicted, has_damaged, attribution }))

@@ -1,4 +1,4 @@
-//! Which topics report messages that never arrived, and what a node can tell its peers about them.
+//! Which topics report messages that never arrived, and how a node names them for its peers.
 
 use bytes::Bytes;
 use gossiper_core::StreamDigest;
@@ -147,5 +147,21 @@ fn a_removed_topic_needs_no_note_to_report_its_loss_after_a_restart() {
         let rest = bookmarks.each_ref().map(|it| read(writer.log(), "audit", Some(it), 9).0);
         assert_eq!(rest, [vec![None], vec![]]);
         assert_eq!(named(&writer, &range(1, 1)), Some(vec!["audit".into(), "filler".into()]));
+    }
+}
+
+#[test]
+fn a_pattern_reports_a_loss_before_a_later_message_of_its_publisher_in_another_topic() {
+    for fillers in [0, 200] {
+        let mut retentions = keeping(9);
+        retentions.topics.insert("beats".into(), keeping(0).default);
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        add(&mut writer, [(id(1, 1), "beats"), (id(1, 2), "audit")]);
+        add(&mut writer, (1..=fillers).map(|it| (id(2, it), it.to_string())));
+        add(&mut writer, [(id(1, 3), "beats")]);
+        writer.tick(now());
+        let items = read_all(writer.log(), "*");
+        assert_eq!(items[..2], [None, Some(id(1, 2))]);
+        assert_eq!(items.len() as u64, 2 + fillers, "the notice comes once");
     }
 }

@@ -1,0 +1,117 @@
+//! Readers, on logs that exchange their changes by hand.
+
+use super::*;
+use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::reader::{ACKNOWLEDGED, Definition, READERS};
+use crate::log::write::reorder::PATIENCE;
+use crate::log::{Reader, ReaderChange};
+use crate::model::numbers::Version;
+use crate::model::time::Now;
+
+/// A node, as far as readers need one.
+struct Host {
+    number: u64,
+    writer: Writer,
+    published: Vec<(RumorId, Record)>,
+}
+
+impl Host {
+    fn new(number: u64, messages: impl IntoIterator<Item = RumorId>) -> Self {
+        let mut writer = Writer::in_memory(keeping(usize::MAX), number, now());
+        add(&mut writer, messages.into_iter().map(|id| (id, "t")));
+        Self { number, writer, published: Vec::new() }
+    }
+
+    fn log(&self) -> &Log {
+        self.writer.log()
+    }
+
+    fn publish(&mut self, changes: Vec<ReaderChange>) {
+        for ReaderChange { topic, mut meaning, payload } in changes {
+            let Meaning::Value { key, version, .. } = &mut meaning else { panic!("{meaning:?}") };
+            let least = if *version == Version(0) { Version(TIME_MS) } else { *version };
+            let now_in_log = self.log().sources().log_time();
+            *version = least.max(self.log().seen(topic, key, now_in_log).version.next());
+            let record = Record::new(topic, TIME_MS, &payload);
+            let record = record.with_fields(MEANINGS, &meaning.encode());
+            let id = id(self.number, self.published.len() as u64 + 1);
+            self.published.push((id, record.clone()));
+            self.receive(&[(id, record)]);
+        }
+    }
+
+    fn receive(&mut self, messages: &[(RumorId, Record)]) {
+        for (id, record) in messages {
+            self.writer.add(*id, record.clone(), now().at);
+        }
+        self.writer.commit().unwrap();
+    }
+
+    fn reader(&mut self) -> Reader {
+        if let Some(reader) = self.log().reader("r", now().at).unwrap() {
+            return reader;
+        }
+        let created = self.log().create_reader("r", vec!["t".into()], Begin::Start, now());
+        let (reader, changes) = created.unwrap();
+        self.publish(changes);
+        reader
+    }
+
+    fn unread(&mut self) -> Vec<Option<RumorId>> {
+        let mut cursor = self.reader().cursor();
+        take(self.log(), &mut cursor, usize::MAX)
+    }
+
+    /// Acknowledges the next items, while only this node is a member.
+    fn acknowledge(&mut self, count: usize) {
+        let reader = self.reader();
+        let mut cursor = reader.cursor();
+        take(self.log(), &mut cursor, count);
+        let short = Bookmark { read: None, ..cursor.bookmark() };
+        self.publish(reader.acknowledge(&short, NodeId(self.number), |_| false).unwrap());
+    }
+}
+
+#[test]
+fn a_reader_merges_the_progress_of_more_publishers_than_a_bookmark_names() {
+    let messages = || (1..=200).map(|origin| id(origin, 1));
+    let (mut a, mut b) = (Host::new(1_001, messages()), Host::new(1_002, messages().rev()));
+    a.acknowledge(90);
+    b.acknowledge(100);
+    a.receive(&b.published);
+    b.receive(&a.published);
+    let rest = Vec::from_iter((91..=100).map(|origin| Some(id(origin, 1))));
+    assert_eq!(a.unread(), rest);
+    assert!(b.unread().iter().rev().eq(&rest));
+
+    // The value of a node that has left goes, and its progress stays.
+    a.acknowledge(1);
+    assert_eq!(a.log().key_count(ACKNOWLEDGED), 1);
+    assert_eq!(a.unread(), rest[1..]);
+}
+
+#[test]
+fn a_reader_gets_at_another_node_what_it_has_passed_in_an_open_gap() {
+    let mut a = Host::new(1_001, [id(1, 1), id(1, 3)]);
+    let mut b = Host::new(1_002, [id(1, 1), id(1, 2), id(1, 3)]);
+    a.writer.tick(Now { at: now().at + PATIENCE, time: now().time + PATIENCE });
+    a.writer.commit().unwrap();
+    assert_eq!(a.unread(), [Some(id(1, 1)), None, Some(id(1, 3))]);
+    a.acknowledge(3);
+    b.receive(&a.published);
+    assert_eq!(a.unread(), []);
+    assert_eq!(b.unread(), [Some(id(1, 2)), Some(id(1, 3))]);
+}
+
+#[test]
+fn a_reader_that_an_earlier_release_has_created_again_begins_again() {
+    let mut node = Host::new(1_001, (1..=5).map(|it| id(1, it)));
+    let bookmark = cursor(node.log(), "t", Begin::Start).bookmark();
+    node.acknowledge(3);
+    let payload = Definition { patterns: vec!["t".into()], bookmark }.encode();
+    let change = |meaning| ReaderChange { topic: READERS, meaning, payload: payload.clone() };
+    node.publish(vec![change(Meaning::value("r", Some(0))), change(Meaning::default_value("r"))]);
+    assert_eq!(node.unread().len(), 5);
+    node.acknowledge(1);
+    assert_eq!(node.unread().len(), 4);
+}
