@@ -109,7 +109,7 @@ fn only_the_topic_that_has_lost_messages_reports_it_at_a_returning_node_and_at_i
 
     // The second node has never had these messages, and passes on the topics that it has learned.
     nodes[0].kill();
-    nodes[1].kill();
+    nodes[1].stop();
     nodes[1].start();
     wait_until("it still knows", || reports(&nodes[1].api) == [true, false, false]);
     nodes[0] = cluster.node("new", &[&flags[..], &["--join", &nodes[1].address]].concat());
