@@ -9,6 +9,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::feed::{Feed, Known, Watch};
 use super::frontier::Frontier;
+use super::notices::Forewarning;
 use super::scan::{Look, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
@@ -108,6 +109,7 @@ pub struct Cursor {
     /// more than this log can resolve.
     foreign: Option<Bookmark>,
     frontier: Option<Cached>,
+    forewarning: Forewarning,
 }
 
 /// The log's frontier at some position, and the messages that were yielded since.
@@ -139,6 +141,7 @@ impl Cursor {
             feed: None,
             foreign: None,
             frontier: None,
+            forewarning: Forewarning::default(),
         };
         match begin {
             Begin::Start => {}
@@ -241,7 +244,13 @@ impl Cursor {
                 return Step::Yield(self.hand_over(next));
             }
             match self.scan() {
+                Look::Found(_) if self.forewarning.is_due(&self.log, &self.view, self.after) => {
+                    self.ready.push_back(Yield::Truncated(self.after));
+                }
                 Look::Found(found) => return Step::Load(found),
+                Look::Removed(upto) if self.forewarning.has_told(&self.log, upto) => {
+                    (self.after, self.frontier) = (upto, None);
+                }
                 Look::Removed(upto) => self.loaded(Next::Removed(upto)),
                 _ if self.history_end.take().is_some() => return Step::Yield(Yield::Live),
                 Look::Closed => return Step::Closed,
