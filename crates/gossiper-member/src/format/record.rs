@@ -36,7 +36,7 @@ const SHARED_MAX: usize = 32;
 /// | 2 | each [`Meaning`], and the packets from [`Proofs`](super::packet::Packet::Proofs) on |
 /// | 3 | the packets from [`Need`](super::packet::Packet::Need) on; no message needs it |
 /// | 4 | the packets from [`Identity`](super::packet::Packet::Identity) on; no message needs it |
-/// | 5 | the packet [`Values`](super::packet::Packet::Values); no message needs it |
+/// | 5 | the packets from [`Values`](super::packet::Packet::Values) on; no message needs it |
 pub const FORMAT: u64 = 5;
 /// From this format on, a member says which messages it [lacks](super::packet::Packet::Audit).
 pub const AUDITS: u64 = 4;
