@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use gossiper_net::{Gossiper, Stats, Usage, literal};
+use gossiper_net::{Currency, Gossiper, Stats, Usage, literal};
 
 use crate::system;
 use crate::tokens::{Right, Rights};
@@ -39,6 +39,19 @@ impl Metrics {
         let connected = members.iter().filter(|member| member.is_connected).count();
         let help = "Members that this node can reach, with itself.";
         self.gauge("gossiper_members_connected", help, connected as u64);
+        let state = gossiper.status().state;
+        let states = [
+            ("caught_up", Currency::CaughtUp),
+            ("catching_up", Currency::CatchingUp),
+            ("isolated", Currency::Isolated),
+        ];
+        let states = states.map(|(word, it)| (word.to_owned(), u64::from(it == state)));
+        self.gauges(
+            "gossiper_status",
+            "1 for how current the node's values are.",
+            "status",
+            states,
+        );
         let help = "Messages that this node has and a member lacks.";
         self.gauges("gossiper_member_behind", help, "member", behind);
         // A thousand nodes must not have a million series.

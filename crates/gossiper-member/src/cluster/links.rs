@@ -19,7 +19,7 @@ use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
 pub use self::output::{DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_MAX, Reason};
-use self::sparse::{MESH_MAX, OLD_MESH_MAX, Sparse};
+use self::sparse::{MESH_UPTO, OLD_MESH_MAX, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
 use crate::format::greeting::Greeting;
 use crate::format::record::{FORMAT, SPARSE};
@@ -291,7 +291,7 @@ impl Links {
         self.refused.remove(&name);
         if self.links.is_empty() {
             self.forget_failures();
-            if known > MESH_MAX.0 as u64 && format >= SPARSE {
+            if known > MESH_UPTO as u64 && format >= SPARSE {
                 self.was_sparse = sparse.is_some();
             }
         }

@@ -37,7 +37,7 @@ use self::stream::OwnStream;
 use self::trace::Traces;
 use self::values::Values;
 use crate::cluster::links::Event;
-use crate::cluster::links::sparse::MESH_MAX;
+use crate::cluster::links::sparse::MESH_UPTO;
 use crate::cluster::members::Members;
 use crate::format::codec::DIGEST_MAX;
 use crate::format::packet::Packet;
@@ -178,7 +178,7 @@ impl Node {
         // A topology with a cycle makes the nodes compute a tree.
         node.run_core(core::Input::Topology(Topology::own_links(me, &[], true)));
         let members = past.members.iter().filter(|it| !it.has_left && it.number != me);
-        if members.clone().count() < MESH_MAX.0 {
+        if members.clone().count() < MESH_UPTO {
             members.for_each(|member| node.on_member(Event::Known(member.number)));
         }
         node.resume_values();

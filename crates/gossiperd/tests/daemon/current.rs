@@ -91,6 +91,7 @@ fn a_node_is_not_ready_before_it_has_the_values_of_the_node_that_it_joins() {
     b.kill();
     b.start();
     b.api.expect(503, "GET /readyz", "");
+    assert!(b.api.metric(r#"gossiper_status{status="catching_up"}"#) > 0.0);
     thread::scope(|scope| {
         let answer = scope.spawn(|| get(&b.api, FLAG));
         a.start();
@@ -108,9 +109,10 @@ fn a_node_that_joins_only_itself_is_a_cluster_of_one() {
         ["--listen", &address, "--http", "127.0.0.1:0", "--join", &address, "--join", &by_name];
     let node = cluster.node_with(&[crate::support::GOSSIPERD], "a", &arguments);
     assert_eq!(get(&node.api, FLAG).0, 404);
-    // After waiting in vain, it would be isolated.
+    // If it had waited for 30 seconds, it would be isolated.
     let answer = Vec::from_iter(node.api.raw(&format!("GET {FLAG} HTTP/1.0\r\n\r\n")));
     assert!(answer.iter().any(|line| line.eq_ignore_ascii_case("gossiper-status: caught_up")));
+    assert!(node.api.metric(r#"gossiper_status{status="caught_up"}"#) > 0.0);
 }
 
 /// Prints how long it takes until something is true, and returns that.

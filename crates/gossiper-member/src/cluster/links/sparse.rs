@@ -17,7 +17,8 @@ use crate::model::random::hash;
 
 /// Up to the first size, a cluster is a full mesh, and above the second one it isn't. In between, it
 /// keeps its shape, so that a single member never changes that back and forth.
-pub(crate) const MESH_MAX: (usize, usize) = (64, 80);
+pub(crate) const MESH_UPTO: usize = 64;
+const SPARSE_ABOVE: usize = 80;
 /// A version that needs a full mesh can't join a cluster that has this many members.
 pub(super) const OLD_MESH_MAX: usize = 100;
 /// How many children an inner node has. A message then takes at most four hops among 1,641 members.
@@ -75,7 +76,7 @@ impl Links {
     /// The list or the connections have changed.
     pub(super) fn reshape(&mut self, now: Instant) {
         let is_sparse =
-            self.members.count() > if self.was_sparse { MESH_MAX.0 } else { MESH_MAX.1 };
+            self.members.count() > if self.was_sparse { MESH_UPTO } else { SPARSE_ABOVE };
         if is_sparse != self.is_sparse() {
             let whom = if is_sparse { "only some" } else { "all" };
             tracing::info!("connecting to {whom} of the {} members", self.members.count());

@@ -39,7 +39,7 @@ pub struct Status {
     /// Whether the node may answer reads of keys. Without this, a missing key means nothing.
     pub has_values: bool,
     /// Whether the node has neither had the values of a cluster, nor founded one. Only such a node can
-    /// lose `has_values`: when it is told to join, or a member finds it.
+    /// lose `has_values`: when it gets an address to join, or a member finds it.
     pub is_new: bool,
 }
 
@@ -83,7 +83,7 @@ enum Contact {
 /// Invariant: a node without values isn't caught up. `is_new` never comes back, not after a restart either.
 pub(super) struct Standing {
     status: Status,
-    /// How many of the addresses that the node was told to join can lead to other nodes.
+    /// How many of the addresses to join can lead to other nodes.
     joins: usize,
     contact: Contact,
     /// In a large cluster, the member list knows who is up. Otherwise, the peers are all members.
@@ -114,7 +114,7 @@ impl Standing {
         self.waits_until
     }
 
-    /// Whether the node was told to join, and still waits for its first values.
+    /// Whether the node has an address to join, and still waits for its first values.
     pub(super) fn is_joining(&self) -> bool {
         self.status.is_new && self.joins > 0
     }

@@ -61,7 +61,7 @@ fn a_new_node_gets_the_values_and_then_the_whole_history() {
 #[test]
 fn a_new_change_overtakes_the_history_even_if_no_value_was_missing() {
     let mut cluster = Cluster::new(2);
-    cluster.publish(0, 0..2_000);
+    cluster.publish(0, 0..800);
     join(&mut cluster, 1, 0);
     cluster.run_until(|it| !it.history(1, "logs").is_empty());
     cluster.set(0, "kill", "on");
@@ -166,6 +166,20 @@ fn a_lost_packet_of_any_step_only_delays_the_values() {
         assert!(cluster.run_until(|it| it.status(1).has_values) < 3 * SECOND);
         assert_eq!(cluster.hosts[1].log.key_count("flags"), 120);
     }
+}
+
+#[test]
+fn the_history_stops_waiting_for_a_batch_that_never_gets_through() {
+    let mut cluster = Cluster::new(2);
+    cluster.set(0, "kill", "on");
+    cluster.loses = Box::new(|packet| matches!(packet, Packet::Values(Exchange::Fetch(_))));
+    let arrived = (0..4).map(|_| {
+        cluster.connect(1, 0);
+        cluster.run_for(90 * SECOND);
+        cluster.disconnect(1, 0);
+        cluster.get(1, "flags", "kill").is_some()
+    });
+    assert_eq!(Vec::from_iter(arrived), [false, false, false, true]);
 }
 
 #[test]
