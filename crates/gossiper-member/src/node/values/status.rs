@@ -86,6 +86,9 @@ pub(super) struct Standing {
     /// How many of the addresses to join can lead to other nodes.
     joins: usize,
     contact: Contact,
+    /// How many connections the node has, and when one has ended that no other has followed yet.
+    connected: usize,
+    lost_at: Option<Instant>,
     /// In a large cluster, the member list knows who is up. Otherwise, the peers are all members.
     listed_up: usize,
     listed: usize,
@@ -100,6 +103,8 @@ impl Standing {
             status: Status { currency, members_up: 1, members, has_values: !is_new, is_new },
             joins: 0,
             contact: Contact::Alone(now),
+            connected: 0,
+            lost_at: None,
             listed_up: 1,
             listed: members,
             waits_until: None,
@@ -148,11 +153,7 @@ impl Standing {
 
     pub(super) fn update(&mut self, cx: &mut Context, comparison: Comparison) {
         let (now, connected) = (cx.now.at, cx.peers.connected().count());
-        self.contact = match self.contact {
-            Contact::Alone(_) if connected > 0 => Contact::Connected(now),
-            Contact::Connected(_) if connected == 0 => Contact::Alone(now),
-            same => same,
-        };
+        self.track_connections(connected, now);
         let known = cx.peers.len() + 1;
         let members =
             if cx.peers.is_sparse || connected == 0 { self.listed.max(known) } else { known };
@@ -168,6 +169,8 @@ impl Standing {
             Contact::Alone(_) => others == 0,
             Contact::Connected(since) => {
                 let until = since + self.patience(connected < others, comparison.has_witness);
+                // A connection also ends when another one replaces it, and its peer may be ahead.
+                let until = self.lost_at.map_or(until, |at| until.max(at + OTHERS_CONNECT_IN));
                 self.waits_until = Some(until).filter(|&until| now < until);
                 self.waits_until.is_none() && !comparison.is_open && !comparison.is_behind
             }
@@ -191,6 +194,18 @@ impl Standing {
             Currency::CatchingUp
         };
         self.status = Status { currency, members_up, members, has_values, ..self.status };
+    }
+
+    fn track_connections(&mut self, connected: usize, now: Instant) {
+        self.contact = match self.contact {
+            Contact::Alone(_) if connected > 0 => Contact::Connected(now),
+            Contact::Connected(_) if connected == 0 => Contact::Alone(now),
+            same => same,
+        };
+        if connected != self.connected {
+            self.lost_at = (connected < self.connected).then_some(now);
+            self.connected = connected;
+        }
     }
 
     /// How long after its first connection the node waits for further ones. Nodes that have restarted

@@ -183,6 +183,21 @@ fn the_history_stops_waiting_for_a_batch_that_never_gets_through() {
 }
 
 #[test]
+fn a_replaced_connection_does_not_end_the_wait_for_its_peer() {
+    let mut cluster = flag_behind_history(3);
+    cluster.loses = Box::new(|packet| matches!(packet, Packet::Values(Exchange::Part(_))));
+    join(&mut cluster, 1, 0);
+    cluster.connect(1, 2);
+    cluster.run_for(SECOND);
+    cluster.disconnect(1, 0);
+    assert_eq!((cluster.status(1).currency, cluster.status(1).has_values), (CatchingUp, false));
+    cluster.connect(1, 0);
+    cluster.loses = Box::new(|_| false);
+    cluster.run_until(|it| it.status(1).has_values);
+    assert_eq!(cluster.get(1, "flags", "kill").unwrap(), "current");
+}
+
+#[test]
 fn a_value_spreads_although_its_original_is_gone() {
     let mut cluster = flag_behind_history(3);
     cluster.connect(1, 2);
