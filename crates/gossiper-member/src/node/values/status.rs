@@ -73,6 +73,8 @@ pub(super) struct Comparison {
 enum Contact {
     Alone(Instant),
     Connected(Instant),
+    /// The node was frozen. No member could connect in that time, so its waits begin again.
+    Interrupted,
 }
 
 /// Derives the [`Status`] from the connections and the [`Comparison`].
@@ -142,6 +144,7 @@ impl Standing {
     /// The node must compare with all peers again before it is current.
     pub(super) fn doubt(&mut self) {
         self.status.currency = Currency::CatchingUp;
+        self.contact = Contact::Interrupted;
     }
 
     /// A new node that waits for nothing founds a cluster with its first message.
@@ -166,7 +169,7 @@ impl Standing {
 
         self.waits_until = None;
         let is_compared = match self.contact {
-            Contact::Alone(_) => others == 0,
+            Contact::Alone(_) | Contact::Interrupted => others == 0,
             Contact::Connected(since) => {
                 let until = since + self.patience(connected < others, comparison.has_witness);
                 // A connection also ends when another one replaces it, and its peer may be ahead.
@@ -178,6 +181,7 @@ impl Standing {
         let has_joined = match self.contact {
             Contact::Alone(since) => others > 0 && now - since >= JOIN_TIMEOUT,
             Contact::Connected(_) => is_compared,
+            Contact::Interrupted => false,
         };
         if self.status.is_new && has_joined {
             self.end_joining(cx);
@@ -198,8 +202,8 @@ impl Standing {
 
     fn track_connections(&mut self, connected: usize, now: Instant) {
         self.contact = match self.contact {
-            Contact::Alone(_) if connected > 0 => Contact::Connected(now),
-            Contact::Connected(_) if connected == 0 => Contact::Alone(now),
+            Contact::Alone(_) | Contact::Interrupted if connected > 0 => Contact::Connected(now),
+            Contact::Connected(_) | Contact::Interrupted if connected == 0 => Contact::Alone(now),
             same => same,
         };
         if connected != self.connected {

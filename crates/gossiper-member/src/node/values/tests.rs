@@ -232,6 +232,8 @@ fn a_node_without_members_waits_through_writes_and_restarts_and_then_is_isolated
     cluster.crash(0);
     cluster.pass(0, Input::Joins(1));
     assert_eq!(cluster.status(0).currency, CatchingUp);
+    // The time in which it is frozen doesn't count.
+    cluster.advance(40 * SECOND);
     assert_eq!(cluster.run_until(|it| it.status(0).has_values).as_secs(), 30);
     assert_eq!(cluster.status(0).currency, Isolated);
     cluster.crash(0);
