@@ -189,7 +189,11 @@ fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>
         [(host, disk), (Host::start(&restarted, 0), restarted)].map(|(host, disk)| {
             // The disk's own memory doesn't count, so it must not change any more.
             disk.stop();
-            -measure(|| drop(host)).bytes_current as u64
+            let Host { node, worker, log, .. } = host;
+            let parts = [measure(|| drop(node)), measure(|| drop(worker)), measure(|| drop(log))];
+            let parts = parts.map(|part| -part.bytes_current as u64);
+            eprintln!("node, writer, and index with {count}: {parts:?}");
+            parts.iter().sum::<u64>()
         })
     };
     let (few, many) = (memory(500), memory(9_000));

@@ -53,7 +53,9 @@ impl Offer {
         };
         let state = match ends {
             Some(_) if *lifetime_ms == Some(0) => tombstone(EndReason::Removed, LogTime(0)),
-            Some(ends) if ends <= now => tombstone(EndReason::Expired, ends + RESTART_SLACK_MS),
+            Some(ends) if ends <= now => {
+                tombstone(EndReason::Expired, now.min(ends + RESTART_SLACK_MS))
+            }
             _ => Key::Value(Value { change, since: shown.position, ends }),
         };
         Some(Self { key: key.clone(), state, extras: *extras, is_preview })

@@ -18,7 +18,7 @@ use crate::store::Location;
 /// for most messages soon after they were published.
 const RECENT_BYTES: usize = if cfg!(test) { 16 << 10 } else { 8 << 20 };
 /// See [`spare`].
-const SPARE_MIN: usize = 256;
+const SPARE_MIN: usize = 64;
 /// How much memory a message takes besides its own bytes.
 pub(crate) const OVERHEAD_BYTES: usize = 100;
 
@@ -405,5 +405,5 @@ impl Messages {
 
 /// How many slots may be gone, or allocated in advance. Each time, all slots move.
 fn spare(len: usize) -> usize {
-    (len / 8).max(SPARE_MIN)
+    (len / 16).max(SPARE_MIN)
 }

@@ -3,12 +3,12 @@
 use std::ops::Bound;
 
 /// The most entries in a chunk. An insertion moves up to so many.
-const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 128 };
+const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
 /// A sorted map for entries that stay for long, such as tombstones.
 ///
 /// A `BTreeMap` leaves up to half of each node empty, and allocates each name by itself. This map is a
-/// list of chunks whose capacity follows their length, so it wastes about a tenth.
+/// list of chunks whose capacity follows their length, so it wastes about a twentieth.
 ///
 /// Invariant: no chunk is empty, and keys rise within and across chunks.
 #[derive(Debug)]
@@ -201,7 +201,7 @@ impl<T: Keyed> PackedSet<T> {
 
 /// How much a full list of this length grows by, and how much spare capacity it may keep twice of.
 fn step(len: usize) -> usize {
-    len / 16 + 1
+    len / 64 + 1
 }
 
 fn insert_tightly<T>(list: &mut Vec<T>, at: usize, value: T) {

@@ -89,6 +89,18 @@ fn a_watcher_that_reconnects_gets_the_keys_that_have_ended_since() {
 }
 
 #[test]
+fn a_ttl_that_ended_just_before_a_restart_is_no_news_to_a_later_watcher() {
+    let mut log = Fixture::new(Retention::default());
+    log.change("k", Some(1_000), "1");
+    log.wait(2_000);
+    log.restart();
+    log.wait(2_000);
+    let mut first = watch(&log, "t", Known::Nothing, "");
+    assert_eq!(events(&log, &mut first), "Live");
+    assert_eq!(events(&log, &mut watch(&log, "t", known(&mut first), "")), "Restarted Live");
+}
+
+#[test]
 fn a_watcher_whose_bookmark_the_node_cannot_place_gets_all_ended_keys() {
     let mut log = Fixture::new(Retention::default());
     log.remove("a");
