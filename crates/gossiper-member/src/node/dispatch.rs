@@ -138,6 +138,7 @@ impl Node {
             Event::Known(peer) => {
                 self.roster.invalidate();
                 self.lags.on_known(cx, peer);
+                self.values.on_known(cx, peer);
                 self.set_connection(peer, Connection::Down);
                 self.run_core(core::Input::PeerUp(peer));
             }

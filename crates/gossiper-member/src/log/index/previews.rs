@@ -4,9 +4,11 @@
 //! Subscribers of messages, the reorder buffer, and the protocol core don't know of it, so the original still
 //! arrives in its turn, and then takes the preview's place.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use gossiper_core::{RumorId, StreamDigest};
+use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::Log;
 use super::age::Times;
@@ -48,6 +50,20 @@ impl Preview {
         let head = Head { offset, position, id, topic, published, meaning };
         Self::new(head, record.as_bytes().len() as u32, last)
     }
+}
+
+/// A batch arrives topic by topic, but a watcher of several topics must get each publisher's changes in order.
+/// So the previews of one publisher swap places among themselves.
+fn in_publishers_order(previews: Vec<Preview>) -> impl Iterator<Item = Preview> {
+    let turns = Vec::from_iter(previews.iter().map(|preview| preview.id.origin));
+    let mut left: BTreeMap<NodeId, Vec<Preview>> = BTreeMap::new();
+    for preview in previews {
+        left.entry(preview.id.origin).or_default().push(preview);
+    }
+    for own in left.values_mut() {
+        own.sort_unstable_by_key(|preview| Reverse(preview.id));
+    }
+    turns.into_iter().filter_map(move |origin| left.get_mut(&origin)?.pop())
 }
 
 impl Log {
@@ -97,11 +113,12 @@ impl Log {
         vouched: &[StreamDigest],
         batches: u64,
     ) {
+        let previews = in_publishers_order(previews);
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);
         index.coverage.vouch_for(vouched);
         index.batches_shown += batches;
-        let (mut previews, mut position) = (previews.into_iter().peekable(), after);
+        let (mut previews, mut position) = (previews.peekable(), after);
         while let Some(name) = previews.peek().map(|first| first.topic.clone()) {
             let mut run = Vec::new();
             while let Some(preview) = previews.next_if(|it| it.topic == name) {

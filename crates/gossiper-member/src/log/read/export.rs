@@ -81,6 +81,10 @@ impl Export {
             for digest in &part.coverage {
                 self.known.add_all(digest);
             }
+            // A preview can be gone before the host reads it. The next round must then send its original.
+            for change in &part.changes {
+                self.known.remove(change.id);
+            }
         }
         part
     }
@@ -145,7 +149,8 @@ impl Log {
 
     /// Reads the records of a part. This can wait for the disk.
     ///
-    /// A change that is gone by now has been replaced. The batch then goes on, to get its replacement.
+    /// A change that is gone by now has been replaced, by a newer one or by its original. The batch then goes
+    /// on, to get the replacement.
     pub fn read_part(&self, part: &mut Part) {
         let index = self.lock();
         let find = |change: &Change| match change.body {

@@ -237,8 +237,12 @@ impl Cluster {
     }
 
     pub(in crate::node) fn subscribe(&self, at: usize, topic: &str, begin: Begin) -> Subscriber {
+        self.follow(at, Selection::Topic(topic.into()), begin)
+    }
+
+    pub(in crate::node) fn follow(&self, at: usize, topics: Selection, begin: Begin) -> Subscriber {
         let log = self.hosts[at].log.clone();
-        Subscriber { cursor: Cursor::new(log.clone(), Selection::Topic(topic.into()), begin), log }
+        Subscriber { cursor: Cursor::new(log.clone(), topics, begin), log }
     }
 
     /// The messages of a topic.

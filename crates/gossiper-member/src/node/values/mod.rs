@@ -160,6 +160,13 @@ impl Values {
         self.standing.on_published(cx);
     }
 
+    /// A member that is older than this node, and was unknown to it, may have values that no peer has.
+    pub(super) fn on_known(&mut self, cx: &Context, peer: NodeId) {
+        if peer < cx.me && !cx.peers.is_sparse {
+            self.standing.doubt();
+        }
+    }
+
     pub(super) fn on_connected(&mut self, cx: &mut Context, peer: NodeId) {
         self.offers.ask(cx, peer);
     }

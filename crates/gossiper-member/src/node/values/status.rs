@@ -73,14 +73,14 @@ pub(super) struct Comparison {
 enum Contact {
     Alone(Instant),
     Connected(Instant),
-    /// The node was frozen. No member could connect in that time, so its waits begin again.
+    /// The node was frozen, or has learned of a member. Its waits for connections begin again.
     Interrupted,
 }
 
 /// Derives the [`Status`] from the connections and the [`Comparison`].
 ///
 /// Becoming current takes an answer from every connected peer. Staying current only takes that no peer is
-/// known to be ahead, so a member that connects doesn't disturb the others.
+/// known to be ahead, so a member that joins or returns doesn't disturb the others.
 ///
 /// Invariant: a node without values isn't caught up. `is_new` never comes back, not after a restart either.
 pub(super) struct Standing {

@@ -8,7 +8,8 @@ use crate::cluster::links::Event;
 use crate::format::meaning::Meaning;
 use crate::format::packet::Packet;
 use crate::format::values::Exchange;
-use crate::log::Begin;
+use crate::log::{Begin, Export};
+use crate::model::selection::Selection;
 use crate::node::Input;
 use crate::node::tests::cluster::{Cluster, STEP};
 
@@ -99,6 +100,35 @@ fn a_node_that_was_away_gets_removals_first_and_no_replaced_values() {
     watched.extend(watcher.read());
     watched.sort();
     assert_eq!(watched, ["29", "no gone"]);
+}
+
+#[test]
+fn a_watcher_of_several_topics_gets_a_batch_in_its_publishers_order() {
+    let mut cluster = Cluster::new(2);
+    let mut watcher = cluster.follow(1, Selection::parse(&[">".into()]).unwrap(), Begin::Latest);
+    assert_eq!(watcher.read(), [""; 0]);
+    let changes = numbers(0..6);
+    for (key, topic) in changes.iter().zip(["blobs", "pointers"].iter().cycle()) {
+        cluster.change(0, topic, Meaning::value(key, None), key);
+    }
+    join(&mut cluster, 1, 0);
+    cluster.run_until(|it| it.status(1).has_values);
+    assert_eq!(watcher.read(), changes);
+}
+
+#[test]
+fn a_batch_has_the_original_of_a_preview_that_goes_before_it_is_read() {
+    let mut cluster = flag_behind_history(2);
+    join(&mut cluster, 1, 0);
+    cluster.run_until(|it| it.status(1).has_values);
+    let (log, mut export) = (cluster.hosts[1].log.clone(), Export::new(&[], &[]));
+    let mut first = export.next_part(&log, 1 << 20);
+    let id = first.changes[0].id;
+    cluster.run_until(|it| it.hosts[1].log.preview_count() == 0);
+    log.read_part(&mut first);
+    assert_eq!((first.changes.len(), first.is_last), (0, false));
+    let second = export.next_part(&log, 1 << 20);
+    assert_eq!(Vec::from_iter(second.changes.iter().map(|change| change.id)), [id]);
 }
 
 /// The pointer is in the first part of the batch, and the replacement of its target in the last one.
@@ -252,6 +282,19 @@ fn two_empty_nodes_wait_for_the_third_one_that_they_join() {
     cluster.connect(1, 0);
     cluster.run_until(|it| it.status(1).has_values);
     assert_eq!(cluster.get(1, "flags", "kill").unwrap(), "current");
+}
+
+#[test]
+fn empty_nodes_that_learn_of_an_older_member_are_not_current_without_its_values() {
+    let mut cluster = flag_behind_history(3);
+    join(&mut cluster, 2, 1);
+    cluster.run_until(|it| it.status(2).currency == CaughtUp);
+    cluster.introduce(2, 0);
+    cluster.run_for(10 * STEP);
+    assert_eq!(cluster.status(2).currency, CatchingUp);
+    cluster.connect(2, 0);
+    cluster.run_until(|it| it.status(2).currency == CaughtUp);
+    assert_eq!(cluster.get(2, "flags", "kill").unwrap(), "current");
 }
 
 #[test]
