@@ -211,7 +211,6 @@ impl Topic {
     ///
     /// Like [`get`](Self::get), so an export never lacks a key silently.
     pub fn export(&self, prefix: &str) -> io::Result<Export> {
-        self.gossiper.0.board.block_for_values();
         self.exported(prefix).collect()
     }
 

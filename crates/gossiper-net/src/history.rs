@@ -73,6 +73,7 @@ impl Topic {
         key: &str,
         after: Option<HistoryPosition>,
     ) -> impl Iterator<Item = io::Result<Change>> + use<> {
+        self.block_for_values();
         let (topic, key) = (self.clone(), key.to_owned());
         let (mut below, mut next) = (after.map(|after| after.0), VecDeque::new());
         iter::from_fn(move || {

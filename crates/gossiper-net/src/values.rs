@@ -167,6 +167,7 @@ impl Topic {
     ///
     /// Like [`set`](Self::set).
     pub async fn clear(&self) -> Result<bool, PublishError> {
+        self.gossiper.wait_for_values().await?;
         let (log, time) = (&self.gossiper.0.log, now().wall());
         self.change_all(&log.removals_ahead(&self.name, time)).await?;
         let parts = log.clearing(&self.name, time);
@@ -220,8 +221,9 @@ impl Topic {
     /// Like [`get`](Self::get).
     pub fn entry(&self, key: &str) -> io::Result<Option<Message>> {
         if !self.gossiper.0.board.has_values() {
-            // A node reads its own writes at once.
-            let own = self.stored_entry(key)?.filter(|it| *it.publisher == *self.gossiper.name());
+            // A node reads its own writes at once. Those from before it lost its data have another number.
+            let me = self.gossiper.0.links.with_members(|members| members.me().number);
+            let own = self.stored_entry(key)?.filter(|it| it.id.0.origin == me);
             if own.is_some() {
                 return Ok(own);
             }
@@ -231,7 +233,7 @@ impl Topic {
     }
 
     /// Readers have a wait of their own, and metrics must list them at any time.
-    fn block_for_values(&self) {
+    pub(crate) fn block_for_values(&self) {
         if !self.name.starts_with(INTERNAL) {
             self.gossiper.0.board.block_for_values();
         }
@@ -257,7 +259,6 @@ impl Topic {
     /// The [entries](Self::entry) of all keys after this one, sorted by key. With `""`, that is all.
     /// After the error for a [damaged](Damaged) key, it goes on with the next one.
     pub fn entries(&self, after: &str) -> impl Iterator<Item = io::Result<Message>> + use<> {
-        self.block_for_values();
         self.entries_with_prefix("", after)
     }
 
@@ -267,6 +268,7 @@ impl Topic {
         prefix: &str,
         after: &str,
     ) -> impl Iterator<Item = io::Result<Message>> + use<> {
+        self.block_for_values();
         let topic = self.clone();
         self.keys(prefix, after).filter_map(move |key| topic.entry(&key).transpose())
     }

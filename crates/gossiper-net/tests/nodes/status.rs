@@ -35,6 +35,23 @@ async fn reads_wait_for_the_values_except_those_of_own_writes() {
     assert_eq!(reads.await.unwrap(), (Some("on".into()), 2));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_histories_and_the_removal_of_a_topic_wait_for_the_values() {
+    let (holder, newcomer) = holder_and_newcomer().await;
+    holder.gossiper.topic("old").set("key", "value").await.unwrap();
+    let (flags, old) = (newcomer.gossiper.topic("flags"), newcomer.gossiper.topic("old"));
+    let same = flags.clone();
+    let list = tokio::task::spawn_blocking(move || flags.entries_with_prefix("k", "").count());
+    let history = tokio::task::spawn_blocking(move || same.key_history("kill", None).count());
+    let mut removal = std::pin::pin!(old.clear());
+    assert!(timeout(Duration::from_millis(100), &mut removal).await.is_err());
+
+    newcomer.gossiper.join([holder.address.clone()]).unwrap();
+    assert_eq!((list.await.unwrap(), history.await.unwrap()), (1, 1));
+    assert!(removal.await.unwrap());
+    assert_eq!(old.get("key").unwrap(), None);
+}
+
 #[tokio::test]
 async fn on_a_single_thread_only_asynchronous_reads_wait() {
     let (holder, newcomer) = holder_and_newcomer().await;
