@@ -16,12 +16,13 @@ use super::state::Input;
 use crate::client::events::Event;
 use crate::client::stream::{Care, Item, Stream};
 use crate::client::{RETRY_PAUSE, is_hopeless, text};
-use crate::remote::{Remote, refusal};
+use crate::remote::{Remote, Status, refusal};
 use crate::{Failure, note, output};
 
-/// A node without `--join` that restarts empty takes itself for a whole cluster, until the others find it.
-/// If the view has seen more members, it doesn't believe such a node for this long.
-const ALONE_DOUBT: Duration = Duration::from_secs(10);
+/// A node without `--join` that restarts empty takes itself for a whole cluster, with the empty nodes that
+/// join it, until the others find it. If the view has seen more members, it doesn't believe such a node for
+/// this long, even if that learns of the others sooner.
+const DOUBT: Duration = Duration::from_secs(10);
 /// No node can place this position, so a stream that resumes there has every tombstone.
 const NOWHERE: &str = "none";
 
@@ -38,8 +39,8 @@ pub(super) struct Link<'a> {
     options: Options,
     inputs: &'a mpsc::Sender<Result<Input, Failure>>,
     position: Option<String>,
-    /// Whether the last node that was believed had other members.
-    had_peers: bool,
+    /// The most members that a node has named since the last one that was believed, including that.
+    members: u64,
     /// The last problem that stderr has got.
     problem: Option<String>,
 }
@@ -51,7 +52,7 @@ impl<'a> Link<'a> {
         options: Options,
         inputs: &'a mpsc::Sender<Result<Input, Failure>>,
     ) -> Self {
-        Self { remote, patterns, options, inputs, position: None, had_peers: false, problem: None }
+        Self { remote, patterns, options, inputs, position: None, members: 0, problem: None }
     }
 
     pub(super) async fn run(mut self) -> Result<Infallible, Failure> {
@@ -126,8 +127,8 @@ impl<'a> Link<'a> {
 
     /// Passes on the events of one connection.
     async fn read(&mut self, stream: &mut Stream<'a>, is_vouched: bool) -> Result<End, Failure> {
-        let alone_after =
-            Instant::now() + if self.had_peers { ALONE_DOUBT } else { Duration::ZERO };
+        let doubt_ends = Instant::now() + DOUBT;
+        let alone_after = if self.members > 1 { doubt_ends } else { Instant::now() };
         let (remote, needs_vouching) = (self.remote, stream.is_old() && !is_vouched);
         let mut vouching = pin!(async move {
             if needs_vouching { vouch(remote, alone_after).await } else { pending().await }
@@ -138,32 +139,40 @@ impl<'a> Link<'a> {
         // The consumer needn't know of the stream that only follows a vouch.
         let mut hides_restart = is_vouched;
         let (mut is_live, mut is_doubted) = (false, false);
+        let mut last_status: Option<Status> = None;
         loop {
             let item = tokio::select! {
                 item = stream.next() => item?,
-                has_peers = &mut vouching, if is_live => {
-                    self.had_peers = has_peers;
+                members = &mut vouching, if is_live => {
+                    self.members = members;
                     return Ok(End::Vouched);
                 }
-                () = sleep_until(alone_after), if is_doubted => {
-                    (is_doubted, self.had_peers) = (false, false);
-                    self.send(Input::CaughtUp(true)).await?;
+                () = sleep_until(doubt_ends), if is_doubted => {
+                    is_doubted = false;
+                    if let Some(status) = last_status.filter(|it| it.is_caught_up()) {
+                        self.members = status.members;
+                        self.send(Input::CaughtUp(true)).await?;
+                    }
                     continue;
                 }
             };
             match item {
                 Item::Lost(reason) => return Ok(End::Lost(reason)),
                 Item::Status(status) => {
-                    let is_alone = status.members == 1;
-                    is_doubted = status.is_caught_up() && is_alone && Instant::now() < alone_after;
-                    self.had_peers |= !is_alone;
+                    let has_forgotten = status.is_caught_up() && status.members < self.members;
+                    is_doubted |= has_forgotten && Instant::now() < doubt_ends;
+                    let is_believed = status.is_caught_up() && !is_doubted;
+                    if is_believed || status.members > self.members {
+                        self.members = status.members;
+                    }
+                    last_status = Some(status);
                     if status.is_caught_up() {
                         self.problem = None;
                     } else {
                         let origin = self.remote.origin();
                         self.report(format!("values may be stale: {origin} is {status}"));
                     }
-                    self.send(Input::CaughtUp(status.is_caught_up() && !is_doubted)).await?;
+                    self.send(Input::CaughtUp(is_believed)).await?;
                 }
                 Item::Event(event) => match self.input(event)? {
                     Some(Input::Restarted) if hides_restart => hides_restart = false,
@@ -212,18 +221,18 @@ impl<'a> Link<'a> {
     }
 }
 
-/// Waits until a node of version 0.4 has caught up, and returns whether it has other members.
-async fn vouch(remote: &Remote, alone_after: Instant) -> bool {
+/// Waits until a node of version 0.4 has caught up, and returns with how many members, including itself.
+async fn vouch(remote: &Remote, alone_after: Instant) -> u64 {
     let count = |route: &'static str, field: &'static str| async move {
         let request = remote.request(Method::GET, &["v1", route]).ok()?;
         Some(remote.call_same_node(request, field).await.ok()?[field].as_array()?.len())
     };
     loop {
         match count("caught-up", "with").await {
-            Some(1..) => return true,
+            Some(others @ 1..) => return others as u64 + 1,
             Some(0) if Instant::now() >= alone_after => {
                 if count("members", "members").await == Some(1) {
-                    return false;
+                    return 1;
                 }
             }
             _ => {}

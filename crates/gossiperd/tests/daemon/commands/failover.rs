@@ -93,6 +93,31 @@ fn watch_waits_for_its_node_and_keeps_its_keys_when_that_restarts_empty() {
 }
 
 #[test]
+fn watch_keeps_its_keys_when_two_nodes_restart_empty_and_only_find_each_other() {
+    let cluster = Cluster::new();
+    let mut first = cluster.node_in_memory("a", &[]);
+    let mut second = cluster.node_in_memory("b", &["--join", &first.address]);
+    let third = cluster.node("c", &["--join", &first.address]);
+    second.api.wait_for_members(3);
+    second.api.expect(200, "PUT /v1/topics/t/keys/kill?reach=3&timeout=100s", "on");
+    let url = second.api.url();
+    let (_process, mut lines) = start(&words("watch t --status", &url));
+    assert!(lines.any(|line| line == "current"));
+
+    signal(&third, Signal::STOP);
+    second.kill();
+    first.kill();
+    first.start();
+    second.start();
+    let mut seen = Vec::from_iter(lines.by_ref().take_while(|line| line != "live"));
+    second.api.expect(200, "PUT /v1/topics/t/keys/last", "end");
+    seen.extend(lines.take_while(|line| line != "t last=end"));
+    seen.retain(|line| line.starts_with("t "));
+    seen.dedup();
+    assert_eq!(seen, ["t kill=on"]);
+}
+
+#[test]
 fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
     let (cluster, other) = (Cluster::new(), Cluster::new());
     let (mut nodes, current) = (cluster.nodes(2, &[]), other.node("z", &[]));
