@@ -224,16 +224,36 @@ impl Gossiper {
     pub(crate) fn follower(&self, selection: Selection, begin: Begin) -> Follower {
         let follows_keys =
             !matches!(begin.0, log::Begin::Start | log::Begin::Now | log::Begin::After(_));
+        let members = self.0.board.members().filter(|_| self.lacks_past_of(&begin.0));
         let (log, names) = (self.0.log.clone(), self.names());
         let start =
             move || Reading::new(log.clone(), selection.clone(), begin.0.clone(), names.clone());
         let reading = start();
         let mut delayed = None;
-        if follows_keys && !self.0.board.has_values() {
+        if members.is_some() || follows_keys && !self.0.board.has_values() {
             let values = self.0.board.values();
-            delayed = Some(Box::pin(async move { values.await.map(|()| start()) }) as Delayed);
+            delayed = Some(Box::pin(async move {
+                if let Some(members) = members {
+                    members.await;
+                }
+                values.await.map(|()| start())
+            }) as Delayed);
         }
         Follower { reading, delayed, links: self.0.links.clone(), ending: None }
+    }
+
+    /// Whether a watcher has values that can't come from this node's log. That shows that there was a cluster
+    /// before, even if the node has no address to join.
+    fn lacks_past_of(&self, begin: &log::Begin) -> bool {
+        match begin {
+            log::Begin::Watch(Watch { known: Known::Upto(bookmark), .. }) => {
+                !self.0.log.knows(bookmark.epoch, bookmark.position)
+            }
+            log::Begin::Watch(Watch { known: Known::Something, .. }) | log::Begin::LatestAgain => {
+                self.0.board.is_new()
+            }
+            _ => false,
+        }
     }
 }
 

@@ -5,10 +5,12 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, panic};
 
+use gossiper_member::cluster::links::IDLE_TIMEOUT;
 use gossiper_member::node::{self, Currency};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task;
+use tokio::time::timeout_at;
 
 use crate::admission::Address;
 use crate::run::Command;
@@ -16,6 +18,10 @@ use crate::{Closed, Gossiper};
 
 /// A thread stops waiting for values if the node hasn't run for this long. It may be in the node's way.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
+
+/// Members find a node that has restarted without an address to join only when their connections to its last
+/// run have timed out, and they have dialed again.
+const FOUND_WITHIN: Duration = IDLE_TIMEOUT.saturating_add(Duration::from_secs(3));
 
 /// How current a node's values are, and how much of the cluster it reaches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,6 +69,8 @@ pub(crate) struct Board {
     runtime: Handle,
     /// The addresses to join that can lead to other nodes.
     joins: Mutex<BTreeSet<String>>,
+    /// If the node was new at its start: until when members of an earlier run can still find it.
+    found_until: Option<Instant>,
 }
 
 impl Board {
@@ -74,6 +82,7 @@ impl Board {
             changed: Default::default(),
             runtime: Handle::current(),
             joins: Mutex::default(),
+            found_until: status.is_new.then_some(report.at + FOUND_WITHIN),
         }
     }
 
@@ -114,6 +123,23 @@ impl Board {
             let report = reports.wait_for(|it| it.is_closed || it.status().has_values).await;
             if report.is_ok_and(|it| it.status().has_values) { Ok(()) } else { Err(Closed) }
         }
+    }
+
+    /// Whether the node has neither had the values of a cluster, nor published anything.
+    pub(crate) fn is_new(&self) -> bool {
+        self.report.borrow().status.is_new
+    }
+
+    /// A node that is new and alone may have lost its data. This ends when its members have found it and it
+    /// has their values, or when they would have found it. Returns `None` for any other node.
+    pub(crate) fn members(&self) -> Option<impl Future<Output = ()> + use<>> {
+        let is_alone = self.report.borrow().status.members == 1;
+        let until = self.found_until.filter(|&until| is_alone && Instant::now() < until)?;
+        let mut reports = self.report.subscribe();
+        let is_over = |it: &Report| {
+            it.is_closed || it.status.members > 1 && it.status.currency == Currency::CaughtUp
+        };
+        Some(async move { _ = timeout_at(until.into(), reports.wait_for(is_over)).await })
     }
 
     /// Blocks this thread until the node has the values, unless that would stop the node.

@@ -81,6 +81,21 @@ fn a_node_that_restarts_empty_is_not_kept_waiting_by_its_dead_connections() {
 }
 
 #[test]
+fn a_watcher_that_returns_to_an_emptied_first_node_sees_no_removal() {
+    let cluster = Cluster::new();
+    let mut a = cluster.node_in_memory("a", &[]);
+    let _b = cluster.node_in_memory("b", &["--join", &a.address]);
+    a.api.expect(200, &format!("PUT {FLAG}?reach=2&timeout=100s"), "on");
+    let path = "/v1/topics/flags/events?from=latest";
+    let live = a.api.events_from(path, "").unwrap().find(|event| event.kind == "live").unwrap();
+    a.kill();
+    a.start();
+    let mut watcher = a.api.events_from(path, &format!("Last-Event-ID: {}\r\n", live.id)).unwrap();
+    assert_eq!(watcher.next().unwrap().kind, "restarted");
+    assert_eq!(watcher.next().unwrap().payload(), "on");
+}
+
+#[test]
 fn a_node_is_not_ready_before_it_has_the_values_of_the_node_that_it_joins() {
     let cluster = Cluster::new();
     let mut a = cluster.node("a", &[]);
