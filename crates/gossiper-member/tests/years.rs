@@ -184,6 +184,10 @@ fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>
         // These fill the caches of recent messages and of traces, which have fixed sizes.
         let filler = vec![Record::new("filler", time_ms, &[0; 800]); 10_000];
         host.receive_all(2, &filler);
+        // These begin a new segment. Memory has the index of the open one, whose size is limited, too.
+        for start in 3..8 {
+            host.receive_all(start, &[Record::new("filler", time_ms, &vec![0; 1_000_000])]);
+        }
         assert_eq!(host.log.pinned().count, count);
         let restarted = disk.copy();
         [(host, disk), (Host::start(&restarted, 0), restarted)].map(|(host, disk)| {
