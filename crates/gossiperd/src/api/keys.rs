@@ -142,7 +142,15 @@ pub(super) struct Prefix {
 pub(super) async fn remove_prefix(
     Topics(One { topic, .. }): Topics<One>,
     Params(Prefix { prefix }): Params<Prefix>,
+    IdempotencyKey(request): IdempotencyKey,
 ) -> Result<Json<Value>, Refusal> {
+    // A retry would also remove the keys that were set since the first attempt.
+    if request.is_some() {
+        return Err(bad(
+            "Idempotency-Key doesn't work for a prefix, and nothing was changed: list the keys, \
+             and remove each with one",
+        ));
+    }
     // This is a mistake, such as a shell variable that isn't set.
     if prefix.is_empty() {
         return Err(bad(

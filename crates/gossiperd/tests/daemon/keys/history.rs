@@ -53,7 +53,10 @@ fn two_nodes_that_each_accept_a_conditional_write_both_show_the_conflict() {
     write(&nodes[1], "y");
     nodes[0].start();
     for node in &nodes {
-        wait_until("it has both writes", || history(node, "k").len() == 3);
+        // The value can arrive before the history, which has the conflicts.
+        wait_until("it has both writes in its history", || {
+            history(node, "k").get(1).is_some_and(|it| it["conflict_with"].is_array())
+        });
         let changes = history(node, "k");
         assert_eq!(texts(&changes, "payload"), ["y", "x", "base"]);
         assert_eq!(changes[0]["conflict_with"], json!([changes[1]["id"]]));
@@ -80,6 +83,7 @@ fn a_prefix_lists_and_removes_only_its_keys() {
     for query in ["", "?prefix="] {
         node.api.expect(400, &format!("DELETE /v1/topics/t/keys{query}"), "");
     }
+    node.api.expect_with(400, "DELETE /v1/topics/t/keys?prefix=a/", "Idempotency-Key: 1\r\n", "");
     for removed in [3, 0] {
         let answer = node.api.expect(200, "DELETE /v1/topics/t/keys?prefix=a/", "");
         assert_eq!(answer, json!({ "removed": removed }));
