@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::format::Format;
-use super::sync::report::{Report, Stamp, Verdict, topic_of_reports};
+use super::sync::report::{CHANGES_MAX, Report, Stamp, Verdict, topic_of_reports};
 use super::view::{Entry, Options, Update, View};
 use crate::cli::{Client, WaitApplied};
 use crate::remote::Remote;
@@ -49,6 +49,18 @@ impl Written {
 /// A value that isn't a report belongs to an agent that never answers.
 fn parse(entry: &Entry) -> Report {
     serde_json::from_slice(&entry.value).unwrap_or_default()
+}
+
+/// Fails if a waiter would have to wait for more keys than a report is sure to have. Call it before writing.
+pub(super) fn check_count(waiter: Option<&Waiter>, count: usize) -> Result<(), Failure> {
+    if waiter.is_some() && count > CHANGES_MAX {
+        return Err(format!(
+            "nothing is changed, because --wait-applied waits for at most {CHANGES_MAX} keys, and \
+             these are {count}: leave it out, or divide them with --prefix"
+        )
+        .into());
+    }
+    Ok(())
 }
 
 /// With a waiter, prints a line for each agent. Fails unless there is one, and all have applied all changes.

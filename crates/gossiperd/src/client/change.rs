@@ -159,6 +159,7 @@ async fn remove_prefix(
         Ok(())
     };
     each_key(node, &args.topic, prefix, collect).await?;
+    applied::check_count(waiter.as_ref(), keys.len())?;
     let mut written = Vec::new();
     for (done, key) in keys.iter().enumerate() {
         let answer = Write::new(&args.topic, key, reach).send(node).await;

@@ -73,7 +73,7 @@ pub(crate) async fn sync(args: SyncArgs) -> Result<(), Failure> {
         timeout: args.hook_timeout,
         is_stopping: is_stopping.clone(),
     };
-    let agent = Arc::new(Mutex::new(Agent::new(folder, hooks, args.take_over)));
+    let agent = Arc::new(Mutex::new(Agent::new(folder, hooks, args.take_over, args.gather)));
 
     let (inbox, (reports, reported)) = (Inbox::default(), watch::channel(None));
     let result = tokio::select! {

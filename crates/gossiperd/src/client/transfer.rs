@@ -78,6 +78,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
     awaited.retain(|key, _| listed.contains(key.as_str()));
     let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
     let plan = file.plan(&present, &damaged, &options)?;
+    applied::check_count(waiter.as_ref(), plan.steps.len() + plan.unchanged)?;
     let mut writes = Vec::new();
     for step in &plan.steps {
         writes.push(write(&node, &args, step).map_err(unchanged)?);

@@ -10,12 +10,15 @@ const agents = () => (reports.topic === topic ? reports.agents : []);
 
 function parseReport({ key: name, payload, time_ms }) {
   try {
-    const { keys, errors } = JSON.parse(payload);
-    const handled = Object.entries(keys).map(([key, it]) => [key, { ...it, error: errors[it.error] && String(errors[it.error]) }]);
-    return { name, time_ms, keys: new Map(handled) };
+    const { keys, others = [], errors } = JSON.parse(payload);
+    const errorOf = ({ error }) => errors[error] && String(errors[error]);
+    const handled = Object.entries(keys).map(([key, it]) => [key, { ...it, error: errorOf(it) }]);
+    const rangesOf = (group) => Object.entries(group.ids).flatMap(([stream, ranges]) =>
+      ranges.map(([first, last]) => ({ stream, first, last, error: errorOf(group) })));
+    return { name, time_ms, keys: new Map(handled), ranges: others.flatMap(rangesOf) };
   } catch {
     // As for `--wait-applied`, any key of the topic is an agent.
-    return { name, time_ms, keys: new Map() };
+    return { name, time_ms, keys: new Map(), ranges: [] };
   }
 }
 
@@ -41,9 +44,17 @@ export async function refreshAgents() {
   showKeyHistory();
 }
 
+/** A large report lists most changes only by id. */
+function findById(agent, id = "") {
+  const dash = id.lastIndexOf("-");
+  const [stream, sequence] = [id.slice(0, dash), Number(id.slice(dash + 1))];
+  const range = agent.ranges.find((it) => it.first <= sequence && sequence <= it.last && it.stream === stream);
+  return range && { id, error: range.error };
+}
+
 /** The fate of a change at an agent, with the tone that shows it. */
 function fateOf(agent, key, { id, version }) {
-  const handled = agent.keys.get(key);
+  const handled = agent.keys.get(key) ?? findById(agent, id);
   if (handled?.id !== id) {
     return { tone: "behind", text: handled?.version > version ? "has a later change" : "hasn't applied it yet" };
   }

@@ -1,20 +1,17 @@
 //! Brings the folder up to date, in rounds: plan, write, check, reload, report.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use std::{io, mem};
 
 use super::folder::{Folder, Step};
 use super::hook::Hooks;
 use super::plan::{Change, Plan};
-use super::report::{Report, Stamp};
+use super::report::{CHANGES_MAX, Report, Stamp};
 use crate::note;
 
-/// Changes whose versions are further apart weren't made together. Versions count milliseconds.
-const TOGETHER_MS: u64 = 1_000;
 /// A round splits no more batches after this many checks. That finds one bad batch among thousands.
 const CHECKS_MAX: usize = 32;
-/// The agent remembers the newest keys without a file, up to this number.
-const REMOVALS_MAX: usize = 10_000;
 
 /// The changes since the last round. `None` says that the node knows nothing about a key anymore, which
 /// is no reason to delete its file.
@@ -52,6 +49,8 @@ pub(super) struct Agent {
     folder: Folder,
     hooks: Hooks,
     takes_over: bool,
+    /// `--gather`. It also divides a backlog, whose versions count milliseconds.
+    gather: Duration,
     /// The topic. No change here is older than the folder's record of its key.
     changes: BTreeMap<String, Change>,
     /// The changes that need a step, oldest first. A key is in at most one batch.
@@ -61,9 +60,9 @@ pub(super) struct Agent {
 }
 
 impl Agent {
-    pub(super) fn new(folder: Folder, hooks: Hooks, takes_over: bool) -> Self {
+    pub(super) fn new(folder: Folder, hooks: Hooks, takes_over: bool, gather: Duration) -> Self {
         let (changes, batches, noted) = Default::default();
-        Self { folder, hooks, takes_over, changes, batches, noted }
+        Self { folder, hooks, takes_over, gather, changes, batches, noted }
     }
 
     pub(super) fn round(&mut self, news: News) -> Round {
@@ -125,6 +124,7 @@ impl Agent {
         Ok((errors, wants_retry))
     }
 
+    /// Of the keys without a file, it remembers the newest.
     fn record_settled(&mut self, plan: &mut Plan) -> io::Result<()> {
         let changes = &mut self.changes;
         self.folder.edit_records(|records| {
@@ -134,7 +134,7 @@ impl Agent {
             let mut removals =
                 Vec::from_iter(removals.map(|(key, it)| (it.stamp.version, key.clone())));
             removals.sort_unstable();
-            for (_, key) in removals.iter().rev().skip(REMOVALS_MAX) {
+            for (_, key) in removals.iter().rev().skip(CHANGES_MAX) {
                 records.remove(key);
                 changes.remove(key);
             }
@@ -160,7 +160,7 @@ impl Agent {
         let mut new = Vec::from_iter(new);
         new.sort_by_key(|(_, stamp)| stamp.version);
         let together = new.chunk_by(|(_, a), (_, b)| match (a.version, b.version) {
-            (Some(earlier), Some(later)) => later - earlier <= TOGETHER_MS,
+            (Some(earlier), Some(later)) => Duration::from_millis(later - earlier) <= self.gather,
             _ => true,
         });
         self.batches.extend(together.map(|changes| Batch {

@@ -18,9 +18,10 @@ const OLD: &str = "old-";
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) stamp: Stamp,
-    /// The hash of the file that the agent owns. A removed key has none, and neither has a key whose
-    /// value was found in someone else's file.
+    /// The hash of the file that the agent owns. A removed key has none.
     pub(super) hash: Option<String>,
+    /// The value was found in someone else's file, so there is no `hash`.
+    pub(super) is_foreign: bool,
 }
 
 /// One file to write or delete.

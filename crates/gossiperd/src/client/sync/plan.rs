@@ -32,7 +32,8 @@ impl Change {
 
     /// The record of this change, once the agent has written or deleted its file.
     pub(super) fn record(&self) -> Record {
-        Record { stamp: self.stamp.clone(), hash: self.value.as_ref().map(|it| it.hash.clone()) }
+        let hash = self.value.as_ref().map(|it| it.hash.clone());
+        Record { stamp: self.stamp.clone(), hash, is_foreign: false }
     }
 }
 
@@ -105,10 +106,15 @@ impl Planner<'_> {
 
     /// Even `--take-over` deletes nothing at a path that the agent has never owned.
     fn removal(&self, key: &str, change: &Change) -> Result<Decision, String> {
-        if self.written(key).is_none() {
+        let is_foreign = self.folder.records().get(key).is_some_and(|it| it.is_foreign);
+        if self.written(key).is_none() && !is_foreign {
             return Ok(Decision::Settled(change.record()));
         }
         match self.look(key)? {
+            // It has counted as the key's value, so the removal only counts once it is gone.
+            Found::File(_) | Found::Link if is_foreign => {
+                Err(format!("{key} wasn't written by this agent, so it stays: delete it"))
+            }
             found @ (Found::File(_) | Found::Link) => self.replace(key, found),
             _ => Ok(Decision::Settled(change.record())),
         }
@@ -124,7 +130,7 @@ impl Planner<'_> {
                 // Someone has made the same edit by hand. It still needs the check and the reload.
                 Some(written) if *written != hash => Decision::Step(Found::File(hash)),
                 None if !self.takes_over => {
-                    Decision::Settled(Record { hash: None, ..change.record() })
+                    Decision::Settled(Record { hash: None, is_foreign: true, ..change.record() })
                 }
                 _ => Decision::Settled(change.record()),
             }),

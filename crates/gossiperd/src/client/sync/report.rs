@@ -2,12 +2,21 @@
 //! format, in `page/agents.js`.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_net::MessageId;
 use serde::{Deserialize, Serialize};
 
 use crate::api::PAYLOAD_MAX;
+
+/// A report has room for at least this many changes, and an agent remembers as many removals.
+pub(crate) const CHANGES_MAX: usize = 25_000;
+/// The room for keys by name, with their errors. Each round writes the whole report again.
+const NAMED_BYTES: usize = 128 << 10;
+/// The room for `folder`, which has at most `PATH_MAX` bytes before JSON escapes them.
+const FOLDER_BYTES: usize = 32 << 10;
+/// Stands for the errors that have no room.
+const SEE_LOG: &str = "many keys have failed; the agent's log says why";
 
 /// The topic in which each agent has a key. It is another one, so agents need no permission to change
 /// the configuration.
@@ -25,6 +34,10 @@ pub(crate) struct Stamp {
 }
 
 impl Stamp {
+    fn is_same(&self, other: &Self) -> bool {
+        self.id == other.id && (self.id.is_some() || self.version == other.version)
+    }
+
     /// Whether this change is known to lose against the other.
     pub(crate) fn is_before(&self, other: &Self) -> bool {
         let id = |stamp: &Self| stamp.id.as_deref()?.parse::<MessageId>().ok();
@@ -33,6 +46,12 @@ impl Stamp {
             (Some(my_id), Some(their_id)) => (mine, my_id) < (theirs, their_id),
             _ => mine < theirs,
         }
+    }
+
+    /// The id without its last number, and that number.
+    fn stream_and_sequence(&self) -> Option<(&str, u64)> {
+        let (stream, sequence) = self.id.as_deref()?.rsplit_once('-')?;
+        Some((stream, sequence.parse().ok()?))
     }
 }
 
@@ -46,12 +65,53 @@ pub(crate) struct Handled {
     pub(crate) error: Option<usize>,
 }
 
+/// Changes with the same fate, without their keys.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Group {
+    /// For each stream, the sequence numbers as closed ranges, in rising order.
+    ids: BTreeMap<String, Vec<(u64, u64)>>,
+    /// As in [`Handled`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<usize>,
+}
+
+impl Group {
+    /// One group for each fate.
+    fn all(changes: &[(&Stamp, Option<usize>)]) -> Vec<Self> {
+        let ids =
+            changes.iter().filter_map(|(it, error)| Some((*error, it.stream_and_sequence()?)));
+        let ids = Vec::from_iter(BTreeSet::from_iter(ids));
+        let groups = ids.chunk_by(|a, b| a.0 == b.0).map(|same| {
+            let mut group = Self { ids: BTreeMap::new(), error: same[0].0 };
+            for &(_, (stream, sequence)) in same {
+                let ranges = group.ids.entry(stream.into()).or_default();
+                match ranges.last_mut() {
+                    Some((_, last)) if *last + 1 == sequence => *last = sequence,
+                    _ => ranges.push((sequence, sequence)),
+                }
+            }
+            group
+        });
+        groups.collect()
+    }
+
+    fn has(&self, change: &Stamp) -> bool {
+        let Some((stream, sequence)) = change.stream_and_sequence() else { return false };
+        let Some(ranges) = self.ids.get(stream) else { return false };
+        let range = ranges.get(ranges.partition_point(|&(_, last)| last < sequence));
+        range.is_some_and(|&(first, _)| first <= sequence)
+    }
+}
+
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
     /// `host:path`. It tells two agents apart that have the same name by mistake.
     #[serde(default)]
     pub(crate) folder: String,
     pub(crate) keys: BTreeMap<String, Handled>,
+    /// The changes of the keys that have no room in `keys`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) others: Vec<Group>,
     /// Keys that fail together share an error.
     pub(crate) errors: Vec<String>,
 }
@@ -68,44 +128,63 @@ pub(crate) enum Verdict<'a> {
 }
 
 impl Report {
-    /// A report has to fit into a value. If it doesn't, it leaves out the oldest applied changes, for
-    /// which no command waits anymore.
+    /// Names the failures, the changes without an id, and the newest ones. It lists the others by id, and
+    /// leaves out the oldest of those if it wouldn't fit into a value.
     pub(super) fn new(mut keys: Vec<(&str, &Stamp, Option<&str>)>) -> Self {
-        /// The most that a key takes in JSON, besides its name and its error.
-        const KEY_BYTES: usize = 128;
-        /// Room for `folder`, which has at most `PATH_MAX` bytes before JSON escapes them.
-        const FOLDER_BYTES: usize = 32 << 10;
-        let json_len = |text: &str| serde_json::Value::from(text).to_string().len() + 1;
-        keys.sort_by_key(|(_, stamp, error)| (error.is_none(), Reverse(stamp.version)));
-        let (mut report, mut bytes) = (Self::default(), FOLDER_BYTES);
-        let mut numbers = BTreeMap::new();
+        keys.sort_by_key(|(_, stamp, error)| {
+            (error.is_none(), **stamp != Stamp::default(), Reverse(stamp.version))
+        });
+        let (mut report, mut bytes) = (Self::default(), 0);
+        let (mut numbers, mut others) = (BTreeMap::new(), Vec::new());
         for (key, stamp, error) in keys {
             let new_error = error.filter(|error| !numbers.contains_key(error));
-            bytes += KEY_BYTES + json_len(key) + new_error.map_or(0, json_len);
-            if bytes > PAYLOAD_MAX {
-                break;
+            if bytes <= NAMED_BYTES {
+                bytes += json_len(&(key, stamp, new_error));
             }
-            if let Some(error) = new_error {
-                numbers.insert(error, report.errors.len());
-                report.errors.push(error.into());
+            let is_named = bytes <= NAMED_BYTES;
+            let error = if new_error.is_some() && !is_named { Some(SEE_LOG) } else { error };
+            let error = error.map(|error| {
+                *numbers.entry(error).or_insert_with(|| {
+                    report.errors.push(error.into());
+                    report.errors.len() - 1
+                })
+            });
+            if is_named {
+                report.keys.insert(key.into(), Handled { stamp: stamp.clone(), error });
+            } else {
+                others.push((stamp, error));
             }
-            let error = error.map(|error| numbers[error]);
-            report.keys.insert(key.into(), Handled { stamp: stamp.clone(), error });
         }
-        report
+        loop {
+            report.others = Group::all(&others);
+            if json_len(&report) + FOLDER_BYTES <= PAYLOAD_MAX {
+                return report;
+            }
+            others.truncate(if others.len() > CHANGES_MAX {
+                CHANGES_MAX
+            } else {
+                others.len() / 2
+            });
+        }
     }
 
     pub(crate) fn verdict(&self, key: &str, change: &Stamp) -> Verdict<'_> {
-        let Some(handled) = self.keys.get(key) else { return Verdict::Pending };
-        if handled.stamp.id == change.id {
-            let error = |number| self.errors.get(number).map_or("no reason given", String::as_str);
-            handled.error.map_or(Verdict::Applied, |number| Verdict::Failed(error(number)))
-        } else if change.is_before(&handled.stamp) {
-            Verdict::Replaced
-        } else {
-            Verdict::Pending
-        }
+        let error = match self.keys.get(key) {
+            Some(handled) if handled.stamp.is_same(change) => handled.error,
+            Some(handled) if change.is_before(&handled.stamp) => return Verdict::Replaced,
+            Some(_) => return Verdict::Pending,
+            None => match self.others.iter().find(|group| group.has(change)) {
+                Some(group) => group.error,
+                None => return Verdict::Pending,
+            },
+        };
+        let text = |number| self.errors.get(number).map_or("no reason given", String::as_str);
+        error.map_or(Verdict::Applied, |number| Verdict::Failed(text(number)))
     }
+}
+
+fn json_len(value: &impl Serialize) -> usize {
+    serde_json::to_vec(value).expect("all maps have strings as keys").len()
 }
 
 #[cfg(test)]
@@ -126,18 +205,46 @@ mod tests {
         assert_eq!(report.verdict("good", &stamp(5, 11)), Verdict::Pending);
         assert_eq!(report.verdict("bad", &stamp(7, 1)), Verdict::Pending);
         assert_eq!(report.verdict("other", &good), Verdict::Pending);
+        let went_with_topic = Stamp { id: None, version: Some(5) };
+        let report = Report::new(vec![("gone", &went_with_topic, None)]);
+        assert_eq!(report.verdict("gone", &Stamp::default()), Verdict::Pending);
+    }
+
+    /// The report as a command gets it, and its size.
+    fn sent(changes: &[(String, Stamp, Option<String>)]) -> (Report, usize) {
+        let keys = changes.iter().map(|(key, stamp, error)| (&**key, stamp, error.as_deref()));
+        let json = serde_json::to_vec(&Report::new(keys.collect())).unwrap();
+        (serde_json::from_slice(&json).unwrap(), json.len())
     }
 
     #[test]
-    fn a_report_that_is_too_large_keeps_failures_and_the_newest_changes() {
-        let keys = Vec::from_iter((0..2_000).map(|it| (format!("{it:\"<900}"), stamp(it, it))));
-        let error = |stamp: &Stamp| (stamp.version == Some(0)).then_some("why");
-        let report = Report::new(keys.iter().map(|(key, it)| (&**key, it, error(it))).collect());
-        assert!(serde_json::to_vec(&report).unwrap().len() <= PAYLOAD_MAX);
-        let verdict = |at: usize| report.verdict(&keys[at].0, &keys[at].1);
-        assert_eq!(
-            [0, 1, 1_999].map(verdict),
-            [Verdict::Failed("why"), Verdict::Pending, Verdict::Applied]
-        );
+    fn a_small_report_has_the_fate_of_each_key_of_a_large_topic() {
+        let error = |number| (number < 3_000).then(|| "why".into());
+        let numbers = (1..40_000).filter(|&it| it != 5_000);
+        let changes = Vec::from_iter(numbers.map(|it| (it.to_string(), stamp(it, it), error(it))));
+        let (report, bytes) = sent(&changes);
+        assert!(bytes < 2 * NAMED_BYTES, "{bytes}");
+        for (key, stamp, error) in &changes {
+            let expected = error.as_deref().map_or(Verdict::Applied, Verdict::Failed);
+            assert_eq!(report.verdict(key, stamp), expected);
+        }
+        for unseen in [5_000, 40_000] {
+            assert_eq!(report.verdict("6000", &stamp(unseen, unseen)), Verdict::Pending);
+        }
+    }
+
+    #[test]
+    fn a_full_report_keeps_all_failures_and_the_newest_changes() {
+        let change = |number: u64| {
+            let error = (number < 200).then(|| format!("{number:\"<900}"));
+            (number.to_string(), stamp(number, (1 << 30) + 2 * number), error)
+        };
+        let changes = Vec::from_iter((0..50_000).map(change));
+        let (report, bytes) = sent(&changes);
+        assert!(bytes + FOLDER_BYTES <= PAYLOAD_MAX);
+        let verdicts = Vec::from_iter(changes.iter().map(|(key, it, _)| report.verdict(key, it)));
+        assert!(verdicts[..200].iter().all(|it| matches!(it, Verdict::Failed(_))));
+        assert_eq!([&verdicts[0], &verdicts[200]], [&Verdict::Failed(SEE_LOG), &Verdict::Pending]);
+        assert!(verdicts.iter().rev().take(CHANGES_MAX - 200).all(|it| *it == Verdict::Applied));
     }
 }

@@ -12,8 +12,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use crate::api::PAYLOAD_MAX;
-
+/// The largest value that a member can publish with the library. That is more than the API takes.
+const VALUE_MAX: u64 = 8 << 20;
 /// The subfolder for the journal and for temporary files. Patterns such as `conf.d/*` skip its name,
 /// and no file in it has an extension.
 pub(super) const PRIVATE: &str = ".gossiper-sync";
@@ -143,7 +143,7 @@ impl Tree {
             Some(FileType::RegularFile) => {
                 // One more byte is enough to differ from every value.
                 let mut bytes = Vec::new();
-                self.open_file(key)?.take(PAYLOAD_MAX as u64 + 1).read_to_end(&mut bytes)?;
+                self.open_file(key)?.take(VALUE_MAX + 1).read_to_end(&mut bytes)?;
                 Found::File(hash(&bytes))
             }
             Some(_) => Found::Special,

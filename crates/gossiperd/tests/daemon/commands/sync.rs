@@ -195,3 +195,14 @@ fn a_rejected_import_fails_again_if_it_is_repeated() {
     stdout(&["remove", "t", "--prefix=d/", WAIT, &url], "");
     assert!(!agent.folder.join("d").exists());
 }
+
+#[test]
+fn waiting_for_too_many_keys_is_refused_before_the_first_write() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let lines = (0..=25_000).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"\"}}\n"));
+    let output = run(&["import", "t", WAIT, "--url", &node.api.url()], String::from_iter(lines));
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.contains("at most 25000 keys, and these are 25001"), "{error}");
+    assert!(node.api.payloads("t").is_empty());
+}

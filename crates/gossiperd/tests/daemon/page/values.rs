@@ -1,5 +1,7 @@
 //! Editing values on the page: conflicts, history, and agents.
 
+use serde_json::json;
+
 use super::open;
 use crate::commands::sync::Agent;
 use crate::support::{Cluster, Node, TOKEN, wait_until};
@@ -85,6 +87,17 @@ fn a_history_shows_diffs_and_agents_and_restores() {
     page.press("#key-close");
     page.press("#agent-list [data-key=web2] button");
     page.wait_for("#values", "applied by 1 of 1");
+
+    // The agents of a large topic list most changes only by id.
+    let id = node.api.get("/v1/topics/t/keys")["keys"][0]["id"].take();
+    let (stream, sequence) = id.as_str().unwrap().rsplit_once('-').unwrap();
+    let sequence: u64 = sequence.parse().unwrap();
+    for (name, first) in [("has", sequence), ("lacks", sequence + 1)] {
+        let ids = json!({ stream: [[1, 1], [first, sequence + 9]] });
+        let report = json!({ "keys": {}, "others": [{ "ids": ids }], "errors": [] });
+        node.api.expect(200, &format!("PUT /v1/topics/t.applied/keys/{name}"), &report.to_string());
+    }
+    page.wait_for("#values", "applied by 2 of 3");
     assert_eq!(page.printed(), [""; 0]);
 }
 

@@ -13,6 +13,8 @@ use super::super::plan::Value;
 use super::super::tree::{Found, PRIVATE};
 use super::*;
 
+const GATHER_MS: u64 = 100;
+
 /// An agent whose check refuses the word `bad`, and the word `needs` unless a file `base` exists.
 struct Machine {
     home: TempDir,
@@ -53,12 +55,12 @@ impl Machine {
                 folder => break folder.unwrap(),
             }
         };
-        self.agent = Some(Agent::new(folder, hooks, takes_over));
+        self.agent = Some(Agent::new(folder, hooks, takes_over, Duration::from_millis(GATHER_MS)));
     }
 
-    /// Changes that are made together, long after all others. `a=1` sets a key, and `a` removes it.
+    /// Changes that are made together, after a pause. `a=1` sets a key, and `a` removes it.
     fn news(&mut self, changes: &[&str]) -> News {
-        self.version += 10 * TOGETHER_MS;
+        self.version += GATHER_MS + 1;
         let change = |text: &&str| {
             let (key, value) = text.split_once('=').map_or((*text, None), |it| (it.0, Some(it.1)));
             let stamp =
@@ -211,6 +213,27 @@ fn foreign_and_edited_files_stay_unless_they_are_taken_over() {
     assert_eq!(it.files(), before);
     assert_eq!(it.apply(&["edited", "same=2", "other=2", "removed"]), NONE);
     assert_eq!(it.files(), ["no-key=x", "other=2", "removed=x", "same=2"]);
+}
+
+#[test]
+fn a_removal_is_not_applied_while_the_foreign_file_with_its_value_stays() {
+    let mut it = Machine::new();
+    fs::write(it.path("a"), "1").unwrap();
+    assert_eq!(it.apply(&["a=1"]), NONE);
+    assert_eq!(it.apply(&["a"]), ["a"]);
+    fs::remove_file(it.path("a")).unwrap();
+    assert_eq!(it.apply(&[]), NONE);
+    fs::write(it.path("a"), "theirs").unwrap();
+    assert_eq!(it.apply(&[]), NONE);
+    assert_eq!(it.files(), ["a=theirs"]);
+}
+
+#[test]
+fn a_value_beyond_the_limit_of_the_api_is_rolled_back() {
+    let mut it = Machine::new();
+    it.apply(&["a=1"]);
+    assert_eq!(it.apply(&[&format!("a=bad{}", "\n".repeat(2 << 20))]), ["a"]);
+    assert_eq!(fs::metadata(it.path("a")).unwrap().len(), 1);
 }
 
 #[test]
