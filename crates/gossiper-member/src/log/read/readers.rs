@@ -54,6 +54,13 @@ impl ReaderChange {
     fn removal(topic: &'static str, key: &str) -> Self {
         Self { topic, meaning: Meaning::value(key, Some(0)), payload: Bytes::new() }
     }
+
+    /// Removes an acknowledgement that is no longer needed. Its node may have stored a later one, so this has
+    /// the lowest version that beats the one here.
+    fn clean_up(key: &str) -> Self {
+        let meaning = Meaning::versioned(key, Version(1), Some(0));
+        Self { topic: ACKNOWLEDGED, meaning, payload: Bytes::new() }
+    }
 }
 
 /// The reason why a reader can't be created or moved.
@@ -177,8 +184,7 @@ impl Log {
             stored.is_none_or(|it| it.record.published().0 + LEFT_OVER_AFTER_MS < now.wall().0)
         };
         let left_over = self.acknowledged_keys(name).filter(is_left_over);
-        let mut changes =
-            Vec::from_iter(left_over.map(|it| ReaderChange::removal(ACKNOWLEDGED, &it)));
+        let mut changes = Vec::from_iter(left_over.map(|it| ReaderChange::clean_up(&it)));
         changes.push(reader.definition(bookmark, Version(1)));
         Ok((reader, changes))
     }
@@ -283,7 +289,7 @@ impl Reader {
         ];
         // This node's value now covers those of the nodes that have left.
         for &node in self.nodes.iter().filter(|&&node| node != me && !is_member(node)) {
-            changes.push(ReaderChange::removal(ACKNOWLEDGED, &Acknowledged::key(&self.name, node)));
+            changes.push(ReaderChange::clean_up(&Acknowledged::key(&self.name, node)));
         }
         Ok(changes)
     }

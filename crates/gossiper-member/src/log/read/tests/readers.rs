@@ -13,13 +13,14 @@ struct Host {
     number: u64,
     writer: Writer,
     published: Vec<(RumorId, Record)>,
+    time: Version,
 }
 
 impl Host {
     fn new(number: u64, messages: impl IntoIterator<Item = RumorId>) -> Self {
         let mut writer = Writer::in_memory(keeping(usize::MAX), number, now());
         add(&mut writer, messages.into_iter().map(|id| (id, "t")));
-        Self { number, writer, published: Vec::new() }
+        Self { number, writer, published: Vec::new(), time: Version(TIME_MS) }
     }
 
     fn log(&self) -> &Log {
@@ -29,7 +30,7 @@ impl Host {
     fn publish(&mut self, changes: Vec<ReaderChange>) {
         for ReaderChange { topic, mut meaning, payload } in changes {
             let Meaning::Value { key, version, .. } = &mut meaning else { panic!("{meaning:?}") };
-            let least = if *version == Version(0) { Version(TIME_MS) } else { *version };
+            let least = if *version == Version(0) { self.time } else { *version };
             let now_in_log = self.log().sources().log_time();
             *version = least.max(self.log().seen(topic, key, now_in_log).version.next());
             let record = Record::new(topic, TIME_MS, &payload);
@@ -88,6 +89,26 @@ fn a_reader_merges_the_progress_of_more_publishers_than_a_bookmark_names() {
     a.acknowledge(1);
     assert_eq!(a.log().key_count(ACKNOWLEDGED), 1);
     assert_eq!(a.unread(), rest[1..]);
+}
+
+#[test]
+fn a_node_that_returns_after_it_was_removed_keeps_what_was_acknowledged_there() {
+    let messages = || (1..=10).map(|it| id(1, it));
+    let (mut a, mut b) = (Host::new(1_001, messages()), Host::new(1_002, messages()));
+    b.acknowledge(2);
+    a.receive(&b.published);
+    let before_partition = b.published.len();
+    b.time.0 += 1_000;
+    b.acknowledge(6);
+    a.time.0 += 2_000;
+    for _ in 0..3 {
+        a.acknowledge(1);
+    }
+    a.receive(&b.published[before_partition..]);
+    b.receive(&a.published);
+    for mut node in [a, b] {
+        assert_eq!(node.unread(), [Some(id(1, 9)), Some(id(1, 10))]);
+    }
 }
 
 #[test]
