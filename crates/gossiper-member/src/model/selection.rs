@@ -38,6 +38,24 @@ pub enum Stem {
     Prefix(String),
 }
 
+impl Stem {
+    /// No name of its topics sorts before this.
+    pub fn first(&self) -> &str {
+        match self {
+            Self::Whole(name) => name,
+            Self::Prefix(prefix) => prefix,
+        }
+    }
+
+    /// Whether its pattern may match a topic.
+    pub fn admits(&self, topic: &str) -> bool {
+        match self {
+            Self::Whole(name) => **name == *topic,
+            Self::Prefix(prefix) => topic.starts_with(prefix),
+        }
+    }
+}
+
 impl Selection {
     /// Where to look for its topics in a list that is sorted by name.
     pub fn stems(&self) -> Vec<Stem> {

@@ -64,7 +64,8 @@ use topics::{Topics, wake};
 /// Reads the log. Clones share it.
 ///
 /// Any thread may read. Only the [`Writer`](super::write::Writer) changes messages. The index is behind one lock,
-/// which is never held while the disk is read, and for no more than a bounded number of steps.
+/// which is never held while the disk is read. Readers release it between the steps of a long walk. A change
+/// holds it until it is complete, so removing a topic or evicting takes as long as what it removes.
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Shared>);
 

@@ -180,6 +180,7 @@ impl Feed {
                 return load;
             }
             if let Phase::Listing(listing) = &mut self.phase {
+                self.log.let_others_in();
                 let (index, selection) = (self.log.lock(), &self.view.selection);
                 if !listing.step(&index, selection, &self.prefix, &mut self.ready, &mut self.wanted)
                 {

@@ -2,8 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::ops::Bound::Included;
-use std::sync::Arc;
 
 use gossiper_core::{NodeId, RumorId};
 
@@ -17,8 +15,8 @@ use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 
-/// How many topics or messages it looks at while it holds the log's lock.
-const AT_ONCE: usize = BLOCK_POSITIONS as usize;
+/// How many messages it looks at while it holds the log's lock.
+const AT_ONCE: usize = 8 * BLOCK_POSITIONS as usize;
 
 /// The [`Progress`] of a subscriber at a position, with what a bookmark needs to choose among publishers.
 #[derive(Clone, Debug, Default)]
@@ -68,8 +66,14 @@ impl Frontier {
         (ids(true).map(|it| it.mark.id).collect(), ids(false).map(|it| it.mark.id).collect())
     }
 
-    /// Takes in the messages of some topics up to a position.
-    fn add_topics(&mut self, index: &Index, topics: &[Named<'_>], position: Position) {
+    /// Takes in the messages of some topics up to a position. The caller covers those up to `known`.
+    fn add_topics(
+        &mut self,
+        index: &Index,
+        topics: &[Named<'_>],
+        known: Position,
+        position: Position,
+    ) {
         self.cost += topics.len() as u64;
         let is_passed = |mark: &Mark| mark.position <= position;
         for (_, topic) in topics {
@@ -87,7 +91,7 @@ impl Frontier {
             for &mark in checkpoint.iter().flat_map(|checkpoint| &checkpoint.lasts) {
                 self.add(mark, index.messages.id(mark.position).is_some());
             }
-            let start = checkpoint.map_or(Position::START, |checkpoint| checkpoint.position);
+            let start = checkpoint.map_or(known, |checkpoint| checkpoint.position.max(known));
             for run in topic.runs_after(start) {
                 for position in run.map(|item| item.position).take_while(|&it| it <= position) {
                     index.count_steps(1);
@@ -105,8 +109,9 @@ impl Frontier {
         let (mut frontier, whole) = (Self::default(), index.outline.progress()?);
         let before = if index.topics.active_after(position).next().is_none() {
             whole
-        } else if let Some((_, block)) = index.outline.block_upto(position) {
-            frontier.add_topics(index, &index.topics_in(block, selection), position);
+        } else if let Some((number, block)) = index.outline.block_upto(position) {
+            let topics = index.topics_in(block, selection);
+            frontier.add_topics(index, &topics, number.start(), position);
             block.before.as_ref()?
         } else {
             return Some(frontier);
@@ -125,25 +130,18 @@ impl Log {
         {
             let index = self.lock();
             if let Some(topics) = index.narrow(selection, Position::START) {
-                frontier.add_topics(&index, &topics, position);
+                frontier.add_topics(&index, &topics, Position::START, position);
                 return frontier;
             }
             if let Some(frontier) = Frontier::of_whole_log(&index, selection, position) {
                 return frontier;
             }
         }
-        let mut next = Some(Arc::<str>::from(""));
-        while let Some(first) = next.take() {
-            self.let_others_in();
-            let index = self.lock();
-            let mut topics = Vec::from_iter(index.topics.from(Included(&first)).take(AT_ONCE + 1));
-            index.count_steps(topics.len());
-            if topics.len() > AT_ONCE {
-                next = topics.pop().map(|(name, _)| name.clone());
+        self.walk_topics(|index, named| {
+            if selection.has(named.0) {
+                frontier.add_topics(index, &[named], Position::START, position);
             }
-            topics.retain(|(name, _)| selection.has(name));
-            frontier.add_topics(&index, &topics, position);
-        }
+        });
         frontier
     }
 
@@ -171,7 +169,7 @@ impl Log {
                         covered.extend(&groups[number].lasts);
                     }
                 }
-                if count == 8 * AT_ONCE {
+                if count == AT_ONCE {
                     next = Some(position);
                     break;
                 }

@@ -28,18 +28,20 @@ impl Log {
     ///
     /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
     pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
-        let index = self.lock();
         let mut edge = BTreeMap::new();
-        for (name, topic) in index.topics.iter() {
+        self.walk_topics(|index, (name, topic)| {
             let ids = topic.edge().into_iter().filter_map(|position| index.messages.id(position));
             edge.extend(ids.map(|id| (id, name.clone())));
-        }
+        });
         edge
     }
 
     /// One of the oldest messages of each topic. A node that has it has most of the topic.
     pub fn samples(&self) -> Vec<RumorId> {
-        let index = self.lock();
-        index.topics.iter().filter_map(|(_, topic)| index.messages.id(topic.sample()?)).collect()
+        let mut samples = Vec::new();
+        self.walk_topics(|index, (_, topic)| {
+            samples.extend(topic.sample().and_then(|position| index.messages.id(position)));
+        });
+        samples
     }
 }

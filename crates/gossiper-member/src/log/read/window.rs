@@ -6,6 +6,7 @@ use std::iter;
 use std::ops::Bound::Included;
 use std::sync::Arc;
 
+use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::outline::{BLOCK_POSITIONS, Block};
 use crate::log::index::timeline::Item;
@@ -16,6 +17,9 @@ use crate::model::selection::{Selection, Stem};
 /// How many topics a lookup goes through by their last positions, and by their names, before it gives up.
 const RECENT_MAX: usize = BLOCK_POSITIONS as usize / 4;
 const NAMED_MAX: usize = BLOCK_POSITIONS as usize;
+
+/// How many topics a walk over all of them looks at while it holds the log's lock.
+const WALKED_AT_ONCE: usize = BLOCK_POSITIONS as usize;
 
 /// A topic and its name.
 pub(super) type Named<'a> = (&'a Arc<str>, &'a Topic);
@@ -99,6 +103,23 @@ impl Index {
         match self.narrow(selection, after) {
             Some(topics) => Window { topics, end: None },
             None => self.next_block(selection, after),
+        }
+    }
+}
+
+impl Log {
+    /// Visits all topics by name, and lets other threads have the lock in between.
+    pub(super) fn walk_topics(&self, mut visit: impl FnMut(&Index, Named<'_>)) {
+        let mut next = Some(Arc::<str>::from(""));
+        while let Some(first) = next {
+            self.let_others_in();
+            let index = self.lock();
+            let mut topics = index.topics.from(Included(&first));
+            for topic in topics.by_ref().take(WALKED_AT_ONCE) {
+                index.count_steps(1);
+                visit(&index, topic);
+            }
+            next = topics.next().map(|(name, _)| name.clone());
         }
     }
 }

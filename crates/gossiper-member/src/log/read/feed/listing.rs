@@ -1,7 +1,7 @@
 //! The first part of a watcher's feed: the keys that have ended, and the values.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use super::{Mark, Wanted, start_of};
@@ -11,7 +11,7 @@ use crate::log::index::age::Second;
 use crate::log::index::keys::{Keys, Tombstone, Value};
 use crate::log::index::messages::OVERHEAD_BYTES;
 use crate::model::numbers::Position;
-use crate::model::selection::Selection;
+use crate::model::selection::{Selection, Stem};
 
 /// How many topics and keys a step looks at, while it holds the log's lock.
 const LOOKS_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
@@ -41,8 +41,8 @@ impl Budget {
 /// How far the walk through the topics has come.
 #[derive(Clone, Debug)]
 enum Walk {
-    /// It looks for the first selected topic after this one.
-    After(Option<Arc<str>>),
+    /// It looks for the first selected topic from here on.
+    From(Bound<Arc<str>>),
     /// It lists the tombstones of a topic, or its values, after a key.
     Tombstones {
         topic: Arc<str>,
@@ -73,7 +73,7 @@ pub(super) struct Listing {
 
 impl Listing {
     pub(super) fn new(end: Position, lists_ended: bool, mark: Option<Mark>) -> Self {
-        Self { end, lists_ended, mark, walk: Walk::After(None), turns: BTreeMap::new() }
+        Self { end, lists_ended, mark, walk: Walk::From(Unbounded), turns: BTreeMap::new() }
     }
 
     /// Lists some more. Returns `false` if it had nothing left.
@@ -88,11 +88,14 @@ impl Listing {
         if matches!(self.walk, Walk::Done) && self.turns.is_empty() {
             return false;
         }
+        let stems = selection.stems();
         let budget = &mut Budget { looks: LOOKS_MAX, bytes: BYTES_MAX };
         while !budget.is_spent() {
             budget.look();
             self.walk = match self.walk.clone() {
-                Walk::After(name) => next_topic(index, selection, name.as_deref()),
+                Walk::From(start) => {
+                    next_topic(index, selection, &stems, start.as_ref().map(|it| &**it))
+                }
                 Walk::Tombstones { topic, after } => {
                     let keys = index.keys(&topic).filter(|_| self.lists_ended);
                     let all = keys
@@ -116,7 +119,7 @@ impl Listing {
                 }
                 Walk::Values { topic, .. } if prefix.is_empty() => {
                     self.take_turn(index.keys(&topic), topic.clone(), Position::START);
-                    Walk::After(Some(topic))
+                    Walk::From(Excluded(topic))
                 }
                 Walk::Values { topic, after } => {
                     let keys = index.keys(&topic);
@@ -134,7 +137,7 @@ impl Listing {
                     );
                     match last {
                         Some(key) => Walk::Values { topic, after: Some(key) },
-                        None => Walk::After(Some(topic)),
+                        None => Walk::From(Excluded(topic)),
                     }
                 }
                 Walk::Done => {
@@ -168,20 +171,18 @@ impl Listing {
     }
 }
 
-/// Moves on to the next topic, which may not be selected.
-fn next_topic(index: &Index, selection: &Selection, after: Option<&str>) -> Walk {
-    let start = match (selection, after) {
-        (Selection::Topic(_), Some(_)) => return Walk::Done,
-        (Selection::Topic(name), None) => Included(&**name),
-        (Selection::Patterns(_), after) => after.map_or(Unbounded, Excluded),
-    };
-    match index.topics.from(start).next() {
-        Some((name, topic)) if topic.keys().is_some() && selection.has(name) => {
-            Walk::Tombstones { topic: name.clone(), after: None }
-        }
-        Some((name, _)) => Walk::After(Some(name.clone())),
-        None => Walk::Done,
+/// Looks at one topic, and jumps to the next stem if it lies between them.
+fn next_topic(index: &Index, selection: &Selection, stems: &[Stem], start: Bound<&str>) -> Walk {
+    index.count_steps(1);
+    let Some((name, topic)) = index.topics.from(start).next() else { return Walk::Done };
+    if topic.keys().is_some() && selection.has(name) {
+        return Walk::Tombstones { topic: name.clone(), after: None };
     }
+    if stems.iter().any(|stem| stem.admits(name)) {
+        return Walk::From(Excluded(name.clone()));
+    }
+    let next = stems.iter().map(Stem::first).filter(|&first| first > &**name).min();
+    next.map_or(Walk::Done, |first| Walk::From(Included(first.into())))
 }
 
 /// Visits the keys with a prefix. Returns the last one if the budget ends before they do.

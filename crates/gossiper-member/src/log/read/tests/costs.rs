@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::*;
+use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Previous;
 use crate::format::source::Source;
+use crate::model::numbers::Version;
 use crate::model::random::Random;
 
 fn in_memory(seed: u64) -> Writer {
@@ -46,6 +48,44 @@ fn a_pattern_over_few_topics_ignores_the_others() {
     let log = writer.log();
     let cost = steps(log, || assert_eq!(read_all(log, "few.*").len(), 2));
     assert!(cost < 200, "{cost} steps");
+}
+
+#[test]
+fn a_watcher_of_few_topics_ignores_the_others() {
+    let mut writer = filled(1, 8_000, 8_000);
+    let value = Meaning::versioned("key", Version(1), None).encode();
+    for (sequence, topic) in (1..).zip(["a", "a.b", "a.b.c", "a.c", "b", "t.5", "u", "u.a"]) {
+        let record = Record::new(topic, TIME_MS, b"").with_fields(MEANINGS, &value);
+        writer.add(id(9, sequence), record, now().at);
+    }
+    writer.commit().unwrap();
+    let log = writer.log();
+    let cases: [(&[&str], &[u64]); 5] = [
+        (&["a.*"], &[2, 4]),
+        (&["u.>", "t.5", "a.b.*", "a.*", "a"], &[1, 2, 3, 4, 6, 8]),
+        (&["t.5"], &[6]),
+        (&["c"], &[]),
+        (&["v.*"], &[]),
+    ];
+    for (patterns, expected) in cases {
+        let patterns = Vec::from_iter(patterns.iter().map(ToString::to_string));
+        let mut watcher =
+            Cursor::new(log.clone(), Selection::parse(&patterns).unwrap(), Begin::Latest);
+        let expected = Vec::from_iter(expected.iter().map(|&it| Some(id(9, it))));
+        let cost = steps(log, || assert_eq!(take(log, &mut watcher, usize::MAX), expected));
+        assert!(cost < 50, "{cost} steps for {patterns:?}");
+    }
+}
+
+#[test]
+fn a_bookmark_in_the_middle_of_many_topics_ignores_their_earlier_messages() {
+    let writer = filled(1, 7_500, 500);
+    let (log, mut all) = (writer.log(), cursor(writer.log(), "t.*", Begin::Start));
+    take(log, &mut all, 6_000);
+    let mut named = Vec::new();
+    let cost = steps(log, || named = all.bookmark().read.unwrap().named);
+    assert_eq!(BTreeSet::from_iter(named), [0, 1, 2].map(|origin| id(origin, 2_000)).into());
+    assert!(cost < 300, "{cost} steps");
 }
 
 #[test]
@@ -126,6 +166,14 @@ fn shortcuts_stop_at_the_messages_that_a_restored_publisher_has_forgotten() {
         let (_, bookmark) = read(there.log(), "t.*", None, usize::MAX);
         let (forgotten, _) = read(here.log(), "t.*", Some(&bookmark), usize::MAX);
         assert_eq!(forgotten, Vec::from_iter((101..=200).map(|it| Some(id(1, it)))));
+    }
+}
+
+#[test]
+fn a_walk_in_several_steps_visits_each_topic_once() {
+    for count in [0, 63, 64, 65, 128, 200] {
+        let samples = filled(1, count, count).log().samples();
+        assert_eq!([samples.len(), BTreeSet::from_iter(samples).len()], [count as usize; 2]);
     }
 }
 
