@@ -47,7 +47,11 @@ fn a_stream_has_the_newest_values_and_then_changes() {
     assert_eq!(events.next().unwrap().kind, "live");
     set(&node, "k?lifetime=200ms", "brief");
     let removed = events.find(|event| event.kind == "removed").unwrap();
-    assert_eq!(removed.data, json!({ "topic": "t", "key": "k" }));
+    let brief = &node.api.get("/v1/topics/t/history/k")["changes"][0];
+    let (id, version) = (&brief["id"], &brief["version"]);
+    let expiry =
+        json!({ "topic": "t", "key": "k", "reason": "expired", "id": id, "version": version });
+    assert_eq!(removed.data, expiry);
     node.api.expect(404, "GET /v1/topics/t/keys/k", "");
     let last = format!("Last-Event-ID: {}\r\n", removed.id);
     assert_eq!(node.api.events_from(path, &last).unwrap().next().unwrap().kind, "restarted");
