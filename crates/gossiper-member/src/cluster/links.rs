@@ -18,7 +18,9 @@ use gossiper_core::{NodeId, Shape};
 use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
-pub use self::output::{DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_MAX, Reason};
+pub use self::output::{
+    DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_BYTES_MAX, QUEUE_MAX, Reason,
+};
 use self::sparse::{MESH_UPTO, OLD_MESH_MAX, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
 use crate::format::greeting::Greeting;

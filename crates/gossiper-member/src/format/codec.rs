@@ -49,9 +49,10 @@ pub const PACKET_MAX: usize = (1 << 24) - 1;
 /// The most rumors in a frame. The core sends at most 8,192.
 const RUMORS_MAX: usize = 1 << 16;
 
-/// The most streams in a digest, and the most ranges in all of them. Each takes far more room in
-/// memory than in a packet.
-pub const DIGEST_MAX: (usize, usize) = (1 << 18, 1 << 20);
+/// The most streams in a digest. Each takes far more memory than bytes in a packet.
+pub const DIGEST_STREAMS_MAX: usize = 1 << 18;
+/// The most ranges in all of them.
+const DIGEST_RANGES_MAX: usize = 1 << 20;
 
 /// From this size on, messages aren't copied into packets.
 const LARGE: usize = 1024;
@@ -523,7 +524,7 @@ impl Decoder {
         }
         if let Some(mut ranges) = beyond {
             // They count from `upto`, which may come later.
-            acked.beyond = take_ranges(&mut ranges, acked.upto, DIGEST_MAX.1)?;
+            acked.beyond = take_ranges(&mut ranges, acked.upto, DIGEST_RANGES_MAX)?;
         }
         frame.incarnation = last.incarnation;
         frame.floor = frame.number.wrapping_sub(window);

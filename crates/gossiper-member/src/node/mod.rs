@@ -39,7 +39,7 @@ use self::values::Values;
 use crate::cluster::links::Event;
 use crate::cluster::links::sparse::MESH_UPTO;
 use crate::cluster::members::Members;
-use crate::format::codec::DIGEST_MAX;
+use crate::format::codec::DIGEST_STREAMS_MAX;
 use crate::format::packet::Packet;
 use crate::log::Log;
 use crate::log::write::commit::{Backlog, Batch, Committer};
@@ -127,7 +127,7 @@ impl Node {
             only_frames: true,
             // Batches save packets under load, and this is less than most networks need anyway.
             pace: Duration::from_millis(1),
-            streams_max: DIGEST_MAX.0,
+            streams_max: DIGEST_STREAMS_MAX,
             ..Config::default()
         };
         let start = core::Instant::START;

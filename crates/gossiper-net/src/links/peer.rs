@@ -8,7 +8,7 @@ use std::{io, mem};
 
 use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
-use gossiper_member::cluster::links::QUEUE_MAX;
+use gossiper_member::cluster::links::{QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::cluster::members::Member;
 use gossiper_member::format::codec::{Decoder, Encoder, PACKET_MAX};
 use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
@@ -91,7 +91,7 @@ impl Wire {
         format: u64,
         proofs: Vec<[u8; 32]>,
     ) -> (Self, mpsc::Receiver<Packet>) {
-        let (queue, waiting) = mpsc::channel(QUEUE_MAX.0);
+        let (queue, waiting) = mpsc::channel(QUEUE_MAX);
         (Self { connection, peer, format, proofs, queue, shared: Arc::default() }, waiting)
     }
 
@@ -99,7 +99,7 @@ impl Wire {
     pub(super) fn send(&self, packet: Packet) -> bool {
         let size = packet.held_bytes();
         let waiting = self.shared.waiting.fetch_add(size, Ordering::Relaxed);
-        let is_sent = waiting + size <= QUEUE_MAX.1 && self.queue.try_send(packet).is_ok();
+        let is_sent = waiting + size <= QUEUE_BYTES_MAX && self.queue.try_send(packet).is_ok();
         if !is_sent {
             self.shared.waiting.fetch_sub(size, Ordering::Relaxed);
         }

@@ -15,9 +15,10 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 pub const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// How long a handshake and the greetings may take.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How many packets and [bytes](crate::format::packet::Packet::held_bytes) may wait for a peer. The host drops
-/// others, except member records. With 100 Mbit/s, that many bytes take a second.
-pub const QUEUE_MAX: (usize, usize) = (1_024, 16 << 20);
+/// How many packets may wait for a peer. The host drops others, except member records.
+pub const QUEUE_MAX: usize = 1_024;
+/// The same in [bytes](crate::format::packet::Packet::held_bytes). With 100 Mbit/s, these take a second.
+pub const QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// An action that the host must take.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,7 @@
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
-use super::{DIGEST_MAX, Decoder, Encoder, RELAYED, RUMORS_MAX};
+use super::{DIGEST_RANGES_MAX, DIGEST_STREAMS_MAX, Decoder, Encoder, RELAYED, RUMORS_MAX};
 use crate::format::fields::{Field, Malformed, Reader, put, put_number, put_with};
 use crate::format::packet::Packet;
 
@@ -113,12 +113,14 @@ pub(crate) fn put_digest(out: &mut Vec<u8>, streams: &[StreamDigest]) {
 }
 
 pub(crate) fn take_digest(mut reader: Reader) -> Result<Vec<StreamDigest>, Malformed> {
-    let (mut streams, mut room) = (Vec::new(), DIGEST_MAX.1 as u64);
+    let (mut streams, mut room) = (Vec::new(), DIGEST_RANGES_MAX as u64);
     while !reader.is_empty() {
         let (RumorId { origin, incarnation, sequence: upto }, count) =
             (reader.id()?, reader.number()?);
-        room =
-            room.checked_sub(count).filter(|_| streams.len() <= DIGEST_MAX.0).ok_or(Malformed)?;
+        room = room
+            .checked_sub(count)
+            .filter(|_| streams.len() <= DIGEST_STREAMS_MAX)
+            .ok_or(Malformed)?;
         let beyond = take_ranges(&mut reader, upto, count as usize)?;
         streams.push(StreamDigest { origin, incarnation, upto, beyond });
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use gossiper_core::{Instant, NodeId};
-use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_MAX};
+use gossiper_member::cluster::links::{IDLE_TIMEOUT, KEEP_ALIVE, QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::format::codec::{Decoder, Encoder};
 use gossiper_member::format::packet::Packet;
 
@@ -108,7 +108,7 @@ impl Wire {
     /// Queues a packet, unless the peer reads too slowly.
     pub(super) fn send(&mut self, packet: Packet) -> bool {
         let bytes = packet.held_bytes();
-        let fits = self.queue.len() < QUEUE_MAX.0 && self.queue_bytes + bytes <= QUEUE_MAX.1;
+        let fits = self.queue.len() < QUEUE_MAX && self.queue_bytes + bytes <= QUEUE_BYTES_MAX;
         // The host has a place of its own for member records.
         if fits || matches!(packet, Packet::Members(_)) {
             self.queue_bytes += bytes;
