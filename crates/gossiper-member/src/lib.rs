@@ -51,8 +51,8 @@
 //! | request | A message with an idempotency key. |
 //! | tombstone | The last change of a key that was removed, or whose TTL has ended. |
 //! | pinned | No limit removes it: the newest values, tombstones, and removals of topics. |
-//! | expired | Removed by a topic's retention, or by the total limit. No node waits for it. |
-//! | evicted | Removed for lack of space. If a full volume did that, other nodes may still have it. |
+//! | evict | Remove a message for the total limit or on a full volume, whatever its topic's retention says. |
+//! | expired | Removed by retention, or evicted for the total limit. No node waits for such a message. |
 //!
 //! # Changing a rule
 //!
@@ -62,6 +62,7 @@
 //! | --- | --- |
 //! | Which settings do topics have? | `model/retention.rs` |
 //! | When does a message expire, and which one is evicted next? | `log/index/topic.rs` |
+//! | When does a tick look at a topic, and with which settings? | `log/index/topics.rs` |
 //! | Which topic gives way when space runs out? | `log/index/space.rs`, `log/write/space.rs` |
 //! | How old is a message? | `log/index/age.rs` |
 //! | Which change of a key wins, and how long is it kept? | `log/index/changes.rs` |
@@ -80,13 +81,15 @@
 //!   at the topics that have changed or are due, so a rule that depends on time must also say when it is due.
 //! - **Released formats stay readable.** Add tags, packets, and notes that older versions skip.
 //! - **Released types stay as they are.** `gossiper-net` exports [`Retention`](model::retention::Retention), so
-//!   a new setting goes into [`Retentions`](model::retention::Retentions), and gets a method on its builder.
+//!   a new setting goes into [`Retentions`](model::retention::Retentions), and gets a method on the
+//!   `Builder` of `gossiper-net`.
 //!
 //! # Testing
 //!
 //! Tests of the log drive a `Writer` on a [disk in memory](store::faulty::Faulty), and pass it the time. Copy
-//! one from `log/write/tests.rs`, or from `node/tests.rs` for a rule between nodes. Then let the swarm run whole
-//! clusters under faults. Its debug build also checks every invariant.
+//! one from `log/write/tests.rs`, or from `node/tests.rs` for a rule between nodes. To let time pass, call
+//! [`Writer::tick`](log::write::Writer::tick) with a [`Now`](model::time::Now) whose two clocks have both advanced.
+//! Then let the swarm run whole clusters under faults. Its debug build also checks every invariant.
 //!
 //! ```sh
 //! cargo test -p gossiper-member

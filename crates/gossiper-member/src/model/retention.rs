@@ -32,6 +32,10 @@ impl Default for Retention {
 }
 
 /// The retention of all topics.
+///
+/// Unlike [`Retention`], `gossiper-net` doesn't export it, so it can get new fields. A new setting for single topics
+/// gets a map and an accessor here. Its default must keep the node's own topics within the built-in limits, as
+/// [`of`](Self::of) does.
 #[derive(Clone, Debug, Default)]
 pub struct Retentions {
     /// For the topics that have none of their own.

@@ -33,7 +33,9 @@ pub use loss::Removals;
 /// The rules:
 ///
 /// 1. A message that becomes visible enters the [`Timeline`], unless the topic's [`Removal`] covers it.
-/// 2. Retention passes the oldest message while the topic exceeds a limit. So does eviction.
+/// 2. Retention passes the oldest message while the topic exceeds its age, count, or bytes. That happens in
+///    [`expire`](Self::expire), at a tick or a start, so a topic can exceed them in between. The total limit and a
+///    full volume [evict](Self::evict_oldest) the oldest message, and ignore the topic's settings.
 /// 3. A passed message stays while it has a [`Role`], which [`Changes`] gives and takes.
 /// 4. Any other passed message is *discarded*: the topic records the loss, so that subscribers learn of it.
 ///    It is then gone from the log. Only its idempotency key stays, in the [`Attempts`].
@@ -285,7 +287,7 @@ impl Topic {
         }
     }
 
-    /// Removes what has expired, and ends TTLs.
+    /// Removes what has expired, and ends TTLs. `Index::expire` in `topics.rs` calls this for each topic that is due.
     pub(crate) fn expire(&mut self, retention: &Retention, fx: &mut Effects<'_>) {
         while let Some(timeline) = self.timeline()
             && let Some(oldest) = timeline.oldest()
@@ -308,7 +310,9 @@ impl Topic {
         self.settle(fx);
     }
 
-    /// When [`expire`](Self::expire) next has something to do, unless messages come before.
+    /// When [`expire`](Self::expire) next has something to do. Any change makes the topic due at once.
+    ///
+    /// It is rounded down to a second. Too early only costs a look, and too late delays the removal.
     pub(crate) fn next_due(&self, retention: &Retention) -> Option<LogTime> {
         let times = [
             self.timeline().and_then(Timeline::oldest).map(|item| expiry(item, retention)),
@@ -319,6 +323,8 @@ impl Topic {
     }
 
     /// The previous value that only stays because retention hasn't passed this message.
+    ///
+    /// It takes the time of that message, so rules about age need only look at [`Timeline::oldest`].
     fn replaced_by(&self, replacer: Item) -> Option<(Victim, Item)> {
         let history = self.changes().filter(|_| replacer.has(Item::IS_VALUE))?.history();
         let (value, timeline) = (history.replaced_by(replacer.position)?.value, self.timeline()?);
