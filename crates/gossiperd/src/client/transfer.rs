@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::time::Duration;
 
+use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
 use reqwest::Method;
 use serde_json::Value;
@@ -22,6 +23,8 @@ use crate::{Failure, note, output, print};
 
 /// An import holds its file in memory a few times.
 const FILE_MAX: u64 = 1 << 30;
+/// Writes that are in flight together share a sync of the node's disk.
+const WRITES_AT_ONCE: usize = 16;
 
 /// Returns the values, and the keys whose values are damaged. `visit` gets each value's JSON.
 async fn fetch(
@@ -84,16 +87,28 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         writes.push(write(&node, &args, step).map_err(unchanged)?);
     }
     let before = HashMap::from_iter(present.entries().iter().map(|entry| (&*entry.key, entry)));
-    for (done, (step, write)) in plan.steps.iter().zip(writes).enumerate() {
-        if !args.dry_run {
-            let key = write.key;
+    let mut sets = Vec::from_iter(plan.steps.iter().zip(writes));
+    // Nothing is removed before all values are stored.
+    let removals = sets.split_off(sets.partition_point(|(_, write)| write.value.is_some()));
+    let (node, is_dry_run) = (&node, args.dry_run);
+    let mut answers = stream::iter([sets, removals])
+        .flat_map(|steps| {
+            let answers = stream::iter(steps).map(|(step, write)| async move {
+                let key = write.key;
+                (step, key, if is_dry_run { None } else { Some(write.send(node).await) })
+            });
+            answers.buffered(WRITES_AT_ONCE)
+        })
+        .enumerate();
+    while let Some((done, (step, key, answer))) = answers.next().await {
+        if let Some(answer) = answer {
             let stopped = |error| {
                 format!(
-                    "stopped at {key:?}, after {done} of {} changes; another run makes the rest: {error}",
+                    "stopped at {key:?}, after at least {done} of {} changes; another run makes the rest: {error}",
                     plan.steps.len()
                 )
             };
-            let answer = write.send(&node).await.map_err(stopped)?;
+            let answer = answer.map_err(stopped)?;
             check_reach(args.reach, &answer).map_err(stopped)?;
             let written = match step {
                 ImportStep::Remove(_) => Written::removal(key, &answer),
@@ -103,7 +118,7 @@ pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
         }
         // A consumer such as `head` must not end an import halfway.
         if let Err(error) = print(describe(step, &before))
-            && args.dry_run
+            && is_dry_run
         {
             return Err(error);
         }
