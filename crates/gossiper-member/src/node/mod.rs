@@ -52,6 +52,7 @@ mod context;
 mod disk;
 mod dispatch;
 mod frames;
+mod hand_over;
 mod interface;
 pub mod past;
 mod peers;
@@ -65,6 +66,7 @@ pub use ask::audit::{AUDITED_MAX, Audited};
 pub use ask::catch_up::{Silent, Waiter};
 pub use ask::survey::Answer;
 pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
+pub use hand_over::{HandOver, HandOverStep};
 pub use interface::{Input, Limits, Output};
 pub use values::status::{Currency, Status};
 

@@ -1,0 +1,284 @@
+//! Decides whether a node may leave: other members must hold each message that it keeps.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem;
+use std::time::Duration;
+
+use gossiper_core::{NodeId, RumorId};
+
+use super::{AUDITED_MAX, Audited};
+use crate::log::Log;
+use crate::model::numbers::Offset;
+
+/// How long the node pauses before it asks again.
+const PAUSE: Duration = Duration::from_millis(200);
+/// A node applies its limits once per second, and may then evict messages that it has just confirmed.
+const SETTLES_IN: Duration = Duration::from_millis(2_500);
+/// How many topics a question names.
+const TOPICS_MAX: usize = 1_000;
+
+/// The host's next step in a [`HandOver`].
+#[derive(PartialEq, Eq, Debug)]
+pub enum HandOverStep {
+    /// Pass this to the node as [`Input::Audit`](super::Input::Audit), and the result to
+    /// [`HandOver::on_answer`].
+    Ask {
+        /// The member to ask.
+        peer: NodeId,
+        /// The messages that it should have.
+        ids: Vec<RumorId>,
+        /// The topics whose sizes it should tell.
+        topics: Vec<String>,
+    },
+    /// The peers lack messages. [Begin](HandOver::begin) another round after this time.
+    Retry(Duration),
+    /// The peers have all messages, but may still evict some. [Begin](HandOver::begin) another round after
+    /// this time.
+    Recheck(Duration),
+    /// The node may leave.
+    Done,
+}
+
+/// The check before a node leaves, as a state machine without I/O.
+///
+/// In each *round*, it asks the peers in turn about the messages that none has confirmed yet. A *pass* repeats
+/// rounds until all are confirmed. The node may leave after two passes, because a peer can evict a message just
+/// after it has confirmed it. The host decides when to give up.
+///
+/// Nodes cut a full topic at slightly different messages. So the [edge](Log::edge) of a topic needs no copy
+/// if a peer keeps as much of that topic.
+///
+/// Invariant: each message of the log up to `audited` was confirmed in this pass, or is in `open`, in
+/// `earlier`, or in the current question.
+#[derive(Debug)]
+pub struct HandOver {
+    log: Log,
+    pass: Pass,
+    /// The peers that have answered every question of this round.
+    peers: Vec<NodeId>,
+    asking: Asking,
+    /// The messages that no peer has confirmed in this round.
+    open: Vec<(Offset, RumorId)>,
+    /// The open messages of the last round that this round hasn't asked about yet.
+    earlier: VecDeque<(Offset, RumorId)>,
+    audited: Offset,
+    missing: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Pass {
+    First,
+    Second,
+}
+
+/// The current question. `peer` is an index into the peers of the round.
+#[derive(Debug)]
+enum Asking {
+    Nothing,
+    /// Whether it has these messages. `is_last` says that they reach the end of the log.
+    Messages {
+        peer: usize,
+        part: Vec<(Offset, RumorId)>,
+        is_last: bool,
+    },
+    /// Whether it keeps as much of the topics in `part`. The `rest` comes later.
+    Sizes {
+        peer: usize,
+        part: Vec<String>,
+        rest: Vec<String>,
+    },
+}
+
+impl HandOver {
+    /// How long the host waits for the answer to a question.
+    pub const ANSWERS_IN: Duration = Duration::from_secs(5);
+
+    /// Prepares the check for the messages of this log.
+    #[must_use]
+    pub fn new(log: Log) -> Self {
+        Self {
+            log,
+            pass: Pass::First,
+            peers: Vec::new(),
+            asking: Asking::Nothing,
+            open: Vec::new(),
+            earlier: VecDeque::new(),
+            audited: Offset::default(),
+            missing: None,
+        }
+    }
+
+    /// Begins a round with the connected members that answer audits.
+    pub fn begin(&mut self, peers: Vec<NodeId>) -> HandOverStep {
+        debug_assert!(matches!(self.asking, Asking::Nothing), "the last round has ended");
+        if peers.is_empty() {
+            return HandOverStep::Retry(PAUSE);
+        }
+        self.peers = peers;
+        self.earlier = mem::take(&mut self.open).into();
+        self.earlier.retain(|&(offset, _)| self.log.has(offset));
+        self.next_part()
+    }
+
+    /// Takes the answer to [`HandOverStep::Ask`], or `None` if the peer hasn't answered in time.
+    pub fn on_answer(&mut self, answer: Option<Audited>) -> HandOverStep {
+        match (mem::replace(&mut self.asking, Asking::Nothing), answer) {
+            (Asking::Messages { peer, mut part, is_last }, Some(Audited { lacking, .. })) => {
+                part.retain(|(_, id)| lacking.binary_search(id).is_ok());
+                self.ask_messages(peer + 1, part, is_last)
+            }
+            (Asking::Messages { peer, part, is_last }, None) => {
+                self.peers.remove(peer);
+                self.ask_messages(peer, part, is_last)
+            }
+            (Asking::Sizes { peer, mut part, rest }, answer) => {
+                let mut sizes = answer.into_iter().flat_map(|answer| answer.sizes);
+                part.retain(|topic| {
+                    !sizes.next().is_some_and(|size| size.matches(self.log.size(topic)))
+                });
+                self.ask_sizes(peer + 1, part, rest)
+            }
+            (Asking::Nothing, _) => unreachable!("the host answers only questions"),
+        }
+    }
+
+    /// Ends a pass. The host calls this itself if members that answer no audits have confirmed everything.
+    pub fn confirm(&mut self) -> HandOverStep {
+        let pass = self.pass;
+        *self = Self { pass: Pass::Second, ..Self::new(self.log.clone()) };
+        match pass {
+            Pass::First => HandOverStep::Recheck(SETTLES_IN),
+            Pass::Second => HandOverStep::Done,
+        }
+    }
+
+    /// How many messages the peers lacked when any last answered a whole round of this pass.
+    #[must_use]
+    pub fn missing(&self) -> Option<usize> {
+        self.missing
+    }
+
+    fn next_part(&mut self) -> HandOverStep {
+        if !self.earlier.is_empty() {
+            let part = self.earlier.drain(..self.earlier.len().min(AUDITED_MAX)).collect();
+            return self.ask_messages(0, part, false);
+        }
+        let part = self.log.ids_after(self.audited, AUDITED_MAX);
+        if let Some(&(offset, _)) = part.last() {
+            self.audited = offset;
+        }
+        let is_last = part.len() < AUDITED_MAX;
+        self.ask_messages(0, part, is_last)
+    }
+
+    fn ask_messages(
+        &mut self,
+        peer: usize,
+        part: Vec<(Offset, RumorId)>,
+        is_last: bool,
+    ) -> HandOverStep {
+        if peer < self.peers.len() && !part.is_empty() {
+            let ids = part.iter().map(|&(_, id)| id).collect();
+            self.asking = Asking::Messages { peer, part, is_last };
+            return HandOverStep::Ask { peer: self.peers[peer], ids, topics: Vec::new() };
+        }
+        self.open.extend(part);
+        if is_last { self.excuse_open() } else { self.next_part() }
+    }
+
+    /// All messages were asked about. The open ones must be damaged, or at the edge of their topics.
+    fn excuse_open(&mut self) -> HandOverStep {
+        // Staying wouldn't save a damaged message.
+        let damaged = self.log.damaged_ids();
+        self.open.retain(|(_, id)| !damaged.contains(id));
+        if self.open.is_empty() {
+            return self.confirm();
+        }
+        let edge = self.log.edge();
+        let topics: Option<BTreeSet<_>> = self.open.iter().map(|(_, id)| edge.get(id)).collect();
+        match topics {
+            Some(topics) => self.next_topics(topics.iter().map(ToString::to_string).collect()),
+            None => self.retry(),
+        }
+    }
+
+    fn next_topics(&mut self, mut topics: Vec<String>) -> HandOverStep {
+        if topics.is_empty() {
+            return self.confirm();
+        }
+        let part = topics.split_off(topics.len().saturating_sub(TOPICS_MAX));
+        self.ask_sizes(0, part, topics)
+    }
+
+    fn ask_sizes(&mut self, peer: usize, part: Vec<String>, rest: Vec<String>) -> HandOverStep {
+        if part.is_empty() {
+            return self.next_topics(rest);
+        }
+        let Some(&number) = self.peers.get(peer) else { return self.retry() };
+        self.asking = Asking::Sizes { peer, part: part.clone(), rest };
+        HandOverStep::Ask { peer: number, ids: Vec::new(), topics: part }
+    }
+
+    fn retry(&mut self) -> HandOverStep {
+        // If no peer has answered, any of them may have the messages.
+        if !self.peers.is_empty() {
+            self.missing = Some(self.open.len());
+        }
+        HandOverStep::Retry(PAUSE)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::record::Record;
+    use crate::log::write::Writer;
+    use crate::log::write::tests::{TIME_MS, now};
+    use crate::model::retention::Retentions;
+
+    fn id(sequence: u64) -> RumorId {
+        RumorId { origin: NodeId(1), incarnation: 7, sequence }
+    }
+
+    fn three_messages() -> Writer {
+        let mut writer = Writer::in_memory(Retentions::default(), 1, now());
+        for sequence in 1..=3 {
+            writer.add(id(sequence), Record::new("t", TIME_MS, b"m"), now().at);
+        }
+        writer.commit().unwrap();
+        writer
+    }
+
+    fn ask(peer: u64, sequences: &[u64]) -> HandOverStep {
+        let ids = sequences.iter().copied().map(id).collect();
+        HandOverStep::Ask { peer: NodeId(peer), ids, topics: Vec::new() }
+    }
+
+    fn lacks(sequences: &[u64]) -> Audited {
+        Audited { lacking: sequences.iter().copied().map(id).collect(), sizes: Vec::new() }
+    }
+
+    #[test]
+    fn peers_may_share_the_messages_but_must_confirm_them_twice() {
+        let writer = three_messages();
+        let mut hand_over = HandOver::new(writer.log().clone());
+        for end in [HandOverStep::Recheck(SETTLES_IN), HandOverStep::Done] {
+            assert_eq!(hand_over.begin(vec![NodeId(2), NodeId(3)]), ask(2, &[1, 2, 3]));
+            assert_eq!(hand_over.on_answer(Some(lacks(&[2]))), ask(3, &[2]));
+            assert_eq!(hand_over.on_answer(Some(lacks(&[]))), end);
+        }
+    }
+
+    #[test]
+    fn silence_confirms_nothing_and_does_not_mean_that_messages_are_missing() {
+        let writer = three_messages();
+        let mut hand_over = HandOver::new(writer.log().clone());
+        assert_eq!(hand_over.begin(vec![NodeId(2)]), ask(2, &[1, 2, 3]));
+        assert_eq!(hand_over.on_answer(None), HandOverStep::Retry(PAUSE));
+        assert_eq!(hand_over.missing(), None);
+        assert_eq!(hand_over.begin(vec![NodeId(2)]), ask(2, &[1, 2, 3]));
+        assert_eq!(hand_over.on_answer(Some(lacks(&[1]))), HandOverStep::Retry(PAUSE));
+        assert_eq!(hand_over.missing(), Some(1));
+        assert_eq!(hand_over.begin(vec![NodeId(2)]), ask(2, &[1]));
+    }
+}
