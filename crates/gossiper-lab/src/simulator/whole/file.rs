@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
-use super::acts::{Does, KEYS};
+use super::acts::{Does, KEYS, topic_of};
 use super::scenario::{DAY_MS, Scenario, What};
 use crate::text::counted;
 
 const CENTURY_MS: u64 = 36_500 * DAY_MS;
+const TOPICS_MAX: usize = 10_000;
 
 impl Scenario {
     /// The scenario as JSON, with one line per publication, act, and incident.
@@ -40,7 +41,7 @@ impl Scenario {
 
     pub(super) fn check(&self) -> Result<(), String> {
         within("the number of machines", self.machines.len(), 1..=200)?;
-        within("the number of topics", self.topics.len(), 1..=100)?;
+        within("the number of topics", self.topics.len(), 1..=TOPICS_MAX)?;
         within("`latency_ms`", self.latency_ms, 0..=1_000)?;
         within("`disk_ms`", self.disk_ms, 0..=1_000)?;
         within("`calm_at_ms`", self.calm_at_ms, 0..=DAY_MS)?;
@@ -58,7 +59,7 @@ impl Scenario {
             time(publish.at_ms)?;
             within("`count`", publish.count, 1..=100_000)?;
             within("`bytes`", publish.bytes, 8..=1 << 20)?;
-            within("the number of topics to publish to", publish.topics.len(), 1..=100)?;
+            within("the number of topics to publish to", publish.topics.len(), 1..=TOPICS_MAX)?;
             for &topic in &publish.topics {
                 within("a topic's number", topic, 0..=self.topics.len() - 1)?;
             }
@@ -74,9 +75,23 @@ impl Scenario {
             if let Some((key, lifetime_ms)) = act.does.change() {
                 within("a key's number", key, 0..=KEYS - 1)?;
                 within("a lifetime", lifetime_ms.unwrap_or(0), 0..=60_000)?;
-            } else if let Does::Resume(topic, _) = act.does {
-                within("a topic's number", topic, 0..=self.topics.len() - 1)?;
             }
+            let topic = match act.does {
+                Does::Resume(topic, _) | Does::RemoveTopic(topic) => Some(topic),
+                does => does.reader().and_then(topic_of),
+            };
+            within("a topic's number", topic.unwrap_or(0), 0..=self.topics.len() - 1)?;
+            if let Some(&mut count) = { act.does }.count_mut() {
+                within("the number of writes in an act", count, 1..=100_000)?;
+            }
+            match act.does {
+                Does::Fill(_, bytes) | Does::Orders(_, bytes) => {
+                    within("the size of a write", bytes, 16..=8_000)?;
+                }
+                Does::Sessions(_, ms) => within("a lifetime", ms, 0..=60_000)?,
+                _ => {}
+            }
+            bytes += act.does.bytes(0);
         }
         for incident in &self.incidents {
             machine(incident.machine)?;

@@ -62,6 +62,50 @@ pub enum Guarantee {
     Unrepeated,
     /// A repeated request is one message.
     Idempotent,
+    /// A limit frees no more than it must, from the largest topics, and leaves messages half of the total.
+    Frugal,
+    /// Only a topic that may have lost messages reports a loss.
+    Isolated,
+    /// A topic's removal reaches every node.
+    Removed,
+    /// Of two changes that haven't seen each other, the later one wins.
+    Latest,
+    /// A named reader only moves forward.
+    Forward,
+    /// It skips nothing that it hasn't acknowledged, and its removal resets it.
+    Complete,
+    /// Idempotency keys keep no message beyond the limits of its topic.
+    Bounded,
+    /// Every node remembers them, also one that has joined since.
+    Remembered,
+    /// Every node can read every value, also after its disk has damaged one.
+    Intact,
+    /// A watcher that reconnects gets the keys that have ended since its position, and no others.
+    Watched,
+    /// A request costs what it returns.
+    Cheap,
+    /// A node only leaves if others hold its messages.
+    HandedOver,
+    /// A node that can't store is down for its peers.
+    Down,
+    /// A dead member that is listed as down stays down.
+    StaysDown,
+    /// Members refuse the folder of another cluster.
+    Apart,
+    /// A node answers reads of keys, and says that it has caught up, only with the values of its peers.
+    Informed,
+    /// A new node gets the values, and later changes, without waiting for the history.
+    Prompt,
+    /// A publisher's changes appear in its order, or together.
+    Ordered,
+    /// A watcher follows the node's values, and never gets replaced ones in turn.
+    Follows,
+    /// The status says when a node is cut off or can't store, and when it has caught up.
+    Candid,
+    /// Of two writes at one node that expect the same value, only one succeeds.
+    Conditional,
+    /// A node that has the first attempt of a write ignores its retry.
+    Retried,
 }
 
 /// A broken promise.

@@ -3,7 +3,7 @@
 use gossiper_member::node::Limits;
 use serde::{Deserialize, Serialize};
 
-use super::acts::Act;
+use super::acts::{Act, Does};
 
 pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -35,7 +35,7 @@ pub struct Scenario {
     pub topics: Vec<Keep>,
     /// The published messages.
     pub publishes: Vec<Publish>,
-    /// Client operations on keys, requests, and bookmarks.
+    /// The other operations of clients.
     #[serde(default)]
     pub acts: Vec<Act>,
     /// The incidents that happen to machines.
@@ -165,6 +165,11 @@ pub enum What {
     NoBattery,
     /// If the cluster is quiet, this many ms pass at once on all machines.
     Skip(u64),
+    /// One bit of a [filled](super::Does::Fill) value flips on the disk. This happens only if nothing else
+    /// happens to any machine from then on, because a start cuts its last segment at the damage.
+    BitFlip,
+    /// The machine is no member. It runs with the cluster's secret and the folder of another cluster.
+    Intrude,
 }
 
 impl What {
@@ -197,6 +202,8 @@ impl What {
             Self::Clock(_) => "clock jump",
             Self::NoBattery => "clock in 1970",
             Self::Skip(_) => "quiet hours",
+            Self::BitFlip => "bit flip",
+            Self::Intrude => "foreign folder",
         }
     }
 }
@@ -217,6 +224,17 @@ impl Scenario {
         self.incidents.iter().any(|incident| is_it(incident.what))
     }
 
+    pub(super) fn has_act(&self, is_it: fn(Does) -> bool) -> bool {
+        self.acts.iter().any(|act| is_it(act.does))
+    }
+
+    /// Whether some clock is ever wrong.
+    pub(super) fn has_wrong_clock(&self) -> bool {
+        self.clock_ppm.iter().any(|&ppm| ppm != 0)
+            || self
+                .has_incident(|it| matches!(it, What::Clock(_) | What::NoBattery | What::Rollback))
+    }
+
     /// How many ms the clock of a machine gains in this many.
     pub(super) fn drift_ms(&self, machine: usize, ms: u64) -> i64 {
         ms as i64 * i64::from(self.clock_ppm.get(machine).copied().unwrap_or(0)) / 1_000_000
@@ -225,6 +243,11 @@ impl Scenario {
     /// The size of the largest payload.
     pub(super) fn largest(&self) -> usize {
         self.publishes.iter().map(|publish| publish.bytes).max().unwrap_or(0)
+    }
+
+    /// The size of the store's files. Small ones are full sooner.
+    pub(super) fn segment_bytes(&self) -> usize {
+        self.largest() + (16 << 10)
     }
 
     /// The maximum age of a topic's messages on a machine, in ms.
@@ -249,6 +272,7 @@ impl Scenario {
             ("drifting clocks", self.clock_ppm.iter().any(|&ppm| ppm != 0)),
             ("narrow bandwidth", self.bandwidth_kbit.is_some()),
             ("large messages", self.largest() > 10_000),
+            ("many topics", self.topics.len() >= 100),
             ("large cluster", self.machines.len() > 8),
             ("no full mesh", self.machines.len() > 80),
         ];

@@ -6,10 +6,11 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 8] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 9] = [
     |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.joins_all, false),
     |it| replace(&mut it.near_limits, false),
+    |it| keep_topics(it, it.topics.len() / 2),
     |it| it.topics.pop().is_some(),
     |it| replace(&mut it.bandwidth_kbit, None),
     |it| replace(&mut it.latency_ms, 1),
@@ -73,7 +74,7 @@ impl Shrinking {
             did |= self.attempt(|it| remove_machine(it, at))
                 || self.attempt(|it| replace(&mut it.machines[at], Kind::Plain));
         }
-        for at in 0..self.best.topics.len() {
+        for at in 0..self.best.topics.len().min(10) {
             did |= self.attempt(|it| replace(&mut it.topics[at], Keep::Forever));
         }
         for at in 0..self.best.incidents.len() {
@@ -84,6 +85,12 @@ impl Shrinking {
             did |= self.attempt(|it| replace(&mut it.publishes[at].count, half));
             did |= self.attempt(|it| replace(&mut it.publishes[at].bytes, 8));
             did |= self.attempt(|it| replace(&mut it.publishes[at].asks, false));
+        }
+        for at in 0..self.best.acts.len() {
+            did |= self.attempt(|it| {
+                let count = it.acts[at].does.count_mut();
+                count.is_some_and(|count| replace(count, count.div_ceil(2)))
+            });
         }
         SIMPLER.into_iter().fold(did, |did, simpler| self.attempt(simpler) || did)
     }
@@ -135,6 +142,18 @@ fn replace<T: PartialEq>(place: &mut T, with: T) -> bool {
     let is_other = *place != with;
     *place = with;
     is_other
+}
+
+/// Removes the later topics with their messages.
+fn keep_topics(it: &mut Scenario, count: usize) -> bool {
+    it.topics.truncate(count);
+    for publish in &mut it.publishes {
+        let before = publish.topics.len();
+        publish.topics.retain(|&topic| topic < count);
+        publish.count = publish.count * publish.topics.len() / before;
+    }
+    it.publishes.retain(|publish| publish.count > 0);
+    true
 }
 
 fn remove_machine(it: &mut Scenario, gone: usize) -> bool {

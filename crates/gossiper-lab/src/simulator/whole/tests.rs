@@ -45,7 +45,7 @@ fn with_acts() -> Scenario {
 fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
     let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
     assert_eq!(failures, []);
-    assert_eq!((tally.faults.0.len(), tally.checked.len()), (25, 27), "{tally:?}");
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (26, 49), "{tally:?}");
     for limit in
         ["2^32 messages", "full stream", "old streams", "member expires", "full volume", "given up"]
     {
@@ -105,11 +105,81 @@ fn a_sabotaged_machine_breaks_each_guarantee() {
 #[test]
 fn a_sabotaged_machine_breaks_each_guarantee_for_acts() {
     use Guarantee::*;
-    assert_eq!(play(&with_acts()).breaches, []);
-    for guarantee in [Current, Wins, Agreed, Ends, Continues, Unrepeated, Idempotent] {
-        let breaches = play_sabotaged(&with_acts(), Some(guarantee)).breaches;
+    let all = [Current, Wins, Agreed, Ends, Continues, Unrepeated, Idempotent];
+    assert_only_sabotage_breaks(&with_acts(), &all);
+}
+
+/// The same with these acts, each with its time and its machine.
+fn with_workloads(acts: &[(u64, usize, Does)]) -> Scenario {
+    let acts = acts.iter().map(|&(at_ms, machine, does)| Act { at_ms, machine, does }).collect();
+    Scenario { acts, ..small(&[]) }
+}
+
+fn assert_only_sabotage_breaks(scenario: &Scenario, guarantees: &[Guarantee]) {
+    assert_eq!(play(scenario).breaches, [], "without sabotage of {guarantees:?}");
+    for &guarantee in guarantees {
+        let breaches = play_sabotaged(scenario, Some(guarantee)).breaches;
         assert!(breaches.iter().any(|it| it.guarantee == guarantee), "{guarantee:?}: {breaches:?}");
     }
+}
+
+#[test]
+fn a_sabotaged_machine_breaks_each_guarantee_for_workloads() {
+    use Guarantee::*;
+    let readers = with_workloads(&[(5_000, 0, Does::Read(1, 1_000))]);
+    assert_only_sabotage_breaks(&readers, &[Forward, Complete, Cheap, Isolated]);
+    let bulk = with_workloads(&[
+        (5_000, 0, Does::Orders(10, 1_000)),
+        (5_000, 0, Does::Sessions(3, 0)),
+        (6_000, 0, Does::RemoveTopic(0)),
+        (8_000, 1, Does::Watch),
+        (11_000, 1, Does::Watch),
+        (12_000, 1, Does::Watch),
+    ]);
+    assert_only_sabotage_breaks(&bulk, &[Bounded, Remembered, Watched, Removed]);
+    let mut crowded = with_workloads(&[(8_000, 0, Does::HandOver)]);
+    crowded.machines[1] = Kind::Total(3_000);
+    assert_only_sabotage_breaks(&crowded, &[Frugal, HandedOver]);
+}
+
+#[test]
+fn a_sabotaged_machine_breaks_each_guarantee_for_values() {
+    use Guarantee::*;
+    let writes = with_workloads(&[
+        (4_000, 0, Does::Set(0)),
+        (5_000, 0, Does::SetOnce(1)),
+        (6_000, 0, Does::Race(2)),
+        (7_000, 1, Does::Retry),
+        (8_000, 0, Does::Set(3)),
+    ]);
+    assert_only_sabotage_breaks(
+        &writes,
+        &[Informed, Prompt, Ordered, Follows, Candid, Conditional, Retried],
+    );
+    let mut apart = with_workloads(&[(4_000, 0, Does::Set(0)), (5_000, 1, Does::Set(0))]);
+    apart
+        .incidents
+        .insert(0, Incident { at_ms: 3_500, for_ms: 4_000, machine: 1, what: What::CutOff });
+    assert_only_sabotage_breaks(&apart, &[Latest]);
+}
+
+#[test]
+fn a_sabotaged_machine_breaks_each_guarantee_for_members_and_disks() {
+    use Guarantee::*;
+    let mut hanging = small(&[(1_000, What::HangingDisk)]);
+    hanging.incidents[0].for_ms = 19_000;
+    assert_only_sabotage_breaks(&hanging, &[Down]);
+    let mut dead = small(&[(1_000, What::Kill), (1_001, What::Leave)]);
+    dead.incidents[0].for_ms = 1_000;
+    assert_only_sabotage_breaks(&dead, &[StaysDown]);
+    let mut foreign = small(&[]);
+    foreign.incidents =
+        vec![Incident { at_ms: 9_000, for_ms: 5_000, machine: 2, what: What::Intrude }];
+    assert_only_sabotage_breaks(&foreign, &[Apart]);
+    let mut damaged = with_workloads(&[(4_000, 0, Does::Fill(3, 1_000))]);
+    damaged.incidents =
+        small(&[(8_000, What::Restart), (12_000, What::BitFlip)]).incidents[..2].into();
+    assert_only_sabotage_breaks(&damaged, &[Intact]);
 }
 
 #[test]

@@ -1,20 +1,65 @@
 //! Keys, requests, and bookmarks: mirrors what a topic of `gossiper-net` does for them.
 
-use std::mem;
+use std::collections::VecDeque;
+use std::error::Error;
+use std::sync::Arc;
+use std::{io, mem};
 
 use gossiper_core::RumorId;
 use gossiper_member::format::meaning::Meaning;
 use gossiper_member::format::record::Record;
 use gossiper_member::log::{Begin, Cursor, Next, Step, Stored, Yield};
 use gossiper_member::model::selection::Selection;
-use gossiper_member::node::{Conflict, Input};
+use gossiper_member::node::{Condition, Conflict, Input, OneOf, Unmet};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use super::process::{Acting, Process};
+use super::process::Process;
 use super::storage::{KEY_TOPIC, REQUEST_TOPIC, topic_name};
-use super::{Item, Report};
+use super::{Ending, Item, Report, Traffic};
 use crate::whole::acts::{Does, KEYS};
 use crate::whole::guarantee::Guarantee;
+
+type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
+
+/// An act that hasn't returned.
+pub(super) struct Acting {
+    number: usize,
+    /// The topic of its last message.
+    pub(super) topic: String,
+    /// Whether it returns only when its last message shows here. Only requests don't wait for that.
+    must_show: bool,
+    /// Whether it removes its topic next, when its tombstones show.
+    removes_topic: bool,
+    answers: VecDeque<Answer>,
+    ids: Vec<RumorId>,
+    ending: Ending,
+}
+
+impl Acting {
+    pub(super) fn new(number: usize, topic: &str) -> Self {
+        Self {
+            number,
+            topic: topic.into(),
+            must_show: false,
+            removes_topic: false,
+            answers: VecDeque::new(),
+            ids: Vec::new(),
+            ending: Ending::Succeeded,
+        }
+    }
+
+    fn take_answers(&mut self) {
+        while let Some(answer) = self.answers.front_mut() {
+            match answer.try_recv() {
+                Err(TryRecvError::Empty) => return,
+                Ok(Ok(id)) => self.ids.push(id),
+                Ok(Err(error)) if is::<Unmet>(&error) => self.ending = Ending::Unmet,
+                Ok(Err(_)) | Err(TryRecvError::Closed) => self.ending = Ending::Failed,
+            }
+            self.answers.pop_front();
+        }
+    }
+}
 
 /// A node's view of keys and requests.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -26,51 +71,153 @@ pub(crate) struct Shown {
     pub(crate) requests: Vec<(usize, RumorId)>,
 }
 
-fn number_of(stored: &Stored) -> usize {
-    u32::from_le_bytes(*stored.record.payload().first_chunk().expect("it has a number")) as usize
+fn is<T: Error + 'static>(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|it| it.is::<T>())
+}
+
+/// The number in a payload. The messages of a topic's removal have none.
+pub(super) fn number_of(stored: &Stored) -> Option<usize> {
+    Some(u32::from_le_bytes(*stored.record.payload().first_chunk()?) as usize)
 }
 
 impl Process {
-    pub(super) fn act(&mut self, number: usize, does: Does) {
-        let (topic, payload, meaning) = match (does, does.change()) {
-            (Does::Request(request), _) => {
+    pub(super) fn act(&mut self, number: usize, does: Does, traffic: &mut Traffic) {
+        let call = match does {
+            Does::Set(_) | Does::SetFor(..) | Does::Remove(_) | Does::Hammer(..) => {
+                self.change(number, does, traffic)
+            }
+            Does::Request(request) => {
                 let forgets = self.setup.breaks(Guarantee::Idempotent);
                 let name = if forgets { number.to_string() } else { request.to_string() };
-                (REQUEST_TOPIC, request, Meaning::request(&name, &request.to_le_bytes()))
+                let (mut call, payload) =
+                    (Acting::new(number, REQUEST_TOPIC), request.to_le_bytes());
+                self.write(&mut call, &payload, Meaning::request(&name, &payload));
+                call
             }
-            (_, Some((key, lifetime_ms))) => {
-                let lifetime_ms = lifetime_ms.filter(|_| !self.setup.breaks(Guarantee::Ends));
-                (KEY_TOPIC, number as u32, Meaning::value(&key.to_string(), lifetime_ms))
+            Does::SetIf(key) => self.set_if(number, key),
+            Does::SetOnce(key) => self.set_once(number, number, key),
+            Does::RemoveKeys => self.remove_topic(number, KEY_TOPIC),
+            Does::RemoveTopic(topic) => self.remove_topic(number, &topic_name(topic)),
+            Does::Fill(count, bytes) => self.fill(number, count, bytes),
+            Does::Sessions(count, lifetime_ms) => self.open_sessions(number, count, lifetime_ms),
+            Does::Heartbeats(count) => self.beat(number, count),
+            Does::Orders(count, bytes) => self.order(number, count, bytes),
+            Does::Read(reader, _) => self.create_reader(number, reader),
+            Does::RemoveReader(reader) => self.remove_reader(number, reader),
+            Does::HandOver => return self.hand_over(number),
+            Does::Resume(..)
+            | Does::AcknowledgeLate(_)
+            | Does::Watch
+            | Does::Race(_)
+            | Does::Retry => return,
+        };
+        self.acting.push(call);
+    }
+
+    fn change(&mut self, number: usize, does: Does, traffic: &mut Traffic) -> Acting {
+        let (key, lifetime_ms) = does.change().expect("it changes a key");
+        let lifetime_ms = lifetime_ms.filter(|_| !self.setup.breaks(Guarantee::Ends));
+        let meaning = if self.setup.breaks(Guarantee::Latest) && self.setup.place == 1 {
+            Meaning::default_value(&key.to_string())
+        } else {
+            Meaning::value(&key.to_string(), lifetime_ms)
+        };
+        let (mut call, payload) = (Acting::new(number, KEY_TOPIC), (number as u32).to_le_bytes());
+        self.write(&mut call, &payload, meaning.clone());
+        for _ in 1..does.messages() {
+            // On a fast disk, each write sees the one before it.
+            self.run(traffic);
+            self.write(&mut call, &payload, meaning.clone());
+        }
+        call
+    }
+
+    fn set_if(&mut self, number: usize, key: usize) -> Acting {
+        let (log, key) = (&self.storage.log, key.to_string());
+        let value = log.value(KEY_TOPIC, &key, self.now.at).and_then(|it| log.load(it.1).ok()?);
+        let condition = match value {
+            _ if self.setup.breaks(Guarantee::Conditional) => Condition::default(),
+            Some(value) => {
+                Condition { if_match: Some(OneOf::Of(vec![value.id])), if_none_match: None }
             }
-            _ => return,
+            None => Condition { if_match: None, if_none_match: Some(OneOf::Any) },
         };
         let (publisher, answer) = oneshot::channel();
-        self.acting.push(Acting { number, is_change: topic == KEY_TOPIC, answer, id: None });
-        let record = Record::new(topic, self.now.wall().0 as u64, &payload.to_le_bytes());
+        let record = self.record(KEY_TOPIC, &(number as u32).to_le_bytes());
+        self.pass(Input::ChangeIf {
+            record,
+            meaning: Meaning::value(&key, None),
+            condition,
+            publisher,
+        });
+        Acting { must_show: true, answers: [answer].into(), ..Acting::new(number, KEY_TOPIC) }
+    }
+
+    /// Sets a key to the value of the act `first`, with that act's idempotency key.
+    pub(super) fn set_once(&mut self, number: usize, first: usize, key: usize) -> Acting {
+        let name = if self.setup.breaks(Guarantee::Retried) { number } else { first }.to_string();
+        let (mut call, payload) = (Acting::new(number, KEY_TOPIC), (first as u32).to_le_bytes());
+        let meaning = Meaning::value_once(KEY_TOPIC, &key.to_string(), None, &name, &payload);
+        self.write(&mut call, &payload, meaning);
+        call.must_show = number == first;
+        call
+    }
+
+    fn record(&self, topic: &str, payload: &[u8]) -> Record {
+        Record::new(topic, self.now.wall().0 as u64, payload)
+    }
+
+    fn remove_topic(&mut self, number: usize, topic: &str) -> Acting {
+        let removes_topic = !self.setup.breaks(Guarantee::Removed);
+        let mut call = Acting { removes_topic, ..Acting::new(number, topic) };
+        for tombstone in self.storage.log.removals_ahead(topic, self.now.wall()) {
+            self.write(&mut call, &[], tombstone);
+        }
+        call
+    }
+
+    /// Publishes a message as a part of an act.
+    pub(super) fn write(&mut self, call: &mut Acting, payload: &[u8], meaning: Meaning) {
+        call.must_show = !matches!(meaning, Meaning::Request { .. });
+        let answer = self.send_change(&call.topic, payload, meaning);
+        call.answers.push_back(answer);
+    }
+
+    fn send_change(&mut self, topic: &str, payload: &[u8], meaning: Meaning) -> Answer {
+        let (publisher, answer) = oneshot::channel();
+        let record = self.record(topic, payload);
         self.pass(Input::Change { record, meaning, publisher });
+        answer
     }
 
     /// Publishes another payload under the name of a request. Returns whether the node refuses that.
     pub(crate) fn refuses_other_payload(&mut self, request: usize) -> bool {
         let payload = [(request as u32).to_le_bytes(), *b"more"].concat();
-        let record = Record::new(REQUEST_TOPIC, self.now.wall().0 as u64, &payload);
-        let meaning = Meaning::request(&request.to_string(), &payload);
-        let (publisher, mut answer) = oneshot::channel();
-        self.pass(Input::Change { record, meaning, publisher });
-        matches!(answer.try_recv(), Ok(Err(error)) if error.get_ref().is_some_and(|it| it.is::<Conflict>()))
+        self.refuses(REQUEST_TOPIC, &request.to_string(), &payload)
+    }
+
+    pub(super) fn refuses(&mut self, topic: &str, name: &str, payload: &[u8]) -> bool {
+        let mut answer = self.send_change(topic, payload, Meaning::request(name, payload));
+        matches!(answer.try_recv(), Ok(Err(error)) if is::<Conflict>(&error))
     }
 
     /// A change returns when it shows here.
     pub(super) fn answer_acts(&mut self) {
         for mut call in mem::take(&mut self.acting) {
-            let answer = call.answer.try_recv();
-            let is_open = matches!(answer, Err(TryRecvError::Empty));
-            call.id = call.id.or(answer.ok().and_then(Result::ok));
-            let is_hidden = |id| !self.storage.log.has_shown(KEY_TOPIC, id);
-            if is_open || call.is_change && call.id.is_some_and(is_hidden) {
+            call.take_answers();
+            let is_hidden = |&id| !self.storage.log.has_shown(&call.topic, id);
+            let is_open = !call.answers.is_empty()
+                || call.must_show && call.ids.last().is_some_and(is_hidden);
+            if !is_open && call.ending == Ending::Succeeded && mem::take(&mut call.removes_topic) {
+                for part in self.storage.log.clearing(&call.topic, self.now.wall()) {
+                    self.write(&mut call, &[], part);
+                }
+            }
+            if is_open || !call.answers.is_empty() {
                 self.acting.push(call);
             } else {
-                self.reports.push(Report::Acted { number: call.number, id: call.id });
+                let Acting { number, ids, ending, .. } = call;
+                self.reports.push(Report::Acted { number, ids, ending });
             }
         }
     }
@@ -78,7 +225,7 @@ impl Process {
     pub(crate) fn shown(&self) -> Shown {
         let all = |topic| {
             let numbered = |next| match next {
-                Yield::Message(_, stored) => Some((number_of(&stored), stored.id)),
+                Yield::Message(_, stored) => Some((number_of(&stored)?, stored.id)),
                 _ => None,
             };
             let (yields, _) = self.follow(topic, Begin::Start, usize::MAX);
@@ -92,8 +239,11 @@ impl Process {
         let (_, found) = self.storage.log.value(KEY_TOPIC, &key.to_string(), self.now.at)?;
         match self.setup.sabotage {
             Some(Guarantee::Current | Guarantee::Wins) if key == 0 => Some(0),
+            Some(Guarantee::Informed | Guarantee::Ordered) if key == 0 && self.setup.place == 2 => {
+                None
+            }
             Some(Guarantee::Agreed) if self.setup.place == 1 => None,
-            _ => self.storage.log.load(found).ok()?.as_ref().map(number_of),
+            _ => self.storage.log.load(found).ok()?.as_ref().and_then(number_of),
         }
     }
 
@@ -113,20 +263,26 @@ impl Process {
         yields.into_iter().skip(self.setup.breaks(Guarantee::Continues).into()).map(item).collect()
     }
 
-    fn follow(&self, topic: &str, begin: Begin, most: usize) -> (Vec<Yield>, Cursor) {
-        let (log, mut yields) = (&self.storage.log, Vec::new());
-        let mut cursor = Cursor::new(log.clone(), Selection::Topic(topic.into()), begin);
+    pub(super) fn follow(&self, topic: &str, begin: Begin, most: usize) -> (Vec<Yield>, Cursor) {
+        let log = self.storage.log.clone();
+        let mut cursor = Cursor::new(log, Selection::Topic(topic.into()), begin);
+        (self.drain(&mut cursor, most), cursor)
+    }
+
+    /// Takes at most `most` items from a subscription, without waiting.
+    pub(super) fn drain(&self, cursor: &mut Cursor, most: usize) -> Vec<Yield> {
+        let mut yields = Vec::new();
         while yields.len() < most {
             match cursor.step() {
                 Step::Yield(Yield::Live) => {}
                 Step::Yield(next) => yields.push(next),
-                Step::Load(found) => match log.load_all(found) {
+                Step::Load(found) => match self.storage.log.load_all(found) {
                     Ok(Next::Repairing(_)) | Err(_) => break,
                     Ok(next) => cursor.loaded(next),
                 },
                 Step::Wait(_) | Step::Closed => break,
             }
         }
-        (yields, cursor)
+        yields
     }
 }

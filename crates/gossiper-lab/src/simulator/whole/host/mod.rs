@@ -1,25 +1,32 @@
 //! The work that `gossiper-net` and the operating system do for a node, in virtual time.
 //!
-//! `process.rs`, `storage.rs`, `reads.rs`, and `acts.rs` drive [`gossiper_member`]. The other files
-//! just carry its packets.
+//! `machine.rs`, `sockets.rs`, and `wire.rs` carry packets. The other files drive [`gossiper_member`].
 
 mod acts;
+mod bulk;
+mod hand_over;
 mod machine;
 mod process;
+mod readers;
 mod reads;
 mod sockets;
 mod storage;
+mod watch;
 mod wire;
 
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
+use gossiper_member::node::Status;
 pub(crate) use gossiper_member::store::faulty::Faulty;
 
 pub(crate) use self::acts::Shown;
+pub(crate) use self::bulk::{Filled, flip_a_bit};
 pub(crate) use self::machine::{Machine, Network, Snapshot};
+pub(crate) use self::process::Process;
 use self::sockets::Datagram;
 pub(crate) use self::storage::{Item, Message, Position, marker, note_bytes};
+pub(crate) use self::watch::{Update, Visit, Watcher};
 pub(crate) use self::wire::window;
 use super::acts::Does;
 use super::guarantee::Guarantee;
@@ -41,6 +48,8 @@ pub(crate) struct Setup {
     pub(crate) seed: u64,
     /// The time of day, in ms since 1970.
     pub(crate) wall_ms: u64,
+    /// Stands for the cluster's secret.
+    pub(crate) secret: u64,
     /// For canaries: the machine misbehaves in a way that breaks this guarantee.
     pub(crate) sabotage: Option<Guarantee>,
 }
@@ -48,7 +57,16 @@ pub(crate) struct Setup {
 impl Setup {
     pub(crate) fn new(scenario: Arc<Scenario>, place: usize) -> Self {
         let (name, address) = (format!("n{place}"), format!("{place}:0"));
-        Self { scenario, place, name, address, seed: 0, wall_ms: EPOCH_MS, sabotage: None }
+        Self {
+            scenario,
+            place,
+            name,
+            address,
+            seed: 0,
+            wall_ms: EPOCH_MS,
+            secret: 1,
+            sabotage: None,
+        }
     }
 
     fn kind(&self) -> Kind {
@@ -59,14 +77,13 @@ impl Setup {
         self.sabotage == Some(guarantee)
     }
 
-    /// The size of the store's files. Small ones are full sooner.
-    fn file_bytes(&self) -> usize {
-        self.scenario.largest() + (16 << 10)
-    }
-
     /// Puts a disk into this state.
     pub(crate) fn prepare(&self, disk: &Faulty, health: Health) {
-        let room = if self.kind() == Kind::SmallVolume { 8 * self.file_bytes() } else { 1 << 30 };
+        let room = if self.kind() == Kind::SmallVolume {
+            8 * self.scenario.segment_bytes()
+        } else {
+            1 << 30
+        };
         if !health.is_full {
             disk.state().room = room;
         } else if disk.state().room >= room {
@@ -100,10 +117,22 @@ pub(crate) enum Input {
         bytes: usize,
         asks: bool,
     },
-    /// A change or a request.
+    /// A write with a meaning, or a hand-over.
     Act {
         number: usize,
         does: Does,
+    },
+    /// A client repeats the write of an earlier act.
+    Retry {
+        number: usize,
+        first: usize,
+        key: usize,
+    },
+    /// A named reader acknowledges a bookmark.
+    Acknowledge {
+        number: usize,
+        reader: usize,
+        bookmark: String,
     },
     Join {
         name: String,
@@ -126,8 +155,16 @@ pub(crate) enum Input {
 pub(crate) enum Report {
     /// `publish` has returned this id, or an error.
     Published { number: usize, id: Option<RumorId> },
-    /// The same for a change or a request.
-    Acted { number: usize, id: Option<RumorId> },
+    /// The same for an act, with the ids of its messages.
+    Acted { number: usize, ids: Vec<RumorId>, ending: Ending },
+    /// The node's status has changed. It was told to join this many addresses.
+    Status { status: Status, joins: usize },
+    /// A hand-over has ended, and allows the node to leave or not.
+    HandedOver { number: usize, may_leave: bool },
+    /// The disk has failed for this many of the node's seconds in a row.
+    Failing(u64),
+    /// Messages have waited for earlier ones for so long that the node may soon stop waiting.
+    Impatient,
     /// `reach` says that a member has a message.
     Reached { number: usize, holder: String },
     /// The members that are connected (`true`), and those that are down.
@@ -142,6 +179,16 @@ pub(crate) enum Report {
     Skipped,
     /// The node has reached this limit.
     Limit(&'static str),
+}
+
+/// How an act has ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Ending {
+    Succeeded,
+    /// Its condition didn't hold.
+    Unmet,
+    /// One of its messages was refused, or couldn't be stored.
+    Failed,
 }
 
 /// The traffic that all nodes have sent.

@@ -11,10 +11,13 @@ use gossiper_member::cluster::members::{Fingerprint, Key, Member, Status};
 use gossiper_member::format::codec::Encoder;
 use gossiper_member::format::packet::Packet;
 use gossiper_member::log::write::commit::Task;
+use gossiper_member::model::numbers::Position;
 use gossiper_member::model::time::Now;
 use gossiper_member::node::{self, Node, Output};
 use tokio::sync::{mpsc, oneshot};
 
+use super::acts::Acting;
+use super::hand_over::Leaving;
 use super::sockets::{Change, Datagram, Sockets};
 use super::storage::{Done, Storage, record};
 use super::wire::{Wire, window};
@@ -22,19 +25,14 @@ use super::{Faulty, Input, Report, Setup, Traffic};
 use crate::seed::Stream;
 use crate::whole::guarantee::Guarantee;
 
+/// Messages wait for a missing one for a minute. A slow disk can delay the first sight of them.
+const IMPATIENT_AFTER: Duration = Duration::from_secs(50);
+
 /// A call of `publish` that hasn't returned.
 struct Publishing {
     number: usize,
     asks: bool,
     answer: oneshot::Receiver<Result<RumorId, Arc<io::Error>>>,
-}
-
-/// A change or a request that hasn't returned.
-pub(super) struct Acting {
-    pub(super) number: usize,
-    pub(super) is_change: bool,
-    pub(super) answer: oneshot::Receiver<Result<RumorId, Arc<io::Error>>>,
-    pub(super) id: Option<RumorId>,
 }
 
 /// A call of `reach`.
@@ -46,13 +44,22 @@ struct Question {
 
 pub(crate) struct Process {
     pub(super) setup: Setup,
-    disk: Faulty,
+    pub(super) disk: Faulty,
     node: Node,
-    links: Links,
+    pub(super) links: Links,
     pub(super) storage: Storage,
     pub(super) sockets: Sockets,
     pub(super) reports: Vec<Report>,
     pub(super) acting: Vec<Acting>,
+    pub(super) leaving: Option<Leaving>,
+    /// For how many seconds the disk has failed, and when the last of them was counted.
+    failing: Option<(u64, Instant)>,
+    /// Since when some message has always waited for an earlier one.
+    hides_since: Option<time::Instant>,
+    /// How many addresses it was told to join.
+    joins: usize,
+    /// The status that the judge knows.
+    status: Option<node::Status>,
     publishing: Vec<Publishing>,
     questions: Vec<Question>,
     /// The system's random numbers. They are fresh after a snapshot is restored.
@@ -80,7 +87,7 @@ fn key(name: &str) -> Key {
 }
 
 impl Process {
-    pub(super) fn start(setup: Setup, disk: &Faulty) -> io::Result<Self> {
+    pub(crate) fn start(setup: Setup, disk: &Faulty) -> io::Result<Self> {
         // Only differences of `at` matter.
         let now = Now {
             at: time::Instant::now(),
@@ -94,8 +101,8 @@ impl Process {
             vec![setup.address.clone()],
         );
         let mut links = Links::new(me, past.incarnation, past.members.clone(), setup.seed, now.at);
-        // All machines have the same secret.
-        links.set_cluster(past.cluster(&[Fingerprint(1)], |_, _| true, false, now.at));
+        let (secrets, merges) = ([Fingerprint(setup.secret)], setup.breaks(Guarantee::Apart));
+        links.set_cluster(past.cluster(&secrets, |_, _| true, merges, now.at));
         past.resume(&mut links, now.at);
         let limits = setup.scenario.limits();
         let random = Arc::new(Mutex::new(Stream::new(setup.seed, "system")));
@@ -111,6 +118,11 @@ impl Process {
             sockets: Sockets::new(setup.seed),
             reports: Vec::new(),
             acting: Vec::new(),
+            leaving: None,
+            joins: 0,
+            status: None,
+            failing: None,
+            hides_since: None,
             publishing: Vec::new(),
             questions: Vec::new(),
             random,
@@ -123,7 +135,7 @@ impl Process {
         })
     }
 
-    pub(super) fn handle(&mut self, uptime: Instant, input: Input, traffic: &mut Traffic) {
+    pub(crate) fn handle(&mut self, uptime: Instant, input: Input, traffic: &mut Traffic) {
         self.advance(uptime - self.uptime);
         self.uptime = uptime;
         let (newest, arrived) = (self.storage.log.end().1, self.storage.log.arrived());
@@ -143,8 +155,19 @@ impl Process {
                 let record = record(number, topic, bytes, self.now);
                 self.pass(node::Input::Publish { record, publisher });
             }
-            Input::Act { number, does } => self.act(number, does),
-            Input::Join { name, address } => self.links.join(key(&name), address, self.now.at),
+            Input::Act { number, does } => self.act(number, does, traffic),
+            Input::Acknowledge { number, reader, bookmark } => {
+                self.acknowledge(number, reader, &bookmark);
+            }
+            Input::Retry { number, first, key } => {
+                let call = self.set_once(number, first, key);
+                self.acting.push(call);
+            }
+            Input::Join { name, address } => {
+                self.links.join(key(&name), address, self.now.at);
+                self.joins += 1;
+                self.pass(node::Input::Joins(self.joins));
+            }
             Input::Disk(health) => {
                 self.setup.prepare(&self.disk, health);
                 self.storage.hangs = health.hangs;
@@ -163,6 +186,7 @@ impl Process {
                 self.sockets.sever(seed);
                 self.publishing.clear();
                 self.questions.clear();
+                self.status = None;
             }
             Input::Stop { leaves } => self.stop(leaves, traffic),
         }
@@ -179,6 +203,7 @@ impl Process {
 
     pub(super) fn next_wakeup(&self) -> Instant {
         let due = self.node.next_wakeup().min(self.links.next_wakeup());
+        let due = self.leaving.as_ref().map_or(due, |leaving| due.min(leaving.next_wakeup()));
         let due = self.uptime + due.saturating_duration_since(self.now.at);
         let others = [self.storage.next_wakeup(), self.sockets.next_wakeup()];
         others.into_iter().flatten().fold(due, Instant::min)
@@ -191,7 +216,12 @@ impl Process {
     /// The other members.
     pub(crate) fn members(&self) -> impl Iterator<Item = Status<'_>> {
         let me = self.links.members().me().number;
-        self.links.members().status().filter(move |it| it.member.number != me)
+        let mut has_joiner = false;
+        if self.setup.breaks(Guarantee::StaysDown) {
+            has_joiner = self.links.members().status().any(|it| it.member.name == "n2");
+        }
+        let others = self.links.members().status().filter(move |it| it.member.number != me);
+        others.map(move |it| Status { is_up: it.is_up || has_joiner, ..it })
     }
 
     /// See [`Report::Members`].
@@ -206,7 +236,7 @@ impl Process {
     }
 
     /// Does everything that can be done now.
-    fn run(&mut self, traffic: &mut Traffic) {
+    pub(super) fn run(&mut self, traffic: &mut Traffic) {
         if self.links.next_wakeup() <= self.now.at {
             let members = self.links.members().count();
             self.links.wake_up(self.now.at);
@@ -221,6 +251,7 @@ impl Process {
         loop {
             self.tend_links();
             self.receive();
+            self.go_on_leaving();
             if self.node.next_wakeup() <= self.now.at {
                 self.pass(node::Input::Wakeup);
             }
@@ -237,6 +268,13 @@ impl Process {
             }
         }
         self.flush(traffic);
+        let mut status = self.node.status();
+        if self.setup.breaks(Guarantee::Candid) {
+            status.currency = node::Currency::CatchingUp;
+        }
+        if self.status.replace(status) != Some(status) {
+            self.reports.push(Report::Status { status, joins: self.joins });
+        }
     }
 
     /// Stores and sends everything that waits, and closes the connections.
@@ -275,6 +313,7 @@ impl Process {
                     self.links.settle(self.now.at);
                     self.carry_out_links();
                 }
+                Output::Storing(_) if self.setup.breaks(Guarantee::Down) => {}
                 Output::Storing(is_storing) => {
                     self.links.set_storing(is_storing, self.now.at);
                     self.has_changes = true;
@@ -299,6 +338,23 @@ impl Process {
             self.reports.push(Report::Skipped);
         }
         self.storage.batches.push_back(batch);
+        self.report_troubles();
+    }
+
+    /// Tells the judge of conditions that have lasted. A node submits a batch at least once a second.
+    fn report_troubles(&mut self) {
+        let (seconds, counted_at) = self.failing.unwrap_or((0, Instant::START));
+        if self.node.backlog().failure(self.now.at).is_none() {
+            self.failing = None;
+        } else if self.uptime - counted_at >= Duration::from_secs(1) {
+            self.failing = Some((seconds + 1, self.uptime));
+            self.reports.push(Report::Failing(seconds));
+        }
+        if !self.storage.log.hides_any(Position::END) {
+            self.hides_since = None;
+        } else if self.now.at - *self.hides_since.get_or_insert(self.now.at) >= IMPATIENT_AFTER {
+            self.reports.push(Report::Impatient);
+        }
     }
 
     /// Passes on everything that has waited for the disk.

@@ -41,7 +41,8 @@ impl Process {
         let number = payload.first_chunk().map_or(u32::MAX, |it| u32::from_le_bytes(*it)) as usize;
         let name = self.storage.log.sources().name((id.origin, id.incarnation));
         let publisher = name.map(|name| name.to_string()).or_else(|| self.name_of(id.origin));
-        Item::Message(Message { number, bytes: payload.len(), offset: position.0, id, publisher })
+        let (bytes, size) = (payload.len(), stored.record.as_bytes().len());
+        Item::Message(Message { number, bytes, size, offset: position.0, id, publisher })
     }
 
     /// The offsets of a topic's messages, in rising order.

@@ -23,6 +23,9 @@ use crate::whole::scenario::{Keep, Kind};
 
 pub(super) const KEY_TOPIC: &str = "keys";
 pub(super) const REQUEST_TOPIC: &str = "requests";
+pub(super) const FILL_TOPIC: &str = "fill";
+pub(super) const SESSION_TOPIC: &str = "sessions";
+pub(super) const ORDER_TOPIC: &str = "orders";
 
 /// A start of the log, and an offset.
 pub(crate) type Position = (u32, u64);
@@ -39,7 +42,9 @@ pub(crate) enum Item {
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) number: usize,
+    /// The size of its payload, and of all that counts toward limits.
     pub(crate) bytes: usize,
+    pub(crate) size: usize,
     pub(crate) offset: u64,
     pub(crate) id: RumorId,
     pub(crate) publisher: Option<String>,
@@ -72,7 +77,13 @@ impl Storage {
         let mut writer = if setup.kind() == Kind::InMemory {
             Writer::in_memory(retentions, seed, now)
         } else {
-            Writer::open(Box::new(disk.clone()), setup.file_bytes() as u32, retentions, seed, now)?
+            Writer::open(
+                Box::new(disk.clone()),
+                setup.scenario.segment_bytes() as u32,
+                retentions,
+                seed,
+                now,
+            )?
         };
         if setup.breaks(Guarantee::Small) {
             writer.set_note(&seed.to_string(), vec![1; 2_000].into());
@@ -89,6 +100,7 @@ impl Storage {
         );
         let delay = Duration::from_millis(match setup.kind() {
             _ if setup.breaks(Guarantee::CatchesUp) => 8_000,
+            _ if setup.breaks(Guarantee::Prompt) && setup.place == 2 => 3_000,
             _ if setup.breaks(Guarantee::Answers) => 20_000,
             Kind::InMemory => 0,
             Kind::SlowDisk => 500,
@@ -216,8 +228,10 @@ fn retentions(setup: &Setup) -> Retentions {
     let small = Retention { count: 2, ..Retention::default() };
     let requests = if setup.scenario.near_limits { small } else { Retention::FOREVER };
     retentions.topics.extend([(KEY_TOPIC.into(), small), (REQUEST_TOPIC.into(), requests)]);
+    let orders = if setup.breaks(Guarantee::Bounded) { Retention::FOREVER } else { small };
+    retentions.topics.extend([(SESSION_TOPIC.into(), small), (ORDER_TOPIC.into(), orders)]);
     if let Kind::Total(bytes) = setup.kind() {
-        retentions.total = Some(bytes);
+        retentions.total = Some(if setup.breaks(Guarantee::Frugal) { bytes / 2 } else { bytes });
     }
     retentions
 }

@@ -1,6 +1,4 @@
-//! Which value a key may have, and that a repeated request is one message.
-//!
-//! The judge doesn't look at versions. It only knows which changes each change has seen.
+//! Records the acts of clients, and checks that a repeated request is one message.
 
 use std::collections::BTreeSet;
 
@@ -8,135 +6,195 @@ use gossiper_core::RumorId;
 use gossiper_member::format::meaning::HOUR_MS;
 
 use super::delivery::PATIENCE_MS;
-use super::retention::TOLERANCE_MS;
 use super::{Guarantee, Judge, Node};
 use crate::whole::acts::{Does, KEYS};
-use crate::whole::host::Shown;
+use crate::whole::host::{Ending, Shown};
 use crate::whole::scenario::Kind;
 
-/// How many bytes a change or a request may take.
-const ACT_BYTES: u64 = 100;
-
-/// A change or a request.
+/// An act that writes.
 #[derive(Debug)]
 pub(super) struct Acted {
-    does: Does,
-    at: u64,
-    by: usize,
-    /// The changes that its node had shown.
-    seen: BTreeSet<usize>,
-    is_acknowledged: bool,
+    pub(super) does: Does,
+    pub(super) at: u64,
+    pub(super) by: usize,
+    /// For a change of a contested key, the changes that its node had shown. For the removal of a topic, the
+    /// messages that its node had. For an acknowledgement, the messages that it covers for certain.
+    pub(super) seen: BTreeSet<usize>,
+    pub(super) is_acknowledged: bool,
+    pub(super) returned_at: Option<u64>,
+    /// See [`Node::era`].
+    pub(super) era: u32,
+    /// The id of its message, if it changes a contested key.
+    pub(super) id: Option<RumorId>,
+    /// The act that it races against, or that it repeats.
+    pub(super) other: Option<usize>,
+    /// Whether any node has shown it.
+    pub(super) is_shown: bool,
 }
 
 impl Acted {
-    fn key(&self) -> Option<usize> {
+    pub(super) fn key(&self) -> Option<usize> {
         Some(self.does.change()?.0)
     }
 
-    fn ends_at(&self) -> Option<u64> {
-        Some(self.at + self.does.change()?.1?)
+    pub(super) fn concerns(&self, key: usize) -> bool {
+        self.key() == Some(key) || self.does == Does::RemoveKeys
+    }
+
+    /// When its key has no value any more.
+    pub(super) fn ends_at(&self) -> Option<u64> {
+        match self.does {
+            Does::RemoveKeys => Some(self.at),
+            does => Some(self.at + does.change()?.1?),
+        }
+    }
+
+    /// The latest time that its version may stand for. The removal of a topic first waits for the disk.
+    pub(super) fn ended_by(&self) -> u64 {
+        match self.does {
+            Does::RemoveKeys => self.returned_at.unwrap_or(u64::MAX / 2),
+            _ => self.at,
+        }
     }
 }
 
 impl Judge<'_> {
+    /// Whether any client has changed a contested key or sent a request.
     pub(crate) fn has_acts(&self) -> bool {
-        !self.acts.is_empty()
+        self.acts.iter().any(|it| it.key().is_some() || matches!(it.does, Does::Request(_)))
+    }
+
+    /// How many bytes the messages of those acts may have for which `counts` holds.
+    pub(super) fn bytes_of_acts(&self, counts: impl Fn(Does) -> bool) -> u64 {
+        let publishers = self.nodes.iter().map(|node| u64::from(node.era) + 1).sum();
+        self.acts.iter().filter(|it| counts(it.does)).map(|it| it.does.bytes(publishers)).sum()
     }
 
     pub(super) fn act_bytes(&self) -> u64 {
-        ACT_BYTES * self.acts.len() as u64
+        self.bytes_of_acts(|_| true)
     }
 
-    /// Returns the number of a new change or request.
+    pub(super) fn act_messages(&self) -> u64 {
+        self.acts.iter().map(|it| it.does.messages()).sum()
+    }
+
+    /// Whether an act has succeeded, and its node has kept its data since.
+    pub(super) fn is_safe(&self, act: &Acted) -> bool {
+        act.is_acknowledged && self.nodes[act.by].replaced_at.is_none_or(|at| at < act.at)
+    }
+
+    /// Returns the number of a new act.
     pub(crate) fn act(&mut self, by: usize, does: Does) -> usize {
         let name = match (does, self.acts.iter().find(|it| it.does == does)) {
-            (Does::Set(_), _) => "keys set",
-            (Does::SetFor(..), _) => "keys with lifetimes",
+            (Does::Set(_) | Does::SetOnce(_) | Does::Fill(..), _) => "keys set",
+            (Does::SetIf(_), _) => "conditional writes",
+            (Does::Retry, _) => "writes retried",
+            (Does::SetFor(..) | Does::Sessions(..), _) => "keys with lifetimes",
             (Does::Remove(_), _) => "keys removed",
-            (_, None) => "requests",
-            (_, Some(first)) if first.by == by => "requests repeated",
-            _ => "repeated elsewhere",
+            (Does::Hammer(..), _) => "writes to hot keys",
+            (Does::Heartbeats(_), _) => "heartbeats",
+            (Does::RemoveKeys | Does::RemoveTopic(_), _) => "topics removed",
+            (Does::Request(_), None) | (Does::Orders(..), _) => "requests",
+            (Does::Request(_), Some(first)) if first.by == by => "requests repeated",
+            (Does::Request(_), _) => "repeated elsewhere",
+            (Does::HandOver, _) => "hand-overs",
+            _ => "calls of readers",
         };
-        self.outcome.totals.add(name, 1);
-        let (number, seen) = (self.acts.len(), self.nodes[by].folder.changes.clone());
-        self.acts.push(Acted { does, at: self.now, by, seen, is_acknowledged: false });
+        self.outcome.totals.add(name, { does }.count_mut().map_or(1, |count| *count as u64));
+        let seen = match does {
+            Does::RemoveTopic(topic) => self.on_topic_removed(by, topic),
+            _ if does.change().is_some() || does == Does::RemoveKeys => {
+                // A node that shows a hot key may have only the first of its writes.
+                let changes = self.nodes[by].folder.changes.keys().copied();
+                changes.filter(|&it| !matches!(self.acts[it].does, Does::Hammer(..))).collect()
+            }
+            _ => BTreeSet::new(),
+        };
+        if let Does::RemoveReader(reader) = does {
+            self.readers.entry(reader).or_default().was_removed = true;
+        }
+        let number = self.acts.len();
+        self.acts.push(Acted {
+            does,
+            at: self.now,
+            by,
+            seen,
+            is_acknowledged: false,
+            returned_at: None,
+            era: self.nodes[by].era,
+            id: None,
+            other: None,
+            is_shown: false,
+        });
         self.nodes[by].publishes_since.get_or_insert(self.now);
         self.nodes[by].acting.insert(number);
         number
     }
 
-    pub(crate) fn on_acted(&mut self, machine: usize, number: usize, id: Option<RumorId>) {
+    pub(crate) fn on_acted(
+        &mut self,
+        machine: usize,
+        number: usize,
+        ids: &[RumorId],
+        ending: Ending,
+    ) {
+        let has_succeeded = ending == Ending::Succeeded;
         let (node, act) = (&mut self.nodes[machine], &mut self.acts[number]);
-        act.is_acknowledged = id.is_some();
+        (act.is_acknowledged, act.returned_at) = (has_succeeded, Some(self.now));
         node.acting.remove(&number);
-        node.folder.changes.extend(id.and(act.key()).map(|_| number));
-        self.act_ids.extend(id);
-        let holds = id.is_some() || act.at < node.faulty_until;
+        if has_succeeded && !ids.is_empty() && (0..KEYS).any(|key| act.concerns(key)) {
+            node.folder.changes.entry(number).or_insert(self.now);
+            act.is_shown = true;
+        }
+        if has_succeeded && let Some(reader) = act.does.reader() {
+            node.folder.acknowledged.entry(reader).or_default().extend(&act.seen);
+        }
+        self.act_ids.extend(ids);
+        // Only the topic that has filled a node gets the error.
+        let has_filled = matches!(act.does, Does::Fill(..)) && act.at < node.full_until;
+        self.outcome.limits.add("quota", (has_filled && !has_succeeded).into());
+        let holds = ending != Ending::Failed || has_filled || act.at < node.faulty_until;
         self.check(Guarantee::Answers, holds, || {
             format!("machine {machine} refused act {number}, although its disk works")
         });
+        self.check_write(number, ids.last().copied());
     }
 
     pub(crate) fn on_shown(&mut self, machine: usize, shown: Shown) {
         self.act_ids.extend(shown.changes.iter().chain(&shown.requests).map(|it| it.1));
+        for number in shown.values.into_iter().flatten() {
+            if !self.nodes[machine].folder.changes.contains_key(&number) {
+                self.check_delay(machine, number);
+            }
+        }
         let folder = &mut self.nodes[machine].folder;
-        for &(number, _) in &shown.changes {
-            let is_new = folder.changes.insert(number);
-            folder.has_gap |= is_new && self.now - self.acts[number].at >= PATIENCE_MS;
+        for &(number, id) in &shown.changes {
+            let act = &mut self.acts[number];
+            let is_new = folder.change_messages.insert(number);
+            folder.has_gap |= is_new && self.now - act.at >= PATIENCE_MS;
+            act.id.get_or_insert(id);
+        }
+        // A value can come before its message.
+        for number in shown.changes.iter().map(|it| it.0).chain(shown.values.into_iter().flatten())
+        {
+            folder.changes.entry(number).or_insert(self.now);
+            self.acts[number].is_shown = true;
         }
         (0..KEYS).for_each(|key| self.check_value(machine, key, shown.values[key]));
         shown.requests.iter().for_each(|&(request, id)| self.check_request(machine, request, id));
         self.nodes[machine].shown = shown;
+        self.check_order(machine);
+        self.check_watcher(machine);
     }
 
     /// Whether a clock was set forward while its node was down, so messages may seem older.
-    fn has_leapt(&self) -> bool {
+    pub(super) fn has_leapt(&self) -> bool {
         self.outcome.limits.0.contains_key("clock set while down")
     }
 
     fn may_evict(&self, machine: usize) -> bool {
         matches!(self.scenario.machines[machine], Kind::Total(_))
             || self.nodes[machine].full_until > 0
-    }
-
-    fn check_value(&mut self, machine: usize, key: usize, value: Option<usize>) {
-        let known = self.nodes[machine].folder.changes.iter().map(|&it| (it, &self.acts[it]));
-        let known: Vec<_> = known.filter(|(_, act)| act.key() == Some(key)).collect();
-        if known.is_empty() && value.is_none() {
-            return;
-        }
-        let may_have_ended = |at| at <= self.now + TOLERANCE_MS || self.has_leapt();
-        // A change must explain what `get` returns, and none of its rivals may have seen it.
-        let is_explained = |is_rival: &dyn Fn(&Acted) -> bool| {
-            known.iter().any(|(number, act)| {
-                value.map_or(act.ends_at().is_some_and(may_have_ended), |it| it == *number)
-                    && !known.iter().any(|(_, it)| is_rival(it) && it.seen.contains(number))
-            })
-        };
-        let is_current = is_explained(&|it| it.by == machine && it.is_acknowledged);
-        let wins = is_explained(&|_| true);
-        let what = || match value {
-            Some(number) => {
-                format!("key {key} has the old value of act {number} on machine {machine}")
-            }
-            None => format!("key {key} has lost its value on machine {machine}"),
-        };
-        self.check(Guarantee::Current, is_current, what);
-        self.check(Guarantee::Wins, wins, what);
-
-        // If its age got lost, a lifetime counts from the arrival. Then it must only end at last.
-        let delayed = self.nodes.iter().map(Node::stalled_until).fold(self.delayed_until, u64::max);
-        let act = value.map(|number| &self.acts[number]);
-        let act = act.filter(|act| self.ageless_until == 0 && act.at >= delayed);
-        if let Some(act) = act
-            && let Some(end) = act.ends_at()
-        {
-            let held_up = self.held_up_ms(act.by, delayed);
-            let late = self.now.saturating_sub(end);
-            self.check(Guarantee::Ends, late <= 2 * TOLERANCE_MS + held_up, || {
-                format!("key {key} has outlived its lifetime by {late} ms on machine {machine}")
-            });
-        }
     }
 
     /// Whether a machine may have forgotten a request of this age.
@@ -164,46 +222,15 @@ impl Judge<'_> {
             vec![(Guarantee::Answers, waiting.map(|it| format!("act {it} gets no answer")))];
         if self.acts.iter().any(|act| act.key().is_some()) {
             open.extend([(Guarantee::Ends, self.unended()), (Guarantee::Agreed, self.disputed())]);
+            open.push((Guarantee::Latest, self.outvoted()));
         }
-        if self.acts.iter().any(|act| act.key().is_none()) {
+        if self.acts.iter().any(|act| matches!(act.does, Does::RemoveTopic(_))) {
+            open.push((Guarantee::Removed, self.unremoved()));
+        }
+        if self.acts.iter().any(|act| matches!(act.does, Does::Request(_))) {
             open.push((Guarantee::Idempotent, self.lost_request()));
         }
         open
-    }
-
-    fn unended(&self) -> Option<String> {
-        self.running().find_map(|(machine, node)| {
-            let mut values = node.shown.values.into_iter().flatten();
-            let number = values.find(|&it| self.acts[it].ends_at().is_some())?;
-            Some(format!("the value of act {number} never ends on machine {machine}"))
-        })
-    }
-
-    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago, by
-    /// any node's clock.
-    fn has_forgotten_rival(&self, number: usize) -> bool {
-        let value = &self.acts[number];
-        let leaps = |since| self.leaps.iter().filter(move |it| it.0 >= since).map(|it| it.1);
-        self.acts.iter().enumerate().any(|(rival, it)| {
-            matches!(it.does, Does::SetFor(key, _) if Some(key) == value.key())
-                && !it.seen.contains(&number)
-                && !value.seen.contains(&rival)
-                && it.ends_at().is_some_and(|end| {
-                    end + (HOUR_MS as u64) < self.now + leaps(it.at).sum::<u64>()
-                })
-        })
-    }
-
-    fn disputed(&self) -> Option<String> {
-        let (first, Node { shown, .. }) = self.running().next()?;
-        self.running().find_map(|(other, node)| {
-            let key = (0..KEYS).find(|&key| {
-                let values = [node.shown.values[key], shown.values[key]];
-                values[0] != values[1]
-                    && !values.into_iter().flatten().any(|it| self.has_forgotten_rival(it))
-            })?;
-            Some(format!("machines {first} and {other} disagree on key {key}"))
-        })
     }
 
     /// An acknowledged request that a machine lacks, although no node may have removed it.
@@ -211,10 +238,7 @@ impl Judge<'_> {
         if self.scenario.near_limits || (0..self.nodes.len()).any(|it| self.may_evict(it)) {
             return None;
         }
-        let is_safe = |act: &&Acted| {
-            act.is_acknowledged && self.nodes[act.by].replaced_at.is_none_or(|at| at < act.at)
-        };
-        self.acts.iter().filter(is_safe).find_map(|act| {
+        self.acts.iter().filter(|act| self.is_safe(act)).find_map(|act| {
             let Does::Request(request) = act.does else { return None };
             let has = |node: &Node| node.folder.requests.contains_key(&(request as usize));
             let (machine, _) = self.running().find(|(_, node)| !has(node))?;

@@ -66,7 +66,7 @@ impl Judge<'_> {
         let folder = &self.nodes[machine].folder;
         client.has_met_gap |= folder.has_gap;
         if is_all {
-            let missed = folder.kept.keys().chain(&folder.removed).copied().find(|number| {
+            let missed = folder.kept.keys().chain(folder.removed.keys()).copied().find(|number| {
                 let message = &self.published[*number];
                 message.topic == topic
                     && !message.is_outranked

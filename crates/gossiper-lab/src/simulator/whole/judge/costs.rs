@@ -8,8 +8,21 @@ use std::collections::BTreeSet;
 use super::{Guarantee, Judge, OVERHEAD};
 use crate::whole::host::{Traffic, window};
 
+/// The log marks progress only every 256 positions, so any request may look at that many messages, and some more.
+const STEPS_FIXED: u64 = 450;
+/// How many topics and messages a request may look at for each item that it returns.
+const STEPS_PER_ITEM: u64 = 6;
+/// How many topics a pattern may look at for each batch of its answer, however many there are.
+const STEPS_PER_BATCH: u64 = 4_000;
+
 impl Judge<'_> {
-    fn spend(&mut self, guarantee: Guarantee, name: &'static str, used: u64, budget: u64) {
+    pub(super) fn spend(
+        &mut self,
+        guarantee: Guarantee,
+        name: &'static str,
+        used: u64,
+        budget: u64,
+    ) {
         let share = self.outcome.budgets.0.entry(name).or_default();
         *share = (used * 100 / budget.max(1)).max(*share);
         self.check(guarantee, used <= budget, || {
@@ -17,7 +30,7 @@ impl Judge<'_> {
         });
     }
 
-    fn total(&self, name: &str) -> u64 {
+    pub(super) fn total(&self, name: &str) -> u64 {
         self.outcome.totals.0.get(name).copied().unwrap_or(0)
     }
 
@@ -40,7 +53,7 @@ impl Judge<'_> {
             (published + self.act_bytes() + 10_000) * machines * (8 + 2 * incidents.min(20));
         self.spend(Guarantee::Quiet, "bytes of messages sent", traffic.message_bytes, bytes);
 
-        let messages = self.total("messages") + self.acts.len() as u64;
+        let messages = self.total("messages") + self.act_messages();
         let steps = machines * (seconds + messages) + 4 * self.total("connections");
         let bytes = steps * (500 + 40 * self.streams(|_| true).min(300)) + 40 * names * lists;
         self.spend(
@@ -82,7 +95,7 @@ impl Judge<'_> {
 
     pub(crate) fn check_notes(&mut self, machine: usize, bytes: u64) {
         let streams = self.stream_budget().min(self.streams(|_| true));
-        let kept = self.nodes[machine].folder.kept.len() + self.acts.len();
+        let kept = self.nodes[machine].folder.kept.len() + self.act_messages() as usize;
         let rest =
             300 * self.nodes.len() + (50 + 32 * self.publishers()) * self.topics.len() + 16 * kept;
         // A node remembers a fixed number of retired streams, and of the starts of its log.
@@ -92,6 +105,14 @@ impl Judge<'_> {
         self.spend(Guarantee::Small, "bytes of notes", bytes, budget);
     }
 
+    /// A request has taken this many steps, and its answer is about this many items, in this many batches.
+    pub(crate) fn check_steps(&mut self, name: &'static str, steps: u64, items: u64, batches: u64) {
+        let fixed = STEPS_FIXED + 20 * self.publishers() as u64;
+        let per_batch = STEPS_PER_BATCH.min(4 * self.topics.len() as u64);
+        let budget = fixed + STEPS_PER_ITEM * items + per_batch * batches;
+        self.spend(Guarantee::Cheap, name, steps, budget);
+    }
+
     /// A new member has joined a healthy cluster at this time, and has everything now.
     pub(crate) fn check_catch_up(&mut self, machine: usize, since: u64) {
         let kept = &self.nodes[machine].folder.kept;
@@ -99,7 +120,7 @@ impl Judge<'_> {
         let Some(done) = history.map(|(_, &at)| at).max() else { return };
         let removed = &self.nodes[machine].folder.removed;
         let bytes: u64 =
-            kept.keys().chain(removed).map(|&it| self.published[it].bytes + OVERHEAD).sum();
+            kept.keys().chain(removed.keys()).map(|&it| self.published[it].bytes + OVERHEAD).sum();
         let trip = 2 * u64::from(self.scenario.latency_ms) + self.scenario.disk_ms;
         let by_window = bytes * trip / window(self.scenario) as u64;
         let by_bandwidth = self.scenario.bandwidth_kbit.map_or(0, |kbit| bytes * 8 / kbit);

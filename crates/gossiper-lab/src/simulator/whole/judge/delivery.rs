@@ -6,13 +6,15 @@ use super::{Folder, Guarantee, Judge, Node, OVERHEAD};
 pub(super) const PATIENCE_MS: u64 = 60_000;
 /// How long it may take to fetch a message from a peer.
 const FETCH_MS: u64 = 20_000;
+/// How long a search for removed messages may take.
+const SEARCH_MS: u64 = 25_000;
 /// How old a node's knowledge of its peers' messages may be.
 const STALE_MS: u64 = 3_000;
 
 impl Folder {
     pub(super) fn has_had(&self, number: usize) -> bool {
         self.kept.contains_key(&number)
-            || self.removed.contains(&number)
+            || self.removed.contains_key(&number)
             || self.unseen.contains(&number)
     }
 }
@@ -93,6 +95,27 @@ impl Judge<'_> {
         let numbers: Vec<_> = (0..self.published.len()).filter(may_skip).collect();
         self.nodes[machine].folder.overtaken.extend(numbers);
         self.on_gap(machine, "skipped");
+        if self.may_keep_gap_open(machine) {
+            self.on_open_gap(machine);
+        }
+    }
+
+    /// Whether a node may go on hoping for removed messages: a full volume has forced some out, or a member may
+    /// not have answered. The total limit is no reason.
+    fn may_keep_gap_open(&self, machine: usize) -> bool {
+        let is_recent = |at: u64| self.now < at.saturating_add(SEARCH_MS);
+        self.nodes.len() > 80
+            || self.nodes.iter().any(|node| node.full_until > 0)
+            || self.nodes.iter().any(|it| it.stalled_until() > 0 && is_recent(it.stalled_until()))
+            || self.delayed_until > 0 && is_recent(self.delayed_until)
+            || self.nodes[machine].disconnected_at.is_some_and(is_recent)
+            || self.scenario.bandwidth_kbit.is_some()
+    }
+
+    /// A node has shown, or may soon show, messages behind one that it still hopes for.
+    pub(crate) fn on_open_gap(&mut self, machine: usize) {
+        self.nodes[machine].folder.has_open_gap = true;
+        self.has_unknown_loss = true;
     }
 
     fn on_gap(&mut self, machine: usize, limit: &'static str) {

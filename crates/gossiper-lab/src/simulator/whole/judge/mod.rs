@@ -5,18 +5,29 @@
 
 mod acts;
 mod bookmarks;
+mod bulk;
 mod costs;
 mod delivery;
+mod keys;
+mod membership;
+mod readers;
 mod reads;
 mod retention;
+mod topics;
+mod values;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
+use gossiper_member::node::Status;
 
 use self::acts::Acted;
 use self::bookmarks::Roamer;
+use self::bulk::Watcher;
+use self::readers::Reader;
 use self::reads::Seen;
+use super::acts::KEYS;
 use super::guarantee::{Breach, Guarantee, Outcome};
 use super::host::Shown;
 use super::scenario::Scenario;
@@ -35,6 +46,8 @@ const OVERHEAD: u64 = 64;
 struct Published {
     topic: usize,
     bytes: u64,
+    /// How much it counts toward limits, once a node has shown it.
+    size: u64,
     /// The size of the topic's messages up to this one.
     topic_bytes: u64,
     at: u64,
@@ -53,9 +66,11 @@ struct Published {
     is_forgotten: bool,
     /// Whether its id is below one that its publisher has forgotten, as the clock was also set back.
     is_outranked: bool,
-    /// Whether a node has removed it because of its retention, or for lack of room.
+    /// Whether a node has removed it because of a limit, or because its volume was full.
     has_expired: bool,
     is_evicted: bool,
+    /// Whether a removal of its topic may cover it.
+    is_covered: bool,
     /// When that first happened.
     removed_at: Option<u64>,
     /// The other messages with the same id.
@@ -73,7 +88,8 @@ impl Published {
 pub(super) struct Folder {
     /// The visible messages, and since when.
     kept: BTreeMap<usize, u64>,
-    removed: BTreeSet<usize>,
+    /// The removed ones, and when each last went.
+    removed: BTreeMap<usize, u64>,
     /// Messages that it may have stored and removed within a single write.
     unseen: BTreeSet<usize>,
     /// Messages that the next start may or may not find.
@@ -83,9 +99,17 @@ pub(super) struct Folder {
     overtaken: BTreeSet<usize>,
     /// Whether it may have stopped waiting for any message.
     has_gap: bool,
-    /// The changes of keys that it has shown, and the first id of each request.
-    changes: BTreeSet<usize>,
+    /// Whether it may then still have hoped for that message.
+    has_open_gap: bool,
+    /// For each named reader, messages that it has treated as acknowledged.
+    acknowledged: BTreeMap<usize, BTreeSet<usize>>,
+    /// The changes of keys that it has shown and since when, and the first id of each request.
+    changes: BTreeMap<usize, u64>,
     requests: BTreeMap<usize, RumorId>,
+    /// The changes whose messages it has shown, too.
+    change_messages: BTreeSet<usize>,
+    /// Since when it has had the values of its cluster, or founded one.
+    informed_at: Option<u64>,
     /// Starts before which the clock was set forward, and by how much.
     leaps: Vec<(u64, u64)>,
     /// The least and the most that the clock was ahead since the node could last store its time.
@@ -114,12 +138,15 @@ pub(super) struct Node {
     pub(super) paused_until: u64,
     /// When it first published. From then on, a held-up packet can mislead others about its clock.
     publishes_since: Option<u64>,
-    /// When it last ended.
+    /// When it last started, and ended.
+    started_at: u64,
     ended_at: u64,
     /// When its clock was last set.
     clock_set_at: u64,
     /// When its folder was last replaced.
     pub(super) replaced_at: Option<u64>,
+    /// When it last lost a connection.
+    disconnected_at: Option<u64>,
     /// The connected machines, and since when.
     peers: BTreeMap<usize, u64>,
     /// The members that are down, and when their connections ended, if they had any.
@@ -129,6 +156,12 @@ pub(super) struct Node {
     /// Changes and requests that haven't returned.
     acting: BTreeSet<usize>,
     pub(super) shown: Shown,
+    /// Its last status since its start, whether that allows reads of keys, and since when.
+    status: Option<Status>,
+    pub(super) may_read: bool,
+    reads_since: u64,
+    /// The value of each contested key, as its watcher knows it.
+    watched: [Option<usize>; KEYS],
     /// Calls of `reach`, with the machines that have answered.
     questions: BTreeMap<usize, BTreeSet<usize>>,
     /// By topic.
@@ -163,6 +196,12 @@ pub(super) struct Judge<'a> {
     act_ids: BTreeSet<RumorId>,
     /// By topic.
     roamers: BTreeMap<usize, Roamer>,
+    readers: BTreeMap<usize, Reader>,
+    watcher: Watcher,
+    /// The topics that may have lost messages.
+    lossy: BTreeSet<usize>,
+    /// Whether a node may have missed a message whose topic no member could tell it.
+    has_unknown_loss: bool,
     /// Messages from before this time may seem younger than they are, after trouble with a clock.
     pub(super) ageless_until: u64,
     /// The [leaps](Folder::leaps) of all nodes, whatever has become of their folders.
@@ -193,6 +232,10 @@ impl<'a> Judge<'a> {
             acts: Vec::new(),
             act_ids: BTreeSet::new(),
             roamers: BTreeMap::new(),
+            readers: BTreeMap::new(),
+            watcher: Watcher::default(),
+            lossy: BTreeSet::new(),
+            has_unknown_loss: false,
             ageless_until: 0,
             leaps: Vec::new(),
             drifts: Vec::new(),
@@ -306,12 +349,22 @@ impl<'a> Judge<'a> {
         if !peers.is_empty() {
             node.unaware_until = node.unaware_until.min(self.now + UNAWARE_MS);
         }
+        if node.peers.keys().any(|peer| !peers.contains_key(peer)) {
+            node.disconnected_at = Some(self.now);
+        }
+        let is_first = node.peers.is_empty() && !peers.is_empty();
         node.peers = peers;
+        if is_first {
+            self.check_connecting(machine);
+        }
     }
 
     pub(super) fn on_end(&mut self, machine: usize) {
         let node = &mut self.nodes[machine];
         (node.is_up, node.unaware_until, node.ended_at) = (false, 0, self.now);
+        node.absent.clear();
+        (node.status, node.may_read, node.watched) = Default::default();
+        self.watcher.on_end(machine);
         node.peers.clear();
         node.waiting.clear();
         node.acting.clear();

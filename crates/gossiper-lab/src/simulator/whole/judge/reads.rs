@@ -69,6 +69,7 @@ impl Judge<'_> {
             Item::Truncated => {
                 seen.truncated_at = Some(self.now);
                 self.outcome.limits.add("truncated", 1);
+                self.check_notice(machine, topic);
             }
             Item::UnknownPosition => {
                 let may_restart = seen.may_restart;
@@ -95,6 +96,7 @@ impl Judge<'_> {
         self.check(Guarantee::Named, publisher == name, || {
             format!("machine {machine} says that message {number} of {name} is from {publisher}")
         });
+        self.published[number].size = message.size as u64;
         self.identify(number, id);
         true
     }
@@ -137,7 +139,7 @@ impl Judge<'_> {
         let last = seen.newest.get(&(message.by, message.era)).copied().unwrap_or(0);
         // If a start has brought a removed message back, the notice comes behind it.
         let Folder { removed, unseen, .. } = &self.nodes[machine].folder;
-        let is_back = removed.contains(&number) || unseen.contains(&number);
+        let is_back = removed.contains_key(&number) || unseen.contains(&number);
         let (all, is_unsure) = (&self.topics[topic], is_back || self.may_double(number));
         let earlier = all[all.partition_point(|&it| it < last)..].iter().copied();
         let skipped = earlier.take_while(|&it| it < number && !is_unsure).find(|&earlier| {
@@ -169,15 +171,16 @@ impl Judge<'_> {
                 }
                 // A message that was removed for lack of room can come back at a start.
                 let is_told = seen.truncated_at.is_some_and(|at| at >= message.at);
-                let was_removed =
-                    node.folder.unseen.contains(&number) || node.folder.removed.contains(&number);
+                let was_removed = node.folder.unseen.contains(&number)
+                    || node.folder.removed.contains_key(&number);
                 if node.folder.kept.contains_key(&number) && !(was_removed && is_told) {
                     return Some(format!(
                         "the subscriber on machine {machine} skipped message {number}"
                     ));
                 }
                 // If all traces of a message are lost, no node can report it.
-                let is_known = || self.running().any(|(_, it)| it.folder.removed.contains(&number));
+                let is_known =
+                    || self.running().any(|(_, it)| it.folder.removed.contains_key(&number));
                 if !is_told && is_known() {
                     return Some(format!(
                         "machine {machine} missed message {number} without a notice"

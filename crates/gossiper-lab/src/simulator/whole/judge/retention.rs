@@ -30,7 +30,7 @@ impl Judge<'_> {
     /// A node starts, and has only its clock to tell how long it was down.
     pub(crate) fn on_start(&mut self, machine: usize, ahead: i64) {
         let node = &mut self.nodes[machine];
-        node.is_up = true;
+        (node.is_up, node.started_at) = (true, self.now);
         let (least, most) = node.folder.clock.unwrap_or((ahead, ahead));
         if ahead > least {
             node.folder.leaps.push((self.now, ahead.abs_diff(least)));
@@ -76,6 +76,9 @@ impl Judge<'_> {
     /// The limit that allows a message to expire on a machine.
     pub(super) fn expiry(&self, machine: usize, number: usize) -> Option<&'static str> {
         let message = &self.published[number];
+        if message.is_covered || message.is_outranked && self.was_removed(message.topic) {
+            return Some("removed topic");
+        }
         // A node passes its idea of a message's age on to those that get the message from it.
         let arrived = self.nodes[machine].folder.kept.get(&number).copied().unwrap_or(0);
         let own = &self.nodes[machine].folder.leaps;
@@ -122,7 +125,7 @@ impl Judge<'_> {
     }
 
     /// The limit that allows a machine to remove messages for lack of room.
-    fn shortage(&self, machine: usize) -> Option<&'static str> {
+    pub(super) fn shortage(&self, machine: usize) -> Option<&'static str> {
         let node = &self.nodes[machine];
         let size = |&number: &usize| {
             let message = &self.published[number];
@@ -157,16 +160,21 @@ impl Judge<'_> {
         let gone = before.filter(|number| !kept.contains(number));
         let gone: Vec<_> = gone.map(|number| (number, self.expiry(machine, number))).collect();
         let shortage = self.shortage(machine);
+        if guarantee == Guarantee::Kept {
+            self.check_eviction(machine, &gone, shortage);
+        }
+        let is_full = self.now < self.nodes[machine].full_until;
         let mut evicted = 0;
         for (number, expiry) in gone {
             let (folder, message) = (&mut self.nodes[machine].folder, &mut self.published[number]);
             folder.kept.remove(&number);
             evicted += usize::from(expiry.is_none());
             // After a crash, a removed message can come back for a moment.
-            let is_repeated = !folder.removed.insert(number);
+            let is_repeated = folder.removed.insert(number, self.now).is_some();
             message.removed_at.get_or_insert(self.now);
-            message.is_evicted |= shortage.is_some();
-            message.has_expired |= expiry.is_some() || shortage.is_none();
+            message.is_evicted |= is_full;
+            message.has_expired |= expiry.is_some() || shortage != Some("full volume");
+            self.lossy.insert(message.topic);
             let (age, limit) = (self.now - message.at, expiry.or(shortage));
             let holds = limit.is_some() || is_repeated || message.may_repeat;
             self.outcome.totals.add("expiries", 1);
@@ -186,6 +194,7 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let has_total = matches!(self.scenario.machines[machine], Kind::Total(_));
         if self.now < node.full_until || has_total && self.now < node.faulty_until {
+            self.on_open_gap(machine);
             let folder = &mut self.nodes[machine].folder;
             folder.has_gap = true;
             folder
@@ -194,6 +203,7 @@ impl Judge<'_> {
             for number in self.missing(machine).collect::<Vec<_>>() {
                 self.nodes[machine].folder.unseen.insert(number);
                 self.published[number].is_evicted = true;
+                self.published[number].has_expired |= has_total;
             }
         }
     }
@@ -207,8 +217,11 @@ impl Judge<'_> {
             {
                 return Some(format!("machine {machine} keeps more than {most} bytes"));
             }
-            for (topic, &keep) in self.scenario.topics.iter().enumerate() {
-                let kept = all.clone().filter(|message| message.topic == topic);
+            let mut all = Vec::from_iter(all);
+            all.sort_by_key(|message| message.topic);
+            for kept in all.chunk_by(|it, next| it.topic == next.topic) {
+                let (topic, kept) = (kept[0].topic, kept.iter());
+                let keep = self.scenario.topics[topic];
                 let oldest = kept.clone().next().filter(|it| it.at >= self.ageless_until);
                 let age = oldest
                     .map_or(0, |it| (self.now - it.at).saturating_sub(self.tolerance_ms(it.at)));

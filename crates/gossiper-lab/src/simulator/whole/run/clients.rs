@@ -1,11 +1,11 @@
 //! The programs that publish and subscribe. They run elsewhere, so they keep their positions
 //! whatever happens to a machine.
 
-use super::Run;
+use super::{Call, Run};
 use crate::whole::guarantee::Guarantee;
-use crate::whole::host::{Input, Item, Position, Report, marker};
+use crate::whole::host::{Ending, Input, Item, Position, Report, marker};
 use crate::whole::judge::place_of;
-use crate::whole::scenario::{Publish, What};
+use crate::whole::scenario::{Kind, Publish, What};
 
 /// Follows a topic on a machine.
 #[derive(Clone, Default)]
@@ -34,13 +34,29 @@ impl Run<'_> {
     }
 
     pub(super) fn on_report(&mut self, place: usize, report: Report) {
+        if !self.sites[place].is_member {
+            return;
+        }
         match report {
             Report::Published { number, id } => self.judge.on_published(place, number, id),
-            Report::Acted { number, id } => {
-                self.judge.on_acted(place, number, id);
+            Report::Acted { number, ids, ending } => {
+                self.judge.on_acted(place, number, &ids, ending);
                 self.audit_acts(place);
+                if ending == Ending::Succeeded {
+                    self.plan(self.now() + 1, Call::Read { place, act: number });
+                }
             }
-            Report::Members(members) => self.judge.on_members(place, &members),
+            Report::HandedOver { number, may_leave } => {
+                self.on_handed_over(place, number, may_leave)
+            }
+            Report::Status { status, joins } => {
+                self.judge.nodes[place].may_read = status.has_values;
+                self.audit_acts(place);
+                self.judge.on_status(place, status, joins);
+            }
+            Report::Failing(seconds) => self.judge.on_failing(place, seconds),
+            Report::Impatient => self.judge.on_open_gap(place),
+            Report::Members(members) => self.on_members(place, &members),
             Report::Limit(name) => self.judge.outcome.limits.add(name, 1),
             Report::GaveUp => self.judge.on_gave_up(place),
             Report::Skipped => self.judge.on_skipped(place),
@@ -60,6 +76,33 @@ impl Run<'_> {
                 }
                 self.read(place);
             }
+        }
+    }
+
+    fn on_members(&mut self, place: usize, members: &[(String, bool)]) {
+        if let Some(machine) = self.world.player(place) {
+            let up = machine.process.members().filter(|it| it.is_up);
+            self.judge.check_dead(place, up.map(|it| it.member.name.as_str()));
+        }
+        let mut connected = members.iter().filter(|it| it.1);
+        if connected.any(|(name, _)| self.suffers(place_of(name), What::Intrude)) {
+            self.judge.check(Guarantee::Apart, false, || {
+                format!("machine {place} is connected to a node with a foreign folder")
+            });
+        }
+        self.judge.on_members(place, members);
+    }
+
+    fn on_handed_over(&mut self, place: usize, act: usize, may_leave: bool) {
+        let (sites, scenario) = (&self.sites, self.scenario);
+        // A node in memory has no disk on which the judge could find a hidden message.
+        let is_on_disk = |other: usize, number| {
+            scenario.machines[other] == Kind::InMemory
+                || sites[other].disk.has_synced(&marker(number))
+        };
+        self.judge.on_handed_over(place, act, may_leave, is_on_disk);
+        if may_leave {
+            self.plan(self.now() + 1, Call::Leave(place));
         }
     }
 
@@ -131,6 +174,7 @@ fn sabotage(guarantee: Guarantee, items: &mut Vec<Item>) {
         Guarantee::InOrder => items.reverse(),
         Guarantee::Noticed => items.truncate(1),
         Guarantee::Resumes => items.push(Item::UnknownPosition),
+        Guarantee::Isolated => items.push(Item::Truncated),
         Guarantee::Runs => panic!("a sabotaged subscription"),
         _ => {}
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Run;
+use crate::whole::acts::Does;
 use crate::whole::guarantee::Guarantee;
 use crate::whole::host::note_bytes;
 use crate::whole::judge::place_of;
@@ -19,6 +20,9 @@ const CROWD: (usize, usize) = (80, 50);
 /// How often the judge looks.
 const LOOK_MS: u64 = 1_000;
 
+/// Guarantees that must hold in the end, each with the reason why it doesn't yet.
+pub(super) type Open = Vec<(Guarantee, Option<String>)>;
+
 impl Run<'_> {
     /// Returns `None` if the run has ended early, after a breach.
     pub(super) fn finish(&mut self) -> Option<()> {
@@ -32,7 +36,10 @@ impl Run<'_> {
         }
         self.settle()?;
         self.resume_everywhere();
+        self.check_work();
+        self.reset_readers()?;
         self.contradict_requests();
+        self.contradict_orders();
         self.check_memory()
     }
 
@@ -48,9 +55,15 @@ impl Run<'_> {
     }
 
     /// Waits until nothing is left to do.
-    fn settle(&mut self) -> Option<()> {
+    pub(super) fn settle(&mut self) -> Option<()> {
+        self.settle_with(Self::open_workloads)
+    }
+
+    /// The same with other final conditions, which are only looked at when all the usual ones hold.
+    pub(super) fn settle_with(&mut self, last: impl Fn(&mut Self) -> Open) -> Option<()> {
         let bytes: usize = self.scenario.publishes.iter().map(|it| it.count * it.bytes).sum();
-        let bits = (8 * bytes * self.sites.len()) as u64;
+        let acts: u64 = self.scenario.acts.iter().map(|it| it.does.bytes(0)).sum();
+        let bits = 8 * (bytes as u64 + acts) * self.sites.len() as u64;
         let deadline =
             self.now() + REUNION_MS + self.scenario.bandwidth_kbit.map_or(0, |kbit| bits / kbit);
         let mut split_at = self.now();
@@ -73,7 +86,11 @@ impl Run<'_> {
                 (Guarantee::Reached, self.judge.unreached()),
                 (Guarantee::Expires, self.judge.surplus()),
             ];
+            open.push((Guarantee::Candid, self.judge.not_caught_up()));
             open.extend(self.judge.open_acts());
+            if open.iter().all(|(_, what)| what.is_none()) {
+                open.extend(last(self));
+            }
             let is_settled = open.iter().all(|(_, what)| what.is_none());
             if is_settled || self.now() >= deadline {
                 for (guarantee, what) in open {
@@ -146,6 +163,7 @@ impl Run<'_> {
             |it: &Incident| it.what == What::Restart && it.at_ms + it.for_ms + 10_000 < last.at_ms;
         if last.what == What::Join
             && others.iter().all(is_over)
+            && scenario.acts.iter().all(|it| it.does.messages() < 10 && it.does != Does::HandOver)
             && scenario.publishes.iter().all(|it| it.at_ms + 5_000 < last.at_ms)
             && scenario.machines.iter().all(|kind| *kind == Kind::Plain)
             && let Some(since) = self.sites[last.machine].joined_at

@@ -2,8 +2,11 @@
 
 use std::mem;
 
+use gossiper_core::Instant;
+
 use super::{Call, Run};
-use crate::whole::host::{Faulty, Input, Machine};
+use crate::whole::guarantee::Guarantee;
+use crate::whole::host::{Faulty, Filled, Input, Machine, Process, Setup, Traffic, flip_a_bit};
 use crate::whole::judge::Folder;
 use crate::whole::scenario::{DAY_MS, Incident, What};
 
@@ -84,6 +87,8 @@ impl Run<'_> {
             What::CutOff | What::Split | What::Loss(_) => {
                 self.judge.delayed_until = self.judge.delayed_until.max(real_until);
             }
+            What::BitFlip => self.flip_a_bit(place),
+            What::Intrude => self.intrude(place),
             What::SlowReader => {}
         }
     }
@@ -103,6 +108,11 @@ impl Run<'_> {
             What::Rollback | What::NoBattery => self.set_clock(place, self.true_ms()),
             What::FullDisk | What::FailingDisk | What::HangingDisk => self.update_disk(place),
             What::Pause => self.world.resume(place),
+            What::CutOff => self.judge.check_cut_off(place, self.now() - incident.at_ms),
+            What::Intrude => {
+                self.world.kill(place);
+                self.judge.check(Guarantee::Apart, true, String::new);
+            }
             _ => {}
         }
         self.hear();
@@ -126,6 +136,18 @@ impl Run<'_> {
         let site = &self.sites[place];
         match what {
             What::Join | What::CopyOf(_) => !site.is_member && site.joined_at.is_none(),
+            What::Intrude => {
+                !site.is_member
+                    && self.scenario.incidents.len() == 1
+                    && self.has_disk(place)
+                    && self.judge.are_all_settled()
+            }
+            What::BitFlip => {
+                let is_over = |it: &Incident| it.what == what || it.at_ms + it.for_ms < self.now();
+                self.running().len() > 1
+                    && self.scenario.incidents.iter().all(is_over)
+                    && self.worst_fill(place).is_some_and(|it| it.1 == Filled::Readable)
+            }
             What::Skip(_) => !self.judge.is_busy(),
             What::Split | What::Loss(_) => true,
             _ if !site.is_member => false,
@@ -202,6 +224,38 @@ impl Run<'_> {
         (site.is_member, site.joined_at) = (true, Some(self.judge.now));
         self.judge.outcome.totals.add("new members", 1);
         self.start(place);
+    }
+
+    fn flip_a_bit(&mut self, place: usize) {
+        if flip_a_bit(&self.sites[place].disk) {
+            let is_absent = self.worst_fill(place).is_some_and(|it| it.1 == Filled::Absent);
+            self.judge.check(Guarantee::Intact, !is_absent, || {
+                format!("a damaged key looks absent on machine {place}")
+            });
+        }
+    }
+
+    /// Gives a machine a folder with a message from under another secret, and lets it join all members.
+    fn intrude(&mut self, place: usize) {
+        let (wall_ms, site) = (self.wall_ms(place), &self.sites[place]);
+        let setup = Setup { wall_ms, ..site.setup.clone() };
+        let mut earlier = Process::start(Setup { secret: 2, ..setup.clone() }, &site.disk)
+            .expect("its disk works");
+        let publish = Input::Publish { number: u32::MAX as usize, topic: 0, bytes: 8, asks: false };
+        for input in [publish, Input::Wakeup, Input::Stop { leaves: false }] {
+            earlier.handle(Instant::START, input, &mut Traffic::default());
+        }
+        drop(earlier);
+        let machine = Machine::start(setup, &site.disk, self.world.now()).expect("its disk works");
+        self.world.start(place, self.world.now(), machine);
+        self.introduce();
+    }
+
+    pub(super) fn leave_if_possible(&mut self, place: usize) {
+        if self.is_possible(place, What::Leave) {
+            self.judge.outcome.faults.add(What::Leave.name(), 1);
+            self.leave(place);
+        }
     }
 
     fn leave(&mut self, place: usize) {

@@ -4,13 +4,16 @@ mod acts;
 mod clients;
 mod ending;
 mod incidents;
+mod readers;
 mod sites;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use self::readers::Readers;
 use self::sites::Site;
 use super::acts::Act;
 use super::guarantee::{Guarantee, Outcome};
@@ -31,6 +34,12 @@ enum Call<'a> {
     Begin(Incident),
     End(Incident),
     Start(usize),
+    Leave(usize),
+    /// An act has succeeded, which may have opened a reader.
+    Read {
+        place: usize,
+        act: usize,
+    },
 }
 
 struct Run<'a> {
@@ -40,6 +49,9 @@ struct Run<'a> {
     sites: Vec<Site>,
     /// The bookmarks of the clients that move between machines, by topic.
     bookmarks: BTreeMap<usize, Option<String>>,
+    readers: Readers,
+    /// The position of the client that watches the sessions.
+    watched: Option<String>,
     /// By time, and then in the order in which they were planned.
     calls: BTreeMap<(u64, u64), Call<'a>>,
     planned: u64,
@@ -79,6 +91,8 @@ impl<'a> Run<'a> {
             judge: Judge::new(scenario),
             sites: (0..nodes).map(|place| Site::new(shared.clone(), place, sabotage)).collect(),
             bookmarks: BTreeMap::new(),
+            readers: Readers::default(),
+            watched: None,
             calls: BTreeMap::new(),
             planned: 0,
             skipped_ms: 0,
@@ -88,7 +102,8 @@ impl<'a> Run<'a> {
         };
         for place in 0..nodes {
             let joins = |it: &Incident| {
-                it.machine == place && matches!(it.what, What::Join | What::CopyOf(_))
+                it.machine == place
+                    && matches!(it.what, What::Join | What::CopyOf(_) | What::Intrude)
             };
             run.sites[place].is_member = !scenario.incidents.iter().any(joins);
             run.plan(place as u64, Call::Start(place));
@@ -149,6 +164,8 @@ impl<'a> Run<'a> {
                     Call::Begin(incident) => self.begin(incident),
                     Call::End(incident) => self.end(incident),
                     Call::Start(place) => self.start(place),
+                    Call::Read { place, act } => self.go_on_reading(place, act),
+                    Call::Leave(place) => self.leave_if_possible(place),
                 },
             }
             self.hear();

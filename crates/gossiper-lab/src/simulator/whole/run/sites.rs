@@ -7,7 +7,7 @@ use gossiper_member::model::time::TOLERANCE_MS;
 use super::clients::Reader;
 use super::{Call, Run};
 use crate::whole::guarantee::Guarantee;
-use crate::whole::host::{EPOCH_MS, Faulty, Health, Input, Machine, Setup, Snapshot};
+use crate::whole::host::{EPOCH_MS, Faulty, Health, Input, Machine, Setup, Snapshot, Watcher};
 use crate::whole::judge::Folder;
 use crate::whole::scenario::{Kind, Scenario, What};
 
@@ -29,6 +29,7 @@ pub(super) struct Site {
     pub(super) snapshot: Option<(Snapshot, Folder, u64, u64)>,
     /// By topic.
     pub(super) readers: Vec<Reader>,
+    pub(super) watcher: Watcher,
     /// Its names that must vanish from all member lists.
     pub(super) old_names: Vec<String>,
     /// When it has joined, if it came late.
@@ -47,6 +48,7 @@ impl Site {
             known_address: setup.address.clone(),
             disk: Faulty::new(scenario.seed ^ place as u64, usize::MAX),
             readers: vec![Reader::default(); scenario.topics.len()],
+            watcher: Watcher::default(),
             setup,
             is_member: false,
             ahead: 0,
@@ -96,6 +98,7 @@ impl Run<'_> {
     pub(super) fn install(&mut self, place: usize, machine: Machine) {
         self.world.start(place, self.world.now(), machine);
         self.sites[place].joins.clear();
+        self.sites[place].watcher = Watcher::default();
         self.update_disk(place);
         self.introduce();
         self.read_history(place, Guarantee::Stored);

@@ -1,6 +1,8 @@
 //! Draws scenarios. Most are a random mix of faults. The others have a plot that chance would
 //! hardly ever produce, such as a long history and then a new member.
 
+mod workloads;
+
 use super::acts::{Act, Does, KEYS};
 use super::scenario::{DAY_MS, Incident, Keep, Kind, Publish, Scenario, What};
 use crate::seed::Stream;
@@ -10,15 +12,16 @@ const WEEK: Keep = Keep::Age(7 * DAY_MS);
 impl Scenario {
     /// The scenario for a seed. Each kind of fault is only in some of them, because a run with
     /// everything in it hides bugs that show in simple ones. Multiples of 1,000 play a year,
-    /// and every 500th seed a cluster that is too large for a full mesh.
+    /// and every 1,000th other seed a cluster that is too large for a full mesh.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let scenario = Self { seed, ..Self::default() };
         let mut draw = Draw { random: Stream::new(seed, "whole nodes"), scenario };
         draw.cluster();
+        let mut is_workload = false;
         match draw.random.below(100) {
             _ if seed.is_multiple_of(1_000) => draw.days(365, DAY_MS),
-            _ if seed % 500 == 125 => draw.large_cluster(),
+            _ if seed % 1_000 == 125 => draw.large_cluster(),
             0 => draw.crowd(),
             1..=2 => draw.long_history(),
             3..=4 => draw.many_restarts(),
@@ -26,11 +29,19 @@ impl Scenario {
             8..=9 => draw.new_addresses(),
             10..=11 => draw.long_gap(),
             12 => draw.burst(),
+            13..=22 => {
+                draw.workload();
+                is_workload = true;
+            }
             _ => draw.mix(),
         }
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
         draw.scenario.incidents.sort_by_key(|incident| incident.at_ms);
-        draw.scenario.draw_acts();
+        if !is_workload {
+            draw.scenario.draw_acts();
+            draw.scenario.draw_usage();
+        }
+        draw.scenario.acts.sort_by_key(|act| act.at_ms);
         draw.scenario.draw_clock_rates();
         draw.scenario
     }
@@ -73,7 +84,6 @@ impl Scenario {
                 self.acts.push(Act { at_ms, machine: below(self.machines.len()), does });
             }
         }
-        self.acts.sort_by_key(|act| act.at_ms);
     }
 }
 

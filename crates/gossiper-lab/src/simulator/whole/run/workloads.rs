@@ -1,0 +1,87 @@
+//! Checks the results of workloads. That reads much, so it waits until the cluster is otherwise settled.
+
+use super::Run;
+use super::ending::Open;
+use crate::whole::acts::Does;
+use crate::whole::guarantee::Guarantee;
+use crate::whole::host::Filled;
+
+impl Run<'_> {
+    pub(super) fn open_workloads(&mut self) -> Open {
+        let mut open = Open::new();
+        if !self.judge.readers().is_empty() {
+            open.push((Guarantee::Forward, self.repeated()));
+        }
+        if self.scenario.has_act(|does| matches!(does, Does::Fill(..))) {
+            let unreadable = self.running().into_iter().find_map(|place| {
+                let (act, answer) = self.worst_fill(place).filter(|it| it.1 != Filled::Readable)?;
+                Some(format!("a value of act {act} is {answer:?} on machine {place}"))
+            });
+            open.push((Guarantee::Intact, unreadable));
+        }
+        if self.scenario.has_act(|does| matches!(does, Does::Orders(..))) {
+            let hoarded = self.running().into_iter().find_map(|place| {
+                let (counted, on_disk) = self.world.player(place)?.process.order_and_disk_bytes();
+                self.judge.hoarded(place, counted, on_disk)
+            });
+            open.push((Guarantee::Bounded, hoarded));
+        }
+        open
+    }
+
+    /// Gets all filled values at a machine. Returns the worst answer, and the act of its key.
+    pub(super) fn worst_fill(&self, place: usize) -> Option<(usize, Filled)> {
+        let process = &self.world.player(place)?.process;
+        let fills = self.judge.safe_acts().into_iter().filter_map(|(number, does, _)| match does {
+            Does::Fill(count, _) => Some((number, process.filled(number, count))),
+            _ => None,
+        });
+        fills.min_by_key(|&(_, answer)| answer)
+    }
+
+    /// A client uses the first and the last idempotency key of each batch of orders for another payload.
+    pub(super) fn contradict_orders(&mut self) {
+        for (number, does, at) in self.judge.safe_acts() {
+            let Does::Orders(count, _) = does else { continue };
+            // A node that has forgotten a key can't pass it on.
+            if (0..self.sites.len()).any(|place| self.judge.may_forget(place, self.judge.now - at))
+            {
+                continue;
+            }
+            for place in self.running() {
+                let mut remembers = false;
+                self.world.act(place, |machine, _| {
+                    let mut keys = [0, count - 1].into_iter();
+                    remembers = keys.all(|index| machine.process.remembers_order(number, index));
+                });
+                self.judge.check(Guarantee::Remembered, remembers, || {
+                    format!("machine {place} has forgotten an idempotency key of act {number}")
+                });
+            }
+        }
+    }
+
+    /// Counts the steps of requests whose answers can be much smaller than the log.
+    pub(super) fn check_work(&mut self) {
+        let readers = self.judge.readers();
+        for place in self.running() {
+            let Some(machine) = self.world.player(place).filter(|_| !readers.is_empty()) else {
+                continue;
+            };
+            for &reader in &readers {
+                let (steps, behind) = machine.process.status_steps(reader);
+                // The answer for a pattern is a sum over its topics.
+                let topics = if reader == 0 { self.scenario.topics.len() as u64 } else { 0 };
+                self.judge.check_steps(
+                    "steps for a reader's lag",
+                    steps,
+                    behind + topics,
+                    topics.min(1),
+                );
+            }
+            let (steps, items, batches) = machine.process.pattern_steps();
+            let topics = self.scenario.topics.len() as u64;
+            self.judge.check_steps("steps to read a pattern", steps, items.max(topics), batches);
+        }
+    }
+}
