@@ -157,7 +157,7 @@ pub(crate) enum Report {
     Published { number: usize, id: Option<RumorId> },
     /// The same for an act, with the ids of its messages.
     Acted { number: usize, ids: Vec<RumorId>, ending: Ending },
-    /// The node's status has changed. It was told to join this many addresses.
+    /// The node's status has changed. It has this many addresses to join.
     Status { status: Status, joins: usize },
     /// A hand-over has ended, and allows the node to leave or not.
     HandedOver { number: usize, may_leave: bool },

@@ -56,7 +56,7 @@ pub(crate) struct Process {
     failing: Option<(u64, Instant)>,
     /// Since when some message has always waited for an earlier one.
     hides_since: Option<time::Instant>,
-    /// How many addresses it was told to join.
+    /// How many addresses it has to join.
     joins: usize,
     /// The status that the judge knows.
     status: Option<node::Status>,

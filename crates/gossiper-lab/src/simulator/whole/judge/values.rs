@@ -254,7 +254,7 @@ impl Judge<'_> {
         let running = self.running().count();
         self.running().find_map(|(machine, node)| {
             let is_right = node.status.is_some_and(|status| {
-                // Dead members stay in the list, and the last node may have been told to join others.
+                // Dead members stay in the list, and the last node may still try to join others.
                 let may_be_isolated = running == 1 || 2 * running < status.members;
                 status.has_values
                     && status.members_up == running
