@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use axum::body::HttpBody as _;
 use axum::extract::Request;
-use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS};
+use axum::http::header::{
+    CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
+};
 use axum::http::{HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse as _, Response};
 use hyper::service::Service as _;
@@ -64,6 +66,10 @@ async fn respond(
 
     let (status, headers) = (response.status(), response.headers_mut());
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    if status == StatusCode::NOT_MODIFIED {
+        // The router adds that of the empty body, but only the value's is allowed (RFC 9110, section 8.6).
+        headers.remove(CONTENT_LENGTH);
+    }
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if is_api {
         headers.insert("gossiper-features", FEATURES);

@@ -48,6 +48,10 @@ fn a_tag_from_one_node_is_a_condition_at_every_node() {
     assert_eq!(get(b, ""), Answer { status: 200, tag: Some(old.clone()), body: "1".into() });
     let unchanged = Answer { status: 304, tag: Some(old.clone()), body: String::new() };
     assert_eq!(get(b, &format!("If-None-Match: \"x\", W/{old}")), unchanged);
+    // A cache would take a length for that of the value.
+    let mut head = b.raw(&format!("HEAD {KEY} HTTP/1.0\r\nIf-None-Match: {old}\r\n\r\n"));
+    assert!(head.next().unwrap().contains("304"));
+    assert_eq!(head.find(|line| line.starts_with("content-length")), None);
 
     let new = put(b, &format!("If-Match: \"x\", {old}"), "2").tag.unwrap();
     for header in [
