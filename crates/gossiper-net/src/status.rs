@@ -222,7 +222,7 @@ impl Gossiper {
     ///
     /// Until then, [`Topic::get`](crate::Topic::get) and the other reads of keys block their thread. On a
     /// runtime with a single thread, that would stop the node, so they answer from what it has. Call this
-    /// first there.
+    /// first there. Do so in a `LocalSet`, too: a read there catches a panic of Tokio's before it waits.
     ///
     /// # Errors
     ///
