@@ -19,7 +19,7 @@ use std::time::Duration;
 use reqwest::Method;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::agent::{Agent, News};
 use self::folder::Folder;
@@ -143,6 +143,7 @@ async fn run_rounds(
         let pause = if round.wants_retry { retry_pause } else { ROUND_EVERY };
         retry_pause = if round.wants_retry { ROUND_EVERY.min(pause * 2) } else { RETRY_PAUSE };
         _ = timeout(pause, inbox.has_news.notified()).await;
+        sleep_until(round.grace_until.into()).await;
     }
 }
 

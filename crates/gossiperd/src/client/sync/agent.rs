@@ -1,7 +1,7 @@
 //! Brings the folder up to date, in rounds: plan, write, check, reload, report.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use super::folder::{Folder, Step};
@@ -12,6 +12,8 @@ use crate::note;
 
 /// A round splits no more batches after this many checks. That finds one bad batch among thousands.
 const CHECKS_MAX: usize = 32;
+/// The grace period after a reload is this many times as long as the slower hook has taken.
+const GRACE_FACTOR: u32 = 2;
 
 /// The changes since the last round. `None` says that the node knows nothing about a key anymore, which
 /// is no reason to delete its file.
@@ -38,6 +40,9 @@ pub(super) struct Round {
     pub(super) report: Report,
     /// Something has failed that may work soon without any change.
     pub(super) wants_retry: bool,
+    /// The next round must not begin earlier. A reload such as `nginx -s reload` only sends a signal, and
+    /// the service reads the files afterwards. If it found unchecked ones, it would load those, or none.
+    pub(super) grace_until: Instant,
 }
 
 /// Keeps a folder as close to a topic as the check allows.
@@ -57,12 +62,17 @@ pub(super) struct Agent {
     batches: Vec<Batch>,
     /// The problems of the last round, which are on stderr already.
     noted: BTreeSet<String>,
+    /// How long the last successful check has taken. The service needs about as long to read the files.
+    check_time: Duration,
+    /// See [`Round::grace_until`].
+    grace_until: Instant,
 }
 
 impl Agent {
     pub(super) fn new(folder: Folder, hooks: Hooks, takes_over: bool, gather: Duration) -> Self {
-        let (changes, batches, noted) = Default::default();
-        Self { folder, hooks, takes_over, gather, changes, batches, noted }
+        let (changes, batches, noted, check_time) = Default::default();
+        let grace_until = Instant::now();
+        Self { folder, hooks, takes_over, gather, changes, batches, noted, check_time, grace_until }
     }
 
     pub(super) fn round(&mut self, news: News) -> Round {
@@ -75,7 +85,7 @@ impl Agent {
         let keys = self.changes.iter().map(|(key, change)| {
             (key.as_str(), &change.stamp, errors.get(key).map(String::as_str))
         });
-        Round { report: Report::new(keys.collect()), wants_retry }
+        Round { report: Report::new(keys.collect()), wants_retry, grace_until: self.grace_until }
     }
 
     fn take(&mut self, news: News) {
@@ -213,7 +223,10 @@ impl Agent {
             let bytes = change.value.as_ref().map(|value| &*value.bytes);
             Step { key, old: plan.steps[key].clone(), bytes, record: change.record() }
         }));
-        let outcome = self.folder.transact(&steps, || self.hooks.check());
+        let outcome = self.folder.transact(&steps, || {
+            let start = Instant::now();
+            self.hooks.check().inspect(|()| self.check_time = start.elapsed())
+        });
         let verdict = outcome.map_err(|error| BatchState::Unwritten(error.to_string()))?;
         verdict.map_err(BatchState::Rejected)?;
         for step in steps {
@@ -231,12 +244,15 @@ impl Agent {
         if self.folder.unloaded().is_empty() {
             return Ok(Ok(()));
         }
+        let start = Instant::now();
         let outcome = self.hooks.reload();
         if outcome.is_ok() {
-            self.folder.mark_reloaded()?;
             if self.hooks.reload.is_some() {
+                let grace = start.elapsed().max(self.check_time) * GRACE_FACTOR;
+                self.grace_until = Instant::now() + grace.min(self.hooks.timeout);
                 note("reloaded");
             }
+            self.folder.mark_reloaded()?;
         }
         Ok(outcome)
     }

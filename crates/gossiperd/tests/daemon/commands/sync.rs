@@ -5,6 +5,7 @@ mod nginx;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -110,6 +111,22 @@ fn an_agent_that_is_stopped_or_killed_during_its_check_rolls_back() {
     node.start();
     set(&node, "site", "better");
     agent.wait_for_file("site", Some("better"));
+}
+
+/// `nginx -s reload` ends before nginx has read the files.
+#[test]
+fn no_unchecked_file_follows_a_reload_at_once() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    let check = "! grep -rq --exclude-dir='.gossiper-sync' bad web && sleep 0.5";
+    let _agent = Agent::new(&cluster, "web", &[&node], &["--check", check, "--reload", "true"]);
+    wait_for_agents(&node, "t", 1);
+    let start = Instant::now();
+    stdout(&["set", "t", "site", "good", WAIT, &url], "");
+    assert_eq!(run(&["set", "t", "other", "bad", WAIT, &url], "").status.code(), Some(1));
+    // The first check, and twice its time for the service.
+    assert!(start.elapsed() >= Duration::from_millis(1_500), "{:?}", start.elapsed());
 }
 
 #[test]
