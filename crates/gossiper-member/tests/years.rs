@@ -196,14 +196,11 @@ fn memory_for_each(messages: impl Fn(&str, RumorId) -> [(String, Option<Meaning>
             let Host { node, worker, log, .. } = host;
             let parts = [measure(|| drop(node)), measure(|| drop(worker)), measure(|| drop(log))];
             let parts = parts.map(|part| -part.bytes_current as u64);
-            eprintln!("node, writer, and index with {count}: {parts:?}");
             parts.iter().sum::<u64>()
         })
     };
     let (few, many) = (memory(500), memory(9_000));
-    let each = [0, 1].map(|at| (many[at] - few[at]) / 8_500 - NAME_BYTES);
-    eprintln!("{each:?} bytes");
-    each
+    [0, 1].map(|at| (many[at] - few[at]) / 8_500 - NAME_BYTES)
 }
 
 #[test]

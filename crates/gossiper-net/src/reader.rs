@@ -1,6 +1,6 @@
 //! Readers with names. The member decides everything about them, and this publishes its changes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{io, iter};
 
 use gossiper_member::format::meaning::hash;
@@ -9,16 +9,19 @@ use gossiper_member::log::{self, PATTERN_BYTES_MAX, READERS_MAX, ReaderChange, R
 use gossiper_member::model::selection::Selection;
 use gossiper_member::store::is_damage;
 use tokio::sync::MutexGuard;
+use tokio::time::timeout;
 
 use crate::follow::{Begin, Bookmark, Follower, PatternError};
 use crate::storage::now;
 use crate::topic::{PublishError, check_key};
-use crate::{CatchUpError, Damaged, Gossiper, Since};
+use crate::{CatchUpError, Currency, Damaged, Gossiper, Since};
 
 /// How many topics one request looks at to count the messages of readers with wide patterns. The readers
 /// of a list share that, down to a minimum. Beyond it, the count comes from a sample.
 const LAG_EFFORT: usize = 131_072;
 const LAG_EFFORT_MIN: usize = 256;
+/// How long a reader waits for a node that is catching up. One that was frozen must first reconnect.
+const CATCHES_UP_IN: Duration = Duration::from_secs(5);
 
 /// A subscriber with a name. It resumes after the last message that it has confirmed, at any node, and
 /// never moves back.
@@ -138,6 +141,19 @@ impl Reader {
         })
     }
 
+    /// Acknowledgements are values of keys. A node that knows that it lacks values would resume too early.
+    async fn wait_for_acknowledgements(&self) -> Result<(), PublishError> {
+        self.gossiper.wait_for_values().await?;
+        if self.gossiper.status().state == Currency::CatchingUp {
+            let mut statuses = self.gossiper.statuses();
+            let caught_up = async {
+                while statuses.next().await.is_some_and(|it| it.state != Currency::CaughtUp) {}
+            };
+            _ = timeout(CATCHES_UP_IN, caught_up).await;
+        }
+        Ok(())
+    }
+
     /// Each change of a reader builds on the one before, so they take turns.
     async fn turn(&self) -> MutexGuard<'_, ()> {
         let turns = &self.gossiper.0.confirming;
@@ -160,6 +176,9 @@ impl Reader {
     /// [Follows](Gossiper::follow) topics after the last confirmed message. A new reader begins at
     /// `first`.
     ///
+    /// It first [waits for the values](Gossiper::wait_for_values), and for up to five seconds if the node is
+    /// catching up, so that it knows the confirmations at other nodes.
+    ///
     /// # Errors
     ///
     /// If the reader has followed other patterns before, or can't be stored. If it is new, also if it exceeds
@@ -173,6 +192,7 @@ impl Reader {
         patterns.sort_unstable();
         patterns.dedup();
         Selection::parse(&patterns).map_err(PatternError)?;
+        self.wait_for_acknowledgements().await?;
         let reader = match self.load()? {
             Some(reader) => reader,
             None => self.create(patterns.clone(), first).await?,
@@ -213,6 +233,7 @@ impl Reader {
     ///
     /// If the node doesn't know the reader or the position, or can't store it.
     pub async fn confirm(&self, upto: impl Into<Bookmark>) -> Result<(), ReaderError> {
+        self.gossiper.wait_for_values().await.map_err(PublishError::from)?;
         let _turn = self.turn().await;
         let reader = self.load()?.ok_or(ReaderError::Unknown)?;
         let links = &self.gossiper.0.links;

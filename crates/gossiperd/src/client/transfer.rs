@@ -59,6 +59,10 @@ pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
         return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
     }
     if export.entries().is_empty() {
+        if node.status().is_some_and(|status| !status.is_caught_up()) {
+            let reason = "the node has no such keys, but it isn't current: export at another node";
+            return Err(format!("nothing was exported, because {reason}").into());
+        }
         output::status("there are no such keys, so the export is empty");
     }
     let format = Format::of_stdout();

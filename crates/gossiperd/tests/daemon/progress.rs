@@ -1,5 +1,7 @@
 //! Readers only move forward, and only the topics that may have lost messages report it.
 
+use std::thread;
+
 use serde_json::json;
 
 use crate::support::{Api, Cluster, Node, payloads, wait_until};
@@ -138,4 +140,24 @@ fn expired_acknowledgements_truncate_no_topic_at_a_new_node() {
         (payloads(&page), &page["truncated"]),
         (vec!["4".into(), "5".into()], &json!(false))
     );
+}
+
+#[test]
+fn a_reader_that_opens_at_a_new_node_waits_for_its_acknowledgements() {
+    let cluster = Cluster::new();
+    let mut a = cluster.node("a", &[]);
+    a.api.expect(201, "POST /v1/topics/orders/batch", &"old\n".repeat(20));
+    acknowledge(&a.api, 20);
+    a.api.expect(201, "POST /v1/topics/orders/messages", "new");
+    a.stop();
+    let b = cluster.node("b", &["--join", &a.address]);
+    thread::scope(|scope| {
+        let first = scope.spawn(|| {
+            let mut events =
+                b.api.events_from("/v1/events?topic=orders&reader=billing", "").unwrap();
+            events.find(|event| event.kind.is_empty()).unwrap().payload().to_owned()
+        });
+        a.start();
+        assert_eq!(first.join().unwrap(), "new");
+    });
 }

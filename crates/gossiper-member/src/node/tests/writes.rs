@@ -133,7 +133,7 @@ fn a_retry_finds_a_first_attempt_that_is_held_back_or_not_stored() {
 fn a_message_has_an_author_only_if_every_peer_can_skip_it() {
     let mut host = Host::new();
     let mut has_author = |events: &[Event]| {
-        events.iter().for_each(|event| host.pass(Input::Member(event.clone())));
+        events.iter().for_each(|event| host.pass(Input::Member(*event)));
         let (record, (publisher, _)) =
             (Record::new("t", 0, b"").with_author("a"), oneshot::channel());
         host.pass(Input::Publish { record, publisher });
