@@ -128,6 +128,23 @@ fn a_folder_with_an_identity_keeps_everything_and_its_cluster() {
 }
 
 #[test]
+fn a_folder_with_previews_and_authors_keeps_everything() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, "de6f527");
+    let node = cluster.node("a", &["--retain-age", "forever"]);
+    let api = &node.api;
+    assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/kill", ""), "on");
+    assert_eq!(api.payloads("flags"), ["red", "blue", "off"], "the original hasn't arrived");
+    let changes = &api.get("/v1/topics/flags/history/color")["changes"];
+    assert_eq!([&changes[0]["payload"], &changes[1]["payload"]], ["blue", "red"]);
+    assert_eq!(changes[0]["author"], "alice");
+    assert_eq!([api.payloads("busy").len(), api.payloads("gone").len()], [200, 0]);
+    for query in ["reader=billing", "after=56d23133-406.AND0EE5jWThm-OAOwtLB9BgFI58"] {
+        assert_eq!(payloads(&api.get(&format!("/v1/topics/orders/messages?{query}"))), ["three"]);
+    }
+}
+
+#[test]
 fn a_released_folder_keeps_everything() {
     let cluster = Cluster::new();
     copy_released(&cluster, "a");
