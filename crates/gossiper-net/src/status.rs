@@ -165,7 +165,7 @@ impl Board {
             task::try_id().is_some() && matches!(flavor, Ok(RuntimeFlavor::MultiThread));
         // A worker hands its other tasks on first. Tokio refuses that in a `LocalSet`, which is on no worker.
         let hand_on = panic::AssertUnwindSafe(|| task::block_in_place(wait));
-        if !is_on_worker || panic::catch_unwind(hand_on).is_err() {
+        if !is_on_worker || cfg!(panic = "abort") || panic::catch_unwind(hand_on).is_err() {
             wait();
         }
     }
