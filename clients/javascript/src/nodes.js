@@ -13,6 +13,8 @@ const JSON_TYPE = "application/json";
 // The first and the longest pause between attempts. Both are guesses.
 const PAUSE_MIN = 50;
 const PAUSE_MAX = 2000;
+// If the time is up before an attempt begins, this is enough to read what has arrived.
+const LAST_LOOK = 500;
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
@@ -252,10 +254,11 @@ export class Nodes {
    * @template T
    * @param {string} url @param {number} time @param {AbortSignal | undefined} signal
    * @param {(signal: AbortSignal) => Promise<T>} work
+   * @param {number} [spent] The part of the time that has passed already.
    */
-  async attempt(url, time, signal, work) {
+  async attempt(url, time, signal, work, spent = 0) {
     try {
-      const result = await this.#within(time, signal, work);
+      const result = await this.#within(time, signal, work, spent);
       this.#failures.clear();
       return result;
     } catch (/** @type {any} */ error) {
@@ -292,12 +295,13 @@ export class Nodes {
    * @param {(signal: AbortSignal) => Promise<T>} work
    * @returns {Promise<T>}
    */
-  async #within(time, signal, work) {
+  async #within(time, signal, work, spent = 0) {
     this.check(signal);
+    const left = Math.max(time - spent, Math.min(time, LAST_LOOK));
     const controller = new AbortController();
     const abort = () => controller.abort();
     const after = (/** @type {number} */ share, /** @type {() => void} */ callback) =>
-      setTimeout(callback, Math.min(share * time, TIMER_MAX));
+      setTimeout(callback, Math.min(share * left, TIMER_MAX));
     // If the process stalls beyond the first step, the second one still reads what has arrived.
     let timer = after(0.9, () => (timer = after(0.1, abort)));
     const stopListening = onAbort(signal, abort);

@@ -13,6 +13,8 @@ import { EVENTS } from "./nodes.js";
 const INTERVAL = 1000;
 // Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 const RETRY_FOR = 1000;
+// An acknowledgement waits for a disk, so it gets this long even with a lower `idleTimeout`.
+const TIMEOUT_MIN = 3000;
 // Ten of the largest batches. This bounds the memory of a program that never acknowledges.
 export const UNHANDLED_MAX = 100_000;
 // Stands for all messages beyond that limit. No message has this id.
@@ -153,14 +155,17 @@ export class Reader {
   /** @param {string} position @param {Limits} limits */
   async #store(position, limits) {
     const body = JSON.stringify({ position });
-    const store = { method: "POST", path: this.#path, body, expects: "", ...limits };
+    // Delivery waits for this, so it leaves a hung node as soon as the stream would.
+    const { count, idleTimeout } = this.#nodes;
+    const timeout = count > 1 ? Math.max(idleTimeout, TIMEOUT_MIN) : Infinity;
+    const store = { method: "POST", path: this.#path, body, expects: "", timeout, ...limits };
     try {
       await this.#nodes.request(store);
     } catch (error) {
       if (!(error instanceof RefusedError) || error.status !== 404) throw error;
       // This node hasn't heard of the reader. Subscribing creates it.
       const query = { topic: this.#cursor.patterns, reader: this.#name };
-      const create = { path: "/v1/events", query, expects: EVENTS, ...limits };
+      const create = { path: "/v1/events", query, expects: EVENTS, timeout, ...limits };
       (await this.#nodes.request(create)).body.cancel().catch(() => {});
       await this.#nodes.request(store);
     }

@@ -7,11 +7,15 @@ import { isUntrusted } from "./tls.js";
 /** @import { Event, MessageCursor } from "./cursors.js" */
 /** @import { Nodes } from "./nodes.js" */
 
+// From this `idleTimeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
+const PATIENT = 35_000;
+
 export class Connection {
   #decoder = new TextDecoder();
   #rest = "";
   /** The last block, if it is a comment. That is how a node says why it ends a stream. */
   #comment = "";
+  #heardAt = performance.now();
 
   /** @param {string} url @param {ReadableStreamDefaultReader<Uint8Array>} body */
   constructor(url, body) {
@@ -19,8 +23,14 @@ export class Connection {
     this.body = body;
   }
 
+  /** The time since the last data. */
+  get silence() {
+    return performance.now() - this.#heardAt;
+  }
+
   async read() {
     const { done, value } = await this.body.read();
+    this.#heardAt = performance.now();
     if (done) throw new UnavailableError(this.#comment || "the stream has ended");
     const blocks = (this.#rest + this.#decoder.decode(value, { stream: true })).split("\n\n");
     this.#rest = blocks.pop() ?? "";
@@ -122,7 +132,15 @@ export class Stream {
       const url = this.#connection?.url ?? nodes.current;
       try {
         const connection = (this.#connection ??= await this.#connect(url, signal));
-        const events = await nodes.attempt(url, nodes.idleTimeout, signal, () => connection.read());
+        const read = () => connection.read();
+        // Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
+        const events = await nodes.attempt(
+          url,
+          nodes.idleTimeout,
+          signal,
+          read,
+          connection.silence,
+        );
         this.#outage.hasBegun ||= events.length > 0;
         // A node that is starting or can't read its disk also answers, but gets no further.
         if (events.some((event) => event.kind !== "position")) this.#outage.end();
@@ -144,6 +162,9 @@ export class Stream {
   /** @param {string} url @param {AbortSignal} signal */
   async #connect(url, signal) {
     const request = { path: "/v1/events", query: this.#cursor.begin(), expects: EVENTS, signal };
-    return new Connection(url, (await this.#nodes.send(url, request)).body);
+    const { idleTimeout } = this.#nodes;
+    const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
+    const options = idleTimeout < PATIENT ? { optional: { heartbeat } } : {};
+    return new Connection(url, (await this.#nodes.send(url, { ...request, ...options })).body);
   }
 }

@@ -1,6 +1,7 @@
 // Nodes and proxies that die, hang, restart, or lose answers.
 
 import assert from "node:assert/strict";
+import channels from "node:diagnostics_channel";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
 import { UnavailableError } from "gossiper";
@@ -59,6 +60,29 @@ test("clients leave a hung node", async (cluster) => {
   nodes[0].process.kill("SIGSTOP");
   await impatient().publish("x");
   assert.deepEqual(await take(messages, 1), ["x"]);
+});
+
+test("an acknowledgement doesn't keep a reader at a hung node", async (cluster) => {
+  const nodes = await cluster.nodes(2);
+  const direct = cluster.client(nodes[1]).topic("t");
+  // With this `timeout`, only `idleTimeout` can end the acknowledgement before the test does.
+  const client = cluster.client(nodes, { idleTimeout: 3000, timeout: 3_600_000 });
+  const messages = await client.messages("t", { reader: "r" }).ready();
+  await direct.publish("x");
+  assert.deepEqual(await take(messages, 1), ["x"]);
+  nodes[0].process.kill("SIGSTOP");
+  await direct.publish("y");
+  assert.deepEqual(await take(messages, 1), ["y"]);
+});
+
+test("a low idleTimeout asks for heartbeats to match", async (cluster) => {
+  const node = await cluster.node();
+  const paths = [];
+  const record = ({ request }) => paths.push(request.path);
+  channels.subscribe("undici:request:create", record);
+  await cluster.client(node, { idleTimeout: 7000 }).messages("t").ready();
+  channels.unsubscribe("undici:request:create", record);
+  assert.match(paths[0], /heartbeat=2s/);
 });
 
 test("a publish with two ids arrives once", async (cluster) => {

@@ -70,6 +70,27 @@ def test_clients_leave_a_hung_node(cluster: Cluster) -> None:
         assert take(messages, 1) == ["x"]
 
 
+def test_an_acknowledgement_does_not_keep_a_reader_at_a_hung_node(cluster: Cluster) -> None:
+    nodes = cluster.nodes(2)
+    direct = cluster.client(nodes[1]).topic("t")
+    # With this `timeout`, only `idle_timeout` can end the acknowledgement before the test does.
+    client = cluster.client(*nodes, idle_timeout=3, timeout=3600)
+    with client.messages("t", reader="r") as messages:
+        direct.publish("x")
+        assert take(messages, 1) == ["x"]
+        nodes[0].process.send_signal(signal.SIGSTOP)
+        direct.publish("y")
+        assert take(messages, 1) == ["y"]
+
+
+def test_a_low_idle_timeout_asks_for_heartbeats_to_match(
+    cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("INFO", "httpx")
+    with cluster.client(cluster.node(), idle_timeout=7).messages("t"):
+        assert "heartbeat=2s" in caplog.text
+
+
 def test_a_publish_with_two_ids_arrives_once(cluster: Cluster) -> None:
     a, b = cluster.node(), cluster.node()
     topic = cluster.client(cluster.losing_answers(a), b).topic("t")

@@ -30,7 +30,7 @@ class Gossiper:
     """A client for one or more nodes of a cluster. All times are in seconds.
 
     `timeout` limits one attempt, and `retry_for` how long a request is retried. A subscription
-    to messages reconnects after `idle_timeout` without data; it gets a heartbeat every 15 seconds.
+    to messages reconnects after `idle_timeout` without data; it asks for heartbeats to match.
     `ca_file` has the PEM certificates of a private CA. With `trust_env=False`, the client ignores
     the variables for proxies and certificates. Beyond `max_requests` at a time, requests queue.
 

@@ -22,6 +22,8 @@ T = TypeVar("T")
 EVENTS, BYTES = "text/event-stream", "application/octet-stream"
 # The first and the longest pause between attempts, in seconds. Both are guesses.
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
+# If the time is up before an attempt begins, these seconds are enough to read what has arrived.
+LAST_LOOK = 0.5
 # The topic has used up its space. Another node would accept the write only to replicate it back.
 INSUFFICIENT_STORAGE = 507
 PRECONDITION_FAILED, NOT_IMPLEMENTED = 412, 501
@@ -124,12 +126,16 @@ class Nodes:
         self._urls = [*(other for other in self._urls if other != url), url]
 
     async def attempt(
-        self, url: str, seconds: float, work: Callable[[], Coroutine[Any, Any, T]]
+        self, url: str, seconds: float, work: Callable[[], Coroutine[Any, Any, T]], spent: float = 0
     ) -> T:
-        """Limits the time of some I/O, and moves on to the next node if it fails."""
+        """Limits the time of some I/O, and moves on to the next node if it fails.
+
+        `spent` is the part of the time that has passed already.
+        """
         self.pools.check_open()
+        left = max(seconds - spent, min(seconds, LAST_LOOK))
         try:
-            result = await _within(seconds, work())
+            result = await _within(left, work())
         except (httpx.RequestError, OSError, UnavailableError) as error:
             self.avoid(url)
             failure = f"{self._routes.describe(url)}: {_describe(error, seconds)}"

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import math
 import time
 from collections import OrderedDict
 from collections.abc import Iterable
@@ -15,6 +16,8 @@ from ._nodes import EVENTS, Nodes, Request
 INTERVAL = 1.0
 # Retries hold up delivery, so this is only enough for a load balancer to try a few nodes.
 RETRY_FOR = 1.0
+# An acknowledgement waits for a disk, so it gets this long even with a lower `idle_timeout`.
+TIMEOUT_MIN = 3.0
 # Ten of the largest batches. This bounds the memory of a program that never acknowledges.
 UNHANDLED_MAX = 100_000
 # Stands for all messages beyond that limit. No message has this id.
@@ -124,7 +127,9 @@ class Reader:
 
     async def _store(self, position: str, retry_for: float | None) -> None:
         body = json.dumps({"position": position}).encode()
-        store = Request("POST", self._path, body=body, expects=None)
+        # Delivery waits for this, so it leaves a hung node as soon as the stream would.
+        timeout = max(self._nodes.idle_timeout, TIMEOUT_MIN) if self._nodes.count > 1 else math.inf
+        store = Request("POST", self._path, body=body, expects=None, timeout=timeout)
         try:
             await self._nodes.request(store, retry_for=retry_for)
         except RefusedError as error:
@@ -132,6 +137,6 @@ class Reader:
                 raise
             # This node hasn't heard of the reader. Subscribing creates it.
             query = {"topic": self._cursor.patterns, "reader": self._name}
-            create = Request("GET", "/v1/events", query, expects=EVENTS)
+            create = Request("GET", "/v1/events", query, expects=EVENTS, timeout=timeout)
             await (await self._nodes.request(create, retry_for=retry_for)).aclose()
             await self._nodes.request(store, retry_for=retry_for)

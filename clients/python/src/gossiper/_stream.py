@@ -10,6 +10,9 @@ from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
 
+# From this `idle_timeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
+PATIENT = 35
+
 
 class Parser:
     """Parses events as a node writes them: with at most one line of data.
@@ -40,9 +43,16 @@ class Connection:
         self.url, self.response = url, response
         self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
         self._parser = Parser()
+        self._heard_at = time.monotonic()
+
+    @property
+    def silence(self) -> float:
+        """The seconds since the last data."""
+        return time.monotonic() - self._heard_at
 
     async def read(self) -> list[Event]:
         chunk = await anext(self._chunks, None)
+        self._heard_at = time.monotonic()
         if chunk is None:
             raise UnavailableError(self._parser.comment or "the stream has ended")
         return self._parser.feed(chunk)
@@ -111,8 +121,9 @@ class Stream:
             url = self._connection.url if self._connection else self._nodes.current
             try:
                 self._connection = self._connection or await self._connect(url)
+                # Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
                 events = await self._nodes.attempt(
-                    url, self._nodes.idle_timeout, self._connection.read
+                    url, self._nodes.idle_timeout, self._connection.read, self._connection.silence
                 )
             except GossiperError as error:
                 await self.close()
@@ -133,4 +144,6 @@ class Stream:
 
     async def _connect(self, url: str) -> Connection:
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
+        if self._nodes.idle_timeout < PATIENT:
+            request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
         return Connection(url, await self._nodes.send(url, request))
