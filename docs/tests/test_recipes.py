@@ -1,10 +1,12 @@
 """Runs each recipe through the failures that its page describes."""
 
+import os
 import re
 import shlex
 import signal
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from cluster import GOSSIPERD, http, wait_until
@@ -46,6 +48,14 @@ def test_a_cache_gets_the_invalidation_that_it_missed_while_its_node_crashed(pri
     caches[0].send_signal(signal.SIGCONT)
     for cache in caches:
         skip_to(cache, "tea costs 5")
+
+
+def test_a_cache_leaves_a_node_that_hangs(prices):
+    cache = prices.start()
+    assert next_line(cache) == "tea costs 3"
+    prices.nodes[0].process.send_signal(signal.SIGSTOP)
+    prices.run("4", first_node=1)
+    skip_to(cache, "tea costs 4")
 
 
 def test_a_cache_is_cleared_if_invalidations_have_expired_unread(cluster, prices):
@@ -90,6 +100,20 @@ def test_a_flag_changes_while_a_node_hangs_and_outlasts_all_nodes(cluster):
     for node in recipe.nodes:
         node.kill()
     assert WebServer(cluster, "gunicorn").get() == "closed\n"
+
+
+def test_flags_are_edited_with_a_condition_and_exported(cluster):
+    node = cluster.node()
+    seen = cluster.client(node).topic("flags").set("checkout", "off")
+    script = blocks("recipes/feature-flags.md", "sh")[1]
+    path = f"{Path(GOSSIPERD).parent}{os.pathsep}{os.environ['PATH']}"
+    subprocess.run(
+        ["bash", "-ec", script.replace("ID", seen.id)],
+        cwd=cluster.folder,
+        env=os.environ | {"PATH": path, "GOSSIPERD_URL": node.url},
+        check=True,
+    )
+    assert (cluster.folder / "flags.jsonl").read_text() == '{"key":"checkout","payload":"on"}\n'
 
 
 def start_workers(presence):
