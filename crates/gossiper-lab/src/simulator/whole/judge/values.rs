@@ -20,6 +20,15 @@ const VALUES_MS: u64 = 1_000;
 const QUEUED_BYTES: u64 = 512 << 10;
 
 impl Judge<'_> {
+    /// A node has its first values, or waits for them. Then its watcher waits, too, and begins again.
+    pub(crate) fn allow_reads(&mut self, machine: usize, has_values: bool) {
+        let node = &mut self.nodes[machine];
+        node.may_read = has_values;
+        if !has_values {
+            node.watched = Default::default();
+        }
+    }
+
     pub(crate) fn on_status(&mut self, machine: usize, status: Status, joins: usize) {
         let node = &mut self.nodes[machine];
         let before = node.status.replace(status);

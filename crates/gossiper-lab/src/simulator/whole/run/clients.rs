@@ -3,7 +3,7 @@
 
 use super::{Call, Run};
 use crate::whole::guarantee::Guarantee;
-use crate::whole::host::{Ending, Input, Item, Position, Report, marker};
+use crate::whole::host::{Ending, Input, Item, Position, Report, Watcher, marker};
 use crate::whole::judge::place_of;
 use crate::whole::scenario::{Kind, Publish, What};
 
@@ -50,7 +50,10 @@ impl Run<'_> {
                 self.on_handed_over(place, number, may_leave)
             }
             Report::Status { status, joins } => {
-                self.judge.nodes[place].may_read = status.has_values;
+                self.judge.allow_reads(place, status.has_values);
+                if !status.has_values {
+                    self.sites[place].watcher = Watcher::default();
+                }
                 self.audit_acts(place);
                 self.judge.on_status(place, status, joins);
             }
