@@ -33,6 +33,7 @@ export const TOMBSTONES_MAX = 10_000;
  *   is older than the time when the replica was last current. A trusted node has caught up. One
  *   that can't say so, or that knows fewer members than the replica, must outlast `PROBATION`.
  * - The node ends the TTLs of the values that it has. The replica ends the others.
+ * - A *run* of changes that the node marks as `together` takes effect with its last one.
  *
  * Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
  */
@@ -54,6 +55,8 @@ export class Replica {
   #atNode = new Map();
   /** @type {Set<string>} */
   #damaged = new Set();
+  /** @type {Map<string, { kind: string, data: any }>} */
+  #run = new Map();
   /** Whether the present node has sent `live`. */
   #hasAll = false;
   /** It stays if the node finds more members, because their values come later. */
@@ -127,7 +130,7 @@ export class Replica {
       case "removed":
       case "truncated":
         // Nodes of version 0.4 can't select by prefix.
-        if (data.key?.startsWith(this.prefix)) this.#hear(kind, data, now);
+        if (data.key?.startsWith(this.prefix)) this.#gather(kind, data, now);
     }
     this.#judge(now, kind === "live");
     if (kind === "tick") {
@@ -138,7 +141,7 @@ export class Replica {
     }
     if (this.isLive) {
       this.isComplete = true;
-      if (id.includes(".")) this.position = id;
+      if (id.includes(".") && this.#run.size === 0) this.position = id;
     }
     return this.#updates.splice(0);
   }
@@ -155,6 +158,7 @@ export class Replica {
     this.#began = now;
     this.#atNode.clear();
     this.#damaged.clear();
+    this.#run.clear();
     this.#hasAll = this.#isTrusted = this.#isUsable = false;
     this.#nextEnd = -Infinity;
   }
@@ -177,6 +181,16 @@ export class Replica {
     this.#isUsable = isUsable;
     this.#isTrusted = isTrusted;
     if (mustMerge && isUsable) this.#mergeAll(now);
+  }
+
+  /** @param {string} kind @param {any} data @param {number} now */
+  #gather(kind, { together, ...data }, now) {
+    const name = nameOf(data);
+    this.#run.delete(name);
+    this.#run.set(name, { kind, data });
+    if (together) return;
+    for (const change of this.#run.values()) this.#hear(change.kind, change.data, now);
+    this.#run.clear();
   }
 
   /** @param {string} kind @param {any} data @param {number} now */

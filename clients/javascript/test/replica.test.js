@@ -29,7 +29,8 @@ for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
       }
     };
     for (const step of steps) {
-      const [kind, ...words] = step.split(" ");
+      const [kind, ...words] = step.replace(/ \+$/, "").split(" ");
+      const together = step.endsWith(" +");
       if (kind === "has") {
         assert.deepEqual([...values].map((it) => it.join("=")).sort(), words, step);
       } else if (kind === "current" || kind === "stale") {
@@ -44,9 +45,9 @@ for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
         now += words[0] * 1000;
         handle("tick");
       } else if (kind === "set") {
-        handle("message", { ...dataOf(words, isOld), payload: words[1] });
+        handle("message", { ...dataOf(words, isOld), payload: words[1], together });
       } else if (kind === "removed" || kind === "expired") {
-        handle("removed", { ...dataOf(words), reason: kind });
+        handle("removed", { ...dataOf(words), reason: kind, together });
       } else if (kind === "dropped") {
         handle("removed", { ...dataOf([words[0]]), version: Number(words[1]) });
       } else if (kind === "damaged") {

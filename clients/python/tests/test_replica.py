@@ -31,7 +31,7 @@ def data_of(key, version=None, *rest, is_old=False):
 def test_case(title):
     replica, now, is_old, values = Replica(["t"], ""), time.monotonic(), False, {}
     for step in re.split("; |\n", CASES[title]):
-        kind, *words = step.split()
+        kind, *words = step.removesuffix(" +").split()
         data = None
         match kind:
             case "has":
@@ -56,6 +56,8 @@ def test_case(title):
                 kind, data = "removed", data_of(words[0]) | {"version": int(words[1])}
             case "damaged":
                 kind, data = "truncated", data_of(*words)
+        if step.endswith(" +"):
+            data["together"] = True
         values |= {it.key: it.value for it in replica.handle(Event("", kind, data), now)}
 
 

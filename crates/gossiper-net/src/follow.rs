@@ -278,6 +278,16 @@ impl Follower {
         self.ending
     }
 
+    /// Only when following the newest values: whether the last update takes effect together with the next one.
+    ///
+    /// A follower can leave out replaced values, so a pointer can come before the newest value of its target.
+    /// Keep such updates, and apply them with the first one for which this is `false`. Drop them at
+    /// [`Update::Restarted`]. The updates before [`Update::Live`] also belong together, without saying so.
+    #[must_use]
+    pub fn is_together(&self) -> bool {
+        self.reading.cursor.is_together()
+    }
+
     /// Whether it has read events that it hasn't yielded yet, or is reading some from the disk.
     #[doc(hidden)]
     #[must_use]

@@ -137,12 +137,15 @@ class Follower:
             for it in updates
             if it.payload != (entries[it.key].payload if it.key in entries else None)
         ]
-        # Other threads see one `update` as a single step.
+        # Other threads see one `update` as a single step. With removals, it takes a copy.
+        if len(changes) > 1 and any(it.payload is None for it in changes):
+            entries = entries.copy()
         entries.update({it.key: it for it in updates if it.payload is not None})
         for update in updates:
             del self._pending[update.key]
             if update.payload is None:
                 entries.pop(update.key, None)
+        self.entries = entries
         if not self._pending:
             # Otherwise, each later iteration would scan all the deleted slots.
             self._pending.clear()

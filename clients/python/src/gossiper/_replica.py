@@ -42,6 +42,7 @@ class Replica:
       that is older than the time when the replica was last current. A trusted node has caught up.
       One that can't say so, or knows fewer members than the replica, must outlast `PROBATION`.
     - The node ends the TTLs of the values that it has. The replica ends the others.
+    - A *run* of changes that the node marks as `together` takes effect with its last one.
 
     Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
     """
@@ -93,7 +94,7 @@ class Replica:
             case "live":
                 self._has_all = True
             case "message" | "removed" | "truncated" if self._selects(event.data):
-                self._hear(event, now)
+                self._gather(event, now)
         self._judge(now, must_merge=event.kind == "live")
         has_waited = self._has_all or now >= self._live_until + FAILOVER_WAIT
         if event.kind == "tick" and self._is_usable and has_waited:
@@ -102,7 +103,8 @@ class Replica:
             self._current_at = time.time()
         if self.is_live:
             self.is_complete = True
-            self.position = event.id if "." in event.id else self.position
+            if "." in event.id and not self._run:
+                self.position = event.id
         return self._take_updates()
 
     def expire(self, now: float) -> list[Change]:
@@ -132,6 +134,7 @@ class Replica:
         self._at_node: dict[Name, Record] = {}
         """The node's values, and its tombstones for values of the replica."""
         self._damaged: set[Name] = set()
+        self._run: dict[Name, Event] = {}
         self._has_all = self._is_trusted = self._is_usable = False
         self._next_end = -math.inf
         """No TTL that is up to the replica ends before this."""
@@ -155,6 +158,15 @@ class Replica:
         self._is_usable, self._is_trusted = is_usable, is_trusted
         if must_merge and is_usable:
             self._merge_all()
+
+    def _gather(self, event: Event, now: float) -> None:
+        name = event.data["topic"], event.data["key"]
+        self._run.pop(name, None)
+        self._run[name] = event
+        if not event.data.get("together"):
+            run, self._run = self._run, {}
+            for change in run.values():
+                self._hear(change, now)
 
     def _hear(self, event: Event, now: float) -> None:
         name = topic, key = event.data["topic"], event.data["key"]

@@ -342,7 +342,10 @@ impl Events {
                 // Clients take an event with an id for a recovery, and would stop backing off.
                 self.position(chunk, &id);
                 sse::write(chunk, None, Some("live"), Some(&json!({})));
-            } else if let Some((kind, data)) = self.event(update) {
+            } else if let Some((kind, mut data)) = self.event(update) {
+                if self.follower.is_together() {
+                    data["together"] = true.into();
+                }
                 sse::write(chunk, Some(&id), kind, Some(&data));
             }
             if count == BURST_EVENTS || chunk.len() >= end {

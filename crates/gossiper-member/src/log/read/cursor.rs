@@ -313,6 +313,11 @@ impl Cursor {
         !self.ready.is_empty() || self.feed.as_ref().is_some_and(|feed| feed.has_ready())
     }
 
+    /// Whether the last change that a watcher has got only takes effect together with the next one.
+    pub fn is_together(&self) -> bool {
+        self.feed.as_ref().is_some_and(|feed| feed.is_together())
+    }
+
     /// About how many messages are still to come. With more than `effort` topics to look at, this
     /// extrapolates from that many.
     pub fn behind(&self, effort: usize) -> usize {

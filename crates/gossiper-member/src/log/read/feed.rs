@@ -60,6 +60,13 @@ struct Mark {
     time: LogTime,
 }
 
+/// The node's state at one moment, as the ends of the log and of the journal.
+#[derive(Clone, Copy, Debug)]
+struct Moment {
+    position: Position,
+    serial: Serial,
+}
+
 /// A message that the watcher is about to get.
 #[derive(Clone, Debug)]
 enum Wanted {
@@ -98,6 +105,11 @@ enum Phase {
 ///
 /// A key never goes back: an entry of the journal, or a change before [`Yield::Live`], is only passed on
 /// while it still decides its key. A stalled watcher holds no more than one batch.
+///
+/// Without a replaced value, the changes after it can add up to a state that the node never had. So wherever
+/// a live feed may leave one out, a *run* begins: its changes take effect [together](Self::is_together). It
+/// lasts until the feed has reached the moment at which it last left one out. Meanwhile, the newest event
+/// stays in `ready`, so that the run always has a last event to end with.
 #[derive(Clone, Debug)]
 pub(crate) struct Feed {
     log: Log,
@@ -111,6 +123,8 @@ pub(crate) struct Feed {
     mark: Option<Mark>,
     wanted: VecDeque<Wanted>,
     ready: VecDeque<Yield>,
+    /// Where the open run ends.
+    run: Option<Moment>,
     /// The damaged values that it still owes the watcher.
     owed: Vec<Wanted>,
     /// They make the log keep what this watcher needs.
@@ -147,6 +161,7 @@ impl Feed {
             mark: if is_new { Some(begin) } else { old_mark },
             wanted: VecDeque::new(),
             ready: if is_new { VecDeque::new() } else { [Yield::Restarted].into() },
+            run: None,
             owed: Vec::new(),
             _watching: (watching, news),
         }
@@ -164,12 +179,29 @@ impl Feed {
 
     /// Whether the next step yields something without reading the log.
     pub(crate) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        self.ready.len() > usize::from(self.run.is_some())
+    }
+
+    /// Whether the last event only takes effect together with the next one.
+    pub(crate) fn is_together(&self) -> bool {
+        self.run.is_some()
+    }
+
+    /// Begins a run, or extends it to the present. The events before [`Yield::Live`] need none.
+    fn extend_run(&mut self, index: &Index) {
+        if matches!(self.phase, Phase::Live) {
+            self.run = Some(Moment { position: index.newest, serial: index.journal.end() });
+        }
     }
 
     pub(crate) fn step(&mut self) -> Step {
         loop {
-            if let Some(next) = self.ready.pop_front() {
+            if self.wanted.is_empty() && self.ready.len() <= 1 {
+                self.run.take_if(|end| end.position <= self.after && end.serial <= self.serial);
+            }
+            if self.has_ready()
+                && let Some(next) = self.ready.pop_front()
+            {
                 let is_through = self.ready.is_empty() && self.wanted.is_empty();
                 if let (true, Phase::Live, Some(mark)) = (is_through, &self.phase, &mut self.mark) {
                     mark.position = self.after;
@@ -197,12 +229,16 @@ impl Feed {
         if self.wanted.is_empty() {
             return None;
         }
-        let (index, mut found) = (self.log.lock(), Vec::new());
+        let log = self.log.clone();
+        let (index, mut found, count) = (log.lock(), Vec::new(), self.wanted.len());
         self.wanted.retain(|wanted| {
             let message =
                 wanted.position(&index).and_then(|at| Some((at, index.messages.find_visible(at)?)));
             message.map(|message| found.push(message)).is_some()
         });
+        if found.len() < count {
+            self.extend_run(&index);
+        }
         (!found.is_empty()).then_some(Step::Load(found))
     }
 
@@ -223,20 +259,32 @@ impl Feed {
         }
         self.serial = self.serial.max(index.journal.first());
         let time = index.journal.get(self.serial).map_or(now, |entry| entry.time);
-        self.mark = Some(Mark { position: before, time });
+        if self.ready.is_empty() {
+            self.mark = Some(Mark { position: before, time });
+        }
+        // Only a look that finds nothing new shows that the run is complete.
+        let (run, held) = (self.run.take(), self.ready.len());
 
         let changes = match &look {
             Look::Found(found) => &found[..],
             _ => &[],
         };
         let first_change = changes.first().map_or(Position::END, |&(position, _)| position);
+        if !changes.is_empty() && self.may_have_lost(&index, before) {
+            self.extend_run(&index);
+        }
         let bound = self.take_journal(&index, scanned, first_change);
         for &(position, _) in changes.iter().take_while(|(position, _)| *position <= bound) {
             self.wanted.push_back(Wanted::Change(position));
             self.after = position;
         }
         self.take_repaired(&index);
-        if bound < Position::END || !self.wanted.is_empty() || !self.ready.is_empty() {
+        let has_news = self.run.is_some() || !self.wanted.is_empty() || self.ready.len() > held;
+        if bound < Position::END || has_news {
+            self.run = self.run.or(run);
+            return None;
+        }
+        if held > 0 {
             return None;
         }
         self.mark = Some(Mark { position: self.after, time: now });
@@ -252,6 +300,12 @@ impl Feed {
             Look::Nothing(news) => Some(Step::Wait(news)),
             Look::Found(_) | Look::Removed(_) => None,
         }
+    }
+
+    /// Whether retention may have removed a selected change after a position.
+    fn may_have_lost(&self, index: &Index, after: Position) -> bool {
+        let topics = index.narrow(&self.view.selection, after);
+        topics.is_none_or(|topics| topics.iter().any(|(_, topic)| topic.removed.last > after))
     }
 
     /// Whether the journal has dropped entries that the watcher needs.
@@ -274,6 +328,12 @@ impl Feed {
                 return entry.end;
             }
             let keys = index.keys(&entry.topic);
+            let is_expiry =
+                matches!(&entry.event, Event::Ended(_, it) if it.reason == EndReason::Expired);
+            // Previews and the removal of a topic come without the values that they have replaced.
+            if is_selected && !is_expiry {
+                self.extend_run(index);
+            }
             match &entry.event {
                 _ if !is_selected => {}
                 &Event::Set(since) => {
@@ -287,7 +347,9 @@ impl Feed {
                 Event::Ended(key, ending) => {
                     let has_value =
                         keys.and_then(|keys| keys.get(key)).is_some_and(|it| it.is_value());
-                    if !has_value && key.starts_with(&*self.prefix) {
+                    if has_value {
+                        self.extend_run(index);
+                    } else if key.starts_with(&*self.prefix) {
                         let (topic, key, ending) = (entry.topic.clone(), key.clone(), *ending);
                         self.ready.push_back(Yield::Ended { topic, key, ending });
                     }

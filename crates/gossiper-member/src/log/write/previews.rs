@@ -98,7 +98,7 @@ impl Committed {
 }
 
 impl Writer {
-    pub(super) fn carry_out_preview(&mut self, step: Step) {
+    pub(crate) fn carry_out_preview(&mut self, step: Step) {
         match step {
             Step::Add(changes) => self.add_previews(changes),
             Step::Commit(coverage) => {

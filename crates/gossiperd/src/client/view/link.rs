@@ -194,9 +194,11 @@ impl<'a> Link<'a> {
             self.position = Some(id);
         }
         let Some(data) = event.data else { return Ok(None) };
-        let data: Value = serde_json::from_str(&data)?;
+        let mut data: Value = serde_json::from_str(&data)?;
+        // The view leaves out some changes, so the field would mislead those who read its output.
+        let together = data.as_object_mut().and_then(|fields| fields.remove("together"));
         let is_wanted = data["key"].as_str().is_some_and(|it| it.starts_with(&self.options.prefix));
-        Ok(match event.kind.as_deref() {
+        let input = match event.kind.as_deref() {
             None if is_wanted => Some(Input::Value(Entry::parse(data)?)),
             Some("removed") if is_wanted => Some(Input::Removed(Removal::parse(data))),
             Some("truncated") if is_wanted => {
@@ -206,7 +208,9 @@ impl<'a> Link<'a> {
             Some("restarted") => Some(Input::Restarted),
             Some("live") => Some(Input::Live),
             _ => None,
-        })
+        };
+        let is_together = together == Some(Value::Bool(true));
+        Ok(input.map(|input| if is_together { Input::Together(Box::new(input)) } else { input }))
     }
 
     async fn send(&self, input: Input) -> Result<(), Failure> {

@@ -4,6 +4,7 @@
 //! once it agrees with the view about a key, it is believed. Until then, only a newer change counts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,6 +36,42 @@ pub(super) enum Input {
         key: String,
     },
     Live,
+    /// A change that only takes effect together with the next one.
+    Together(Box<Input>),
+}
+
+impl Input {
+    /// The key that it changes.
+    fn name(&self) -> Option<Name> {
+        match self {
+            Self::Value(Entry { topic, key, .. })
+            | Self::Removed(Removal { topic, key, .. })
+            | Self::Damaged { topic, key } => Some((topic.clone(), key.clone())),
+            _ => None,
+        }
+    }
+}
+
+/// The changes that wait for the last one of their run. It keeps only the newest one of each key.
+#[derive(Default)]
+struct Run {
+    changes: BTreeMap<Name, (u64, Input)>,
+    count: u64,
+}
+
+impl Run {
+    fn add(&mut self, change: Input) {
+        if let Some(name) = change.name() {
+            self.count += 1;
+            self.changes.insert(name, (self.count, change));
+        }
+    }
+
+    fn into_changes(self) -> impl Iterator<Item = Input> {
+        let mut changes = Vec::from_iter(self.changes.into_values());
+        changes.sort_unstable_by_key(|(number, _)| *number);
+        changes.into_iter().map(|(_, change)| change)
+    }
 }
 
 /// The word of this pass's node on a key that the view has.
@@ -71,6 +108,7 @@ pub(super) struct State {
     /// The names of the tombstones, oldest first.
     tombstone_order: BTreeMap<u64, Name>,
     updates: VecDeque<Update>,
+    run: Run,
     pass: u64,
     is_live: bool,
     is_caught_up: bool,
@@ -97,8 +135,16 @@ impl State {
     }
 
     pub(super) fn handle(&mut self, input: Input, now: Instant) {
+        if !self.run.changes.is_empty() && input.name().is_some() {
+            self.run.add(input);
+            for change in mem::take(&mut self.run).into_changes() {
+                self.handle(change, now);
+            }
+            return;
+        }
         let was_current = self.is_current();
         match input {
+            Input::Together(change) => self.run.add(*change),
             Input::Reset => {
                 self.begin_pass();
                 self.is_caught_up = false;
@@ -137,6 +183,7 @@ impl State {
 
     fn begin_pass(&mut self) {
         self.pass += 1;
+        self.run = Run::default();
         self.is_live = false;
         for slot in self.slots.values_mut() {
             slot.standing = Standing::Unmentioned;

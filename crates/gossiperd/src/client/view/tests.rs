@@ -132,3 +132,16 @@ fn live_comes_once_after_each_restart() {
     let again = [Input::Restarted, value("on", 5), Input::Live];
     assert_eq!(bench.feed(again), ["restarted", "stale", "live", "current"]);
 }
+
+#[test]
+fn a_run_takes_effect_with_its_last_change_or_not_at_all() {
+    let mut bench = Bench::new();
+    let pointer = |version: u64| {
+        let change = value_with("k", version, json!({ "key": "pointer", "version": version }));
+        Input::Together(Box::new(change))
+    };
+    assert_eq!(bench.feed([pointer(6), Input::CaughtUp(true)]), NOTHING);
+    assert_eq!(bench.feed([value("new", 7)]), ["pointer=k", "k=new"]);
+    let cut_short = [pointer(8), Input::Reset, value("newer", 9)];
+    assert_eq!(bench.feed(cut_short), ["stale", "k=newer"]);
+}

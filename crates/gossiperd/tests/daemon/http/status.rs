@@ -81,6 +81,25 @@ fn caught_up_comes_after_the_values_that_it_vouches_for() {
 }
 
 #[test]
+fn a_pointer_that_overtakes_its_target_is_marked() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    nodes[1].api.expect(404, "GET /v1/topics/t/keys/target", "");
+    nodes[1].stop();
+    for (key, value) in [("target", "1"), ("pointer", "target"), ("target", "2")] {
+        nodes[0].api.expect(200, &format!("PUT /v1/topics/t/keys/{key}"), value);
+    }
+    signal(&nodes[0], Signal::STOP);
+    nodes[1].start();
+    let mut stream = events(&nodes[1], "topic=t&from=latest");
+    assert!(stream.any(|(kind, _)| kind == "live"));
+    signal(&nodes[0], Signal::CONT);
+    let changes = stream.filter(|(kind, _)| kind == "message").take(2);
+    let changes = changes.map(|(_, data)| json!([data["payload"], data["together"]]));
+    assert_eq!(Value::from_iter(changes), json!([["target", true], ["2", null]]));
+}
+
+#[test]
 fn a_new_node_holds_back_reads_of_keys_until_it_has_the_values() {
     let cluster = Cluster::new();
     let a = cluster.node("a", &[]);

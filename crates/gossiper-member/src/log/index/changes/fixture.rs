@@ -9,6 +9,7 @@ use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::log::Log;
 use crate::log::write::Writer;
+use crate::log::write::previews::Step;
 use crate::log::write::tests::{FILE_BYTES, TIME_MS, disk, now};
 use crate::model::numbers::Version;
 use crate::model::retention::{Retention, Retentions};
@@ -22,6 +23,8 @@ pub(crate) struct Fixture {
     /// The milliseconds since it was created.
     ms: i64,
     sequence: u64,
+    /// How many previews there were. They have another publisher.
+    previews: u64,
 }
 
 pub(crate) fn value(key: &str, version: u64, lifetime_ms: Option<u64>) -> Meaning {
@@ -39,7 +42,7 @@ impl Fixture {
         let disk = disk();
         let writer =
             Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions.clone(), 1, now()).unwrap();
-        Self { writer, disk, retentions, ms: 0, sequence: 0 }
+        Self { writer, disk, retentions, ms: 0, sequence: 0, previews: 0 }
     }
 
     pub(crate) fn log(&self) -> &Log {
@@ -76,7 +79,7 @@ impl Fixture {
 
     /// Changes a key of the topic `t`, with a version that beats all earlier ones.
     pub(crate) fn change(&mut self, key: &str, lifetime_ms: Option<u64>, payload: &str) -> RumorId {
-        self.add("t", &value(key, self.sequence + 1, lifetime_ms), payload)
+        self.add("t", &value(key, self.sequence + self.previews + 1, lifetime_ms), payload)
     }
 
     pub(crate) fn set(&mut self, key: &str, payload: &str) -> RumorId {
@@ -85,6 +88,22 @@ impl Fixture {
 
     pub(crate) fn remove(&mut self, key: &str) -> RumorId {
         self.change(key, Some(0), "")
+    }
+
+    /// Adds a change of the topic `t` to the open batch of previews.
+    pub(crate) fn preview(&mut self, key: &str, lifetime_ms: Option<u64>, payload: &str) {
+        self.previews += 1;
+        let id = RumorId { origin: NodeId(2), incarnation: 7, sequence: self.previews };
+        let meaning = value(key, self.sequence + self.previews, lifetime_ms);
+        let record = Record::new("t", TIME_MS.saturating_add_signed(self.ms), payload.as_bytes());
+        let record = record.with_fields(MEANINGS, &meaning.encode());
+        self.writer.carry_out_preview(Step::Add(vec![(id, record)]));
+        self.writer.commit().unwrap();
+    }
+
+    pub(crate) fn commit_previews(&mut self) {
+        self.writer.carry_out_preview(Step::Commit(Vec::new()));
+        self.writer.commit().unwrap();
     }
 
     pub(crate) fn remove_topic(&mut self) {

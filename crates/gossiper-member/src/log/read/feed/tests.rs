@@ -224,3 +224,71 @@ fn a_slow_watcher_that_reconnects_at_random_ends_with_the_nodes_values_and_never
         assert_eq!(seen, BTreeMap::from_iter(values), "seed {seed}");
     }
 }
+
+/// The keys of all events that are ready. A `+` joins those that take effect together.
+fn runs(log: &Fixture, cursor: &mut Cursor) -> String {
+    let mut text = String::new();
+    while let Some(event) = next(log, cursor) {
+        match event {
+            Yield::Message(_, stored) => text.push_str(&key_and_payload(&stored).0),
+            Yield::Ended { key, .. } => text.push_str(&key),
+            other => panic!("{other:?}"),
+        }
+        text.push(if cursor.is_together() { '+' } else { ' ' });
+    }
+    text.trim_end().into()
+}
+
+#[test]
+fn a_pointer_takes_effect_together_with_the_replacement_of_its_target() {
+    let mut log = Fixture::new(Retention::default());
+    let mut cursor = watch(&log, "t", Known::Nothing, "");
+    assert_eq!(events(&log, &mut cursor), "Live");
+    for key in ["target", "pointer", "target"] {
+        log.set(key, "1");
+    }
+    assert_eq!(runs(&log, &mut cursor), "target pointer target", "nothing is left out");
+
+    log.preview("old", Some(0), "");
+    for key in ["pointer", "a", "b", "target"] {
+        log.preview(key, None, "2");
+    }
+    log.commit_previews();
+    assert_eq!(runs(&log, &mut cursor), "old+pointer+a+b+target");
+
+    // A message replaces the end of the batch before the watcher reads it.
+    log.preview("pointer", None, "3");
+    log.preview("target", None, "3");
+    log.commit_previews();
+    log.set("target", "4");
+    assert_eq!(runs(&log, &mut cursor), "pointer+target");
+
+    log.set("a", "5");
+    log.set("b", "5");
+    assert_eq!(runs(&log, &mut cursor), "a b");
+}
+
+#[test]
+fn a_run_ends_although_its_last_change_is_not_selected() {
+    let mut log = Fixture::new(Retention::default());
+    let mut cursor = watch(&log, "t", Known::Nothing, "p/");
+    assert_eq!(events(&log, &mut cursor), "Live");
+    for key in ["p/1", "p/2", "x", "y", "z"] {
+        log.preview(key, None, "1");
+    }
+    log.commit_previews();
+    assert_eq!(runs(&log, &mut cursor), "p/1+p/2");
+}
+
+#[test]
+fn changes_take_effect_together_if_retention_has_removed_one_before_them() {
+    let mut log = Fixture::new(Retention::default());
+    let mut cursor = watch(&log, "t", Known::Nothing, "");
+    assert_eq!(events(&log, &mut cursor), "Live");
+    for key in ["target", "pointer", "target"] {
+        log.set(key, "1");
+    }
+    log.wait(1_000 * HOUR_MS);
+    log.wait(2_000);
+    assert_eq!(runs(&log, &mut cursor), "pointer+target");
+}
