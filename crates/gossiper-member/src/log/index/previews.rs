@@ -5,7 +5,7 @@
 //! arrives in its turn, and then takes the preview's place.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
@@ -13,7 +13,7 @@ use gossiper_core::{NodeId, RumorId, StreamDigest};
 use super::Log;
 use super::age::Times;
 use super::entry::{Entry, Head};
-use super::messages::Stored;
+use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
 use super::topics::wake;
 use crate::format::meaning::Meaning;
@@ -49,6 +49,31 @@ impl Preview {
         let (topic, published, meaning) = (record.topic(), record.published(), record.meaning());
         let head = Head { offset, position, id, topic, published, meaning };
         Self::new(head, record.as_bytes().len() as u32, last)
+    }
+
+    /// About how much memory or disk it takes.
+    pub(crate) fn size(&self) -> usize {
+        self.bytes as usize + OVERHEAD_BYTES
+    }
+
+    /// Takes out the previews that lose against another one for the same key. The rest keep their order.
+    pub(crate) fn take_replaced(previews: &mut Vec<Self>) -> Vec<Self> {
+        let mut is_replaced = vec![false; previews.len()];
+        // The order of this map has no effect.
+        let mut winners = HashMap::with_capacity(previews.len());
+        for (at, preview) in previews.iter().enumerate() {
+            let Meaning::Value { key, version, .. } = &preview.meaning else { continue };
+            let rank = (*version, preview.id, at);
+            let winner = winners.entry((&*preview.topic, &**key)).or_insert(rank);
+            if *winner != rank {
+                let (_, _, loser) = rank.min(*winner);
+                is_replaced[loser] = true;
+                *winner = rank.max(*winner);
+            }
+        }
+        drop(winners);
+        let mut is_replaced = is_replaced.into_iter();
+        previews.extract_if(.., |_| is_replaced.next() == Some(true)).collect()
     }
 }
 

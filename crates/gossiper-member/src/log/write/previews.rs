@@ -52,6 +52,9 @@ pub(super) struct Committed {
 #[derive(Default)]
 pub(super) struct Previews {
     open: Vec<Preview>,
+    /// The size of the open batch, and its size when it last had no replaced values.
+    open_bytes: usize,
+    thinned_bytes: usize,
     complete: Vec<Preview>,
     /// How many batches are complete, and what peers have vouched for with them.
     batches: u64,
@@ -99,6 +102,9 @@ impl Committed {
 
 impl Writer {
     pub(crate) fn carry_out_preview(&mut self, step: Step) {
+        if !matches!(step, Step::Add(_)) {
+            (self.previews.open_bytes, self.previews.thinned_bytes) = (0, 0);
+        }
         match step {
             Step::Add(changes) => self.add_previews(changes),
             Step::Commit(coverage) => {
@@ -128,6 +134,7 @@ impl Writer {
         for (id, record) in changes {
             let entry = Entry { offset: self.next_position().offset(), position: None, id, record };
             if let Some(preview) = Preview::of(&entry, self.previews.open.last()) {
+                self.previews.open_bytes += preview.size();
                 self.previews.open.push(preview);
                 entries.push(entry);
             }
@@ -136,6 +143,22 @@ impl Writer {
         if self.store.is_some() {
             self.previews.unwritten.extend(entries);
         }
+        if self.previews.open_bytes > 2 * self.previews.thinned_bytes {
+            self.thin_previews();
+        }
+    }
+
+    /// Drops the replaced values of the open batch. It stays open for as long as the peer's keys change
+    /// faster than they arrive, and must not grow with that time.
+    fn thin_previews(&mut self) {
+        let previews = &mut self.previews;
+        let replaced = Preview::take_replaced(&mut previews.open);
+        previews.open_bytes -= replaced.iter().map(Preview::size).sum::<usize>();
+        previews.thinned_bytes = previews.open_bytes;
+        previews
+            .unwritten
+            .retain(|entry| replaced.binary_search_by_key(&entry.offset, |it| it.offset).is_err());
+        self.log.drop_previews(&replaced);
     }
 
     /// Stores the previews, and shows the complete batches. Everything else must be synced. After a
@@ -224,6 +247,33 @@ impl Writer {
         if !self.previews.offsets.0.is_empty() && self.log.preview_count() == 0 {
             (self.previews.offsets, self.previews.extends_from) = Default::default();
             self.set_note(PREVIEWS, Bytes::new());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::log::index::changes::fixture::Fixture;
+    use crate::model::retention::Retention;
+
+    #[test]
+    fn an_open_batch_stays_within_twice_its_keys() {
+        let mut log = Fixture::new(Retention::default());
+        for round in 10..40 {
+            for key in ["a", "b", "c"] {
+                log.preview(key, None, &round.to_string());
+                assert!(log.log().preview_count() <= 6, "in round {round}");
+            }
+        }
+        assert_eq!(log.log().key_count("t"), 0);
+        log.commit_previews();
+        for _ in 0..2 {
+            for key in ["a", "b", "c"] {
+                let (_, found) = log.log().value("t", key, log.now().at).unwrap();
+                let stored = log.log().load(found).unwrap().unwrap();
+                assert_eq!(Vec::<u8>::from(stored.record.payload()), b"39");
+            }
+            log.restart();
         }
     }
 }
