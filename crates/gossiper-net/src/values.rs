@@ -62,13 +62,22 @@ impl Damaged {
 }
 
 impl Gossiper {
-    /// The topics that have messages, sorted by name.
+    /// The topics that have messages, sorted by name. At a node that joins for the first time, it blocks
+    /// until the node [has the values](Self::wait_for_values).
     pub fn topics(&self) -> impl Iterator<Item = TopicSummary> + use<> {
+        self.0.board.block_for_values();
+        self.topics_from(None)
+    }
+
+    /// The [topics](Self::topics) that the node has so far. It never waits, as metrics require.
+    #[doc(hidden)]
+    pub fn stored_topics(&self) -> impl Iterator<Item = TopicSummary> + use<> {
         self.topics_from(None)
     }
 
     /// The [topics](Self::topics) whose names come after this one.
     pub fn topics_after(&self, name: &str) -> impl Iterator<Item = TopicSummary> + use<> {
+        self.0.board.block_for_values();
         self.topics_from(Some(name.into()))
     }
 

@@ -66,7 +66,7 @@ impl Metrics {
 
     pub(crate) fn topics(&mut self, gossiper: &Gossiper, rights: &Rights) {
         let topics =
-            gossiper.topics().filter(|it| rights.allow(Right::Monitor, &literal(&it.name)));
+            gossiper.stored_topics().filter(|it| rights.allow(Right::Monitor, &literal(&it.name)));
         let (messages, bytes) =
             topics.fold((0, 0), |sum, it| (sum.0 + it.messages, sum.1 + it.bytes));
         self.gauge("gossiper_retained_messages", "Messages that this node keeps.", messages as u64);

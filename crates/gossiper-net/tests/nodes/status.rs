@@ -80,3 +80,16 @@ async fn a_shutdown_ends_the_wait() {
     assert!(latest.next().await.is_none());
     assert!(newcomer.gossiper.statuses().next().await.is_none());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_of_topics_wait_for_the_values() {
+    let (holder, newcomer) = holder_and_newcomer().await;
+    let (one, other) = (newcomer.gossiper.clone(), newcomer.gossiper.clone());
+    let mut all = tokio::task::spawn_blocking(move || one.topics().count());
+    let later = tokio::task::spawn_blocking(move || other.topics_after("e").count());
+    assert!(timeout(Duration::from_millis(100), &mut all).await.is_err());
+    assert_eq!(newcomer.gossiper.stored_topics().count(), 0);
+
+    newcomer.gossiper.join([holder.address.clone()]).unwrap();
+    assert_eq!((all.await.unwrap(), later.await.unwrap()), (1, 1));
+}
