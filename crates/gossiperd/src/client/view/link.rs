@@ -234,10 +234,11 @@ async fn vouch(remote: &Remote, alone_after: Instant) -> u64 {
     loop {
         match count("caught-up", "with").await {
             Some(others @ 1..) => return others as u64 + 1,
-            Some(0) if Instant::now() >= alone_after => {
-                if count("members", "members").await == Some(1) {
-                    return 1;
-                }
+            Some(0)
+                if Instant::now() >= alone_after
+                    && count("members", "members").await == Some(1) =>
+            {
+                return 1;
             }
             _ => {}
         }
