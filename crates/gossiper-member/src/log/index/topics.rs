@@ -1,9 +1,9 @@
 //! All topics of the log, and the lists and sums that spare requests and ticks a walk over them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem;
 use std::ops::Bound::{self, Excluded, Unbounded};
 use std::sync::{Arc, MutexGuard};
+use std::{iter, mem};
 
 use gossiper_core::RumorId;
 use tokio::sync::Notify;
@@ -65,6 +65,7 @@ struct Figures {
     held: Held,
     last: Position,
     is_empty: bool,
+    has_discarded: bool,
     /// Its place in [`Topics::unused`].
     unused_since: Option<Position>,
 }
@@ -74,7 +75,24 @@ impl Figures {
         let held = Held { pinned: topic.pinned(), evictable: topic.evictable_bytes() };
         let is_unused = held == Held::default() && topic.last > Position::START;
         let is_empty = topic.is_empty();
-        Self { held, last: topic.last, is_empty, unused_since: is_unused.then_some(topic.last) }
+        let has_discarded = topic.origins.removed().next().is_some();
+        let unused_since = is_unused.then_some(topic.last);
+        Self { held, last: topic.last, is_empty, has_discarded, unused_since }
+    }
+}
+
+/// The topics by their last positions. Each is in one list, so a question about losses passes over no
+/// topic that is intact.
+#[derive(Debug, Default)]
+struct Active {
+    intact: PackedSet<(Position, Arc<str>)>,
+    /// Those that know the id of a message that they have discarded.
+    lossy: PackedSet<(Position, Arc<str>)>,
+}
+
+impl Active {
+    fn list_of(&mut self, topic: Figures) -> &mut PackedSet<(Position, Arc<str>)> {
+        if topic.has_discarded { &mut self.lossy } else { &mut self.intact }
     }
 }
 
@@ -85,8 +103,7 @@ impl Figures {
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     by_name: BTreeMap<Arc<str>, Box<Scheduled>>,
-    /// By their last positions.
-    active: PackedSet<(Position, Arc<str>)>,
+    active: Active,
     /// By when a tick must next look at them. That is at once for those that have changed.
     due: PackedSet<((Second, Arc<str>), ())>,
     /// Those that lists show, so that they never pass over removed ones.
@@ -140,12 +157,26 @@ impl Topics {
 
     /// The names of the topics in which something has happened after a position.
     pub(crate) fn active_after(&self, after: Position) -> impl Iterator<Item = &Arc<str>> {
-        self.active.from(Excluded(&after)).map(|(_, (_, name))| name)
+        let [mut intact, mut lossy] = [&self.active.intact, &self.active.lossy]
+            .map(|list| list.from(Excluded(&after)).map(|(_, entry)| entry).peekable());
+        iter::from_fn(move || {
+            let is_earlier = |it: &&(Position, _)| lossy.peek().is_none_or(|other| it.0 < other.0);
+            intact.next_if(is_earlier).or_else(|| lossy.next()).map(|(_, name)| name)
+        })
+    }
+
+    /// Those of them that have discarded messages, in the order of their last positions.
+    pub(crate) fn lossy_after(&self, after: Position) -> impl Iterator<Item = (&Arc<str>, &Topic)> {
+        self.active
+            .lossy
+            .from(Excluded(&after))
+            .filter_map(|(_, (_, name))| self.get_key_value(name))
     }
 
     /// The last position at which anything has happened in a topic.
     pub(crate) fn last_active(&self) -> Option<Position> {
-        self.active.back_from(&Position::END).next().map(|&(position, _)| position)
+        let lists = [&self.active.intact, &self.active.lossy].into_iter();
+        lists.filter_map(|list| Some(list.back_from(&Position::END).next()?.0)).max()
     }
 
     /// The space that the topics of applications use, and that the node's own use.
@@ -174,9 +205,9 @@ impl Topics {
         sum.pinned += after.held.pinned;
         sum.pinned -= before.held.pinned;
         sum.evictable = sum.evictable + after.held.evictable - before.held.evictable;
-        if before.last != after.last {
-            self.active.add((after.last, name.clone()));
-            self.active.remove(&before.last);
+        if (before.last, before.has_discarded) != (after.last, after.has_discarded) {
+            self.active.list_of(after).add((after.last, name.clone()));
+            self.active.list_of(before).remove(&before.last);
         }
         if before.is_empty != after.is_empty && !name.starts_with(INTERNAL) {
             if after.is_empty {
@@ -221,7 +252,7 @@ impl Topics {
                 Some(unnoted) => _ = unnoted.remove(name),
                 None => {}
             }
-            self.active.remove(last);
+            self.active.list_of(Figures::of(&forgotten.topic)).remove(last);
             self.unused.remove(&entry);
         }
         ids

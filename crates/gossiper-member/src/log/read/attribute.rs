@@ -1,10 +1,17 @@
 //! Tells a peer the topics of messages that this node no longer has.
 
+use std::sync::Arc;
+
 use gossiper_core::{RumorId, StreamDigest};
 
-use crate::format::attribution::{ATTRIBUTED_TOPICS_MAX, Attribution, Extent};
+use crate::format::attribution::{ATTRIBUTED_TOPICS_MAX, Attribution, Extent, TopicLosses};
 use crate::log::Log;
+use crate::log::index::Index;
+use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::model::progress::Progress;
+
+/// How many topics it looks at while it holds the log's lock.
+const AT_ONCE: usize = BLOCK_POSITIONS as usize;
 
 impl Log {
     /// How often the writer has given up messages for good since the start.
@@ -16,39 +23,63 @@ impl Log {
     ///
     /// A topic knows only the last id that it has lost of each publisher. So it may have had a message if
     /// that id isn't an earlier one.
+    ///
+    /// It releases the lock between its steps. A topic that changes meanwhile only moves further back in the
+    /// walk. Whatever the log forgets meanwhile becomes unattributed, so the last step checks that again.
     pub fn attribute<'a>(&self, rumors: impl Iterator<Item = &'a StreamDigest>) -> Attribution {
-        let index = self.lock();
-        let is_known = |rumors: &&StreamDigest| {
-            Extent::of(rumors).is_some_and(|it| !index.losses.unattributed().covers(it.first))
-        };
-        let known = Vec::from_iter(rumors.filter(is_known));
+        let mut index = self.lock();
+        let mut known = Vec::from_iter(rumors.filter(|rumors| index.knows_topics_of(rumors)));
         if known.is_empty() {
             return Attribution::default();
         }
         let extents = Extent::by_publisher(known.iter().copied());
         let clip = |id: RumorId| extents.get(&id.origin)?.clip(id);
         // A topic that has had one of them was active after the log had got that far.
-        let start = index
+        let mut after = index
             .outline
             .passes_upto(|before| !extents.values().any(|extent| before.covers(extent.first)));
-        let removed =
-            index.topics.active_after(start).filter_map(|name| index.topics.get_key_value(name));
-        let removed = removed.map(|(name, topic)| {
-            index.count_steps(1);
-            let lasts = topic.origins.last_removed().map(|mark| mark.id);
-            (name, Progress::from_iter(lasts.filter_map(clip)))
-        });
-        let missed = index.losses.topics().iter().map(|(name, loss)| {
-            (name, Progress::from_iter(loss.lost.ids().iter().copied().filter_map(clip)))
-        });
-        let streams = known.iter().map(|rumors| (rumors.origin, rumors.incarnation)).collect();
-        let mut attribution = Attribution { streams, ..Attribution::default() };
-        for (name, lost) in removed.chain(missed).filter(|(_, lost)| !lost.is_empty()) {
-            attribution.topics.entry(name.clone()).or_default().merge(&lost);
-            if attribution.topics.len() > ATTRIBUTED_TOPICS_MAX {
+        let mut topics = TopicLosses::new();
+        loop {
+            let mut count = 0;
+            for (name, topic) in index.topics.lossy_after(after).take(AT_ONCE) {
+                (after, count) = (topic.last, count + 1);
+                let lasts = topic.origins.last_removed().map(|mark| mark.id);
+                add(&mut topics, name, lasts.filter_map(clip));
+            }
+            index.count_steps(count);
+            if topics.len() > ATTRIBUTED_TOPICS_MAX {
+                return Attribution::default();
+            }
+            if count < AT_ONCE {
                 break;
             }
+            drop(index);
+            self.let_others_in();
+            index = self.lock();
         }
+        for (name, loss) in index.losses.topics() {
+            add(&mut topics, name, loss.lost.ids().iter().copied().filter_map(clip));
+            if topics.len() > ATTRIBUTED_TOPICS_MAX {
+                return Attribution::default();
+            }
+        }
+        known.retain(|rumors| index.knows_topics_of(rumors));
+        let streams = known.iter().map(|rumors| (rumors.origin, rumors.incarnation)).collect();
+        let attribution = Attribution { streams, topics };
         if attribution.is_within_limits() { attribution } else { Attribution::default() }
+    }
+}
+
+impl Index {
+    fn knows_topics_of(&self, rumors: &StreamDigest) -> bool {
+        Extent::of(rumors).is_some_and(|it| !self.losses.unattributed().covers(it.first))
+    }
+}
+
+/// Names a topic if it has lost anything.
+fn add(topics: &mut TopicLosses, name: &Arc<str>, lost: impl Iterator<Item = RumorId>) {
+    let lost = Progress::from_iter(lost);
+    if !lost.is_empty() {
+        topics.entry(name.clone()).or_default().merge(&lost);
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use gossiper_core::StreamDigest;
+
 use super::*;
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Previous;
@@ -201,4 +203,22 @@ fn the_total_limit_looks_only_at_the_topics_that_it_shrinks() {
     let log = writer.log().clone();
     let cost = steps(&log, || assert_eq!(writer.tick(now()).beyond_total, Vec::from_iter(0..10)));
     assert_eq!(cost, 10);
+}
+
+#[test]
+fn naming_the_topics_of_a_loss_ignores_those_that_have_lost_nothing() {
+    for lossy in [1, 63, 64, 65, 200] {
+        let mut writer = Writer::in_memory(keeping(1), 1, now());
+        add(&mut writer, (0..2 * lossy).map(|it| (id(1, 1 + it), format!("lossy.{}", it / 2))));
+        add(&mut writer, (1..=3_000).map(|it| (id(2, it), format!("intact.{it}"))));
+        writer.tick(now());
+        let log = writer.log();
+        let lost = StreamDigest { origin: NodeId(1), incarnation: 7, upto: 1, beyond: Vec::new() };
+        let cost = steps(log, || {
+            let attribution = log.attribute([&lost].into_iter());
+            assert!(attribution.explains(&lost));
+            assert_eq!(attribution.topics.len() as u64, lossy);
+        });
+        assert_eq!(cost, lossy);
+    }
 }
