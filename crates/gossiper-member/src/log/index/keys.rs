@@ -153,6 +153,8 @@ pub(crate) struct Keys {
     tombstone_bytes: u64,
     /// The highest version of the forgotten keys. Other nodes may still remember them.
     forgotten: Version,
+    /// The highest version that any key has had. It spares the removal of the topic a walk over all keys.
+    highest: Version,
 }
 
 impl Keys {
@@ -175,6 +177,11 @@ impl Keys {
 
     pub(crate) fn forgotten_version(&self) -> Version {
         self.forgotten
+    }
+
+    /// No key has a higher version.
+    pub(crate) fn highest_version(&self) -> Version {
+        self.highest
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Key> {
@@ -211,6 +218,7 @@ impl Keys {
     /// Sets the state of a key, whatever it was.
     pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
         self.remove(key);
+        self.highest = self.highest.max(state.change().version);
         match state {
             Key::Value(value) => {
                 self.value_bytes += u64::from(value.change.bytes());

@@ -124,7 +124,9 @@ impl Log {
     /// The tombstones that must come before the [removal](Self::clearing) of a topic.
     pub fn removals_ahead(&self, name: &str, time: WallTime) -> Vec<Meaning> {
         let index = self.lock();
-        let values = index.keys(name).into_iter().flat_map(|keys| keys.values(Unbounded));
+        let keys = index.keys(name).filter(|keys| is_ahead(keys.highest_version(), time));
+        let values = keys.into_iter().flat_map(|keys| keys.values(Unbounded));
+        let values = values.inspect(|_| index.count_steps(1));
         let ahead = values.filter(|(_, value)| is_ahead(value.change.version, time));
         ahead.map(|(key, _)| Meaning::value(key, Some(0))).collect()
     }
@@ -138,13 +140,8 @@ impl Log {
         let Some(topic) = index.topics.get(name).filter(|it| !it.is_empty()) else {
             return Vec::new();
         };
-        let mut versions = Vec::from_iter(topic.removal().version());
-        if let Some(keys) = topic.keys() {
-            let values = keys.values(Unbounded).map(|(_, it)| it.change.version);
-            let tombstones = keys.tombstones(Unbounded).map(|(_, it)| it.change.version);
-            versions.extend(values.chain(tombstones).filter(|&it| !is_ahead(it, time)).max());
-        }
-        let version = versions.into_iter().max().unwrap_or_default();
+        let of_keys = topic.keys().and_then(|keys| version_to_cover(keys, time, &index));
+        let version = topic.removal().version().max(of_keys).unwrap_or_default();
         // It replaces the earlier removals, as far as it can without needing another message.
         let mut upto = Progress::from_iter(last_ids(topic, &index));
         for part in topic.removal().parts() {
@@ -176,6 +173,19 @@ impl Log {
             age: Duration::from_millis((now - topic.newest().unwrap_or(now)).max(0) as u64),
         })
     }
+}
+
+/// The highest version of the keys that isn't ahead of the time of day. It looks at each key only if one
+/// has been ahead, or if the one with the highest version is forgotten.
+fn version_to_cover(keys: &Keys, time: WallTime, index: &Index) -> Option<Version> {
+    let highest = keys.highest_version();
+    if highest > keys.forgotten_version() && !is_ahead(highest, time) {
+        return Some(highest);
+    }
+    let values = keys.values(Unbounded).map(|(_, it)| it.change.version);
+    let tombstones = keys.tombstones(Unbounded).map(|(_, it)| it.change.version);
+    let versions = values.chain(tombstones).inspect(|_| index.count_steps(1));
+    versions.filter(|&it| !is_ahead(it, time)).max()
 }
 
 /// The last message of each publisher in a topic, and the messages that have removed it.

@@ -222,3 +222,29 @@ fn naming_the_topics_of_a_loss_ignores_those_that_have_lost_nothing() {
         assert_eq!(cost, lossy);
     }
 }
+
+fn change(writer: &mut Writer, sequence: u64, meaning: &Meaning) {
+    let record = Record::new("t", TIME_MS, b"").with_fields(MEANINGS, &meaning.encode());
+    writer.add(id(1, sequence), record, now().at);
+}
+
+#[test]
+fn preparing_the_removal_of_a_topic_looks_at_its_keys_only_if_one_is_ahead() {
+    let mut writer = in_memory(1);
+    for it in 1..=1_000 {
+        change(&mut writer, it, &Meaning::versioned(&it.to_string(), Version(it), None));
+    }
+    writer.commit().unwrap();
+    let log = writer.log().clone();
+    let cost = |tombstones: usize, last: u64| {
+        steps(&log, || {
+            assert_eq!(log.removals_ahead("t", now().wall()).len(), tombstones);
+            let removal = Meaning::Clear { upto: vec![id(1, last)], version: Version(1_000) };
+            assert_eq!(log.clearing("t", now().wall()), [removal]);
+        })
+    };
+    assert_eq!(cost(0, 1_000), 0);
+    change(&mut writer, 1_001, &Meaning::versioned("ahead", Version(2 * TIME_MS), None));
+    writer.commit().unwrap();
+    assert_eq!(cost(1, 1_001), 2 * 1_001);
+}
