@@ -343,14 +343,11 @@ impl Changes {
             self.release_previous(value.key, timeline, fx);
         }
 
-        let (mut covered, mut spent) = (Vec::new(), Vec::new());
-        let values = self.keys.values(Unbounded).filter(|(_, it)| it.change.version <= version);
-        covered.extend(values.map(|(key, value)| (key.clone(), value.change)));
+        let mut spent = Vec::new();
         for (key, tombstone) in self.keys.tombstones(Unbounded) {
             let position = tombstone.change.position;
-            if tombstone.change.version <= version {
-                covered.push((key.into(), tombstone.change));
-            } else if covers(position, removal, fx)
+            if tombstone.change.version > version
+                && covers(position, removal, fx)
                 && timeline.get(position).is_some_and(|item| !item.has(Item::IS_SILENT))
             {
                 _ = timeline.change(position, |item| item.set(Item::IS_SILENT));
@@ -359,16 +356,30 @@ impl Changes {
                 tell_end(&key.into(), tombstone, fx);
             }
         }
-        let ending = Ending { reason: EndReason::Removed, version, id: None };
-        covered.sort_unstable_by(|(key, _), (other, _)| key.cmp(other));
-        for (key, change) in covered {
+        if fx.journal.is_watched() {
+            self.tell_removed(version, fx);
+        }
+        // In the order of positions, each message lies beside the one before it.
+        for change in self.keys.remove_upto(version) {
             removal.extend(change.needed);
-            self.keys.remove(&key);
             self.demote(change.position, timeline, fx);
-            fx.tell_watchers(|| Event::Ended(key, ending));
         }
         spent.sort_unstable();
         spent
+    }
+
+    /// Tells watchers that the keys up to a version go with their topic, in the order of their names.
+    fn tell_removed(&self, version: Version, fx: &mut Effects<'_>) {
+        let values = self.keys.values(Unbounded).filter(|(_, it)| it.change.version <= version);
+        let ended = self.keys.tombstones(Unbounded).filter(|(_, it)| it.change.version <= version);
+        let mut keys = Vec::from_iter(values.map(|(key, _)| key.clone()));
+        keys.extend(ended.map(|(key, _)| Arc::from(key)));
+        // Both parts are sorted, and a stable sort merges them in one pass.
+        keys.sort();
+        let ending = Ending { reason: EndReason::Removed, version, id: None };
+        for key in keys {
+            fx.tell_watchers(|| Event::Ended(key, ending));
+        }
     }
 }
 

@@ -74,7 +74,7 @@ impl Journal {
         self.watching.clone()
     }
 
-    fn is_watched(&self) -> bool {
+    pub(crate) fn is_watched(&self) -> bool {
         Arc::strong_count(&self.watching.0) > 1
     }
 

@@ -257,6 +257,39 @@ impl Keys {
         }
     }
 
+    /// Removes the keys up to a version, without a search for each. Returns their changes, by position.
+    pub(crate) fn remove_upto(&mut self, version: Version) -> Vec<Change> {
+        let (mut removed, mut sinces) = (Vec::new(), Vec::new());
+        self.values.retain(|_, value| {
+            let is_covered = value.change.version <= version;
+            if is_covered {
+                self.value_bytes -= u64::from(value.change.bytes());
+                removed.push(value.change);
+                sinces.push(value.since);
+            }
+            !is_covered
+        });
+        if self.values.is_empty() {
+            self.by_position.clear();
+            self.ttls.clear();
+        } else if !sinces.is_empty() {
+            sinces.sort_unstable();
+            self.by_position.retain(|since, _| sinces.binary_search(since).is_err());
+            self.ttls.retain(|(_, since)| sinces.binary_search(since).is_err());
+        }
+        self.tombstones.retain(|tombstone| {
+            let is_covered = tombstone.change.version <= version;
+            if is_covered {
+                self.tombstone_bytes -= u64::from(tombstone.change.bytes());
+                removed.push(tombstone.change);
+            }
+            !is_covered
+        });
+        debug_assert_eq!(self.values.len(), self.by_position.len());
+        removed.sort_unstable_by_key(|change| change.position);
+        removed
+    }
+
     /// Turns the next value whose TTL has ended into a tombstone, and returns that.
     pub(crate) fn expire_next(&mut self, now: LogTime) -> Option<(Arc<str>, Tombstone)> {
         let &(_, since) = self.ttls.first().filter(|(ends, _)| *ends <= now)?;

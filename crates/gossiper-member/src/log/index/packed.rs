@@ -1,5 +1,6 @@
 //! A sorted map that takes little more memory than its entries.
 
+use std::mem;
 use std::ops::Bound;
 
 /// The most entries in a chunk. An insertion moves up to so many.
@@ -148,6 +149,24 @@ impl<C: Chunk> Packed<C> {
             self.chunks.shrink_to_fit();
         }
         Some(value)
+    }
+
+    /// Removes the entries that fail a test, in one pass.
+    pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&C::Value) -> bool) {
+        for mut chunk in mem::take(&mut self.chunks) {
+            for at in (0..chunk.count()).rev() {
+                if !is_kept(&chunk.values()[at]) {
+                    chunk.remove_at(at);
+                    self.len -= 1;
+                }
+            }
+            match self.chunks.last_mut() {
+                _ if chunk.count() == 0 => {}
+                Some(last) if last.count() + chunk.count() <= CHUNK_MAX / 2 => last.join(chunk),
+                _ => self.chunks.push(chunk),
+            }
+        }
+        self.chunks.shrink_to_fit();
     }
 
     fn seek_start(&self, start: Bound<&C::Key>) -> Spot {
@@ -365,6 +384,11 @@ mod tests {
                 let value = model.remove(&key);
                 assert_eq!(names.remove(key.as_str()), value);
                 assert_eq!(set.remove(&key).map(|it| it.1), value);
+            }
+            if step % 97 == 0 {
+                names.retain(|it| it % 3 == 0);
+                set.retain(|it| it.1 % 3 == 0);
+                model.retain(|_, it| *it % 3 == 0);
             }
             assert_eq!((names.len(), names.get(key.as_str())), (model.len(), model.get(&key)));
             let after = || model.range::<str, _>((Bound::Excluded(&*key), Bound::Unbounded));

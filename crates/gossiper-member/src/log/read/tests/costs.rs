@@ -248,3 +248,23 @@ fn preparing_the_removal_of_a_topic_looks_at_its_keys_only_if_one_is_ahead() {
     writer.commit().unwrap();
     assert_eq!(cost(1, 1_001), 2 * 1_001);
 }
+
+#[test]
+fn a_removal_takes_the_messages_of_its_keys_in_order_and_leaves_later_keys() {
+    for later in [0, 30] {
+        let mut writer = Writer::in_memory(keeping(0), 1, now());
+        for it in 1..=300 {
+            let lifetime_ms = [None, Some(0), Some(60_000)][it as usize % 3];
+            let key = (it * 7 % 300).to_string();
+            change(&mut writer, it, &Meaning::versioned(&key, Version(it), lifetime_ms));
+        }
+        writer.commit().unwrap();
+        writer.tick(now());
+        let (log, last) = (writer.log().clone(), 300 - later);
+        let removal = Meaning::Clear { upto: vec![id(1, last)], version: Version(last) };
+        change(&mut writer, 301, &removal);
+        writer.commit().unwrap();
+        assert_eq!(log.lock().messages.removed.places, Vec::from_iter(0..last as usize));
+        assert_eq!([log.key_count("t") as u64, log.pinned().count], [later / 3 * 2, later + 1]);
+    }
+}
