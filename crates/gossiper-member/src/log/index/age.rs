@@ -32,6 +32,14 @@ impl Default for Second {
     }
 }
 
+/// When a tick must next look at something. The earlier one is the lesser.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Due {
+    /// At the next tick, whatever the time is.
+    Now,
+    At(LogTime),
+}
+
 /// Until when a change must be remembered, because an older value could come back without it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Needed {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use super::age::{Needed, Second};
+use super::age::{Due, Needed, Second};
 use super::messages::Messages;
 use super::packed::PackedNames;
 use super::space::Pinned;
@@ -343,8 +343,16 @@ impl Keys {
     }
 
     /// When a TTL ends, or a tombstone may be old.
-    pub(crate) fn next_due(&self) -> Option<LogTime> {
-        let sweep = if self.sweep.after.is_some() { Some(LogTime(0)) } else { self.sweep.due };
-        self.ttls.first().map(|&(ends, _)| ends).into_iter().chain(sweep).min()
+    pub(crate) fn next_due(&self) -> Option<Due> {
+        if self.sweep.after.is_some() {
+            return Some(Due::Now);
+        }
+        self.ttls
+            .first()
+            .map(|&(ends, _)| ends)
+            .into_iter()
+            .chain(self.sweep.due)
+            .min()
+            .map(Due::At)
     }
 }

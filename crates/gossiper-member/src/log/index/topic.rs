@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use super::age::{Claim, Dated, Needed, Times};
+use super::age::{Claim, Dated, Due, Needed, Times};
 use super::attempts::{Attempts, First};
 use super::changes::{Changes, Offer, Outcome};
 use super::history::KeyHash;
@@ -313,11 +313,11 @@ impl Topic {
     /// When [`expire`](Self::expire) next has something to do. Any change makes the topic due at once.
     ///
     /// It is rounded down to a second. Too early only costs a look, and too late delays the removal.
-    pub(crate) fn next_due(&self, retention: &Retention) -> Option<LogTime> {
+    pub(crate) fn next_due(&self, retention: &Retention) -> Option<Due> {
         let times = [
-            self.timeline().and_then(Timeline::oldest).map(|item| expiry(item, retention)),
+            self.timeline().and_then(Timeline::oldest).map(|it| Due::At(expiry(it, retention))),
             self.keys().and_then(Keys::next_due),
-            self.removal.next_due(),
+            self.removal.next_due().map(Due::At),
         ];
         times.into_iter().flatten().min()
     }

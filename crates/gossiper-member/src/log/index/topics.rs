@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
 use super::Index;
-use super::age::Second;
+use super::age::{Due, Second};
 use super::journal::Serial;
 use super::packed::PackedSet;
 use super::sizes::{Measure, Sizes};
@@ -42,11 +42,12 @@ pub(crate) struct Discards {
     pub(crate) last: Position,
 }
 
-/// A topic, and its entry in [`Topics::due`].
+/// A topic, and its entries in [`Topics::timers`] and [`Topics::due_now`].
 #[derive(Debug, Default)]
 struct Scheduled {
     topic: Topic,
-    due: Option<Second>,
+    timer: Option<Second>,
+    is_due_now: bool,
     /// Whether the store has a note about its loss.
     has_note: bool,
 }
@@ -104,8 +105,10 @@ impl Active {
 pub(crate) struct Topics {
     by_name: BTreeMap<Arc<str>, Box<Scheduled>>,
     active: Active,
-    /// By when a tick must next look at them. That is at once for those that have changed.
-    due: PackedSet<((Second, Arc<str>), ())>,
+    /// Those that the next tick must look at, such as those that have changed.
+    due_now: PackedSet<(Arc<str>, ())>,
+    /// The others that a tick must look at, by when.
+    timers: PackedSet<((Second, Arc<str>), ())>,
     /// Those that lists show, so that they never pass over removed ones.
     listed: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
@@ -226,13 +229,24 @@ impl Topics {
         }
     }
 
-    fn schedule(&mut self, name: &Arc<str>, due: Option<Second>) {
+    fn schedule(&mut self, name: &Arc<str>, due: Option<Due>) {
         let Some(scheduled) = self.by_name.get_mut(name) else { return };
-        if let Some(before) = mem::replace(&mut scheduled.due, due) {
-            self.due.remove(&(before, name.clone()));
+        if let Some(before) = scheduled.timer.take() {
+            self.timers.remove(&(before, name.clone()));
         }
-        if let Some(due) = due {
-            self.due.add(((due, name.clone()), ()));
+        if mem::take(&mut scheduled.is_due_now) {
+            self.due_now.remove(name);
+        }
+        match due {
+            None => {}
+            Some(Due::Now) => {
+                scheduled.is_due_now = true;
+                self.due_now.add((name.clone(), ()));
+            }
+            Some(Due::At(time)) => {
+                scheduled.timer = Some(Second::of(time));
+                self.timers.add(((Second::of(time), name.clone()), ()));
+            }
         }
     }
 
@@ -306,7 +320,7 @@ impl Index {
     ) -> bool {
         let Self { topics, messages, attempts, journal, newest, .. } = self;
         let name = topics.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
-        let Scheduled { topic, due, has_note } =
+        let Scheduled { topic, is_due_now, has_note, .. } =
             &mut **topics.by_name.entry(name.clone()).or_default();
         let (before, journal_end) = (Figures::of(topic), journal.end());
         let measure = topics.sizes.is_some().then(|| Measure::of(topic));
@@ -341,8 +355,8 @@ impl Index {
                 unnoted.remove(&name);
             }
         }
-        if *due != Some(Second::FIRST) {
-            topics.schedule(&name, Some(Second::FIRST));
+        if !*is_due_now {
+            topics.schedule(&name, Some(Due::Now));
         }
         topics.update(&name, before, after);
         if after.last != before.last || journal.end() != journal_end {
@@ -374,9 +388,11 @@ impl Index {
                 audience.dropped = Some(serial);
             }
         }
-        let due = self.topics.due.iter().take_while(|((due, _), _)| *due <= Second::of(now));
+        let timers = self.topics.timers.iter().take_while(|((at, _), _)| *at <= Second::of(now));
+        let due_now = self.topics.due_now.iter().map(|(name, _)| name);
+        let due = due_now.chain(timers.map(|((_, name), _)| name));
         let mut has_expired = false;
-        for name in Vec::from_iter(due.map(|((_, name), _)| name.clone())) {
+        for name in Vec::from_iter(due.cloned()) {
             let (retention, mut next, mut forgotten) = (retentions.of(&name), None, Vec::new());
             has_expired |= self.change_topic(&name, now, |topic, fx| {
                 topic.expire(&retention, fx);
@@ -385,7 +401,7 @@ impl Index {
                 fx.has_lost |= !forgotten.is_empty();
             });
             self.losses.forget(forgotten);
-            self.topics.schedule(&name, next.map(Second::of));
+            self.topics.schedule(&name, next);
         }
         self.losses.forget(self.topics.forget_unused());
         self.outline.tick();
