@@ -126,7 +126,7 @@ impl Meaning {
     /// A value. The node that publishes it fills in the rest.
     #[must_use]
     pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {
-        Self::versioned(key, Version(0), lifetime_ms)
+        Self::versioned(key, Version::UNASSIGNED, lifetime_ms)
     }
 
     /// A value that loses against every other one that the node hasn't seen.
@@ -157,7 +157,13 @@ impl Meaning {
         hasher.write(payload);
         let attempt = Attempt { key: Digest::of(&[topic, key, name]), hash: hasher.finish() };
         let extras = Extras { attempt: Some(attempt), ..Extras::default() };
-        Self::Value { key: key.into(), version: Version(0), lifetime_ms, guards_ms: 0, extras }
+        Self::Value {
+            key: key.into(),
+            version: Version::UNASSIGNED,
+            lifetime_ms,
+            guards_ms: 0,
+            extras,
+        }
     }
 
     /// A message with the idempotency key `name`.

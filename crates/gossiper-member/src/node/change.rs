@@ -73,8 +73,8 @@ struct HeldBack {
 #[derive(Default)]
 pub(super) struct Changes {
     /// The latest time of day at which this node has set a key. Changes that follow each other before
-    /// the first one is stored keep their order, even if the clock goes back.
-    time: Version,
+    /// the first one is stored keep their order, even if the clock goes back. `None` once all are stored.
+    time: Option<Version>,
     /// The first of these needs the id of a change that is held back.
     undecided: VecDeque<Change>,
     held_back: VecDeque<HeldBack>,
@@ -123,7 +123,7 @@ impl Changes {
     pub(super) fn tick(&mut self, cx: &Context) {
         self.unstored.tick(cx);
         if self.held_back.is_empty() && cx.batch.bytes() + cx.backlog.bytes() == 0 {
-            self.time = Version(0);
+            self.time = None;
         }
     }
 
@@ -171,12 +171,13 @@ impl Changes {
                 seen
             }
         };
-        self.time = self.time.max(Version(cx.now.wall().0 as u64));
-        let least = if *version == Version(0) { self.time } else { *version };
+        let wall = Version(cx.now.wall().0 as u64);
+        let time = *self.time.insert(self.time.map_or(wall, |time| time.max(wall)));
+        let least = if *version == Version::UNASSIGNED { time } else { *version };
         *version = least.max(lowest_winner(cx, &seen));
         let is_removal = *lifetime_ms == Some(0);
         *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
-        let gains = *version > self.time.max(seen.version);
+        let gains = *version > time.max(seen.version);
         let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
         let target = Digest::of(&[topic, key]);
         let record = record.with_fields(MEANINGS, &meaning.encode());

@@ -30,7 +30,7 @@ impl Host {
     fn publish(&mut self, changes: Vec<ReaderChange>) {
         for ReaderChange { topic, mut meaning, payload } in changes {
             let Meaning::Value { key, version, .. } = &mut meaning else { panic!("{meaning:?}") };
-            let least = if *version == Version(0) { self.time } else { *version };
+            let least = if *version == Version::UNASSIGNED { self.time } else { *version };
             let now_in_log = self.log().sources().log_time();
             *version = least.max(self.log().seen(topic, key, now_in_log).version.next());
             let record = Record::new(topic, TIME_MS, &payload);
