@@ -104,8 +104,12 @@ def test_a_key_vanishes_if_a_caught_up_node_lacks_it(cluster):
 
 def test_a_key_stays_if_only_its_renewal_has_missed_the_node(cluster):
     nodes = [cluster.node(program=NEWEST) for _ in range(2)]
-    changes = changes_of(cluster.client(*nodes).topic("t").view())
     first, second = (cluster.client(node).topic("t") for node in nodes)
+    # A node that has started empty would let the view wait for members of an earlier run.
+    second.set("k", "0", ttl=0.001)
+    nodes[1].kill()
+    nodes[1].start()
+    changes = changes_of(cluster.client(*nodes).topic("t").view())
     first.set("k", "1", ttl=4)
     second.set("k", "2", ttl=4000)
     assert [changes.get().value for _ in range(2)] == ["1", "2"]

@@ -1,6 +1,6 @@
 //! A member of a gossiper cluster, without I/O.
 //!
-//! This crate decides everything that `gossiper-net` does: which messages a node keeps, in which order
+//! This crate decides everything that `gossiper-net` does: which messages are kept, in which order
 //! subscribers see them, which value of a key wins, and which peers it dials. It has no threads, sockets, or
 //! clocks. A *host* supplies those, so the simulator runs the same code as the daemon.
 //!

@@ -43,7 +43,7 @@ impl Default for Limits {
 pub enum Input {
     /// A member has come, gone, or changed.
     Member(Event),
-    /// The node was told to join this many addresses in all that can lead to other nodes.
+    /// The node has this many addresses to join that can lead to other nodes.
     Joins(usize),
     /// A packet has arrived from a member. One that has waited for the disk can be from this node.
     Received {

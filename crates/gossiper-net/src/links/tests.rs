@@ -104,7 +104,9 @@ impl Node {
             Input::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
                 format!("{query} from {peer}")
             }
-            Input::Member(Event::Outdated(_) | Event::Shape(_)) => Box::pin(self.next()).await,
+            Input::Member(Event::Outdated(_) | Event::OffersNoValues(_) | Event::Shape(_)) => {
+                Box::pin(self.next()).await
+            }
             event => panic!("unexpected: {event:?}"),
         }
     }

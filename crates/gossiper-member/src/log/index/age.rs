@@ -45,7 +45,7 @@ pub(crate) enum Due {
 pub(crate) enum Needed {
     /// Until the end of this second.
     Through(Second),
-    /// A value without a TTL needs this. What replaces it inherits that, because the value may still be
+    /// A value without a TTL needs this. Its successor inherits that, because the value may still be
     /// on disk. The first start that no longer finds the value ends it.
     Indefinitely,
 }

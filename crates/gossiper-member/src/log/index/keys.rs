@@ -13,7 +13,7 @@ use super::space::Pinned;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
-/// Each step of the search for old tombstones passes over one part in so many of those that stay.
+/// Each step of the search for old tombstones skips one part in so many of those that stay.
 const SWEEP_PARTS: usize = 64;
 /// The least and the most tombstones in such a step.
 const SWEEP_MIN: usize = 64;
@@ -139,7 +139,7 @@ struct Sweep {
 ///
 /// Invariants: no key is both a value and a tombstone. Each value is in `by_position`, and in `ttls` if it
 /// has a TTL. The message of each key exists. Tombstones are apart from the values, so a list of values
-/// never passes over them.
+/// never has to skip them.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
     values: BTreeMap<Arc<str>, Value>,

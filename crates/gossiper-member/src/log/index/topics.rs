@@ -21,7 +21,7 @@ use crate::model::retention::Retentions;
 use crate::model::selection::{INTERNAL, Selection};
 use crate::model::time::LogTime;
 
-/// How many topics without messages a node remembers. Beyond that, it forgets the longest unused first.
+/// How many empty topics are remembered. Beyond that, the node forgets the longest unused first.
 /// Their subscribers then don't learn that messages have expired.
 const TOPICS_MAX: usize = if cfg!(test) { 20 } else { 65_536 };
 
@@ -109,7 +109,7 @@ pub(crate) struct Topics {
     due_now: PackedSet<(Arc<str>, ())>,
     /// The others that a tick must look at, by when.
     timers: PackedSet<((Second, Arc<str>), ())>,
-    /// Those that lists show, so that they never pass over removed ones.
+    /// Those that lists show, so that they never have to skip removed ones.
     listed: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
     unused: BTreeSet<(Position, Arc<str>)>,

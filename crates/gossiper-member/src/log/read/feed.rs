@@ -372,7 +372,7 @@ impl Feed {
         });
     }
 
-    /// Takes the result of a [`Step::Load`]. What it lacks is asked for again.
+    /// Takes the result of a [`Step::Load`]. Missing messages are requested again.
     pub(crate) fn loaded(&mut self, next: Next) {
         match next {
             Next::Messages(messages) => {
