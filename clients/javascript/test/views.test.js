@@ -87,8 +87,12 @@ test("a key vanishes if a caught-up node lacks it", async (cluster) => {
 
 test("a key stays if only its renewal has missed the node", async (cluster) => {
   const nodes = [await cluster.newestNode(), await cluster.newestNode()];
-  const changes = await cluster.client(nodes).latest("t").ready();
   const [first, second] = nodes.map((node) => cluster.client(node).topic("t"));
+  // A node that has started empty would let the stream wait for members of an earlier run.
+  await second.set("k", "0", { ttl: 1 });
+  await nodes[1].kill();
+  await nodes[1].start();
+  const changes = await cluster.client(nodes).latest("t").ready();
   await changes.initial();
   await first.set("k", "1", { ttl: 4000 });
   await second.set("k", "2", { ttl: 4_000_000 });
