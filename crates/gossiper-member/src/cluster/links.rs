@@ -87,6 +87,8 @@ impl Link {
 pub struct Links {
     incarnation: u64,
     started: Instant,
+    /// Whether its folder had a member list at the start.
+    has_stored_members: bool,
     members: Members,
     links: BTreeMap<NodeId, Link>,
     dials: BTreeMap<Key, Dial>,
@@ -121,6 +123,7 @@ impl Links {
         let mut links = Self {
             incarnation,
             started: now,
+            has_stored_members: !stored.is_empty(),
             members: Members::new(me, stored, now),
             links: BTreeMap::new(),
             dials: BTreeMap::new(),

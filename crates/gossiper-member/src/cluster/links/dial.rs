@@ -12,8 +12,8 @@ use crate::cluster::members::{Key, Learned, Member, Members};
 const DIAL_DELAY: Duration = Duration::from_millis(50);
 const DIAL_DELAY_HIGHER: Duration = Duration::from_secs(1);
 const DIAL_DELAY_MAX: Duration = Duration::from_secs(10);
-/// For this long after its start, a node lets no other one try first. They may not have noticed that their
-/// connections to its last run are dead.
+/// For this long after a restart, a node lets no other one try first. They may not have noticed that their
+/// connections to its last run are dead. A new node waits, because dials that cross lose the first frames.
 const STARTING: Duration = Duration::from_secs(2);
 /// How long a node waits after it has refused the other one. When that has been upgraded, it dials.
 const REFUSED_DELAY: Duration = Duration::from_secs(60);
@@ -334,8 +334,10 @@ impl Links {
             && self.members.others().any(|other| other.key == key && other.number < me);
         // If many nodes lose a peer at once, they shouldn't all dial it at once.
         let share = 0.5 + self.random.share() / 2.0;
+        let has_run_before = self.has_stored_members || !self.members.me().former.is_empty();
+        let is_back = has_run_before && now - self.started < STARTING;
         let Some(dial) = self.dials.get_mut(&key) else { return };
-        let is_first = now - self.started < STARTING && dial.failures == 0 && !dial.was_connected;
+        let is_first = is_back && dial.failures == 0 && !dial.was_connected;
         let delay = if is_higher && !is_first { DIAL_DELAY_HIGHER } else { DIAL_DELAY };
         let mut delay = (delay * (1 << dial.failures.min(8))).min(DIAL_DELAY_MAX);
         let is_down = dial.member(key, &self.members).is_some_and(|member| member.is_down);
