@@ -238,7 +238,7 @@ impl Log {
 
     /// Shows entries to readers. They stay in memory until they are [located](Self::locate).
     ///
-    /// Readers never go back, so they learn of the [notices](Losses) before `end` at the same time.
+    /// Readers never go back, so they learn of the notices before `end` at the same time.
     pub fn add(&self, entries: &[Entry], end: Position) {
         let (mut sources, mut index) = (self.sources(), self.lock());
         let times = Times::new(&sources);

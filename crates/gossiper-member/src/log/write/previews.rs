@@ -1,4 +1,4 @@
-//! Stores [previews](crate::log::index::previews), and lets each batch take effect as a whole.
+//! Stores previews, and lets each batch take effect as a whole.
 //!
 //! Two syncs commit a batch: first its entries, and then a note that lists their offsets. A start ignores
 //! previews that the note doesn't list, so a crash leaves all of a batch or nothing.
