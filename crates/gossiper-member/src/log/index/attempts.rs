@@ -1,6 +1,6 @@
 //! The idempotency keys of the last hour, apart from their messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
 
@@ -325,13 +325,18 @@ impl Log {
 
     /// The keys of these messages from a cursor on, which begins at 0. Also returns the next cursor, if there
     /// may be more.
+    ///
+    /// The keys of streams that aren't `listed` in digests come, too, because no peer can know to ask for them.
     pub fn attempts_of(
         &self,
         messages: &BTreeMap<StreamId, Ranges>,
+        listed: &BTreeSet<StreamId>,
         cursor: u64,
     ) -> (Vec<Aged>, Option<u64>) {
         let has_any = |span: Span| {
-            messages.get(&span.stream).is_some_and(|ranges| ranges.overlaps(span.first, span.last))
+            let ranges = messages.get(&span.stream);
+            ranges.is_some_and(|it| it.overlaps(span.first, span.last))
+                || !listed.contains(&span.stream)
         };
         let is_wanted = |write: &First| {
             let (stream, sequence) = (stream_of(write.id), write.id.sequence);

@@ -31,7 +31,7 @@ type Messages = BTreeMap<StreamId, Ranges>;
 
 /// Both sides of the query.
 ///
-/// A search ends when one peer had all keys, when all peers were asked, or an hour after the last miss. A node
+/// A search ends when one peer had all keys, when all peers have answered, or an hour after the last miss. A node
 /// that restarts within that hour doesn't know how far it had got, and asks about all messages that it has had.
 #[derive(Default)]
 pub(in crate::node) struct Recall {
@@ -46,6 +46,8 @@ pub(in crate::node) struct Recall {
     teller: Option<NodeId>,
     /// The peers that have sent what they know of the wanted messages.
     asked: BTreeSet<NodeId>,
+    /// The peers that haven't answered in time. They get another turn after the others, in this order.
+    silent: Vec<NodeId>,
     request: Option<Request>,
 }
 
@@ -70,9 +72,9 @@ impl Recall {
         recall
     }
 
-    /// Whether keys are on their way.
+    /// Whether keys are on their way from a peer that answers in time.
     pub(in crate::node) fn is_fetching(&self) -> bool {
-        self.request.is_some()
+        self.request.as_ref().is_some_and(|request| !self.silent.contains(&request.peer))
     }
 
     /// A peer has forgotten these messages. Call this before the node gives up on them.
@@ -123,7 +125,8 @@ impl Recall {
             if request.tries < TRIES_MAX {
                 return self.send(cx, request);
             }
-            self.asked.insert(request.peer);
+            self.silent.retain(|&peer| peer != request.peer);
+            self.silent.push(request.peer);
         }
         self.ask_next_peer(cx);
     }
@@ -139,7 +142,8 @@ impl Recall {
         };
         let unasked = Vec::from_iter(cx.peers.iter().filter(may_know));
         let connected = unasked.iter().filter(|(_, peer)| peer.is_up());
-        let next = connected.min_by_key(|(number, _)| Some(*number) != self.teller);
+        let turn = |number: &NodeId| self.silent.iter().position(|peer| peer == number);
+        let next = connected.min_by_key(|(number, _)| (turn(number), Some(*number) != self.teller));
         match next {
             Some(&(peer, Peer { since: connected, .. })) if !self.wanted.is_empty() => {
                 let (query, sent) = (cx.next_query(), cx.now.at);
@@ -182,10 +186,12 @@ impl Recall {
         keys: &[Aged],
         rest: Rest,
     ) {
+        // On a congested link, an answer can come after the node has turned to another peer.
+        cx.log.learn_attempts(keys);
         let Some(request) = self.request.take_if(|it| it.peer == from && it.query == query) else {
             return;
         };
-        cx.log.learn_attempts(keys);
+        self.silent.retain(|&peer| peer != from);
         match rest {
             Rest::From(cursor) => {
                 let query = cx.next_query();
@@ -205,7 +211,8 @@ impl Recall {
         rumors: &[StreamDigest],
         cursor: u64,
     ) {
-        let (keys, next) = cx.log.attempts_of(&messages_of(rumors), cursor);
+        let listed = cx.core.held().iter().map(|it| (it.origin, it.incarnation)).collect();
+        let (keys, next) = cx.log.attempts_of(&messages_of(rumors), &listed, cursor);
         let lacks_keys = |rumors: &StreamDigest| {
             let stream = (rumors.origin, rumors.incarnation);
             let mut wanted = self.wanted.get(&stream).into_iter().chain(self.queued.get(&stream));

@@ -137,7 +137,7 @@ fn keys_from_a_peer_keep_their_age_and_survive_a_crash() {
     let mut writer = open(&disk, half);
     peer.tick(half);
     let wanted = BTreeMap::from([(stream_of(id(1, 1)), Ranges(vec![(1, 10), (101, 200)]))]);
-    let (keys, next) = peer.log().attempts_of(&wanted, 0);
+    let (keys, next) = peer.log().attempts_of(&wanted, &wanted.keys().copied().collect(), 0);
     assert_eq!((keys.len(), next), (110, None));
     writer.log().learn_attempts(&keys);
     writer.commit().unwrap();
