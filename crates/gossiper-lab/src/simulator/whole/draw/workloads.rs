@@ -90,6 +90,9 @@ impl Draw {
     /// One topic per order or device, often under a total limit that they just exceed.
     fn many_topics(&mut self) {
         let topics = self.pick(&[100, 100, 300, 300, 300, 1_000, 1_000, 3_000]);
+        // Only so many show a cost that grows with the square of their number.
+        let topics =
+            if topics == 3_000 && self.scenario.seed.is_multiple_of(5) { 10_000 } else { topics };
         let (bytes, rounds) = (self.pick(&[20, 200, 2_000]), self.pick(&[1, 1, 2]));
         self.scenario.machines.truncate(2);
         self.scenario.topics = vec![WEEK; topics];

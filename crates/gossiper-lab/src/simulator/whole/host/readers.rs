@@ -94,10 +94,10 @@ impl Process {
     pub(crate) fn pattern_steps(&self) -> (u64, u64, u64) {
         let (steps, yields) =
             self.count_steps(|| self.drain(&mut self.first_cursor(0), usize::MAX));
-        // A notice ends a batch.
+        // A notice ends a batch, and the scan looks ahead for further ones.
         let bytes = yields.iter().map(|next| match next {
             Yield::Message(_, stored) => stored.record.as_bytes().len() as u64 + MESSAGE_BYTES,
-            _ => 2 * BATCH_BYTES,
+            _ => 3 * BATCH_BYTES,
         });
         (steps, yields.len() as u64, 1 + bytes.sum::<u64>() / BATCH_BYTES)
     }

@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use super::{Guarantee, Judge, OVERHEAD};
 use crate::whole::host::{Traffic, window};
 
-/// The log marks progress only every 256 positions, so any request may look at that many messages, and some more.
-const STEPS_FIXED: u64 = 450;
+/// The log marks a publisher's progress only every 256 messages, so a request may look at that many messages of each.
+const STEPS_PER_PUBLISHER: u64 = 270;
 /// How many topics and messages a request may look at for each item that it returns.
 const STEPS_PER_ITEM: u64 = 6;
 /// How many topics a pattern may look at for each batch of its answer, however many there are.
-const STEPS_PER_BATCH: u64 = 4_000;
+const STEPS_PER_BATCH: u64 = 2_500;
 
 impl Judge<'_> {
     pub(super) fn spend(
@@ -107,7 +107,7 @@ impl Judge<'_> {
 
     /// A request has taken this many steps, and its answer is about this many items, in this many batches.
     pub(crate) fn check_steps(&mut self, name: &'static str, steps: u64, items: u64, batches: u64) {
-        let fixed = STEPS_FIXED + 20 * self.publishers() as u64;
+        let fixed = STEPS_PER_PUBLISHER * (self.publishers() as u64 + 1);
         let per_batch = STEPS_PER_BATCH.min(4 * self.topics.len() as u64);
         let budget = fixed + STEPS_PER_ITEM * items + per_batch * batches;
         self.spend(Guarantee::Cheap, name, steps, budget);

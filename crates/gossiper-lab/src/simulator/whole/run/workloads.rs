@@ -81,10 +81,10 @@ impl Run<'_> {
             }
             let (steps, items, batches) = machine.process.pattern_steps();
             let topics = self.scenario.topics.len() as u64;
-            // A pattern joins its notices, but each removed topic still ends a batch.
+            // A pattern joins its notices, but each removed topic still counts like one.
             let removals =
                 self.scenario.acts.iter().filter(|it| matches!(it.does, Does::RemoveTopic(_)));
-            let batches = batches + removals.count() as u64;
+            let batches = batches + 3 * removals.count() as u64;
             self.judge.check_steps("steps to read a pattern", steps, items.max(topics), batches);
         }
     }
