@@ -99,11 +99,11 @@ async fn measure_case(program: &Path, kind: Kind, count: usize) -> Result<(u64, 
     Ok((megabytes, times))
 }
 
-/// Starts a daemon, and returns after how many milliseconds it is ready.
+/// Starts a daemon, and returns after how many milliseconds it answers.
 async fn start(servers: &mut Servers, program: &Path, number: u16) -> Result<f64> {
     let began = Instant::now();
     daemons::spawn(servers, program, number)?;
-    let probe = async || Client::connect(number).await?.call(Method::GET, "/readyz", "").await;
+    let probe = async || Client::connect(number).await?.call(Method::GET, "/v1/members", "").await;
     while let Err(error) = probe().await {
         if began.elapsed() > PATIENCE {
             return Err(error);
@@ -114,9 +114,9 @@ async fn start(servers: &mut Servers, program: &Path, number: u16) -> Result<f64
 }
 
 async fn fill(kind: Kind, count: usize) -> Result {
-    let mut client = Client::connect(0).await?;
     let mut position = Value::Null;
     if kind == Kind::Readers {
+        let mut client = Client::connect(0).await?;
         for _ in 0..READ_BATCHES {
             client.call(Method::POST, "/v1/topics/x.log/batch", &"x\n".repeat(10_000)).await?;
         }
@@ -136,6 +136,7 @@ async fn fill(kind: Kind, count: usize) -> Result {
     clients.join_all().await.into_iter().collect::<Result>()?;
     // A publisher's messages keep their order, so every node that has this one has all.
     let reach = if kind == Kind::Readers { 2 } else { 1 };
+    let mut client = Client::connect(0).await?;
     client.call(Method::PUT, &format!("/v1/topics/x.keys/keys/flag?reach={reach}"), "on").await?;
     Ok(())
 }
