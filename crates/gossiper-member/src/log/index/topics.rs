@@ -82,7 +82,7 @@ impl Figures {
     }
 }
 
-/// The topics by their last positions. Each is in one list, so a question about losses passes over no
+/// The topics by their last positions. Each is in one list, so a question about losses skips no
 /// topic that is intact.
 #[derive(Debug, Default)]
 struct Active {
