@@ -11,7 +11,7 @@ use crate::log::write::commit::Task;
 use crate::model::ranges::{digests_of, ids_of};
 use crate::node::context::Context;
 
-/// How many messages a question may name. The peer does nothing else while it looks them up.
+/// The most messages that one query may name. The peer does nothing else while it looks them up.
 pub const AUDITED_MAX: usize = 32_768;
 
 /// A peer's answer.
