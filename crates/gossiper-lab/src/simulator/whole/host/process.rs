@@ -405,7 +405,7 @@ impl Process {
         let at = self.now.at;
         self.has_changes = true;
         match change {
-            Change::Greeted { id, life, from, greeting, dial } => {
+            Change::Greeted { id, life, from, greeting, mut dial } => {
                 if dial.is_none() && !self.links.is_storing() {
                     return self.sockets.refuse(id, from, Some(Reason::NotStoring));
                 }
@@ -413,13 +413,17 @@ impl Process {
                 if dial.is_none() {
                     self.sockets.welcome(id, from, self.links.greeting(at));
                 }
-                let wire = Wire::new(
+                let mut wire = Wire::new(
                     from,
                     life,
                     greeting.member.number,
                     window(&self.setup.scenario),
                     self.uptime,
                 );
+                let early = dial.iter_mut().flat_map(|dial| dial.early.drain(..));
+                for (_, segment) in early.filter(|&(theirs, _)| theirs == life) {
+                    wire.receive(segment, self.uptime);
+                }
                 self.sockets.wires.insert(id, wire);
                 if let Err(reason) = self.links.connected(id, *greeting, dial.is_some(), at) {
                     self.sockets.close(id, reason);

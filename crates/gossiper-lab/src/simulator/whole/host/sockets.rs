@@ -40,6 +40,9 @@ pub(super) struct Dial {
     greeting: Box<Greeting>,
     until: Instant,
     again: Instant,
+    /// The segments that have overtaken the answer, each with its `life`. In QUIC, the greeting is a part of
+    /// the connection, so what follows it waits for it.
+    pub(super) early: Vec<(u64, Segment)>,
 }
 
 /// A connection event that the node must handle.
@@ -82,8 +85,8 @@ impl Sockets {
         greeting: Greeting,
         now: Instant,
     ) {
-        let greeting = Box::new(greeting);
-        self.dials.insert(id, Dial { key, hosts, greeting, until: now + DIAL_TIMEOUT, again: now });
+        let (greeting, until) = (Box::new(greeting), now + DIAL_TIMEOUT);
+        self.dials.insert(id, Dial { key, hosts, greeting, until, again: now, early: Vec::new() });
     }
 
     pub(super) fn welcome(&mut self, id: usize, to: usize, greeting: Greeting) {
@@ -150,8 +153,10 @@ impl Sockets {
             Datagram::Segment { id, life, segment } => match self.wires.get_mut(&id) {
                 Some(wire) if wire.life != life => {}
                 Some(wire) => wire.receive(segment, now),
-                None if self.dials.contains_key(&id) => {}
-                None => self.refuse(id, from, None),
+                None => match self.dials.get_mut(&id) {
+                    Some(dial) => dial.early.push((life, segment)),
+                    None => self.refuse(id, from, None),
+                },
             },
         }
         None
