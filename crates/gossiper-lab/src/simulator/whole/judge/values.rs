@@ -39,6 +39,13 @@ impl Judge<'_> {
             node.reads_since = self.now;
         }
         let is_alone = node.peers.is_empty() && node.disconnected_at != Some(self.now);
+        let is_stored = node.folder.informed_at.is_some_and(|at| at + SYNC_MS < node.ended_at)
+            && node.stalled_until() == 0
+            && node.replaced_at.is_none();
+        if before.is_none() && status.is_new && !is_stored {
+            // The end of its wait hasn't reached the disk, so this folder has never had the values.
+            node.folder.informed_at = None;
+        }
         let informed_at = node.folder.informed_at;
         if !status.is_new {
             node.folder.informed_at.get_or_insert(self.now);
@@ -49,9 +56,6 @@ impl Judge<'_> {
         }
         let (uptime, is_first) =
             (self.now - node.started_at, begins_to_read && informed_at.is_none());
-        let is_stored = informed_at.is_some_and(|at| at + SYNC_MS < node.ended_at)
-            && node.stalled_until() == 0
-            && node.replaced_at.is_none();
         self.check(Guarantee::Informed, status.has_values || !is_stored, || {
             format!("machine {machine} has had the values, but waits for them again")
         });
