@@ -116,7 +116,14 @@ impl Judge<'_> {
     }
 
     /// A client removes a topic. Returns the messages that must go.
-    pub(super) fn on_topic_removed(&mut self, machine: usize, topic: usize) -> BTreeSet<usize> {
+    pub(super) fn on_topic_removed(&self, machine: usize, topic: usize) -> BTreeSet<usize> {
+        let kept = &self.nodes[machine].folder.kept;
+        self.topics[topic].iter().copied().filter(|it| kept.contains_key(it)).collect()
+    }
+
+    /// A node writes the removal that an act has asked for. It covers the messages that the node has now.
+    pub(crate) fn on_removing(&mut self, machine: usize, act: usize) {
+        let Does::RemoveTopic(topic) = self.acts[act].does else { return };
         let (folder, mut publishers) = (&self.nodes[machine].folder, BTreeSet::new());
         // The removal names the last message of each publisher, and covers all before it.
         for &number in self.topics[topic].iter().rev() {
@@ -127,7 +134,6 @@ impl Judge<'_> {
             message.is_covered |= publishers.contains(&message.by);
         }
         self.lossy.insert(topic);
-        self.topics[topic].iter().copied().filter(|it| folder.kept.contains_key(it)).collect()
     }
 
     pub(super) fn was_removed(&self, topic: usize) -> bool {
