@@ -192,6 +192,9 @@ impl Run<'_> {
             self.start(last);
             self.settle()?;
             self.judge.check_digests(self.world.shared().traffic.digest_streams, budget);
+        } else if self.judge.has_old_streams() {
+            // A single node gets the same time to retire them.
+            self.wait(FORGET_MS)?;
         }
         for place in running {
             // A node writes all its notes when it ends.
