@@ -57,7 +57,10 @@ impl OwnStream {
             return record.clone();
         }
         let previous = last_published(cx);
-        if previous.is_some_and(|previous| previous.incarnation >= cx.incarnation) {
+        if self.len == self.len_max {
+            // A full stream is no sign of a rollback, so the epoch goes on.
+            self.begin_incarnation(cx);
+        } else if previous.is_some_and(|previous| previous.incarnation >= cx.incarnation) {
             self.begin(cx);
         }
         let source = Source {
@@ -78,6 +81,11 @@ impl OwnStream {
 
     /// Begins another stream, and another epoch with it.
     pub(super) fn begin(&mut self, cx: &mut Context) {
+        self.begin_incarnation(cx);
+        self.begin_epoch(cx);
+    }
+
+    fn begin_incarnation(&mut self, cx: &mut Context) {
         let last = last_published(cx).map_or(0, |it| it.incarnation).max(cx.incarnation);
         cx.incarnation = next_incarnation(last, cx.now.time, (self.random)());
         cx.core.begin_incarnation(cx.incarnation);
@@ -86,7 +94,6 @@ impl OwnStream {
         // Peers may still answer queries that this node has forgotten.
         cx.last_query += cx.incarnation % (1 << 20);
         cx.batch.notes.push((INCARNATION, Bytes::copy_from_slice(&cx.incarnation.to_le_bytes())));
-        self.begin_epoch(cx);
     }
 
     /// Gives later positions in the log another [epoch](crate::format::epochs).
