@@ -78,10 +78,11 @@ impl Writer {
         }
         let notes = self.log.sources().take_notes();
         notes.into_iter().for_each(|(name, value)| self.set_note(&name, value));
-        let mut result = self.write(must_sync);
-        while result.is_ok() && !self.staged.is_empty() {
-            result = self.write(must_sync);
-        }
+        let mut result = if self.has_given_up && self.is_on_disk() {
+            self.store_given_up()
+        } else {
+            self.write_staged(must_sync)
+        };
         if result.is_ok() && must_sync {
             self.store_copies();
             result = self.write_previews();
@@ -95,6 +96,24 @@ impl Writer {
         let result = result.map_err(|error| self.explain(error));
         self.volume.on_commit(&result);
         result
+    }
+
+    fn write_staged(&mut self, must_sync: bool) -> io::Result<()> {
+        self.write(must_sync)?;
+        while !self.staged.is_empty() {
+            self.write(must_sync)?;
+        }
+        Ok(())
+    }
+
+    /// No entry stands for a message that is given up, so a start would find a gap in its place. The note that
+    /// closes the gap also counts all other messages as held, so they and the notice are synced first.
+    fn store_given_up(&mut self) -> io::Result<()> {
+        self.store_hidden();
+        self.write_staged(true)?;
+        self.note_held();
+        self.has_given_up = false;
+        self.write_staged(true)
     }
 
     /// The first staged entries. A gigabyte of messages can become visible at once, so this reads only

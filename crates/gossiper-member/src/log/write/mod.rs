@@ -48,6 +48,7 @@ use missed::Outlook;
 ///   exception is in `space.rs`, for a volume that hidden messages have filled.
 /// - A write that fails loses nothing: its entries stay, and the next commit tries again.
 /// - Before a segment is deleted, the notes have everything that only its entries said.
+/// - A message that is given up stays so after a restart. The notes say that only after they have its notice.
 pub struct Writer {
     log: Log,
     /// `None` if the log is only in memory.
@@ -65,6 +66,8 @@ pub struct Writer {
     newest: Position,
     /// Whether gaps may have opened or closed since the log last heard of them.
     has_new_gaps: bool,
+    /// Whether the node has given up messages that its notes still count as missing.
+    has_given_up: bool,
 }
 
 /// An entry to write. If the message was hidden, its record is still in the log.
@@ -108,6 +111,7 @@ impl Writer {
             previews: previews::Previews::default(),
             newest: Position::START,
             has_new_gaps: false,
+            has_given_up: false,
         }
     }
 

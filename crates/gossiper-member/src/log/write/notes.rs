@@ -146,15 +146,23 @@ impl Writer {
 
     /// Writes down what is otherwise only known from entries that are about to be deleted.
     pub(super) fn write_notes(&mut self) {
-        // After a crash, peers must send these again.
-        let dropped = self.unsynced.dropped.iter().map(|entry| (entry.id, entry.offset));
-        let (unstored, offsets): (_, Vec<_>) =
-            dropped.chain(self.staged.iter().map(|it| (it.id, it.offset))).unzip();
-        self.set_note(HELD, self.order.encode(&unstored));
+        self.note_held();
         self.set_number(NEWEST, self.newest.0);
-        let hidden = self.order.hidden().chain(offsets);
+        let hidden = self.order.hidden().chain(self.unstored().map(|(_, offset)| offset));
         self.set_note(HIDDEN, encode_hidden(self.newest.offset(), hidden.collect()));
         self.note_removals();
+    }
+
+    /// Writes down which messages peers needn't send again after a crash.
+    pub(super) fn note_held(&mut self) {
+        let unstored = self.unstored().map(|(id, _)| id).collect();
+        self.set_note(HELD, self.order.encode(&unstored));
+    }
+
+    /// The messages whose entries wait for a write.
+    fn unstored(&self) -> impl Iterator<Item = (RumorId, Offset)> {
+        let dropped = self.unsynced.dropped.iter().map(|entry| (entry.id, entry.offset));
+        dropped.chain(self.staged.iter().map(|entry| (entry.id, entry.offset)))
     }
 }
 

@@ -97,6 +97,23 @@ fn a_node_attributes_nothing_to_topics_or_publishers_that_it_has_forgotten() {
 }
 
 #[test]
+fn messages_that_are_given_up_leave_no_gap_after_a_power_failure() {
+    let folder = disk();
+    let mut writer = open(&folder, 2);
+    add(&mut writer, [(id(1, 1), "audit"), (id(1, 5), "audit"), (id(1, 7), "audit")]);
+    give_up(&mut writer, range(2, 4), None);
+    let crashed = folder.fork();
+    crashed.lose_power();
+    let restarted = open(&crashed, 3);
+    assert_eq!(restarted.held(), writer.held());
+    assert_eq!(read_all(restarted.log(), "audit"), [Some(id(1, 1)), None, Some(id(1, 5))]);
+    let mut cursor = cursor(restarted.log(), "audit", Begin::Start);
+    take(restarted.log(), &mut cursor, usize::MAX);
+    assert_eq!(cursor.bookmark().read.unwrap().named, [id(1, 5)]);
+    assert!(restarted.is_hidden(id(1, 7)));
+}
+
+#[test]
 fn the_oldest_notices_go_to_all_topics_if_too_many_topics_have_one() {
     let (mut teller, mut writer) = (open(&disk(), 1), open(&disk(), 2));
     for sequence in 1..=70 {
