@@ -64,6 +64,11 @@ impl Acknowledged {
         format!("{}{:x}", Self::prefix(reader), node.0)
     }
 
+    /// The key that only this start of a node writes.
+    pub fn provisional_key(reader: &str, node: NodeId, incarnation: u64) -> String {
+        format!("{}.{incarnation:x}", Self::key(reader, node))
+    }
+
     /// Tagged fields.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();

@@ -120,6 +120,8 @@ pub(crate) struct Index {
     pub(crate) first_hidden: Option<Offset>,
     pub(crate) losses: Losses,
     pub(crate) outline: Outline,
+    /// See [`Log::set_unconfirmed_start`].
+    pub(crate) unconfirmed_start: Option<u64>,
     /// See [`Log::steps`].
     steps: Cell<u64>,
     /// The last position that readers may see. The writer has given out later ones, to entries that it hasn't

@@ -4,6 +4,9 @@
 //! what a reader has [acknowledged](Acknowledged) there under a key that no other node writes, and the
 //! reader's progress is the maximum of these. It only moves forward, in whichever order they arrive.
 //!
+//! A node may only overwrite a value that it has merged, but a restored backup has forgotten its latest ones.
+//! So until a node has compared its values with all members, it writes a *provisional* key of this start.
+//!
 //! The reader exists while its [`Definition`] does. That value has a *generation*, and only
 //! acknowledgements of the same generation count. Two rules make a removal reset the reader:
 //!
@@ -88,17 +91,25 @@ pub struct Reader {
     version: Version,
     /// It has read everything that any of these covers.
     bookmarks: Vec<Bookmark>,
-    /// The nodes at which it has acknowledged.
-    nodes: Vec<NodeId>,
+    /// The keys of its acknowledgements, each with the node that has written it.
+    keys: Vec<(NodeId, Arc<str>)>,
+    /// See [`Log::set_unconfirmed_start`]. It is read before the values are.
+    unconfirmed_start: Option<u64>,
 }
 
 impl Log {
+    /// The incarnation of this start, while a member may have acknowledgements of this node that the log lacks.
+    pub(crate) fn set_unconfirmed_start(&self, incarnation: Option<u64>) {
+        self.lock().unconfirmed_start = incarnation;
+    }
+
     /// The reader with this name, if this node knows it. This can wait for the disk.
     ///
     /// # Errors
     ///
     /// If one of its values can't be read.
     pub fn reader(&self, name: &str, now: Instant) -> io::Result<Option<Reader>> {
+        let unconfirmed_start = self.lock().unconfirmed_start;
         let Some(Stored { id, record }) = self.load_value(READERS, name, now)? else {
             return Ok(None);
         };
@@ -109,22 +120,31 @@ impl Log {
         };
         let Ok(selection) = Selection::parse(&patterns) else { return Ok(None) };
         let generation = extras.generation.unwrap_or_else(|| generation_of_old(id));
-        let (mut bookmarks, mut nodes) = (Vec::new(), Vec::new());
+        let (mut bookmarks, mut keys) = (Vec::new(), Vec::new());
         for key in self.acknowledged_keys(name) {
             if let Some(Stored { id, record }) = self.load_value(ACKNOWLEDGED, &key, now)?
                 && let Ok(acknowledged) = Acknowledged::decode(record.payload())
                 && acknowledged.generation == generation
             {
                 bookmarks.push(acknowledged.bookmark);
-                nodes.push(id.origin);
+                keys.push((id.origin, key));
             }
         }
         // A node stores its acknowledgement before the definition, which then says nothing more.
-        if extras.generation.is_none() || !nodes.contains(&id.origin) {
+        if extras.generation.is_none() || keys.iter().all(|&(node, _)| node != id.origin) {
             bookmarks.push(bookmark);
         }
-        let (log, name) = (self.clone(), name.into());
-        Ok(Some(Reader { log, name, patterns, selection, generation, version, bookmarks, nodes }))
+        Ok(Some(Reader {
+            log: self.clone(),
+            name: name.into(),
+            patterns,
+            selection,
+            generation,
+            version,
+            bookmarks,
+            keys,
+            unconfirmed_start,
+        }))
     }
 
     /// Whether a value of this reader is damaged, and the node still waits for a copy.
@@ -165,6 +185,7 @@ impl Log {
         {
             return Err(ReaderRefusal::UnknownPosition);
         }
+        let unconfirmed_start = self.lock().unconfirmed_start;
         let bookmark = Cursor::new(self.clone(), selection.clone(), first).bookmark();
         let log_time = self.sources().clock.at(now.at);
         let seen = self.seen(READERS, name, log_time);
@@ -177,7 +198,8 @@ impl Log {
             selection,
             version: seen.version,
             bookmarks: vec![bookmark.clone()],
-            nodes: Vec::new(),
+            keys: Vec::new(),
+            unconfirmed_start,
         };
         let is_left_over = |key: &Arc<str>| {
             let stored = self.load_value(ACKNOWLEDGED, key, now.at).ok().flatten();
@@ -280,16 +302,25 @@ impl Reader {
             *id = stored.last_of(id.origin).map_or(*id, |last| last.max(*id));
         }
         let acknowledged = Acknowledged { generation: self.generation, bookmark };
-        let meaning = Meaning::value(&Acknowledged::key(&self.name, me), None);
+        let usual_key = Acknowledged::key(&self.name, me);
+        let key = match self.unconfirmed_start {
+            Some(incarnation) => Acknowledged::provisional_key(&self.name, me, incarnation),
+            None => usual_key.clone(),
+        };
+        let meaning = Meaning::value(&key, None);
         // The first acknowledgement must beat each creation that has seen the same removal.
-        let version = if self.nodes.is_empty() { self.version.next().next() } else { self.version };
+        let version = if self.keys.is_empty() { self.version.next().next() } else { self.version };
         let mut changes = vec![
             ReaderChange { topic: ACKNOWLEDGED, meaning, payload: acknowledged.encode() },
             self.definition(cursor.bookmark(), version),
         ];
-        // This node's value now covers those of the nodes that have left.
-        for &node in self.nodes.iter().filter(|&&node| node != me && !is_member(node)) {
-            changes.push(ReaderChange::clean_up(&Acknowledged::key(&self.name, node)));
+        // The new value covers all others, so the keys that no node will write again can go.
+        for (node, other) in &self.keys {
+            let is_in_use =
+                if *node == me { **other == key || **other == usual_key } else { is_member(*node) };
+            if !is_in_use {
+                changes.push(ReaderChange::clean_up(other));
+            }
         }
         Ok(changes)
     }

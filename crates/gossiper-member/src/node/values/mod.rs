@@ -100,6 +100,7 @@ pub(super) struct Values {
 impl Values {
     pub(super) fn new(cx: &Context, past: &Past) -> Self {
         let others = past.members.iter().filter(|it| !it.has_left && it.number != cx.me).count();
+        cx.log.set_unconfirmed_start(Some(past.incarnation));
         Self {
             standing: Standing::new(past.is_new, others + 1, cx.now.at),
             offers: Offers::default(),

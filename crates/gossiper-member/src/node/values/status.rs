@@ -186,6 +186,9 @@ impl Standing {
         if self.status.is_new && has_joined {
             self.end_joining(cx);
         }
+        if is_compared && members_up >= members.max(comparison.members) {
+            cx.log.set_unconfirmed_start(None);
+        }
 
         let has_values = !self.status.is_new || others == 0;
         let is_cut_off = others > 0 && (connected == 0 || 2 * members_up < members);

@@ -112,6 +112,27 @@ fn a_node_that_returns_after_it_was_removed_keeps_what_was_acknowledged_there() 
 }
 
 #[test]
+fn a_restored_node_does_not_overwrite_the_acknowledgements_that_it_has_forgotten() {
+    let messages = || (1..=10).map(|it| id(1, it));
+    let (mut a, mut restored) = (Host::new(1_001, messages()), Host::new(1_001, messages()));
+    a.acknowledge(1);
+    restored.receive(&a.published);
+    a.time.0 += 1_000;
+    a.acknowledge(6);
+    restored.published.clone_from(&a.published);
+    restored.time.0 += 2_000;
+    restored.log().set_unconfirmed_start(Some(8));
+    restored.acknowledge(1);
+    a.receive(&restored.published[a.published.len()..]);
+    assert_eq!(a.unread(), [8, 9, 10].map(|it| Some(id(1, it))));
+
+    // When the node has caught up, one key is enough again.
+    a.published.clone_from(&restored.published);
+    a.acknowledge(1);
+    assert_eq!((a.log().key_count(ACKNOWLEDGED), a.unread().len()), (1, 2));
+}
+
+#[test]
 fn a_reader_gets_at_another_node_what_it_has_passed_in_an_open_gap() {
     let mut a = Host::new(1_001, [id(1, 1), id(1, 3)]);
     let mut b = Host::new(1_002, [id(1, 1), id(1, 2), id(1, 3)]);
