@@ -18,13 +18,14 @@ use gossiper_core::{NodeId, Shape};
 use self::dial::Dial;
 pub use self::dial::Failure;
 pub use self::events::Event;
+use self::events::ToldZones;
 pub use self::output::{
     DIAL_TIMEOUT, IDLE_TIMEOUT, KEEP_ALIVE, Output, QUEUE_BYTES_MAX, QUEUE_MAX, Reason,
 };
 use self::sparse::{MESH_UPTO, OLD_MESH_MAX, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
 use crate::format::greeting::Greeting;
-use crate::format::record::{FORMAT, SPARSE};
+use crate::format::record::{FORMAT, SPARSE, ZONES};
 use crate::model::random::Random;
 
 /// How often the node looks for members that have been unreachable for too long.
@@ -113,6 +114,7 @@ pub struct Links {
     /// The state that [`events`](Self::events) has reported: all members, and when their connections began.
     told: BTreeMap<NodeId, Option<(usize, Instant)>>,
     told_shape: Shape,
+    told_zones: ToldZones,
     random: Random,
 }
 
@@ -140,6 +142,7 @@ impl Links {
             outputs: Vec::new(),
             told: BTreeMap::new(),
             told_shape: Shape::Mesh,
+            told_zones: ToldZones::default(),
             random: Random(seed),
         };
         links.reshape(now);
@@ -175,7 +178,8 @@ impl Links {
         let (known, sparse) =
             (self.members.count() as u64, self.is_sparse().then(|| self.members.hash()));
         let (identity, proofs) = (self.members.identity(now), Vec::new());
-        Greeting { incarnation, member, format: FORMAT, known, sparse, identity, proofs }
+        let zones = self.members.zones_hash();
+        Greeting { incarnation, member, format: FORMAT, known, sparse, zones, identity, proofs }
     }
 
     /// Returns what the host must do now.
@@ -240,7 +244,7 @@ impl Links {
         is_dialer: bool,
         now: Instant,
     ) -> Result<NodeId, Reason> {
-        let Greeting { incarnation, member, format, known, sparse, identity, .. } = greeting;
+        let Greeting { incarnation, member, format, known, sparse, zones, identity, .. } = greeting;
         let (number, key, name) = (member.number, member.key, member.name.clone());
         let is_new = self.members.get(&name).is_none_or(|known| known.has_left);
         if !self.is_storing {
@@ -309,7 +313,9 @@ impl Links {
         self.spread(news, None, now);
         self.end_dial(&name, key, is_dialer, now);
         let lacks_records = if format >= SPARSE && (self.is_sparse() || sparse.is_some()) {
+            // A list lacks zones if an earlier release has stored or forwarded its records.
             sparse != Some(self.members.hash())
+                || format >= ZONES && zones != self.members.zones_hash()
         } else {
             // A node that knows nearly as many learns the others on its way.
             self.members.count() <= SHORT_LIST

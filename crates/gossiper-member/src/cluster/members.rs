@@ -2,7 +2,8 @@
 //!
 //! Each member has one record, and its highest version wins. Nodes forward records that are new to
 //! them, so all lists converge. A member is the authority on its own record: if it receives a
-//! different one, it answers with a higher version.
+//! different one, it answers with a higher version. The same holds for a member's
+//! [zone](crate::format::zone::Placement), which has a revision of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -15,8 +16,10 @@ use crate::format::fields::{self, put_with};
 use crate::model::random::hash;
 
 mod cluster;
+mod zones;
 
 pub use cluster::{Cluster, Foreign};
+pub use zones::Zoning;
 
 pub use crate::format::identity::{Fingerprint, Identity};
 use crate::format::member::FORMER_MAX;
@@ -108,7 +111,9 @@ impl Members {
             cluster: None,
             changes: 0,
         };
-        stored.into_iter().for_each(|member| members.insert(member, now));
+        for member in stored {
+            members.insert(member, now);
+        }
         members.me.clone_from(&me.name);
         let number = me.number;
         members.insert(members.corrected(me), now);
@@ -238,7 +243,9 @@ impl Members {
     /// Says whether members count as up unless their records say otherwise.
     pub fn set_hearsay(&mut self, has_hearsay: bool, now: Instant) {
         if mem::replace(&mut self.has_hearsay, has_hearsay) != has_hearsay {
-            self.by_name.values_mut().for_each(|entry| entry.update(has_hearsay, now));
+            for entry in self.by_name.values_mut() {
+                entry.update(has_hearsay, now);
+            }
         }
     }
 
@@ -254,12 +261,14 @@ impl Members {
 
     /// Whether a record may say something new, so that it's worth checking.
     pub fn is_news(&self, record: &Member) -> bool {
-        self.by_name.get(&record.name).is_none_or(|known| known.member < *record)
+        let known = self.get(&record.name);
+        known.is_none_or(|known| known < record || known.placement < record.placement)
     }
 
     /// Takes in a record that any member has sent.
     pub fn learn(&mut self, mut record: Member, now: Instant) -> Learned {
         let absence = Duration::from_secs(mem::take(&mut record.down_s).into());
+        let record = self.with_newest_placement(record);
         if let Some(Entry { member: known, .. }) = self.by_name.get_mut(&record.name) {
             if *known == record {
                 return Learned::Nothing;
@@ -273,6 +282,7 @@ impl Members {
                 let version = known.version;
                 known.version = record.version;
                 known.former.clone_from(&record.former);
+                known.placement.clone_from(&record.placement);
                 if *known != record {
                     let Some(higher) = record.version.checked_add(1) else {
                         known.version = version;
@@ -347,13 +357,14 @@ impl Members {
         if former.len() > record.former.len() {
             record.former = former;
         }
+        let placement = mem::replace(&mut record.placement, known.placement.clone());
         if record < *known {
             record.version = known.version;
             if record != *known {
                 record.version = known.version.saturating_add(1);
             }
         }
-        record
+        Member { placement: placement.over(&known.placement), ..record }
     }
 
     fn insert(&mut self, record: Member, now: Instant) {
@@ -415,7 +426,9 @@ impl Members {
                 ..member.clone()
             })
             .collect();
-        gone.iter().for_each(|member| self.insert(member.clone(), now));
+        for member in &gone {
+            self.insert(member.clone(), now);
+        }
         gone
     }
 }

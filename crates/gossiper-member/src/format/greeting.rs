@@ -22,6 +22,8 @@ pub struct Greeting {
     pub known: u64,
     /// If the sender doesn't connect to all members: the [hash](crate::cluster::members::Members::hash) of its list.
     pub sparse: Option<u64>,
+    /// The [hash](crate::cluster::members::Members::zones_hash) of the zones in its list.
+    pub zones: u64,
     /// The cluster that the sender's data belongs to. Version 0.4 and earlier don't say.
     pub identity: Option<Identity>,
     /// They show which secrets the sender has. The host makes and checks them.
@@ -44,6 +46,9 @@ impl Greeting {
         if let Some(identity) = &self.identity {
             put_with(&mut out, 8, |out| identity.put(out));
         }
+        if self.zones != 0 {
+            put(&mut out, 9, self.zones);
+        }
         let len = out.len() - 3;
         out[..3].copy_from_slice(&(len as u32).to_le_bytes()[..3]);
         out
@@ -57,7 +62,7 @@ impl Greeting {
     pub fn from_packet(bytes: Bytes) -> Result<Self, Malformed> {
         let (mut reader, mut incarnation, mut member) = (Reader(bytes), 0, None);
         let (mut format, mut known, mut proofs, mut sparse) = (0, 0, Vec::new(), None);
-        let mut identity = None;
+        let (mut identity, mut zones) = (None, 0);
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, number) => incarnation = number,
@@ -67,6 +72,7 @@ impl Greeting {
                 Field::Bytes(6, bytes) => proofs = bytes.0.as_chunks().0.to_vec(),
                 Field::Number(7, hash) => sparse = Some(hash),
                 Field::Bytes(8, fields) => identity = Some(Identity::take(fields)?),
+                Field::Number(9, hash) => zones = hash,
                 _ => {}
             }
         }
@@ -76,6 +82,7 @@ impl Greeting {
             format,
             known,
             sparse,
+            zones,
             identity,
             proofs,
         })

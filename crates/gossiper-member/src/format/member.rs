@@ -6,6 +6,7 @@ use bytes::Bytes;
 use gossiper_core::NodeId;
 
 use crate::format::fields::{self, Field, Malformed, Reader, put_with};
+use crate::format::zone::{Claim, Placement, Zone};
 
 /// The most bytes in a node's name.
 pub const NAME_MAX: usize = 64;
@@ -53,6 +54,8 @@ pub struct Member {
     pub is_down: bool,
     /// In a packet: for how many seconds it has been down. The list's own records have 0.
     pub down_s: u32,
+    /// Its zone. This has a revision of its own, and is merged apart from the other fields.
+    pub placement: Placement,
 }
 
 impl Member {
@@ -68,6 +71,21 @@ impl Member {
             former: Vec::new(),
             is_down: false,
             down_s: 0,
+            placement: Placement::default(),
+        }
+    }
+
+    /// The same first record, for a member that knows zones, and has this one or none.
+    #[must_use]
+    pub fn in_zone(self, zone: Option<Zone>) -> Self {
+        Self { placement: Placement::first(zone), ..self }
+    }
+
+    /// Its zone, if it has one.
+    pub fn zone(&self) -> Option<&Zone> {
+        match &self.placement.claim {
+            Claim::In(zone) => Some(zone),
+            Claim::Unaware | Claim::NoZone => None,
         }
     }
 
@@ -83,9 +101,18 @@ impl Member {
         if self.has_left {
             fields::put(out, 6, 1);
         }
-        self.former.iter().for_each(|number| fields::put(out, 7, number.0));
+        for number in &self.former {
+            fields::put(out, 7, number.0);
+        }
         if self.is_down {
             fields::put(out, 8, self.down_s.into());
+        }
+        if self.placement.revision > 0 {
+            fields::put(out, 9, self.placement.revision);
+        }
+        if self.placement.claim != Claim::Unaware {
+            let name = self.zone().map_or("", Zone::as_str);
+            put_with(out, 10, |out| out.extend_from_slice(name.as_bytes()));
         }
     }
 
@@ -94,6 +121,7 @@ impl Member {
         let (mut version, mut number, mut has_left) = (0, NodeId::GUEST, false);
         let (mut name, mut key) = (String::new(), None);
         let (mut addresses, mut former, mut down) = (Vec::new(), Vec::new(), None);
+        let mut placement = Placement::default();
         while !reader.is_empty() {
             match reader.field()? {
                 Field::Number(1, value) => version = value,
@@ -104,25 +132,43 @@ impl Member {
                 Field::Number(6, value) => has_left = value != 0,
                 Field::Number(7, value) => former.push(NodeId(value)),
                 Field::Number(8, value) => down = Some(value as u32),
+                Field::Number(9, value) => placement.revision = value,
+                // An empty name means no zone, and so does one that only a later release allows.
+                Field::Bytes(10, text) => {
+                    placement.claim = text.text()?.parse().map_or(Claim::NoZone, Claim::In);
+                }
                 _ => {}
             }
         }
         let key = key.ok_or(Malformed)?;
         let is_valid = is_name(&name)
             && number != NodeId::GUEST
+            && (placement.revision > 0 || placement.claim == Claim::Unaware)
             && addresses.len() <= ADDRESSES_MAX
             && former.len() <= FORMER_MAX
             && addresses.iter().all(|address| address.len() <= HOST_MAX);
         let (is_down, down_s) = (down.is_some(), down.unwrap_or(0));
-        let member =
-            Self { version, name, number, key, addresses, has_left, former, is_down, down_s };
+        let member = Self {
+            version,
+            name,
+            number,
+            key,
+            addresses,
+            has_left,
+            former,
+            is_down,
+            down_s,
+            placement,
+        };
         if is_valid { Ok(member) } else { Err(Malformed) }
     }
 }
 
 /// Writes records, one field for each.
 pub fn put(out: &mut Vec<u8>, members: &[Member]) {
-    members.iter().for_each(|member| put_with(out, 1, |out| member.put(out)));
+    for member in members {
+        put_with(out, 1, |out| member.put(out));
+    }
 }
 
 /// The member list as it is on disk.

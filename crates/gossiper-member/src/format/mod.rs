@@ -16,3 +16,4 @@ pub mod record;
 pub mod source;
 pub mod survey;
 pub mod values;
+pub mod zone;

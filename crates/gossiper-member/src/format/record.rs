@@ -37,7 +37,10 @@ const SHARED_MAX: usize = 32;
 /// | 3 | the packets from [`Need`](super::packet::Packet::Need) on; no message needs it |
 /// | 4 | the packets from [`Identity`](super::packet::Packet::Identity) on; no message needs it |
 /// | 5 | the packets from [`Values`](super::packet::Packet::Values) on; no message needs it |
-pub const FORMAT: u64 = 5;
+/// | 6 | the [zones](super::zone::Placement) of members; no message needs it |
+pub const FORMAT: u64 = 6;
+/// From this format on, a member keeps and forwards the zones of members.
+pub const ZONES: u64 = 6;
 /// From this format on, a member says which messages it [lacks](super::packet::Packet::Audit).
 pub const AUDITS: u64 = 4;
 /// From this format on, a member skips fields that it doesn't know.

@@ -142,6 +142,8 @@ impl Node {
                 self.set_connection(peer, Connection::Down);
                 self.run_core(core::Input::PeerUp(peer));
             }
+            Event::Zone(member, zone) => cx.peers.set_zone(member, zone),
+            Event::Zoning(_) => _ = cx.peers.zones(),
             Event::Left(peer) => {
                 self.roster.invalidate();
                 self.lags.on_left(peer);

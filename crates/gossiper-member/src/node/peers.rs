@@ -5,6 +5,8 @@ use std::time::Instant;
 
 use gossiper_core::NodeId;
 
+use crate::format::zone::ZoneId;
+
 /// The state of the connection to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Connection {
@@ -49,6 +51,8 @@ impl Peer {
 #[derive(Default)]
 pub(super) struct Peers {
     by_number: BTreeMap<NodeId, Peer>,
+    /// The zones of all members that have one, including this node.
+    zones: BTreeMap<NodeId, ZoneId>,
     /// Whether the peers are only some of the members.
     pub(super) is_sparse: bool,
 }
@@ -69,6 +73,18 @@ impl Peers {
 
     pub(super) fn remove(&mut self, number: NodeId) {
         self.by_number.remove(&number);
+    }
+
+    pub(super) fn set_zone(&mut self, number: NodeId, zone: Option<ZoneId>) {
+        match zone {
+            Some(zone) => self.zones.insert(number, zone),
+            None => self.zones.remove(&number),
+        };
+    }
+
+    /// The members that have a zone, including this node.
+    pub(super) fn zones(&self) -> impl Iterator<Item = (NodeId, ZoneId)> {
+        self.zones.iter().map(|(&number, &zone)| (number, zone))
     }
 
     pub(super) fn get(&self, number: NodeId) -> Option<Peer> {

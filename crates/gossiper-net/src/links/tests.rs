@@ -59,7 +59,7 @@ async fn start(name: &str, number: u64, incarnation: u64) -> Node {
     let (sender, events) = mpsc::channel(16);
     let stats = Arc::new(Counters::default());
     let (name, number) = (name.to_owned(), NodeId(number));
-    let me = Me { name, number, incarnation, addresses: Vec::new() };
+    let me = Me { name, zone: None, number, incarnation, addresses: Vec::new() };
     let admission = Admission::secret(secret());
     let links = Links::start(
         endpoint.clone(),
@@ -104,9 +104,13 @@ impl Node {
             Input::Received { from: NodeId(peer), packet: Packet::Has { query }, .. } => {
                 format!("{query} from {peer}")
             }
-            Input::Member(Event::Outdated(_) | Event::OffersNoValues(_) | Event::Shape(_)) => {
-                Box::pin(self.next()).await
-            }
+            Input::Member(
+                Event::Outdated(_)
+                | Event::OffersNoValues(_)
+                | Event::Shape(_)
+                | Event::Zone(..)
+                | Event::Zoning(_),
+            ) => Box::pin(self.next()).await,
             event => panic!("unexpected: {event:?}"),
         }
     }
@@ -182,6 +186,7 @@ async fn greet(node: &Node, key: SecretKey, name: &str) -> (Endpoint, Connection
     let member = Member::new(name.into(), NodeId(9), to_key(&endpoint.id()), Vec::new());
     let mut stream = connection.open_uni().await.unwrap();
     let greeting = Greeting {
+        zones: 0,
         incarnation: 1,
         member,
         format: 0,

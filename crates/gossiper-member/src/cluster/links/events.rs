@@ -6,8 +6,10 @@ use std::mem;
 use gossiper_core::{NodeId, Shape};
 
 use super::{Link, Links};
+use crate::cluster::members::{Members, Zoning};
 use crate::format::meaning::MEANINGS;
 use crate::format::values::VALUES;
+use crate::format::zone::ZoneId;
 
 /// News about another member. `Known` comes first, `Left` last, and each `Up` is followed by a
 /// `Down`.
@@ -15,6 +17,10 @@ use crate::format::values::VALUES;
 pub enum Event {
     /// The cluster has another shape. If it is sparse, only connected members are peers.
     Shape(Shape),
+    /// Any member, or this node itself, has another zone. It has none until this says so, and after it has left.
+    Zone(NodeId, Option<ZoneId>),
+    /// Whether the zones shape the tree. This ends each run of `Zone`, and comes before the news of peers.
+    Zoning(Zoning),
     /// A member has become a peer.
     Known(NodeId),
     /// A member is no longer a peer.
@@ -27,6 +33,40 @@ pub enum Event {
     OffersNoValues(NodeId),
     /// There is no connection to a member anymore.
     Down(NodeId),
+}
+
+/// The zones that the events have reported.
+#[derive(Debug, Default)]
+pub(super) struct ToldZones {
+    zones: BTreeMap<NodeId, ZoneId>,
+    /// After how many changes of the list they were read.
+    changes: u64,
+    zoning: Zoning,
+}
+
+impl ToldZones {
+    fn update(&mut self, members: &Members, events: &mut Vec<Event>) {
+        let before = events.len();
+        if mem::replace(&mut self.changes, members.changes()) != members.changes() {
+            let zoned = members.status().map(|it| it.member);
+            let zoned = zoned.filter_map(|member| Some((member.number, member.zone()?.id())));
+            let mut old = mem::replace(&mut self.zones, zoned.collect());
+            for (&number, &zone) in &self.zones {
+                if old.remove(&number) != Some(zone) {
+                    events.push(Event::Zone(number, Some(zone)));
+                }
+            }
+            events.extend(old.into_keys().map(|number| Event::Zone(number, None)));
+        }
+        let zoning = if self.zones.is_empty() { Zoning::Unused } else { members.zoning() };
+        let is_other = mem::replace(&mut self.zoning, zoning) != zoning;
+        if is_other {
+            zoning.log();
+        }
+        if is_other || events.len() > before {
+            events.push(Event::Zoning(zoning));
+        }
+    }
 }
 
 impl Links {
@@ -42,6 +82,7 @@ impl Links {
         if mem::replace(&mut self.told_shape, shape) != shape {
             events.push(Event::Shape(shape));
         }
+        self.told_zones.update(&self.members, &mut events);
         for (&number, was_up) in &self.told {
             let is_up = now.get(&number);
             if was_up.is_some() && is_up != Some(was_up) {

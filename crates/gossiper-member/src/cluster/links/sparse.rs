@@ -3,6 +3,9 @@
 //! It needs its uplink in the tree, and a partner on each of two rings. The rings order the members by
 //! different hashes, so partners are as good as random, and each member has two nodes that watch it.
 //! Nothing is negotiated: all of it follows from the member list.
+//!
+//! With zones, the uplink is in the node's own zone, and so is a third ring. A node without an uplink is
+//! its zone's *border*, and needs the borders of all other zones. Members without a zone count as one more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -11,7 +14,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, Shape};
 
 use super::{Links, Output, Reason};
-use crate::cluster::members::{Key, Member};
+use crate::cluster::members::{Key, Member, Zoning};
 use crate::format::record::SPARSE;
 use crate::model::random::hash;
 
@@ -23,6 +26,7 @@ const SPARSE_ABOVE: usize = 80;
 pub(super) const OLD_MESH_MAX: usize = 100;
 /// How many children an inner node has. A message then takes at most four hops among 1,641 members.
 const CHILDREN: usize = 40;
+/// The rings of all members. The next number is that of the ring within a zone.
 const RINGS: u64 = 2;
 /// How many of its successors that are down a node keeps dialing. This reunites a split cluster.
 const RETRIED_MAX: usize = 2;
@@ -59,6 +63,18 @@ pub(super) fn uplink(me: NodeId, before: &[NodeId]) -> Option<NodeId> {
         (above, level) = (level.clone(), level.end..level.end + level.len() * CHILDREN);
     }
     before[above].iter().copied().max_by_key(|&other| hash(other.0, me.0))
+}
+
+/// The key of the first of these members in each zone.
+fn borders<'a>(members: impl Iterator<Item = &'a Member>) -> impl Iterator<Item = Key> {
+    let mut first = BTreeMap::new();
+    for member in members {
+        let border = first.entry(member.zone()).or_insert(member);
+        if member.number < border.number {
+            *border = member;
+        }
+    }
+    first.into_values().map(|member| member.key)
 }
 
 impl Links {
@@ -106,8 +122,10 @@ impl Links {
         let is_up = |it: &Member| {
             self.links.contains_key(&it.number) || !it.is_down && !failed.contains(&it.key)
         };
-        let before =
-            self.members.others().filter(|it| it.number < me && is_up(it) && !self.is_old(it));
+        let has_zones = self.members.zoning() == Zoning::Active;
+        let is_near = |it: &Member| !has_zones || it.zone() == self.members.me().zone();
+        let relays = |it: &Member| is_up(it) && !self.is_old(it);
+        let before = self.members.others().filter(|it| it.number < me && is_near(it) && relays(it));
         let mut before = Vec::from_iter(before.map(|member| member.number));
         before.sort_unstable();
         let uplink = uplink(me, &before);
@@ -120,7 +138,14 @@ impl Links {
                 .filter(|it| [uplink, visited].contains(&Some(it.number)))
                 .map(|it| it.key),
         );
-        needed.extend((0..RINGS).flat_map(|ring| self.partners(ring, is_up)));
+        needed.extend((0..RINGS).flat_map(|ring| self.partners(ring, |_| true, is_up)));
+        if has_zones {
+            needed.extend(self.partners(RINGS, is_near, is_up));
+            if uplink.is_none() {
+                needed
+                    .extend(borders(self.members.others().filter(|it| !is_near(it) && relays(it))));
+            }
+        }
         self.dial_only(&needed, now);
         self.flood(&needed);
         // The old connections serve until the new uplink is there.
@@ -137,11 +162,16 @@ impl Links {
 
     /// The next member on a ring that is up, and the first ones before it that are down. The more are
     /// down, the more are tried at once.
-    fn partners(&self, ring: u64, is_up: impl Fn(&Member) -> bool) -> Vec<Key> {
+    fn partners(
+        &self,
+        ring: u64,
+        is_on_ring: impl Fn(&Member) -> bool,
+        is_up: impl Fn(&Member) -> bool,
+    ) -> Vec<Key> {
         let own = hash(self.members.me().number.0, ring);
-        let mut ring = Vec::from_iter(
-            self.members.others().map(|it| (hash(it.number.0, ring).wrapping_sub(own), it)),
-        );
+        let others = self.members.others().filter(|it| is_on_ring(it));
+        let mut ring =
+            Vec::from_iter(others.map(|it| (hash(it.number.0, ring).wrapping_sub(own), it)));
         ring.sort_unstable_by_key(|&(distance, member)| (distance, member.number));
         let ring = ring.iter().map(|&(_, member)| member);
         let passed = ring.clone().take_while(|it| !is_up(it) || self.is_old(it));

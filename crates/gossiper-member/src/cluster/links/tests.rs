@@ -1,5 +1,7 @@
 //! Nodes whose connections take no time.
 
+mod zones;
+
 use super::*;
 
 struct Cluster {
@@ -242,6 +244,7 @@ fn a_member_that_would_misread_messages_is_refused() {
         format: 0,
         known: 0,
         sparse: None,
+        zones: 0,
         identity: None,
         proofs: Vec::new(),
     };

@@ -131,3 +131,90 @@ fn an_absence_adds_up_across_restarts() {
         assert_eq!(a.expire(now).len(), removed);
     }
 }
+
+fn zoned(name: &str, number: u64, zone: &str) -> Member {
+    member(name, number).in_zone(zone.parse().ok())
+}
+
+/// The record as an earlier release forwards it.
+fn stripped(member: Member) -> Member {
+    Member { placement: Default::default(), ..member }
+}
+
+fn zone_of(members: &Members, number: u64) -> &str {
+    members.zone_of(NodeId(number)).map_or("", |zone| zone.as_str())
+}
+
+#[test]
+fn a_record_from_an_earlier_release_neither_removes_a_zone_nor_starts_a_dispute() {
+    let now = Instant::now();
+    let mut a = Members::new(zoned("a", 1, "eu"), vec![zoned("b", 2, "us")], now);
+    let mut old = Members::new(member("a", 1), vec![member("b", 2)], now);
+    assert_eq!(a.hash(), old.hash());
+    for record in records(&old) {
+        assert_eq!(a.learn(record, now), Learned::Nothing);
+    }
+    let down = Member { is_down: true, ..member("b", 2) };
+    a.learn(down.clone(), now);
+    old.learn(down, now);
+    assert_eq!((zone_of(&a, 1), zone_of(&a, 2), a.hash()), ("eu", "us", old.hash()));
+}
+
+#[test]
+fn zones_converge_whatever_the_order_of_whole_and_stripped_records() {
+    let now = Instant::now();
+    let first = zoned("b", 2, "us");
+    let placement = zoned("b", 2, "eu").placement.over(&first.placement);
+    let moved = Member { version: 2, placement, ..first.clone() };
+    let all = [first, moved.clone(), stripped(Member { version: 3, ..moved.clone() })];
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let mut a = list(&[("a", 1)]);
+        for at in order {
+            a.learn(all[at].clone(), now);
+        }
+        assert_eq!(a.get("b"), Some(&Member { version: 3, ..moved.clone() }), "{order:?}");
+    }
+}
+
+#[test]
+fn a_member_changes_its_zone_with_or_without_its_data() {
+    let now = Instant::now();
+    let (mut a, mut stored) = (list(&[("a", 1)]), Vec::new());
+    for (zone, keeps_data) in [("us", true), ("eu", true), ("", true), ("us", false), ("eu", false)]
+    {
+        let mut b =
+            Members::new(zoned("b", 2, zone), if keeps_data { stored } else { vec![] }, now);
+        a.learn_first_hand(b.me().clone(), now);
+        b.learn(a.get("b").unwrap().clone(), now);
+        assert_eq!((zone_of(&a, 2), a.get("b")), (zone, Some(b.me())));
+        stored = decode(b.encode(now)).unwrap().0;
+    }
+}
+
+#[test]
+fn a_member_corrects_a_wrong_zone_of_itself() {
+    let now = Instant::now();
+    let mut a = Members::new(zoned("a", 1, "eu"), Vec::new(), now);
+    let mut b = Members::new(member("b", 2), vec![zoned("a", 1, "us")], now);
+    let Learned::News(right) = a.learn(zoned("a", 1, "us"), now) else { panic!("no correction") };
+    b.learn(right, now);
+    assert_eq!((zone_of(&a, 1), zone_of(&b, 1)), ("eu", "eu"));
+}
+
+#[test]
+fn zones_shape_the_tree_only_without_older_members_and_up_to_a_limit() {
+    let now = Instant::now();
+    assert_eq!(Members::new(zoned("a", 1, ""), Vec::new(), now).zoning(), Zoning::Unused);
+    let mut a = Members::new(zoned("a", 1, "eu"), vec![zoned("b", 2, "us")], now);
+    a.set_connected(NodeId(2), true, now);
+    assert_eq!(a.zoning(), Zoning::Active);
+    // b goes back to an earlier release.
+    a.learn_first_hand(member("b", 2), now);
+    assert_eq!((a.zoning(), zone_of(&a, 2)), (Zoning::AwaitsUpgrade, ""));
+    a.set_connected(NodeId(2), false, now);
+    for number in 3..=66 {
+        assert_eq!(a.zoning(), Zoning::Active);
+        a.learn(zoned(&format!("n{number}"), number, &number.to_string()), now);
+    }
+    assert_eq!(a.zoning(), Zoning::TooMany);
+}

@@ -13,6 +13,7 @@ use crate::format::meaning::{Attempt, Digest};
 use crate::format::member::Key;
 use crate::format::member::Member;
 use crate::format::survey::{Step, Via};
+use crate::format::zone::{Claim, Placement};
 use crate::log::Log;
 use crate::log::write::tests::now;
 
@@ -97,6 +98,14 @@ fn member() -> impl Strategy<Value = Member> {
                 former: vec![NodeId(7)],
                 is_down: version % 3 > 0,
                 down_s: (version % 3) as u32,
+                placement: Placement {
+                    revision: version % 5,
+                    claim: match version % 5 {
+                        0 | 1 => Claim::Unaware,
+                        2 => Claim::NoZone,
+                        _ => Claim::In("eu-1".parse().unwrap()),
+                    },
+                },
             }
         },
     )
