@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use gossiper_member::cluster::members::{ADDRESSES_MAX, is_name};
+use gossiper_member::format::zone::InvalidZone;
 use gossiper_member::log::write::Writer;
 use gossiper_member::log::write::commit::Worker;
 use gossiper_member::model::retention::{Retention, Retentions};
@@ -43,6 +44,7 @@ enum Store {
 #[derive(Debug)]
 pub struct Builder {
     name: Option<String>,
+    zone: Option<String>,
     admission: Option<Admission>,
     store: Option<Store>,
     addresses: Vec<String>,
@@ -76,12 +78,16 @@ pub enum StartError {
     /// The system returned an error, for example when starting a thread.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// The name from [`Builder::zone`] isn't allowed.
+    #[error(transparent)]
+    InvalidZone(InvalidZone),
 }
 
 impl Builder {
     pub(crate) fn new() -> Self {
         Self {
             name: None,
+            zone: None,
             admission: None,
             store: None,
             addresses: Vec::new(),
@@ -95,6 +101,18 @@ impl Builder {
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
+        self
+    }
+
+    /// The node's zone: a name for its site, such as a region or a data center. Up to 64 ASCII letters,
+    /// digits, `.`, `_` and `-`. It may differ from that of the last start.
+    ///
+    /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
+    /// missing zones cost only time and traffic. [`Sent::reached_zones`](crate::Sent::reached_zones) waits
+    /// for several zones.
+    #[must_use]
+    pub fn zone(mut self, zone: impl Into<String>) -> Self {
+        self.zone = Some(zone.into());
         self
     }
 
@@ -226,6 +244,7 @@ impl Builder {
         if !is_name(&name) {
             return Err(StartError::InvalidName(name));
         }
+        let zone = self.zone.map(|it| it.parse()).transpose().map_err(StartError::InvalidZone)?;
         for address in &self.addresses {
             check_host(address)
                 .map_err(|error| StartError::InvalidAddress(address.clone(), error))?;
@@ -254,7 +273,7 @@ impl Builder {
         let (commands_in, commands) = mpsc::unbounded_channel();
         let (reports_in, reports) = mpsc::unbounded_channel();
         let (number, incarnation) = (past.number, past.incarnation);
-        let me = Me { name: name.clone(), number, incarnation, addresses: self.addresses };
+        let me = Me { name: name.clone(), zone, number, incarnation, addresses: self.addresses };
         let cluster = admission.cluster(&past, self.merges_clusters);
         let links = Links::start(
             endpoint,

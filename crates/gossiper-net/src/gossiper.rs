@@ -1,17 +1,14 @@
 //! The handle that applications use.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use gossiper_member::log::Log;
 use gossiper_member::log::write::commit::Backlog;
-use gossiper_member::node::Input;
 use iroh::endpoint::Connection;
 use iroh::protocol::{AcceptError, ProtocolHandler, Router};
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
-use tokio::time::timeout;
 
 use crate::admission::{Address, Secret, UnknownKey};
 use crate::builder::Builder;
@@ -23,6 +20,7 @@ use crate::stats::{Counters, Stats};
 use crate::status::Board;
 use crate::subscription::MessageId;
 use crate::topic::{Reach, Topic};
+use crate::zones::ZoneReach;
 
 /// One node of a cluster that broadcasts messages.
 ///
@@ -108,23 +106,8 @@ impl Gossiper {
     /// Waits until `count` members, including this node, have stored a message, or until `time` has
     /// passed. Members that join in the meantime count.
     pub async fn reach(&self, id: MessageId, count: usize, time: Duration) -> Reach {
-        let (holders_in, mut holders) = mpsc::unbounded_channel();
-        let mut at = BTreeSet::new();
-        let ask = Command::Input(Input::Ask { id: id.0, count, holders: holders_in }, None);
-        let asking = async {
-            if self.command(ask).is_ok() {
-                while at.len() < count
-                    && let Some(holder) = holders.recv().await
-                {
-                    at.insert(holder);
-                }
-            }
-        };
-        _ = timeout(time, asking).await;
-        let (at, lacking): (Vec<_>, Vec<_>) =
-            self.members().into_iter().partition(|member| at.contains(&member.number));
-        let names = |list: Vec<MemberStatus>| list.into_iter().map(|member| member.name).collect();
-        Reach { at: names(at), lacking: names(lacking) }
+        let ZoneReach { at, lacking, .. } = self.reach_zones(id, count, 0, time).await;
+        Reach { at, lacking }
     }
 
     /// The node's counters since it started.

@@ -85,6 +85,7 @@ mod topic;
 mod usage;
 mod values;
 mod way;
+mod zones;
 
 use gossiper_member::format::{codec, packet, record};
 
@@ -102,6 +103,7 @@ pub use follow::{Begin, Bookmark, EndReason, Ending, Follower, PatternError, Upd
 pub use gossiper::{Closed, Gossiper};
 pub use gossiper_member::format::codec::ALPN;
 pub use gossiper_member::format::survey::Via;
+pub use gossiper_member::format::zone::{InvalidZone, Zone};
 pub use gossiper_member::model::retention::Retention;
 pub use gossiper_member::node::Currency;
 pub use hand_over::HandOverError;
@@ -120,3 +122,4 @@ pub use topic::{NotReached, PublishError, Reach, Receipt, Sent, Topic};
 pub use usage::Usage;
 pub use values::{Damaged, TopicSummary};
 pub use way::{Arrival, Way, Whereabouts};
+pub use zones::{ZoneReach, ZonesNotReached};

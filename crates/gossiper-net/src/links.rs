@@ -5,6 +5,7 @@
 
 mod addresses;
 mod connect;
+mod distances;
 mod knock;
 mod peer;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::NodeId;
 use gossiper_member::cluster::links::{self, Output, Reason};
 use gossiper_member::cluster::members::{Key, Member, Members};
+use gossiper_member::format::zone::Zone;
 use gossiper_member::log::Log;
 use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, VarInt};
@@ -48,6 +50,7 @@ const FIRST_RELEASE_RANGES_MAX: usize = 256;
 #[derive(Clone, Debug)]
 pub(crate) struct Me {
     pub(crate) name: String,
+    pub(crate) zone: Option<Zone>,
     pub(crate) number: NodeId,
     /// Identifies this start. It must be higher than at the last start.
     pub(crate) incarnation: u64,
@@ -94,9 +97,10 @@ impl Links {
         events: mpsc::Sender<LinkEvent>,
         stats: Arc<Counters>,
     ) -> Self {
-        let Me { name, number, incarnation, addresses: given } = me;
+        let Me { name, zone, number, incarnation, addresses: given } = me;
         let addresses = advertised(&given, &endpoint.addr());
-        let me = Member::new(name, number, to_key(&endpoint.id()), addresses);
+        let has_zone = zone.is_some();
+        let me = Member::new(name, number, to_key(&endpoint.id()), addresses).in_zone(zone);
         // Without randomness, nodes only dial each other at the same time more often.
         let seed = getrandom::u64().unwrap_or(incarnation);
         let links = links::Links::new(me, incarnation, stored, seed, Instant::now());
@@ -114,6 +118,9 @@ impl Links {
         links.spawn(links.clone().announce());
         links.spawn(links.clone().wake_up());
         links.spawn(links.clone().follow_endpoint(given));
+        if !has_zone {
+            links.spawn(links.clone().suggest_zones());
+        }
         links
     }
 

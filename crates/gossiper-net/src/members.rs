@@ -19,6 +19,8 @@ pub struct MemberStatus {
     /// The member's name.
     pub name: String,
     pub(crate) number: NodeId,
+    /// Its [zone](crate::Builder::zone), if it has one.
+    pub zone: Option<String>,
     /// Where others find it.
     pub addresses: Vec<String>,
     /// Whether it is up: this node has a connection to it, or, in a large cluster, other members have.
@@ -34,7 +36,8 @@ impl From<Status<'_>> for MemberStatus {
         Status { member, is_connected: is_direct, is_up: is_connected, since }: Status<'_>,
     ) -> Self {
         let (name, number) = (member.name.clone(), member.number);
-        Self { name, number, addresses: member.addresses.clone(), is_connected, is_direct, since }
+        let (zone, addresses) = (member.zone().map(ToString::to_string), member.addresses.clone());
+        Self { name, number, zone, addresses, is_connected, is_direct, since }
     }
 }
 
@@ -50,6 +53,8 @@ pub enum MemberChange {
     Down,
     /// It has left the list.
     Left,
+    /// It has another zone, or this node has only now learned its zone.
+    Moved,
 }
 
 /// Yields who comes and goes. A slow subscriber misses changes that are over by the time it looks.
@@ -123,7 +128,9 @@ impl MemberEvents {
             for member in self.links.members() {
                 let change = match gone.remove(&member.name) {
                     None => Some(MemberChange::Joined),
-                    Some(old) if old.is_connected == member.is_connected => None,
+                    Some(old) if old.is_connected == member.is_connected => {
+                        (old.zone != member.zone).then_some(MemberChange::Moved)
+                    }
                     Some(_) if member.is_connected => Some(MemberChange::Up),
                     Some(_) => Some(MemberChange::Down),
                 };

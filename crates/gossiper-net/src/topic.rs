@@ -22,6 +22,7 @@ use crate::gossiper::{Closed, Gossiper};
 use crate::record::{Record, SKIPS_FIELDS, TOPIC_BYTES_MAX};
 use crate::run::Command;
 use crate::subscription::{Message, MessageId, Position, Since, SubscribeError, Subscription};
+use crate::zones::{ZoneReach, ZonesNotReached};
 
 /// How long [`Sent::reached`] waits.
 const REACH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -373,6 +374,18 @@ impl Sent {
     pub async fn reached(&self, count: usize) -> Result<Reach, NotReached> {
         let reach = self.gossiper.reach(self.id, count, REACH_TIMEOUT).await;
         if reach.at.len() >= count { Ok(reach) } else { Err(NotReached { count, reach }) }
+    }
+
+    /// Waits up to ten seconds until nodes in this many [zones](crate::Builder::zone) have stored the
+    /// message. This node's zone counts, and nodes without a zone don't. [`Gossiper::reach_zones`] takes
+    /// another timeout.
+    ///
+    /// # Errors
+    ///
+    /// If fewer zones have stored it by then.
+    pub async fn reached_zones(&self, zones: usize) -> Result<ZoneReach, ZonesNotReached> {
+        let reach = self.gossiper.reach_zones(self.id, 0, zones, REACH_TIMEOUT).await;
+        if reach.zones.len() >= zones { Ok(reach) } else { Err(ZonesNotReached { zones, reach }) }
     }
 }
 

@@ -147,7 +147,7 @@ async fn start_node(folder: &Path, disk: mpsc::Receiver<()>) -> Inputs {
     let local = "127.0.0.1:0".parse().unwrap();
     let endpoint = crate::endpoint(secret.key_for("a"), local).await.unwrap();
     let (number, incarnation) = (past.number, past.incarnation);
-    let me = Me { name: "a".into(), number, incarnation, addresses: vec![] };
+    let me = Me { name: "a".into(), zone: None, number, incarnation, addresses: vec![] };
     let (events, events_out) = channel(100);
     let (commands, commands_out) = unbounded_channel();
     let (reports, reports_out) = unbounded_channel();

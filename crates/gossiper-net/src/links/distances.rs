@@ -1,0 +1,33 @@
+//! Suggests zones to the operator of a cluster that spans several sites.
+
+use gossiper_member::cluster::distances::{Distances, Gap, MEASURE_EVERY};
+use tokio::time::sleep;
+
+use super::Links;
+
+impl Links {
+    /// Measures round trips until they show distant groups, and logs that once. Run it only on a node
+    /// without a zone.
+    pub(super) async fn suggest_zones(self) {
+        let mut distances = Distances::default();
+        loop {
+            sleep(MEASURE_EVERY).await;
+            let wires = Vec::from_iter(
+                self.state().wires.values().map(|wire| (wire.peer, wire.connection.clone())),
+            );
+            let trips = wires.iter().filter_map(|(peer, connection)| {
+                Some((*peer, connection.paths().iter().map(|path| path.rtt()).min()?))
+            });
+            if let Some(Gap { near, far, far_peers }) = distances.measure(trips) {
+                let (near, far) = (near.as_millis() + 1, far.as_millis());
+                tracing::info!(
+                    "the cluster seems to span several sites: round trips take {far} ms or more to \
+                     {far_peers} of this node's peers, and under {near} ms to the others. Name each \
+                     node's site with --zone, or `Builder::zone` in the library, so that messages cross \
+                     between sites only once"
+                );
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Waits until a message is stored in several zones.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use gossiper_core::NodeId;
+use gossiper_member::cluster::members::Members;
+use gossiper_member::node::Input;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use crate::run::Command;
+use crate::{Gossiper, MessageId};
+
+/// Which members and which zones have a message.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct ZoneReach {
+    /// The names of the members that have stored it.
+    pub at: Vec<String>,
+    /// The names of the other members. They get it when they are back.
+    pub lacking: Vec<String>,
+    /// The zones of the members that have stored it, sorted. Members without a zone add none.
+    pub zones: Vec<String>,
+}
+
+/// Fewer zones have stored a message than [`Sent::reached_zones`](crate::Sent::reached_zones) waited for.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the message isn't in {zones} zones yet, only on {}", .reach.at.join(", "))]
+#[non_exhaustive]
+pub struct ZonesNotReached {
+    /// How many zones should have it.
+    pub zones: usize,
+    /// Which nodes and zones have it.
+    pub reach: ZoneReach,
+}
+
+impl Gossiper {
+    /// This node's [zone](crate::Builder::zone), if it has one.
+    #[must_use]
+    pub fn zone(&self) -> Option<String> {
+        self.0.links.with_members(|members| members.me().zone().map(ToString::to_string))
+    }
+
+    /// Waits until `count` members have stored a message, and until they are in `zones` different zones,
+    /// or until `time` has passed. This node counts for both. Members without a zone count only for `count`.
+    pub async fn reach_zones(
+        &self,
+        id: MessageId,
+        count: usize,
+        zones: usize,
+        time: Duration,
+    ) -> ZoneReach {
+        let links = &self.0.links;
+        // The node asks beyond its peers at once only if they are too few.
+        let peers_suffice = zones == 0 || links.with_members(connected_zones) >= zones;
+        let asked = if peers_suffice { count } else { usize::MAX };
+        let (holders_in, mut holders) = mpsc::unbounded_channel();
+        let ask = Command::Input(Input::Ask { id: id.0, count: asked, holders: holders_in }, None);
+        let (mut at, mut reached) = (BTreeSet::<NodeId>::new(), BTreeSet::new());
+        let asking = async {
+            if self.command(ask).is_err() {
+                return;
+            }
+            while (at.len() < count || reached.len() < zones)
+                && let Some(holder) = holders.recv().await
+            {
+                at.insert(holder);
+                // Holders answer again each second, so a zone that is learned late still counts.
+                if zones > 0
+                    && let Some(zone) = links.with_members(|it| it.zone_of(holder).cloned())
+                {
+                    reached.insert(zone);
+                }
+            }
+        };
+        _ = timeout(time, asking).await;
+        links.with_members(|members| reach_of(members, &at))
+    }
+}
+
+/// How many zones this node and its peers are in.
+fn connected_zones(members: &Members) -> usize {
+    let connected = members.status().filter(|it| it.is_connected);
+    BTreeSet::from_iter(connected.filter_map(|it| it.member.zone())).len()
+}
+
+fn reach_of(members: &Members, holders: &BTreeSet<NodeId>) -> ZoneReach {
+    let all = members.status().map(|it| it.member);
+    let (at, lacking): (Vec<_>, Vec<_>) = all.partition(|it| holders.contains(&it.number));
+    let zones = BTreeSet::from_iter(at.iter().filter_map(|it| it.zone()));
+    ZoneReach {
+        at: at.iter().map(|it| it.name.clone()).collect(),
+        lacking: lacking.iter().map(|it| it.name.clone()).collect(),
+        zones: zones.into_iter().map(ToString::to_string).collect(),
+    }
+}
