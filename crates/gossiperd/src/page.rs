@@ -12,6 +12,7 @@ const SCRIPT: &str = concat!(
     include_str!("page/base.js"),
     include_str!("page/api.js"),
     include_str!("page/tree.js"),
+    include_str!("page/zones.js"),
     include_str!("page/cluster.js"),
     include_str!("page/way.js"),
     include_str!("page/payload.js"),

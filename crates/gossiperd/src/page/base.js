@@ -63,7 +63,7 @@ const subject = (members, one, many) => `${named(members)} ${members.length === 
 /** How many rows a table or a list shows at first, and how many more on request. */
 const ROWS = 50;
 
-/** Builds a table of members with a filter. Returns the function that fills it. */
+/** Builds a table of members with a filter, grouped by zone. Returns the function that fills it. */
 function memberTable(panel, title, headings, cells) {
   let [members, limit] = [[], ROWS];
   const filter = el("input", { type: "search", placeholder: "Find a node", "aria-label": `${title}: find a node`, oninput: show });
@@ -75,9 +75,11 @@ function memberTable(panel, title, headings, cells) {
     el("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": title }, el("table", {}, head, body), more),
   );
   function show() {
-    const found = members.filter((it) => it.name.toLowerCase().includes(filter.value.toLowerCase()));
+    const found = members.filter((it) => `${it.name} ${it.zone ?? ""}`.toLowerCase().includes(filter.value.toLowerCase()));
     const row = (it) => el("tr", { "data-key": it.name }, el("th", { scope: "row" }, it.name), cells(it).map((cell) => el("td", {}, cell)));
-    update(body, found.slice(0, limit).map(row));
+    const heading = (zone) => el("tr", { "data-key": `zone ${zone}`, class: "group" }, el("th", { colspan: headings.length }, zoneTitle(zone)));
+    const groups = [...Map.groupBy(found.slice(0, limit), (it) => it.zone ?? "")];
+    update(body, groups.flatMap(([zone, inside]) => [...(hasZones(members) ? [heading(zone)] : []), ...inside.map(row)]));
     filter.hidden = members.length <= 10 && !filter.value;
     more.hidden = found.length <= limit;
     say(more, `Show more of ${num(found.length)}`);

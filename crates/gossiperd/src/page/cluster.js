@@ -8,6 +8,8 @@ const SETTLE_MS = 5000;
 
 /** The members by name, oldest first. */
 let cluster = new Map();
+/** Whether zones shape the tree. */
+let hasBorders = false;
 /** The last uplink of each member, also while it doesn't answer. */
 const uplinks = new Map();
 /** Which node has answered last, and when. */
@@ -17,12 +19,14 @@ let [logged, logResumes] = [cluster, 0];
 
 const toneOf = (member) => (member.state === "up" && member.behind ? "behind" : member.state);
 const isRoot = (member) => member.state === "up" && !member.uplink;
+/** Where zones shape the tree, each has a root of its own. */
+const rootWord = () => (hasBorders ? "border" : "root");
 const isAway = (member) => ["down", "silent"].includes(member?.state);
 
-const clusterTree = new Tree($("cluster-tree"), "The tree. The table of nodes has the same facts.");
+const clusterTree = new ZoneTrees($("cluster-tree"), "The tree. The table of nodes has the same facts.");
 const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
   el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
-  it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? "(root)" : "–",
+  it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? `(${rootWord()})` : "–",
   it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
   num(it.delivered_per_s),
   num(it.published_per_s),
@@ -33,8 +37,10 @@ async function refreshCluster() {
   if (contact?.isLost) logResumes = Date.now() + SETTLE_MS;
   contact = { me, time: Date.now() };
   cluster = new Map(members.map((it) => [it.name, it]));
+  hasBorders = new Set(members.filter(isRoot).map((it) => it.zone)).size > 1;
   $("live").hidden = false;
-  clusterTree.show(members.map((it) => ({ name: it.name, from: it.uplink, isRoot: isRoot(it), tone: toneOf(it), note: noteOn(it, me) })));
+  say($("zones-note"), hasBorders ? "Each zone's border sends its messages to the other borders." : "");
+  clusterTree.show(members.map((it) => ({ name: it.name, zone: it.zone, isUp: !isAway(it), from: it.uplink, isRoot: isRoot(it), tone: toneOf(it), note: noteOn(it, me) })));
   const rank = (it) => WORST_FIRST.indexOf(toneOf(it));
   showMembers([...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name)));
   showVerdict(me, members);
@@ -61,25 +67,29 @@ function showNoContact() {
 
 function noteOn(member, me) {
   if (toneOf(member) !== "up") return STATES[toneOf(member)];
-  return [isRoot(member) && "root", member.name === me && "this node"].filter(Boolean).join(", ");
+  return [isRoot(member) && rootWord(), member.name === me && "this node"].filter(Boolean).join(", ");
 }
 
 function showVerdict(me, members) {
   const [behind, down, silent, old] = WORST_FIRST.map((tone) => members.filter((it) => toneOf(it) === tone));
+  const zones = [...Map.groupBy(members.filter((it) => it.zone), (it) => it.zone)];
+  const lostZones = zones.filter(([, inside]) => inside.every((it) => it.state === "down")).map(([zone]) => zone);
+  const otherDown = down.filter((it) => !lostZones.includes(it.zone));
   const problems = [
-    down.length && `${subject(down, "is", "are")} down`,
+    lostZones.length && (lostZones.length === 1 ? `Zone ${lostZones[0]} is down` : `${lostZones.length} zones are down`),
+    otherDown.length && `${subject(otherDown, "is", "are")} down`,
     silent.length && `${subject(silent, "doesn't", "don't")} answer`,
     behind.length && `${subject(behind, "is", "are")} behind`,
   ].filter(Boolean);
   const well = members.length === 1 ? `${me} is the only node` : `All ${num(members.length)} nodes are up${old.length ? "" : " to date"}`;
   // The oldest member is the root whenever it is up.
-  const heir = isAway(members[0]) && members.find(isRoot);
+  const heir = isAway(members[0]) && members.find((it) => isRoot(it) && it.zone === members[0].zone);
   const isAlone = members.length > 1 && members.every((it) => it.name === me || isAway(it));
   const about = [
-    heir && `${heir.name} has taken over from ${members[0].name} as the root.`,
+    heir && `${heir.name} has taken over from ${members[0].name} as the ${rootWord()}.`,
     down.length && "Nodes catch up when they are back.",
     old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
-    `You are connected to ${me}.`,
+    `You are connected to ${me}${cluster.get(me)?.zone ? ` in zone ${cluster.get(me).zone}` : ""}.`,
     isAlone && "It reaches no other node, so it may be the one that is cut off, with old values.",
   ];
   $("verdict").className = `panel verdict ${down.length ? "trouble" : problems.length ? "behind" : "up"}`;

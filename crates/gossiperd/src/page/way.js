@@ -123,6 +123,9 @@ function story({ publisher, what }, members, arrived) {
     if (some.length) sentences.push(`${subject(some, one, many)}.`);
   }
   if (arrived.filter((it) => it.via === arrived.at(-1).via).length > 3) sentences.push(`The last to get it was ${arrived.at(-1).name}.`);
+  const zoneOf = new Map(members.map((it) => [it.name, it.zone]));
+  const crossed = arrived.filter((it) => zoneOf.has(it.from) && zoneOf.get(it.from) !== it.zone).length;
+  if (crossed) sentences.push(`It crossed between zones ${crossed === 1 ? "once" : count(crossed, "time")}.`);
   if (arrived.length === members.length) sentences.push("Every node has received it.");
   return sentences.join(" ");
 }
