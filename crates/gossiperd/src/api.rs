@@ -24,6 +24,7 @@ mod topics;
 mod upload;
 mod wakeup;
 mod way;
+mod zones;
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

@@ -1,6 +1,7 @@
 //! The command line. The comments are the help texts.
 
 mod keys;
+mod reach;
 mod serve;
 mod sync;
 
@@ -14,6 +15,7 @@ pub(crate) use self::keys::{
     ChangeArgs, ExportArgs, GetArgs, HistoryArgs, ImportArgs, KeyArgs, KeysArgs, RemoveArgs,
     RestoreArgs, SetArgs,
 };
+pub(crate) use self::reach::ReachArgs;
 pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
 pub(crate) use self::sync::{SyncArgs, WaitApplied};
 
@@ -191,9 +193,8 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
 
-    /// Wait until this many nodes have the message
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
+    #[command(flatten)]
+    pub(crate) reach: ReachArgs,
 
     #[command(flatten)]
     pub(crate) client: Client,

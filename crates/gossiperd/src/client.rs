@@ -33,7 +33,7 @@ pub(crate) use self::subscribe::subscribe;
 pub(crate) use self::sync::sync;
 pub(crate) use self::transfer::{export, import};
 pub(crate) use self::watch::watch;
-use crate::cli::Client;
+use crate::cli::{Client, ReachArgs};
 use crate::remote::{Remote, refusal};
 use crate::{Failure, note, print};
 
@@ -42,13 +42,13 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long a node waits for others to store a message.
 const REACH_TIME: Duration = Duration::from_secs(5);
 
-/// A node for commands that take `--reach`.
-fn writer(args: &Client, reach: Option<usize>) -> Result<Remote, Failure> {
-    Ok(Remote::for_writes(args)?.allow(reach.map_or(Duration::ZERO, |_| REACH_TIME)))
+/// A node for commands that take `--reach` and `--zones`.
+fn writer(args: &Client, reach: ReachArgs) -> Result<Remote, Failure> {
+    Ok(Remote::for_writes(args)?.allow(if reach.waits() { REACH_TIME } else { Duration::ZERO }))
 }
 
-/// Prints the ids of messages that were stored. It is an error if too few nodes have them.
-fn confirm(reach: Option<usize>, answer: &Value) -> Result<(), Failure> {
+/// Prints the ids of messages that were stored. It is an error if too few nodes or zones have them.
+fn confirm(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
     match answer["ids"].as_array() {
         Some(ids) => print(Vec::from_iter(ids.iter().map(text)).join("\n"))?,
         None => print(text(&answer["id"]))?,
@@ -56,15 +56,22 @@ fn confirm(reach: Option<usize>, answer: &Value) -> Result<(), Failure> {
     check_reach(reach, answer)
 }
 
-fn check_reach(reach: Option<usize>, answer: &Value) -> Result<(), Failure> {
-    let at = answer["at"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let at: Vec<_> = at.collect();
-    match reach {
-        Some(reach) if at.len() < reach => {
-            Err(format!("stored, but not on {reach} nodes yet, only on {}", at.join(", ")).into())
-        }
-        _ => Ok(()),
+fn check_reach(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
+    let list = |field| Vec::from_iter(answer[field].as_array().into_iter().flatten().map(text));
+    let (at, zones) = (list("at"), list("zones"));
+    if let Some(wanted) = reach.nodes.filter(|&wanted| at.len() < wanted) {
+        let at = at.join(", ");
+        return Err(format!("stored, but not on {wanted} nodes yet, only on {at}").into());
     }
+    if let Some(wanted) = reach.zones.filter(|wanted| zones.len() < wanted.get()) {
+        let found = if zones.is_empty() {
+            "on nodes without a zone: start them with --zone".to_owned()
+        } else {
+            format!("in {}", zones.join(", "))
+        };
+        return Err(format!("stored, but not in {wanted} zones yet, only {found}").into());
+    }
+    Ok(())
 }
 
 /// Whether a subscriber has to end, because trying again won't help: the token lacks a permission,

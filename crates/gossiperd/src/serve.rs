@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use gossiper_net::{Address, Admission, Builder, Gossiper, Secret};
+use gossiper_net::{Address, Admission, Builder, Gossiper, Secret, Zone};
 use iroh::Endpoint;
 use iroh::protocol::Router;
 use tokio::signal::unix::{SignalKind, signal};
@@ -78,7 +78,7 @@ async fn join(
         .name(&args.name)
         .admit(Admission::secrets(secrets))
         .advertise(args.advertise.iter().map(|host| host.trim().to_owned()));
-    let builder = args.retention.apply(builder);
+    let builder = in_zone(args.retention.apply(builder), args.zone.as_ref());
     let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
     let started = start(builder, args.data.clone(), endpoint, http).await;
     let (gossiper, router) =
@@ -97,6 +97,13 @@ async fn join(
         LogFormat::Json => tracing::info!("{line}"),
     }
     Ok((gossiper, router))
+}
+
+fn in_zone(builder: Builder, zone: Option<&Zone>) -> Builder {
+    match zone {
+        Some(zone) => builder.zone(zone.as_str()),
+        None => builder,
+    }
 }
 
 /// Explains a `--join` that has this node's address or its name, but not both.
@@ -180,6 +187,7 @@ async fn start_all(
             .name(&name)
             .admit(Admission::secret(secret.clone()))
             .advertise([bound.to_string()]);
+        let builder = in_zone(builder, args.zone.iter().cycle().nth(number.into()));
         let data = args.data.as_ref().map(|folder| folder.join(&name));
         let (gossiper, router) = start(builder, data.clone(), endpoint, &http).await?;
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);

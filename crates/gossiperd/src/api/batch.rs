@@ -7,14 +7,14 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use futures_util::{StreamExt as _, stream};
-use gossiper_net::{Gossiper, MessageId, PublishError, Reach, Topic};
+use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::PAYLOAD_MAX;
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
 use super::headers::check_lines;
-use super::publish::{Publishing, Wait};
+use super::publish::{Publishing, Wait, add_reach};
 use super::refusal::{Refusal, bad, too_large, unavailable};
 use super::upload::{BODY_MAX, Payload};
 
@@ -43,7 +43,7 @@ pub(super) async fn publish(
     check_lines(&headers)?;
     let (wait, offset) = (params.wait()?, offset(&headers)?);
     let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
-    // With `reach`, the response also names the members.
+    // With `reach` or `zones`, the response also names the members.
     let members = wait.map_or(0, |_| gossiper.members().len());
     exchange.reserve_response((count + members) * LINE_BYTES).await?;
     if wait.is_some() {
@@ -67,11 +67,11 @@ pub(super) async fn publish(
     };
     let mut answer = json!({ "ids": Vec::from_iter(ids.iter().map(ToString::to_string)) });
     let mut status = StatusCode::CREATED;
-    if let Some((wait, Reach { at, lacking })) = wait.zip(reached) {
-        if at.len() < wait.count {
+    if let Some((wait, reach)) = wait.zip(reached) {
+        if !wait.is_met_by(&reach) {
             status = StatusCode::ACCEPTED;
         }
-        (answer["at"], answer["lacking"]) = (at.into(), lacking.into());
+        add_reach(&mut answer, reach);
     }
     Ok((status, Json(answer)))
 }
@@ -128,16 +128,18 @@ async fn store(
     Ok(ids)
 }
 
-/// Returns the reach of the first message that too few nodes have, or else of the last one. Messages
+/// Returns the reach of the first message that too few nodes or zones have, or else of the last one. Messages
 /// can overtake each other on the way, so it asks about each.
-async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<Reach> {
+async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<ZoneReach> {
     let start = Instant::now();
-    let ask =
-        |id| gossiper.reach(id, wait.count, wait.time.saturating_sub(start.elapsed()).max(PAUSE));
+    let ask = |id| {
+        let time = wait.time.saturating_sub(start.elapsed()).max(PAUSE);
+        gossiper.reach_zones(id, wait.count, wait.zones, time)
+    };
     let (mut answers, mut last) =
         (stream::iter(ids.iter().copied()).map(ask).buffered(QUESTIONS_MAX), None);
     while let Some(reach) = answers.next().await {
-        if last.insert(reach).at.len() < wait.count {
+        if !wait.is_met_by(last.insert(reach)) {
             break;
         }
     }

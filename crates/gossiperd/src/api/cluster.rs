@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::extract::{Nothing, Params};
 use super::refusal::{Refusal, unavailable};
+use super::zones::add_zones;
 
 /// How long a survey waits for members. This is enough for a few hops around the world.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -132,6 +133,7 @@ pub(super) async fn cluster(
     let age_ms = survey.at.elapsed().as_millis() as u64;
     let mut answer = json!({ "me": gossiper.name(), "age_ms": age_ms });
     answer["members"] = survey.rows.iter().map(row_json).collect();
+    add_zones(&gossiper, &mut answer["members"]);
     if let Some(error) = gossiper.storage_error() {
         answer["storage_error"] = error.to_string().into();
     }

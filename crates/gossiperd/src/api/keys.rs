@@ -36,6 +36,7 @@ pub(super) struct Key {
 pub(super) struct Setting {
     lifetime: Option<String>,
     reach: Option<NonZeroUsize>,
+    zones: Option<NonZeroUsize>,
     timeout: Option<String>,
     /// Older nodes ignore conditions, but refuse this parameter.
     #[serde(default)]
@@ -47,6 +48,7 @@ pub(super) struct Setting {
 #[serde(deny_unknown_fields)]
 pub(super) struct Removing {
     reach: Option<NonZeroUsize>,
+    zones: Option<NonZeroUsize>,
     timeout: Option<String>,
     #[serde(default)]
     conditional: bool,
@@ -56,12 +58,12 @@ pub(super) async fn set(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(Setting { lifetime, reach, timeout, conditional }): Params<Setting>,
+    Params(Setting { lifetime, reach, zones, timeout, conditional }): Params<Setting>,
     request: IdempotencyKey,
     headers: HeaderMap,
     Payload(value): Payload,
 ) -> Result<Response, Refusal> {
-    let wait = Publishing { reach, timeout }.wait()?;
+    let wait = Publishing { reach, zones, timeout }.wait()?;
     let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
     let written = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
@@ -81,11 +83,11 @@ pub(super) async fn remove(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(Removing { reach, timeout, conditional }): Params<Removing>,
+    Params(Removing { reach, zones, timeout, conditional }): Params<Removing>,
     request: IdempotencyKey,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let wait = Publishing { reach, timeout }.wait()?;
+    let wait = Publishing { reach, zones, timeout }.wait()?;
     match restrict(once(topic.edit(&key), request), &headers, conditional)?.remove().await {
         Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
         Err(error) => refuse(error),

@@ -40,13 +40,17 @@ static SCRAPES: Semaphore = Semaphore::const_new(4);
 static LATE_SCRAPE: LazyLock<Warning> = LazyLock::new(Warning::default);
 
 fn member_json(member: &MemberStatus) -> Value {
-    json!({
+    let mut json = json!({
         "name": member.name,
         "connected": member.is_connected,
         "direct": member.is_direct,
         "since_s": member.since.elapsed().as_secs(),
         "addresses": member.addresses,
-    })
+    });
+    if let Some(zone) = &member.zone {
+        json["zone"] = zone.as_str().into();
+    }
+    json
 }
 
 pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Value> {
@@ -83,6 +87,7 @@ fn member_event(change: MemberChange, member: &MemberStatus) -> Bytes {
         MemberChange::Up => "up",
         MemberChange::Down => "down",
         MemberChange::Left => "left",
+        MemberChange::Moved => "moved",
         _ => "changed",
     });
     sse::write(&mut chunk, None, None, Some(&data));
@@ -125,7 +130,7 @@ pub(super) async fn message(
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
     let members = gossiper.members();
     let hops = if members.iter().all(|it| it.is_direct == it.is_connected) { 1 } else { 4 };
-    let reach = gossiper.reach(id, members.len(), hops * HOLDERS_TIMEOUT).await;
+    let reach = gossiper.reach_zones(id, members.len(), 0, hops * HOLDERS_TIMEOUT).await;
     if reach.at.is_empty() {
         // Only members that have it answer that question, so silence doesn't mean "no".
         let mut answers =
@@ -139,7 +144,7 @@ pub(super) async fn message(
         let reason = "no reachable member has this message; it may have expired";
         return Err(Refusal(StatusCode::NOT_FOUND, reason.into()));
     }
-    Ok(Json(reach_json(id, &reach)))
+    Ok(Json(reach_json(id, reach)))
 }
 
 pub(super) async fn ready(

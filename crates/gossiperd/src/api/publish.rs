@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::{Gossiper, MessageId, Reach};
+use gossiper_net::{Gossiper, MessageId, ZoneReach};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,20 +22,29 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(deny_unknown_fields)]
 pub(super) struct Publishing {
     pub(super) reach: Option<NonZeroUsize>,
+    pub(super) zones: Option<NonZeroUsize>,
     pub(super) timeout: Option<String>,
 }
 
-/// For how many nodes a request waits, and how long.
+/// For how many nodes and zones a request waits, and how long.
 #[derive(Clone, Copy)]
 pub(super) struct Wait {
     pub(super) count: usize,
+    pub(super) zones: usize,
     pub(super) time: Duration,
+}
+
+impl Wait {
+    pub(super) fn is_met_by(self, reach: &ZoneReach) -> bool {
+        reach.at.len() >= self.count && reach.zones.len() >= self.zones
+    }
 }
 
 impl Publishing {
     pub(super) fn wait(&self) -> Result<Option<Wait>, Refusal> {
         let time = duration("timeout", self.timeout.as_deref())?.unwrap_or(TIMEOUT);
-        Ok(self.reach.map(|count| Wait { count: count.get(), time }))
+        let [count, zones] = [self.reach, self.zones].map(|it| it.map_or(0, NonZeroUsize::get));
+        Ok((count > 0 || zones > 0).then_some(Wait { count, zones, time }))
     }
 }
 
@@ -66,16 +75,26 @@ pub(super) async fn answer(
     wait: Option<Wait>,
     success: StatusCode,
 ) -> Response {
-    let Some(Wait { count, time }) = wait else {
+    let Some(wait) = wait else {
         let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         return (success, kind, format!(r#"{{"id":"{id}"}}"#)).into_response();
     };
-    let reach = gossiper.reach(id, count, time).await;
+    let reach = gossiper.reach_zones(id, wait.count, wait.zones, wait.time).await;
     // The message is stored either way, and reaches the others later.
-    let status = if reach.at.len() >= count { success } else { StatusCode::ACCEPTED };
-    (status, Json(reach_json(id, &reach))).into_response()
+    let status = if wait.is_met_by(&reach) { success } else { StatusCode::ACCEPTED };
+    (status, Json(reach_json(id, reach))).into_response()
 }
 
-pub(super) fn reach_json(id: MessageId, reach: &Reach) -> Value {
-    json!({ "id": id.to_string(), "at": reach.at, "lacking": reach.lacking })
+pub(super) fn reach_json(id: MessageId, reach: ZoneReach) -> Value {
+    let mut answer = json!({ "id": id.to_string() });
+    add_reach(&mut answer, reach);
+    answer
+}
+
+/// Adds the members that have a message and those that lack it, and the zones that have it, if any.
+pub(super) fn add_reach(answer: &mut Value, reach: ZoneReach) {
+    (answer["at"], answer["lacking"]) = (reach.at.into(), reach.lacking.into());
+    if !reach.zones.is_empty() {
+        answer["zones"] = reach.zones.into();
+    }
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::cluster::{ANSWER_TIME, silence};
 use super::extract::{Params, Segments};
 use super::refusal::{Refusal, bad, unavailable};
+use super::zones::add_zones;
 
 /// For this long, clients with the same question get the same answer.
 const SHARED_FOR: Duration = Duration::from_millis(500);
@@ -73,6 +74,7 @@ pub(super) async fn way(
         json!({ "id": id.to_string(), "publisher": way.publisher, "more": way.next.is_some() });
     answer["members"] =
         way.members.iter().map(|(name, it)| member_json(name, it, published)).collect();
+    add_zones(&gossiper, &mut answer["members"]);
     if let Some(next) = way.next {
         answer["next"] = next.into();
     }

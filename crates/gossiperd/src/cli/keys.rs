@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use gossiper_net::MessageId;
 
-use super::{Client, ListArgs, WaitApplied};
+use super::{Client, ListArgs, ReachArgs, WaitApplied};
 
 #[derive(Args, Debug)]
 pub(crate) struct KeyArgs {
@@ -37,9 +37,8 @@ pub(crate) struct ChangeArgs {
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
 
-    /// Wait until this many nodes have the change
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
+    #[command(flatten)]
+    pub(crate) reach: ReachArgs,
 
     #[command(flatten)]
     pub(crate) wait: WaitApplied,
@@ -133,9 +132,8 @@ pub(crate) struct RestoreArgs {
     #[arg(value_parser = id)]
     pub(crate) id: Option<MessageId>,
 
-    /// Wait until this many nodes have the change
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
+    #[command(flatten)]
+    pub(crate) reach: ReachArgs,
 
     #[command(flatten)]
     pub(crate) wait: WaitApplied,
@@ -178,9 +176,8 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,
 
-    /// Wait until this many nodes have each change
-    #[arg(long, value_name = "N")]
-    pub(crate) reach: Option<usize>,
+    #[command(flatten)]
+    pub(crate) reach: ReachArgs,
 
     #[command(flatten)]
     pub(crate) wait: WaitApplied,

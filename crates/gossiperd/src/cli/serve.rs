@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, ValueEnum};
-use gossiper_net::{Address, InvalidAddress};
+use gossiper_net::{Address, InvalidAddress, Zone};
 
 use crate::memory;
 use crate::retention::RetentionArgs;
@@ -26,6 +26,13 @@ pub(crate) struct ServeArgs {
     /// This node's name, unique in the cluster; the default is the host's name
     #[arg(long, default_value_t = crate::system::host_name())]
     pub(crate) name: String,
+
+    /// This node's site, such as a region or a data center: up to 64 letters, digits, `.`, `_` and `-`
+    ///
+    /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
+    /// missing zones cost only time and traffic. A node can get another zone at any start.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) zone: Option<Zone>,
 
     /// A file with the cluster's secret; see `gossiperd secret`
     ///
@@ -137,6 +144,10 @@ pub(crate) struct DevArgs {
     /// How many nodes to run
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=1000))]
     pub(crate) nodes: u16,
+
+    /// Put the nodes into these zones in turn; can be repeated
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) zone: Vec<Zone>,
 
     /// Where the first node's HTTP API listens; the others take the next ports
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8080")]

@@ -13,7 +13,7 @@ use super::lines::{byte_order_mark, unreadable};
 use super::state::each_key;
 use super::{confirm, text, warn_if_pattern, warn_if_stale, writer};
 use crate::api::PAYLOAD_MAX;
-use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
+use crate::cli::{ChangeArgs, ReachArgs, RemoveArgs, SetArgs};
 use crate::remote::{CONDITIONS, Remote, idempotency_key, refusal};
 use crate::{Failure, note, print};
 
@@ -26,7 +26,7 @@ pub(super) struct Write<'a> {
     pub(super) lifetime: Option<Duration>,
     pub(super) condition: Option<Condition>,
     pub(super) idempotency_key: Option<&'a str>,
-    pub(super) reach: Option<usize>,
+    pub(super) reach: ReachArgs,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub(super) enum Condition {
 }
 
 impl<'a> Write<'a> {
-    pub(super) fn new(topic: &'a str, key: &'a str, reach: Option<usize>) -> Self {
+    pub(super) fn new(topic: &'a str, key: &'a str, reach: ReachArgs) -> Self {
         let (value, lifetime, condition, idempotency_key) = (None, None, None, None);
         Self { topic, key, value, lifetime, condition, idempotency_key, reach }
     }
@@ -56,7 +56,7 @@ impl<'a> Write<'a> {
         let lifetime = self.lifetime.map(|time| humantime::format_duration(time).to_string());
         let mut request = node
             .request(method, &["v1", "topics", self.topic, "keys", self.key])?
-            .query(&[("reach", self.reach)])
+            .query(&self.reach.query())
             .query(&[("lifetime", lifetime)]);
         if let Some(value) = self.value {
             request = request.body(value);
@@ -141,7 +141,7 @@ async fn remove_prefix(
 ) -> Result<(), Failure> {
     let (prefix, reach) = (args.prefix.as_deref().unwrap_or_default(), args.change.reach);
     // Waiting needs the id of each tombstone.
-    if reach.is_none() && waiter.is_none() {
+    if !reach.waits() && waiter.is_none() {
         let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
         match node.call(request.query(&[("prefix", prefix)]), "removed").await {
             Ok(answer) => {

@@ -51,7 +51,11 @@ pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
         };
         let since = Duration::from_secs(member["since_s"].as_u64().unwrap_or_default());
         let name = format.name(text(&member["name"]));
-        print(format!("{name:<20} {state:<12} {}", humantime::format_duration(since)))?;
+        let since = humantime::format_duration(since).to_string();
+        print(match member["zone"].as_str().map(|zone| format.name(zone)) {
+            Some(zone) => format!("{name:<20} {state:<12} {since:<20} zone {zone}"),
+            None => format!("{name:<20} {state:<12} {since}"),
+        })?;
     }
     Ok(())
 }

@@ -77,7 +77,7 @@ impl Publisher<'_> {
     fn request(&self, route: &str) -> Result<RequestBuilder, Failure> {
         let request =
             self.node.request(Method::POST, &["v1", "topics", &self.args.topic, route])?;
-        Ok(request.query(&[("reach", self.args.reach)]))
+        Ok(request.query(&self.args.reach.query()))
     }
 
     /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that

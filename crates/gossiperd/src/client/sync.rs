@@ -29,7 +29,7 @@ use self::report::{Report, Stamp, topic_of_reports};
 use super::change::Write;
 use super::view::{Options, Update, View};
 use super::{RETRY_PAUSE, warn_if_pattern};
-use crate::cli::SyncArgs;
+use crate::cli::{ReachArgs, SyncArgs};
 use crate::remote::Remote;
 use crate::signals::Stop;
 use crate::{Failure, note, system};
@@ -198,7 +198,8 @@ impl Reporter<'_> {
 
     async fn send(&self, report: Report) -> Result<(), Failure> {
         let body = serde_json::to_vec(&Report { folder: self.folder.clone(), ..report })?;
-        let write = Write { value: Some(body), ..Write::new(&self.topic, self.name, None) };
+        let write =
+            Write { value: Some(body), ..Write::new(&self.topic, self.name, ReachArgs::default()) };
         write.send(&self.node).await.map(drop)
     }
 }

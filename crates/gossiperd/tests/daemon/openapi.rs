@@ -75,7 +75,7 @@ impl Description {
         let pairs = all.filter(|it| it["in"] == "query" && it["name"] != "after").map(
             |it| match it["name"].as_str().unwrap() {
                 name @ ("timeout" | "lifetime") => format!("{name}=1h"),
-                name @ ("reach" | "limit") => format!("{name}=1"),
+                name @ ("reach" | "zones" | "limit") => format!("{name}=1"),
                 "contains" => "contains=".into(),
                 "heartbeat" => "heartbeat=1s".into(),
                 "status" => "status=false".into(),
@@ -92,7 +92,7 @@ impl Description {
 #[test]
 fn the_description_matches_the_routes_and_their_answers() {
     let cluster = Cluster::new();
-    let node = cluster.node("a", &[]);
+    let node = cluster.node("a", &["--zone", "eu"]);
     let (api, description) = (&node.api, Description(node.api.get("/v1/openapi.json")));
     api.wait_until_ready();
     let paths = description.0["paths"].as_object().unwrap();

@@ -1,0 +1,28 @@
+//! The flags with which a write waits for replication. The comments are the help texts.
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct ReachArgs {
+    /// Wait until this many nodes have each write
+    #[arg(long = "reach", value_name = "N")]
+    pub(crate) nodes: Option<usize>,
+
+    /// Wait until nodes in this many zones have each write; nodes without a zone don't count
+    #[arg(long, value_name = "N")]
+    pub(crate) zones: Option<NonZeroUsize>,
+}
+
+impl ReachArgs {
+    /// Whether a write waits for other nodes.
+    pub(crate) fn waits(self) -> bool {
+        self.nodes.is_some() || self.zones.is_some()
+    }
+
+    /// The parameters of a write's request.
+    pub(crate) fn query(self) -> [(&'static str, Option<usize>); 2] {
+        [("reach", self.nodes), ("zones", self.zones.map(NonZeroUsize::get))]
+    }
+}
