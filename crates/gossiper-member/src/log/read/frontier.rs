@@ -28,14 +28,25 @@ pub(super) struct Frontier {
 
 #[derive(Clone, Copy, Debug)]
 struct Last {
-    mark: Mark,
+    id: RumorId,
+    recency: Recency,
     /// Whether the log still has that message.
     is_kept: bool,
 }
 
+/// If a bookmark can't name all publishers, it prefers those with the highest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Recency {
+    /// The position of the publisher's last message is unknown.
+    Earlier,
+    At(Position),
+    /// The subscriber has passed a gap in the publisher's messages.
+    BeforeGap,
+}
+
 impl Frontier {
     pub(super) fn last_of(&self, publisher: NodeId) -> Option<RumorId> {
-        self.lasts.get(&publisher).map(|last| last.mark.id)
+        self.lasts.get(&publisher).map(|last| last.id)
     }
 
     pub(super) fn covers(&self, id: RumorId) -> bool {
@@ -43,17 +54,23 @@ impl Frontier {
     }
 
     pub(super) fn add(&mut self, mark: Mark, is_kept: bool) {
-        let last = self.lasts.entry(mark.id.origin).or_insert(Last { mark, is_kept });
-        *last = Last { mark: last.mark.join(mark), is_kept: last.is_kept || is_kept };
+        self.join(Last { id: mark.id, recency: Recency::At(mark.position), is_kept });
+    }
+
+    fn join(&mut self, new: Last) {
+        let last = self.lasts.entry(new.id.origin).or_insert(new);
+        last.id = last.id.max(new.id);
+        last.recency = last.recency.max(new.recency);
+        last.is_kept |= new.is_kept;
     }
 
     /// Goes back to before a gap, because another node may have what is missing here. A bookmark always
     /// names such a publisher.
     pub(super) fn stop_at(&mut self, before_gap: RumorId) {
         if let Some(last) = self.lasts.get_mut(&before_gap.origin)
-            && last.mark.id > before_gap
+            && last.id > before_gap
         {
-            *last = Last { mark: Mark { position: Position::END, id: before_gap }, is_kept: true };
+            *last = Last { id: before_gap, recency: Recency::BeforeGap, is_kept: true };
         }
     }
 
@@ -61,9 +78,9 @@ impl Frontier {
     /// the most recent one.
     pub(super) fn into_kept_and_spent(self) -> (Vec<RumorId>, Vec<RumorId>) {
         let mut lasts = Vec::from_iter(self.lasts.into_values());
-        lasts.sort_unstable_by_key(|last| Reverse((last.mark.position, last.mark.id)));
+        lasts.sort_unstable_by_key(|last| Reverse((last.recency, last.id)));
         let ids = |are_kept| lasts.iter().filter(move |it| it.is_kept == are_kept);
-        (ids(true).map(|it| it.mark.id).collect(), ids(false).map(|it| it.mark.id).collect())
+        (ids(true).map(|it| it.id).collect(), ids(false).map(|it| it.id).collect())
     }
 
     /// Takes in the messages of some topics up to a position. The caller covers those up to `known`.
@@ -117,7 +134,7 @@ impl Frontier {
             return Some(frontier);
         };
         for &id in before.ids() {
-            frontier.add(Mark { position: Position::START, id }, true);
+            frontier.join(Last { id, recency: Recency::Earlier, is_kept: true });
         }
         Some(frontier)
     }
