@@ -28,7 +28,7 @@ impl<P: Send + 'static> Committer<P> {
         }
         let (batches, received) = mpsc::channel::<Batch<P>>();
         let thread = thread::Builder::new().name("gossiper-log".into()).spawn(move || {
-            while let Ok(first) = received.recv() {
+            while let Some(first) = next_batch(&mut worker, &received) {
                 let mut bytes = first.bytes();
                 let mut group = vec![first];
                 while bytes < GROUP_BYTES
@@ -57,6 +57,17 @@ impl<P: Send + 'static> Committer<P> {
             drop(batches);
             // A panic there was already reported.
             let _ = task::spawn_blocking(|| thread.join()).await;
+        }
+    }
+}
+
+/// Waits for a batch, and frees the contents of removed topics meanwhile.
+fn next_batch<P>(worker: &mut Worker<P>, batches: &mpsc::Receiver<Batch<P>>) -> Option<Batch<P>> {
+    loop {
+        match batches.try_recv() {
+            Ok(batch) => return Some(batch),
+            Err(mpsc::TryRecvError::Empty) if worker.collect_garbage() => {}
+            Err(_) => return batches.recv().ok(),
         }
     }
 }

@@ -75,6 +75,13 @@ impl Gossiper {
         self.topics_from(None)
     }
 
+    /// How many messages and bytes those have together. It doesn't look at each.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_total(&self) -> (usize, u64) {
+        self.0.log.retained()
+    }
+
     /// The [topics](Self::topics) whose names come after this one.
     pub fn topics_after(&self, name: &str) -> impl Iterator<Item = TopicSummary> + use<> {
         self.0.board.block_for_values();

@@ -65,10 +65,13 @@ impl Metrics {
     }
 
     pub(crate) fn topics(&mut self, gossiper: &Gossiper, rights: &Rights) {
-        let topics =
-            gossiper.stored_topics().filter(|it| rights.allow(Right::Monitor, &literal(&it.name)));
-        let (messages, bytes) =
-            topics.fold((0, 0), |sum, it| (sum.0 + it.messages, sum.1 + it.bytes));
+        let (messages, bytes) = if rights.allow(Right::Monitor, ">") {
+            gossiper.stored_total()
+        } else {
+            let topics = gossiper.stored_topics();
+            let topics = topics.filter(|it| rights.allow(Right::Monitor, &literal(&it.name)));
+            topics.fold((0, 0), |sum, it| (sum.0 + it.messages, sum.1 + it.bytes))
+        };
         self.gauge("gossiper_retained_messages", "Messages that this node keeps.", messages as u64);
         self.gauge("gossiper_retained_bytes", "The size of the messages that it keeps.", bytes);
         let mut readers = gossiper.readers().unwrap_or_default();

@@ -147,11 +147,7 @@ impl Changes {
         if role != Some(Role::Deciding) && !self.is_preview(position) {
             return None;
         }
-        let values = self.keys.values(Unbounded).map(|(key, it)| (&**key, Key::Value(*it)));
-        let tombstones =
-            self.keys.tombstones(Unbounded).map(|(key, it)| (key, Key::Tombstone(*it)));
-        let (key, state) =
-            tombstones.chain(values).find(|(_, it)| it.change().position == position)?;
+        let (key, state) = self.keys.iter().find(|(_, it)| it.change().position == position)?;
         Some((key.into(), state))
     }
 
@@ -324,30 +320,27 @@ impl Changes {
 
     /// Removes the keys up to a version, because the topic is removed.
     ///
-    /// Returns the sorted positions of the *spent* tombstones: the removal covers their messages, but their
-    /// versions are higher. Subscribers no longer get them, and they still keep older values from coming back.
+    /// The caller then removes the changes that don't survive from the timeline, and calls
+    /// [`on_cleared`](Self::on_cleared).
     pub(crate) fn clear(
         &mut self,
         version: Version,
         removal: &mut Removal,
         timeline: &mut Timeline,
         fx: &mut Effects<'_>,
-    ) -> Vec<Position> {
-        let covers = |at, removal: &Removal, fx: &Effects<'_>| {
-            fx.messages.id(at).is_some_and(|id| removal.covers(id))
-        };
-        let previous = self.history.all_previous().map(|it| it.value);
-        let previous =
-            previous.filter(|it| it.version <= version || covers(it.position, removal, fx));
-        for value in Vec::from_iter(previous) {
-            self.release_previous(value.key, timeline, fx);
+    ) -> Survivors {
+        let covered = self.keys.split_off_upto(version);
+        if let Some(needed) = covered.iter().map(|(_, it)| it.change().needed).max() {
+            removal.extend(needed);
         }
+        let covers = |at, messages: &Messages| messages.id(at).is_some_and(|id| removal.covers(id));
+        self.history
+            .retain_previous(|it| it.version > version && !covers(it.position, fx.messages));
 
         let mut spent = Vec::new();
         for (key, tombstone) in self.keys.tombstones(Unbounded) {
             let position = tombstone.change.position;
-            if tombstone.change.version > version
-                && covers(position, removal, fx)
+            if covers(position, fx.messages)
                 && timeline.get(position).is_some_and(|item| !item.has(Item::IS_SILENT))
             {
                 _ = timeline.change(position, |item| item.set(Item::IS_SILENT));
@@ -356,30 +349,51 @@ impl Changes {
                 tell_end(&key.into(), tombstone, fx);
             }
         }
-        if fx.journal.is_watched() {
-            self.tell_removed(version, fx);
+        if fx.journal.is_watched() && !covered.is_empty() {
+            fx.tell_watchers(|| Event::Cleared(Box::new(covered), version));
+        } else {
+            covered.discard(fx.garbage);
         }
-        // In the order of positions, each message lies beside the one before it.
-        for change in self.keys.remove_upto(version) {
-            removal.extend(change.needed);
-            self.demote(change.position, timeline, fx);
-        }
+
+        let previous = self.history.all_previous().map(|it| it.value.position);
+        let mut all =
+            Vec::from_iter(self.keys.iter().map(|(_, it)| it.change().position).chain(previous));
+        all.sort_unstable();
         spent.sort_unstable();
-        spent
+        let survivors = Survivors { all, spent };
+        let previews = self.previews.iter().map(|(&position, _)| position);
+        fx.garbage.add_messages(previews.filter(|&it| !survivors.has(it)).collect(), fx.messages);
+        self.previews.retain(|&(position, _)| survivors.has(position));
+        survivors
     }
 
-    /// Tells watchers that the keys up to a version go with their topic, in the order of their names.
-    fn tell_removed(&self, version: Version, fx: &mut Effects<'_>) {
-        let values = self.keys.values(Unbounded).filter(|(_, it)| it.change.version <= version);
-        let ended = self.keys.tombstones(Unbounded).filter(|(_, it)| it.change.version <= version);
-        let mut keys = Vec::from_iter(values.map(|(key, _)| key.clone()));
-        keys.extend(ended.map(|(key, _)| Arc::from(key)));
-        // Both parts are sorted, and a stable sort merges them in one pass.
-        keys.sort();
-        let ending = Ending { reason: EndReason::Removed, version, id: None };
-        for key in keys {
-            fx.tell_watchers(|| Event::Ended(key, ending));
+    /// The timeline has lost the changes that a removal of the topic covers.
+    pub(crate) fn on_cleared(&mut self, timeline: &mut Timeline, fx: &mut Effects<'_>) {
+        self.history.retain(|position| timeline.get(position).is_some());
+        let is_gone = |position| timeline.get(position).is_none() && !self.is_preview(position);
+        let outliving = self.history.all_previous().filter(|it| is_gone(it.replacer));
+        for key in Vec::from_iter(outliving.map(|it| it.value.key)) {
+            self.release_previous(key, timeline, fx);
         }
+    }
+}
+
+/// The changes that outlast a removal of their topic, because their versions are higher. Both lists are sorted.
+#[derive(Default)]
+pub(crate) struct Survivors {
+    all: Vec<Position>,
+    spent: Vec<Position>,
+}
+
+impl Survivors {
+    pub(crate) fn has(&self, position: Position) -> bool {
+        self.all.binary_search(&position).is_ok()
+    }
+
+    /// Whether it is a tombstone whose message the removal covers. Subscribers no longer get that, and it
+    /// still keeps older values from coming back.
+    pub(crate) fn is_spent(&self, position: Position) -> bool {
+        self.spent.binary_search(&position).is_ok()
     }
 }
 

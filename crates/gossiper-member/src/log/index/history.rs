@@ -224,6 +224,18 @@ impl History {
         Some(previous)
     }
 
+    /// Forgets the previous values that fail a test.
+    pub(crate) fn retain_previous(&mut self, stays: impl Fn(&Earlier) -> bool) {
+        self.previous.retain(|it| stays(&it.value));
+        self.replacers.retain(|(_, key)| self.previous.get(key).is_some());
+    }
+
+    /// Drops the entries of all messages but these, without waiting for a sweep.
+    pub(crate) fn retain(&mut self, stays: impl Fn(Position) -> bool) {
+        self.earlier.entries.retain(|it| stays(it.position));
+        self.conditional.entries.retain(|it| stays(it.position));
+    }
+
     /// Another message takes the place of one that may have replaced a value.
     pub(crate) fn move_replacer(&mut self, from: Position, to: Position) {
         if let Some(previous) = self.replaced_by(from) {

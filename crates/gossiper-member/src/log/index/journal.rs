@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use super::keys::EndReason;
+use super::keys::{EndReason, Keys};
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
 /// How long a watcher may take to read an entry. Then it gets all values again.
 const KEPT_MS: i64 = 600_000;
-/// The same as a number of entries, which take about 100 bytes each.
-const KEPT_MAX: usize = 1 << 20;
+/// The same as a number of keys, which take about 100 bytes each.
+const KEPT_MAX: u64 = 1 << 20;
+/// The keys of a removed topic take as much memory as so many more.
+const REMOVAL_WEIGHT: u64 = 16;
 
 /// Why a key has no value any more, and which change says so.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -25,12 +27,25 @@ pub struct Ending {
     pub id: Option<RumorId>,
 }
 
-/// A change of a key.
-#[derive(Clone, Debug)]
+/// A change of keys.
+#[derive(Debug)]
 pub(crate) enum Event {
     /// A preview has set a value, which took effect at this position.
     Set(Position),
     Ended(Arc<str>, Ending),
+    /// These keys went with their topic, whose removal has this version. That includes tombstones, because
+    /// a watcher may not have read them yet.
+    Cleared(Box<Keys>, Version),
+}
+
+impl Event {
+    /// How much it counts toward [`KEPT_MAX`].
+    fn weight(&self) -> u64 {
+        match self {
+            Self::Set(_) | Self::Ended(..) => 1,
+            Self::Cleared(keys, _) => keys.size().count + REMOVAL_WEIGHT,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -66,6 +81,8 @@ pub(crate) struct Journal {
     entries: VecDeque<Logged>,
     /// The serial of the first entry.
     first: Serial,
+    /// The sum of the weights of the entries.
+    weight: u64,
     watching: Watching,
 }
 
@@ -95,22 +112,23 @@ impl Journal {
         if self.is_watched() {
             let entry = entry();
             debug_assert!(self.entries.back().is_none_or(|last| last.end <= entry.end));
+            self.weight += entry.event.weight();
             self.entries.push_back(entry);
         }
     }
 
-    /// Drops the first entry if no watcher needs it any more. Returns its serial and its topic.
-    pub(crate) fn drop_next(&mut self, now: LogTime) -> Option<(Serial, Arc<str>)> {
-        let is_recent =
-            now <= self.entries.front()?.time + KEPT_MS && self.entries.len() <= KEPT_MAX;
+    /// Takes out the first entry if no watcher needs it any more.
+    pub(crate) fn drop_next(&mut self, now: LogTime) -> Option<(Serial, Logged)> {
+        let is_recent = now <= self.entries.front()?.time + KEPT_MS && self.weight <= KEPT_MAX;
         if is_recent && self.is_watched() {
             return None;
         }
         let (serial, entry) = (self.first, self.entries.pop_front()?);
         self.first = serial.next();
+        self.weight -= entry.event.weight();
         if self.entries.len() <= self.entries.capacity() / 4 {
             self.entries.shrink_to(2 * self.entries.len());
         }
-        Some((serial, entry.topic))
+        Some((serial, entry))
     }
 }

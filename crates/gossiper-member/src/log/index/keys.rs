@@ -1,6 +1,7 @@
 //! The newest change of each key of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
 use std::ops::Bound::{self, Excluded, Unbounded};
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use super::age::{Due, Needed, Second};
 use super::messages::Messages;
 use super::packed::PackedNames;
 use super::space::Pinned;
+use super::topics::garbage::Garbage;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
@@ -257,37 +259,48 @@ impl Keys {
         }
     }
 
-    /// Removes the keys up to a version, without a search for each. Returns their changes, by position.
-    pub(crate) fn remove_upto(&mut self, version: Version) -> Vec<Change> {
-        let (mut removed, mut sinces) = (Vec::new(), Vec::new());
-        self.values.retain(|_, value| {
-            let is_covered = value.change.version <= version;
-            if is_covered {
-                self.value_bytes -= u64::from(value.change.bytes());
-                removed.push(value.change);
-                sinces.push(value.since);
+    /// All keys: first the values, and then the tombstones.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Key)> {
+        let values = self.values.iter().map(|(key, it)| (&**key, Key::Value(*it)));
+        values.chain(self.tombstones.iter().map(|(key, it)| (key, Key::Tombstone(*it))))
+    }
+
+    /// The name of the first value or tombstone from a key on.
+    pub(crate) fn first_from(&self, start: Bound<&str>) -> Option<Arc<str>> {
+        let value = self.values(start).next().map(|(key, _)| key.clone());
+        value.into_iter().chain(self.tombstones(start).next().map(|(key, _)| key.into())).min()
+    }
+
+    /// Takes out the keys up to a version. It moves those or the others, whichever are fewer.
+    pub(crate) fn split_off_upto(&mut self, version: Version) -> Self {
+        let is_covered = |state: &Key| state.change().version <= version;
+        let later = if self.highest <= version {
+            0
+        } else {
+            self.iter().filter(|(_, state)| !is_covered(state)).count()
+        };
+        let moves_later = later <= self.size().count as usize / 2;
+        let mut moved = Self::default();
+        if later > 0 {
+            let moving = self.iter().filter(|(_, state)| is_covered(state) != moves_later);
+            for (key, state) in Vec::from_iter(moving.map(|(key, it)| (Arc::from(key), it))) {
+                self.remove(&key);
+                moved.set(&key, state);
             }
-            !is_covered
-        });
-        if self.values.is_empty() {
-            self.by_position.clear();
-            self.ttls.clear();
-        } else if !sinces.is_empty() {
-            sinces.sort_unstable();
-            self.by_position.retain(|since, _| sinces.binary_search(since).is_err());
-            self.ttls.retain(|(_, since)| sinces.binary_search(since).is_err());
         }
-        self.tombstones.retain(|tombstone| {
-            let is_covered = tombstone.change.version <= version;
-            if is_covered {
-                self.tombstone_bytes -= u64::from(tombstone.change.bytes());
-                removed.push(tombstone.change);
-            }
-            !is_covered
-        });
-        debug_assert_eq!(self.values.len(), self.by_position.len());
-        removed.sort_unstable_by_key(|change| change.position);
-        removed
+        if moves_later {
+            moved.sweep = mem::take(&mut self.sweep);
+            (moved.forgotten, moved.highest) = (self.forgotten, self.highest);
+            mem::swap(self, &mut moved);
+        }
+        moved
+    }
+
+    /// Frees the keys, in steps if they are many.
+    pub(crate) fn discard(self, garbage: &mut Garbage) {
+        garbage.add_entries(self.values);
+        garbage.add_entries(self.by_position);
+        garbage.add_entries(self.ttls);
     }
 
     /// Turns the next value whose TTL has ended into a tombstone, and returns that.

@@ -216,6 +216,9 @@ impl Loader {
                 restore_losses(topic, expiry.origins.remove(&*name));
             });
         }
+        while !index.topics.garbage.is_empty() {
+            index.topics.garbage.step(&mut index.messages);
+        }
         // They were counted when they arrived.
         index.topics.conflicts = 0;
         for (name, removed) in expiry.topics {

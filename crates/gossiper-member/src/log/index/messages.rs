@@ -148,7 +148,7 @@ pub(crate) struct Messages {
     /// The offsets at which the upper half of the places has grown.
     carries: Vec<Offset>,
     names: Names,
-    /// The index of the slot that was last looked for. The next one is usually beside it.
+    /// The index of the slot that was last looked for. The next one usually comes soon after it.
     hint: Cell<usize>,
     /// The messages that can't be read from their places, by offset.
     pub(crate) damaged: BTreeMap<Offset, Repair>,
@@ -208,10 +208,27 @@ impl Messages {
                 .is_some_and(|(&position, _)| position <= last)
     }
 
+    /// The index of the first slot from an offset on.
+    fn search(&self, offset: Offset) -> usize {
+        let hint = self.hint.get();
+        let Some(near) = self.slots.get(hint).filter(|slot| slot.offset <= offset) else {
+            return self.slots.partition_point(|slot| slot.offset < offset);
+        };
+        // Offsets rise by at least one, so the slot is no further from the hint than its offset is.
+        let furthest = hint.saturating_add((offset.0 - near.offset.0) as usize);
+        if self.slots.get(furthest).is_some_and(|slot| slot.offset == offset) {
+            return furthest;
+        }
+        let (mut low, mut high) = (hint, furthest.min(self.slots.len()));
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.slots[middle].offset < offset { low = middle + 1 } else { high = middle }
+        }
+        low
+    }
+
     fn at(&self, offset: Offset) -> Option<usize> {
-        let mut beside = self.hint.get()..self.hint.get() + 2;
-        let at = beside.find(|&at| self.slots.get(at).is_some_and(|slot| slot.offset == offset));
-        let at = at.unwrap_or_else(|| self.slots.partition_point(|slot| slot.offset < offset));
+        let at = self.search(offset);
         self.hint.set(at);
         self.slots.get(at).filter(|slot| slot.offset == offset && !slot.is_gone()).map(|_| at)
     }

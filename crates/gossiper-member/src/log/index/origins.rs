@@ -1,13 +1,13 @@
 //! How far each publisher has come in one topic, and which of its messages the topic has removed.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use gossiper_core::{NodeId, RumorId};
 
 use super::age::Second;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
-use crate::model::ranges::stream_of;
+use crate::model::ranges::{StreamId, stream_of};
 
 /// A checkpoint follows after this many messages, or after eight for each publisher if that is more.
 const CHECKPOINT_EVERY: usize = if cfg!(test) { 16 } else { 256 };
@@ -97,6 +97,40 @@ impl Live {
     }
 }
 
+/// Removes many messages, with less work for each than [`Origins::remove`].
+#[must_use = "the origins are inconsistent until `finish`"]
+pub(crate) struct Removing<'a> {
+    origins: &'a mut Origins,
+    /// The end and the number of the messages of each stream.
+    streams: BTreeMap<StreamId, (Mark, usize)>,
+    /// The checkpoint that the last message has led up to.
+    checkpoint: usize,
+}
+
+impl Removing<'_> {
+    pub(crate) fn add(&mut self, mark: Mark) {
+        let Some(live) = &mut self.origins.live else { return };
+        let is_before = |at| live.checkpoints.get(at).is_some_and(|it| it.position < mark.position);
+        if is_before(self.checkpoint) || self.checkpoint > 0 && !is_before(self.checkpoint - 1) {
+            self.checkpoint = live.checkpoints.partition_point(|it| it.position < mark.position);
+        }
+        *live.count_mut(self.checkpoint) -= 1;
+        let (end, count) = self.streams.entry(stream_of(mark.id)).or_insert((mark, 0));
+        (*end, *count) = (end.join(mark), *count + 1);
+    }
+
+    pub(crate) fn finish(self) {
+        if let Some(live) = &mut self.origins.live {
+            for checkpoint in (0..live.checkpoints.len()).rev() {
+                live.drop_if_needless(checkpoint);
+            }
+        }
+        for (end, count) in self.streams.into_values() {
+            self.origins.on_removed(end, count);
+        }
+    }
+}
+
 impl Origins {
     /// Adds a message. Unless it is late, this returns the time of its publisher's previous message, for
     /// the caller to move forward.
@@ -126,14 +160,27 @@ impl Origins {
     /// Removes a message that was added.
     pub(crate) fn remove(&mut self, position: Position, id: RumorId) {
         let Some(live) = &mut self.live else { return };
-        let Ok(at) = live.find(id.origin) else { return };
+        if live.find(id.origin).is_err() {
+            return;
+        }
         let checkpoint = live.checkpoints.partition_point(|it| it.position < position);
         *live.count_mut(checkpoint) -= 1;
         live.drop_if_needless(checkpoint);
         if checkpoint > 0 {
             live.drop_if_needless(checkpoint - 1);
         }
-        live.publishers[at].count -= 1;
+        self.on_removed(Mark { position, id }, 1);
+    }
+
+    pub(crate) fn remove_many(&mut self) -> Removing<'_> {
+        Removing { origins: self, streams: BTreeMap::new(), checkpoint: 0 }
+    }
+
+    /// So many messages of one stream are gone. The checkpoints no longer count them.
+    fn on_removed(&mut self, end: Mark, count: usize) {
+        let Some(live) = &mut self.live else { return };
+        let Ok(at) = live.find(end.id.origin) else { return };
+        live.publishers[at].count -= count;
         if live.publishers[at].count == 0 {
             live.publishers.remove(at);
         }
@@ -141,7 +188,7 @@ impl Origins {
             debug_assert!(live.tail_count == 0 && live.checkpoints.is_empty());
             self.live = None;
         }
-        self.restore(Mark { position, id });
+        self.restore(end);
     }
 
     /// Takes in the end of some removed messages. A start does that after it has added the others.

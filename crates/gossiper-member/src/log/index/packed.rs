@@ -153,15 +153,18 @@ impl<C: Chunk> Packed<C> {
 
     /// Removes the entries that fail a test, in one pass.
     pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&C::Value) -> bool) {
+        let mut failed = Vec::new();
         for mut chunk in mem::take(&mut self.chunks) {
-            for at in (0..chunk.count()).rev() {
-                if !is_kept(&chunk.values()[at]) {
-                    chunk.remove_at(at);
-                    self.len -= 1;
-                }
+            failed.clear();
+            failed.extend((0..chunk.count()).filter(|&at| !is_kept(&chunk.values()[at])));
+            self.len -= failed.len();
+            if failed.len() == chunk.count() {
+                continue;
+            }
+            for &at in failed.iter().rev() {
+                chunk.remove_at(at);
             }
             match self.chunks.last_mut() {
-                _ if chunk.count() == 0 => {}
                 Some(last) if last.count() + chunk.count() <= CHUNK_MAX / 2 => last.join(chunk),
                 _ => self.chunks.push(chunk),
             }

@@ -1,12 +1,14 @@
 //! The idempotency keys of a topic's retained messages.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
 use super::attempts::{Attempts, First};
 use super::removal::Removal;
+use super::topics::garbage::Garbage;
 use crate::format::meaning::HOUR_MS;
 use crate::model::numbers::Position;
 use crate::model::time::LogTime;
@@ -90,6 +92,25 @@ impl Requests {
     /// The request whose message is at a position.
     pub(crate) fn at(&self, position: Position) -> Option<&Request> {
         self.by_name.get(self.names.get(&position)?)
+    }
+
+    /// Keeps only the requests at these positions. It moves the staying ones or the others, whichever are fewer.
+    pub(crate) fn retain(&mut self, stays: impl Fn(Position) -> bool, garbage: &mut Garbage) {
+        let staying = Vec::from_iter(self.names.keys().copied().filter(|&it| stays(it)));
+        if 2 * staying.len() > self.names.len() {
+            for position in Vec::from_iter(self.names.keys().copied().filter(|&it| !stays(it))) {
+                self.remove(position);
+            }
+            return;
+        }
+        let mut old = mem::take(self);
+        for position in staying {
+            let name = old.names[&position].clone();
+            self.by_name.extend(old.by_name.remove_entry(&name));
+            self.names.insert(position, name);
+        }
+        garbage.add_entries(old.by_name);
+        garbage.add_entries(old.names);
     }
 
     /// The message at a position has left the topic.

@@ -144,6 +144,15 @@ impl Sums {
         self.evictable_bytes += part.evictable_bytes;
     }
 
+    /// Subtracts an item unless it stays, and returns whether it does.
+    fn retain(&mut self, item: &Item, side: Side, stays: impl FnOnce(&Item) -> bool) -> bool {
+        let stays = stays(item);
+        if !stays {
+            self.subtract(item, side);
+        }
+        stays
+    }
+
     fn subtract(&mut self, item: &Item, side: Side) {
         let part = Self::of(item, side);
         self.shown -= part.shown;
@@ -266,16 +275,28 @@ impl Timeline {
     /// Takes messages out of the runs.
     pub(crate) fn take_all(&mut self, mut is_taken: impl FnMut(&Item) -> bool) -> Vec<Item> {
         let mut taken = Vec::new();
+        self.retain_in_runs(|item| {
+            let stays = !is_taken(item);
+            if !stays {
+                taken.push(*item);
+            }
+            stays
+        });
+        taken
+    }
+
+    /// Removes the messages that fail a test, including passed ones.
+    pub(crate) fn retain(&mut self, mut stays: impl FnMut(&Item) -> bool) {
+        self.passed.retain(|item| self.sums.retain(item, Side::Passed, &mut stays));
+        self.retain_in_runs(stays);
+    }
+
+    fn retain_in_runs(&mut self, mut stays: impl FnMut(&Item) -> bool) {
         for run in &mut self.runs {
-            let (gone, kept): (VecDeque<_>, _) = run.drain(..).partition(&mut is_taken);
-            *run = kept;
-            taken.extend(gone);
+            run.retain(|item| self.sums.retain(item, Side::Run, &mut stays));
+            run.shrink_to(2 * run.len());
         }
         self.runs.retain(|run| !run.is_empty());
-        for item in &taken {
-            self.sums.subtract(item, Side::Run);
-        }
-        taken
     }
 
     /// The lowest position that retention hasn't passed.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use super::age::{Claim, Dated, Due, Needed, Times};
+use super::age::{Claim, Dated, Due, Times};
 use super::attempts::{Attempts, First};
 use super::changes::{Changes, Offer, Outcome};
 use super::history::KeyHash;
@@ -13,16 +13,17 @@ use super::journal::{Event, Journal, Logged};
 use super::keys::Keys;
 use super::messages::Messages;
 use super::origins::Origins;
-use super::removal::{Part, Removal};
+use super::removal::Removal;
 use super::requests::{Keyed, Requests};
 use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
-use crate::format::meaning::{Meaning, YEAR_MS};
-use crate::model::numbers::{Position, Version};
-use crate::model::progress::Progress;
+use super::topics::garbage::Garbage;
+use crate::format::meaning::Meaning;
+use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::model::time::{LogTime, WallTime};
 
+mod clear;
 mod loss;
 mod read;
 
@@ -82,6 +83,7 @@ pub(crate) struct Effects<'a> {
     pub(crate) messages: &'a mut Messages,
     pub(super) attempts: &'a mut Attempts,
     pub(super) journal: &'a mut Journal,
+    pub(super) garbage: &'a mut Garbage,
     /// Counts the conditional writes that have arrived in a conflict.
     pub(super) conflicts: &'a mut u64,
     pub(super) topic: &'a Arc<str>,
@@ -196,48 +198,6 @@ impl Topic {
         }
         let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
         changes.get_or_insert_default().offer(offer, timeline, fx)
-    }
-
-    /// Takes in a removal of the topic, and discards what it covers.
-    fn take_removal(&mut self, shown: Shown, times: Times, is_preview: bool, fx: &mut Effects<'_>) {
-        let needed = Needed::through(self.date_alone(&shown, times).exact + YEAR_MS);
-        let Shown { position, id, bytes, meaning, .. } = shown;
-        let Some(Meaning::Clear { upto, version }) = meaning else { return };
-        self.last = self.last.max(position);
-        let surplus = match self.removal.find(id, fx.messages).filter(|it| it.version == version) {
-            Some(_) if is_preview => vec![position],
-            Some(preview) => vec![mem::replace(&mut preview.position, position)],
-            None => {
-                let part =
-                    Part { upto: Progress::from_iter(upto), version, position, bytes, needed };
-                self.removal.add(part, fx.messages)
-            }
-        };
-        for position in surplus {
-            fx.messages.remove(position);
-        }
-        fx.has_lost = true;
-        self.clear(version, fx);
-    }
-
-    /// Discards what the removal covers, now that it has a part with this version.
-    fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
-        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
-        let mut spent = Vec::new();
-        if let Some(changes) = changes {
-            spent = changes.clear(version, &mut self.removal, timeline, fx);
-        }
-        let covered = timeline.take_all(|item| {
-            if item.has(Item::IS_VALUE) {
-                item.role() == Role::Ordinary || spent.binary_search(&item.position).is_ok()
-            } else {
-                fx.messages.id(item.position).is_some_and(|id| self.removal.covers(id))
-            }
-        });
-        for item in covered {
-            self.pass(item, fx);
-        }
-        self.settle(fx);
     }
 
     /// Retention has passed a message, which is in no run any more.

@@ -11,15 +11,20 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::Index;
 use super::age::{Due, Second};
-use super::journal::Serial;
+use super::journal::{Event, Serial};
 use super::packed::PackedSet;
 use super::sizes::{Measure, Sizes};
 use super::space::Pinned;
+use super::timeline::Amount;
 use super::topic::{Effects, Topic};
 use crate::model::numbers::Position;
 use crate::model::retention::Retentions;
 use crate::model::selection::{INTERNAL, Selection};
 use crate::model::time::LogTime;
+
+pub(super) mod garbage;
+
+use garbage::Garbage;
 
 /// How many empty topics are remembered. Beyond that, the node forgets the longest unused first.
 /// Their subscribers then don't learn that messages have expired.
@@ -65,7 +70,9 @@ struct Audience {
 struct Figures {
     held: Held,
     last: Position,
-    is_empty: bool,
+    /// Its messages, if lists show it.
+    listed: Option<Amount>,
+    has_keys: bool,
     has_discarded: bool,
     /// Its place in [`Topics::unused`].
     unused_since: Option<Position>,
@@ -75,10 +82,15 @@ impl Figures {
     fn of(topic: &Topic) -> Self {
         let held = Held { pinned: topic.pinned(), evictable: topic.evictable_bytes() };
         let is_unused = held == Held::default() && topic.last > Position::START;
-        let is_empty = topic.is_empty();
-        let has_discarded = topic.origins.removed().next().is_some();
-        let unused_since = is_unused.then_some(topic.last);
-        Self { held, last: topic.last, is_empty, has_discarded, unused_since }
+        let amount = Amount { count: topic.len(), bytes: held.evictable + held.pinned.bytes() };
+        Self {
+            held,
+            last: topic.last,
+            listed: (!topic.is_empty()).then_some(amount),
+            has_keys: topic.keys().is_some(),
+            has_discarded: topic.origins.removed().next().is_some(),
+            unused_since: is_unused.then_some(topic.last),
+        }
     }
 }
 
@@ -111,6 +123,10 @@ pub(crate) struct Topics {
     timers: PackedSet<((Second, Arc<str>), ())>,
     /// Those that lists show, so that they never have to skip removed ones.
     listed: PackedSet<(Arc<str>, ())>,
+    /// Their messages together.
+    listed_sum: Amount,
+    /// Those that have keys, so that watchers never have to skip others.
+    keyed: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
     unused: BTreeSet<(Position, Arc<str>)>,
     /// `None` until the node is short of space.
@@ -126,6 +142,7 @@ pub(crate) struct Topics {
     woken: Vec<Arc<Notify>>,
     has_news: bool,
     pub(crate) discards: Discards,
+    pub(super) garbage: Garbage,
     /// How many conditional writes have arrived in a conflict since the start.
     pub(crate) conflicts: u64,
 }
@@ -156,6 +173,16 @@ impl Topics {
         let after = after.map(Arc::from);
         let (name, _) = self.listed.from(after.as_ref().map_or(Unbounded, Excluded)).next()?;
         self.get_key_value(name)
+    }
+
+    /// The messages of all topics that lists show.
+    pub(crate) fn listed_sum(&self) -> Amount {
+        self.listed_sum
+    }
+
+    /// The first topic with keys from a name on.
+    pub(crate) fn next_keyed(&self, start: Bound<&Arc<str>>) -> Option<&Arc<str>> {
+        self.keyed.from(start).next().map(|(name, _)| name)
     }
 
     /// The names of the topics in which something has happened after a position.
@@ -212,13 +239,13 @@ impl Topics {
             self.active.list_of(after).add((after.last, name.clone()));
             self.active.list_of(before).remove(&before.last);
         }
-        if before.is_empty != after.is_empty && !name.starts_with(INTERNAL) {
-            if after.is_empty {
-                self.listed.remove(name);
-            } else {
-                self.listed.add((name.clone(), ()));
-            }
+        if !name.starts_with(INTERNAL) {
+            let [old, new] = [before, after].map(|it| it.listed.unwrap_or_default());
+            self.listed_sum.count = self.listed_sum.count + new.count - old.count;
+            self.listed_sum.bytes = self.listed_sum.bytes + new.bytes - old.bytes;
+            update_names(&mut self.listed, name, before.listed.is_some(), after.listed.is_some());
         }
+        update_names(&mut self.keyed, name, before.has_keys, after.has_keys);
         if before.unused_since != after.unused_since {
             if let Some(since) = before.unused_since {
                 self.unused.remove(&(since, name.clone()));
@@ -267,6 +294,7 @@ impl Topics {
                 None => {}
             }
             self.active.list_of(Figures::of(&forgotten.topic)).remove(last);
+            self.keyed.remove(name);
             self.unused.remove(&entry);
         }
         ids
@@ -308,6 +336,14 @@ impl Topics {
     }
 }
 
+fn update_names(names: &mut PackedSet<(Arc<str>, ())>, name: &Arc<str>, was_in: bool, is_in: bool) {
+    if is_in && !was_in {
+        names.add((name.clone(), ()));
+    } else if was_in && !is_in {
+        names.remove(name);
+    }
+}
+
 impl Index {
     /// Changes a topic, which it creates if needed. Returns whether a TTL has ended.
     ///
@@ -328,6 +364,7 @@ impl Index {
             messages,
             attempts,
             journal,
+            garbage: &mut topics.garbage,
             conflicts: &mut topics.conflicts,
             topic: &name,
             now,
@@ -383,9 +420,12 @@ impl Index {
 
     /// Removes what has expired in the topics that are due. Returns whether a TTL has ended.
     pub(super) fn expire(&mut self, retentions: &Retentions, now: LogTime) -> bool {
-        while let Some((serial, name)) = self.journal.drop_next(now) {
-            if let Some(audience) = self.topics.audiences.get_mut(&name) {
+        while let Some((serial, entry)) = self.journal.drop_next(now) {
+            if let Some(audience) = self.topics.audiences.get_mut(&entry.topic) {
                 audience.dropped = Some(serial);
+            }
+            if let Event::Cleared(keys, _) = entry.event {
+                keys.discard(&mut self.topics.garbage);
             }
         }
         let timers = self.topics.timers.iter().take_while(|((at, _), _)| *at <= Second::of(now));

@@ -119,6 +119,8 @@ pub(crate) struct Feed {
     /// It has looked at the messages up to this position, and at the journal before this entry.
     after: Position,
     serial: Serial,
+    /// If that entry has many keys, the last one that it has looked at.
+    within: Option<Arc<str>>,
     /// It only moves while nothing is wanted or ready. `None` while it lists all ended keys.
     mark: Option<Mark>,
     wanted: VecDeque<Wanted>,
@@ -158,6 +160,7 @@ impl Feed {
             phase: Phase::Listing(Box::new(listing)),
             after: begin.position,
             serial,
+            within: None,
             mark: if is_new { Some(begin) } else { old_mark },
             wanted: VecDeque::new(),
             ready: if is_new { VecDeque::new() } else { [Yield::Restarted].into() },
@@ -327,7 +330,6 @@ impl Feed {
             if is_selected && !is_due {
                 return entry.end;
             }
-            let keys = index.keys(&entry.topic);
             let is_expiry =
                 matches!(&entry.event, Event::Ended(_, it) if it.reason == EndReason::Expired);
             // Previews and the removal of a topic come without the values that they have replaced.
@@ -337,27 +339,37 @@ impl Feed {
             match &entry.event {
                 _ if !is_selected => {}
                 &Event::Set(since) => {
-                    let value = keys.and_then(|keys| keys.value_since(since));
+                    let value = index.keys(&entry.topic).and_then(|keys| keys.value_since(since));
                     if value.is_some_and(|(key, _)| key.starts_with(&*self.prefix)) {
                         self.wanted.push_back(Wanted::Value { topic: entry.topic.clone(), since });
                     }
                 }
                 // It must not overtake the values before it, which aren't read yet.
-                Event::Ended(..) if !self.wanted.is_empty() => break,
-                Event::Ended(key, ending) => {
-                    let has_value =
-                        keys.and_then(|keys| keys.get(key)).is_some_and(|it| it.is_value());
-                    if has_value {
-                        self.extend_run(index);
-                    } else if key.starts_with(&*self.prefix) {
-                        let (topic, key, ending) = (entry.topic.clone(), key.clone(), *ending);
-                        self.ready.push_back(Yield::Ended { topic, key, ending });
+                _ if !self.wanted.is_empty() => break,
+                Event::Ended(key, ending) => self.take_ending(index, &entry.topic, key, *ending),
+                &Event::Cleared(ref keys, version) => {
+                    let within = self.within.take();
+                    let next = keys.first_from(start_of(&self.prefix, within.as_deref()));
+                    if let Some(key) = next.filter(|key| key.starts_with(&*self.prefix)) {
+                        let ending = Ending { reason: EndReason::Removed, version, id: None };
+                        self.take_ending(index, &entry.topic, &key, ending);
+                        self.within = Some(key);
+                        continue;
                     }
                 }
             }
             self.serial = self.serial.next();
         }
         Position::START
+    }
+
+    /// Passes on that a key has ended, unless it has a value again.
+    fn take_ending(&mut self, index: &Index, topic: &Arc<str>, key: &Arc<str>, ending: Ending) {
+        if index.keys(topic).and_then(|keys| keys.get(key)).is_some_and(|it| it.is_value()) {
+            self.extend_run(index);
+        } else if key.starts_with(&*self.prefix) {
+            self.ready.push_back(Yield::Ended { topic: topic.clone(), key: key.clone(), ending });
+        }
     }
 
     /// Asks again for the owed values that can be read. Those that are no longer current aren't owed.

@@ -159,6 +159,12 @@ impl Log {
         upto.ids().chunks(CLEARED_MAX).map(clear).collect()
     }
 
+    /// How many messages and bytes all [listed](Self::next_topic) topics have together.
+    pub fn retained(&self) -> (usize, u64) {
+        let sum = self.lock().topics.listed_sum();
+        (sum.count, sum.bytes)
+    }
+
     /// The first topic with messages after this one.
     pub fn next_topic(&self, after: Option<&str>, now: Instant) -> Option<Summary> {
         let now = self.sources().clock.at(now);

@@ -110,6 +110,13 @@ impl Writer {
         }
     }
 
+    /// Takes a step in freeing the contents of removed topics. `None` if nothing was left.
+    pub fn collect_garbage(&mut self) -> Option<Gone> {
+        let Removed { places, on_disk } = self.log.collect_garbage()?;
+        self.forget(on_disk);
+        Some(Gone { expired: places, ..Gone::default() })
+    }
+
     /// Evicts the oldest messages of the largest topics, until all have at most `bytes` together.
     pub(super) fn shrink(&mut self, bytes: u64) -> Vec<usize> {
         let Removed { places, on_disk } = self.log.shrink(bytes);

@@ -26,15 +26,22 @@ impl Topic {
         if let Some(id) = messages.id(position) {
             self.origins.remove(position, id);
         }
+        self.record_positions(&[position]);
+    }
+
+    /// The part of that which needs no ids.
+    pub(super) fn record_positions(&mut self, positions: &[Position]) {
         let first = self.first_unpassed();
         let Removals { all, last } = &mut self.removed;
-        *last = position.max(*last);
-        // `all` stays before every run. During a replay, it also stays before the messages to come.
-        let furthest = self.last.min(*last);
-        if furthest < first {
-            *all = furthest.max(*all);
-        } else if position < first {
-            *all = position.max(*all);
+        for &position in positions {
+            *last = position.max(*last);
+            // `all` stays before every run. During a replay, it also stays before the messages to come.
+            let furthest = self.last.min(*last);
+            if furthest < first {
+                *all = furthest.max(*all);
+            } else if position < first {
+                *all = position.max(*all);
+            }
         }
     }
 

@@ -93,9 +93,7 @@ impl Listing {
         while !budget.is_spent() {
             budget.look();
             self.walk = match self.walk.clone() {
-                Walk::From(start) => {
-                    next_topic(index, selection, &stems, start.as_ref().map(|it| &**it))
-                }
+                Walk::From(start) => next_topic(index, selection, &stems, start.as_ref()),
                 Walk::Tombstones { topic, after } => {
                     let keys = index.keys(&topic).filter(|_| self.lists_ended);
                     let all = keys
@@ -171,11 +169,16 @@ impl Listing {
     }
 }
 
-/// Looks at one topic, and jumps to the next stem if it lies between them.
-fn next_topic(index: &Index, selection: &Selection, stems: &[Stem], start: Bound<&str>) -> Walk {
+/// Looks at one topic with keys, and jumps to the next stem if it lies between them.
+fn next_topic(
+    index: &Index,
+    selection: &Selection,
+    stems: &[Stem],
+    start: Bound<&Arc<str>>,
+) -> Walk {
     index.count_steps(1);
-    let Some((name, topic)) = index.topics.from(start).next() else { return Walk::Done };
-    if topic.keys().is_some() && selection.has(name) {
+    let Some(name) = index.topics.next_keyed(start) else { return Walk::Done };
+    if selection.has(name) {
         return Walk::Tombstones { topic: name.clone(), after: None };
     }
     if stems.iter().any(|stem| stem.admits(name)) {

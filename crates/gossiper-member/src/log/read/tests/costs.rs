@@ -53,6 +53,15 @@ fn a_pattern_over_few_topics_ignores_the_others() {
 }
 
 #[test]
+fn a_watcher_ignores_the_topics_without_keys() {
+    let writer = filled(1, 8_000, 8_000);
+    let log = writer.log();
+    let mut watcher = cursor(log, "t.*", Begin::Watch(crate::log::Watch::default()));
+    let cost = steps(log, || assert!(matches!(watcher.step(), Step::Yield(Yield::Live))));
+    assert!(cost < 10, "{cost} steps");
+}
+
+#[test]
 fn a_watcher_of_few_topics_ignores_the_others() {
     let mut writer = filled(1, 8_000, 8_000);
     let value = Meaning::versioned("key", Version(1), None).encode();
@@ -264,7 +273,8 @@ fn a_removal_takes_the_messages_of_its_keys_in_order_and_leaves_later_keys() {
         let removal = Meaning::Clear { upto: vec![id(1, last)], version: Version(last) };
         change(&mut writer, 301, &removal);
         writer.commit().unwrap();
-        assert_eq!(log.lock().messages.removed.places, Vec::from_iter(0..last as usize));
+        let freed = std::iter::from_fn(|| log.collect_garbage()).flat_map(|step| step.places);
+        assert_eq!(Vec::from_iter(freed), Vec::from_iter(0..last as usize));
         assert_eq!([log.key_count("t") as u64, log.pinned().count], [later / 3 * 2, later + 1]);
     }
 }

@@ -112,6 +112,13 @@ impl<P> Worker<P> {
             self.backlog.packets_dropped.fetch_add(packets.len() as u64, Ordering::Relaxed);
         }
         self.backlog.progress.notify_waiters();
+        self.collect_garbage();
+    }
+
+    /// Takes a step in freeing the contents of removed topics, and returns whether there were any. Each group
+    /// ends with such a step. A host may take more while no batch waits.
+    pub fn collect_garbage(&mut self) -> bool {
+        self.writer.collect_garbage().map(|gone| self.forget(gone)).is_some()
     }
 
     /// Writes what the writer has. On a full volume, it first frees the space of expired messages, and then
@@ -122,7 +129,8 @@ impl<P> Worker<P> {
             result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull)
         };
         if is_full(&result) {
-            // Messages that have expired since the last tick may make enough room.
+            // Messages that were removed or have expired since the last tick may make enough room.
+            while self.collect_garbage() {}
             self.tick(now);
             self.compact_some();
             result = self.writer.commit();

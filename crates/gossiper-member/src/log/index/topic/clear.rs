@@ -1,0 +1,90 @@
+//! How a removal empties a topic.
+//!
+//! A removal takes effect at once, while the log's lock is held. So it only takes what it covers out of the
+//! topic, in a few passes over each part, and leaves the freeing to the
+//! [garbage](crate::log::index::topics::garbage).
+
+use std::mem;
+
+use super::{Contents, Effects, Shown, Topic};
+use crate::format::meaning::{Meaning, YEAR_MS};
+use crate::log::index::age::{Needed, Times};
+use crate::log::index::changes::Survivors;
+use crate::log::index::origins::Mark;
+use crate::log::index::removal::Part;
+use crate::log::index::timeline::Item;
+use crate::model::numbers::Version;
+use crate::model::progress::Progress;
+
+impl Topic {
+    /// Takes in a removal of the topic, and discards what it covers.
+    pub(super) fn take_removal(
+        &mut self,
+        shown: Shown,
+        times: Times,
+        is_preview: bool,
+        fx: &mut Effects<'_>,
+    ) {
+        let needed = Needed::through(self.date_alone(&shown, times).exact + YEAR_MS);
+        let Shown { position, id, bytes, meaning, .. } = shown;
+        let Some(Meaning::Clear { upto, version }) = meaning else { return };
+        self.last = self.last.max(position);
+        let surplus = match self.removal.find(id, fx.messages).filter(|it| it.version == version) {
+            Some(_) if is_preview => vec![position],
+            Some(preview) => vec![mem::replace(&mut preview.position, position)],
+            None => {
+                let part =
+                    Part { upto: Progress::from_iter(upto), version, position, bytes, needed };
+                self.removal.add(part, fx.messages)
+            }
+        };
+        for position in surplus {
+            fx.messages.remove(position);
+        }
+        fx.has_lost = true;
+        self.clear(version, fx);
+    }
+
+    /// Discards what the removal covers, now that it has a part with this version.
+    fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
+        let Contents { timeline, changes, requests, .. } =
+            &mut **self.contents.get_or_insert_default();
+        let survivors = match changes {
+            Some(changes) => changes.clear(version, &mut self.removal, timeline, fx),
+            None => Survivors::default(),
+        };
+        let (mut discarded, mut origins) = (Vec::new(), self.origins.remove_many());
+        timeline.retain(|item| {
+            let (position, id) = (item.position, fx.messages.id(item.position));
+            let stays = if item.has(Item::IS_VALUE) {
+                survivors.has(position)
+            } else {
+                !id.is_some_and(|id| self.removal.covers(id))
+            };
+            if !stays {
+                discarded.push(position);
+                if let Some(id) = id {
+                    origins.add(Mark { position, id });
+                }
+            }
+            stays
+        });
+        origins.finish();
+        if let Some(changes) = changes {
+            changes.on_cleared(timeline, fx);
+        }
+        if let Some(requests) = requests {
+            requests.retain(|position| timeline.get(position).is_some(), fx.garbage);
+        }
+        let spent = timeline.take_all(|item| survivors.is_spent(item.position));
+        self.record_positions(&discarded);
+        fx.garbage.add_messages(discarded, fx.messages);
+        for item in spent {
+            self.pass(item, fx);
+        }
+        self.settle(fx);
+    }
+}
+
+#[cfg(test)]
+mod tests;
