@@ -631,6 +631,8 @@ fn try_everything(seed: u64) {
                 if random.chance(2) {
                     // Only a part of the last write gets to the disk before a crash.
                     writer.staged.truncate(random.below(writer.staged.len() as u32 + 1) as usize);
+                    // The note about messages that are given up would only follow the whole write.
+                    writer.has_given_up = false;
                     writer.commit().unwrap();
                     disk = disk.copy();
                 } else {
