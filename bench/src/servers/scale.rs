@@ -54,7 +54,7 @@ enum Kind {
 pub(crate) async fn measure() -> Result {
     let program = PathBuf::from(env::var("GOSSIPERD")?);
     fs::write(env::temp_dir().join("secret"), "07".repeat(32))?;
-    let columns = "start publish get topics keys subscribe latest history metrics longest";
+    let columns = "start publish get topics keys subscribe latest history metrics remove longest";
     let columns = String::from_iter(columns.split(' ').map(|it| format!("{it:>10}")));
     println!("{:<22}{:>6}{columns}  (ms)", "", "MB");
     for (kind, count) in CASES {
@@ -93,6 +93,9 @@ async fn measure_case(program: &Path, kind: Kind, count: usize) -> Result<(u64, 
         times.push(median(async || read_until_live(node, from).await).await?);
     }
     times.push(median(async || client.call(Method::GET, "/metrics", "").await).await?);
+    let began = Instant::now();
+    client.call(Method::DELETE, "/v1/topics/x.keys", "").await?;
+    times.push(milliseconds(began));
     sleep(TICKS_FOR).await;
     is_over.store(true, Ordering::Relaxed);
     times.push(publisher.await??);
