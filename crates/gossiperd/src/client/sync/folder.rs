@@ -70,6 +70,12 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn open(path: &Path, topic: &str, mode: Option<u32>) -> io::Result<Self> {
+        if !path.try_exists()? {
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                "it doesn't exist. Create it first",
+            ));
+        }
         let tree = Tree::open(path, mode)?;
         let start_over = format!("To start over, delete {PRIVATE} in it, and use --take-over");
         let mut state: State = match tree.read_private(STATE)? {
