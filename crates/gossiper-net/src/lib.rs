@@ -57,6 +57,8 @@ mod admission;
 mod backup;
 mod builder;
 mod catch_up;
+#[doc(hidden)]
+pub mod channels;
 mod committer;
 mod disk;
 mod edit;

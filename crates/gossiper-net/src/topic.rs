@@ -30,7 +30,7 @@ const REACH_TIMEOUT: Duration = Duration::from_secs(10);
 const UNMET_WAITS: Duration = Duration::from_secs(1);
 /// How many bytes of messages may wait for the node, and how many each takes besides its own.
 pub(crate) const QUEUE_BYTES: usize = 128 << 20;
-const QUEUED_BYTES: usize = 400;
+pub(crate) const QUEUED_BYTES: usize = 400;
 
 /// A topic of a [`Gossiper`].
 #[derive(Clone, Debug)]
@@ -168,7 +168,8 @@ impl Topic {
         let room = self.gossiper.0.queue.clone().acquire_many_owned(self.check(payload)?).await;
         let record = self.record(payload);
         let input = |publisher| Input::ChangeIf { record, meaning, condition, publisher };
-        let answer = self.request(MEANINGS, input, room.ok())?.answer.await.map_err(|_| Closed)?;
+        let answer =
+            self.gossiper.request(MEANINGS, input, room.ok())?.answer.await.map_err(|_| Closed)?;
         if let Err(error) = &answer
             && let Some(&Unmet { unstored: Some(id), .. }) = reason(error)
         {
@@ -228,26 +229,7 @@ impl Topic {
             Some(meaning) => Input::Change { record, meaning, publisher },
             None => Input::Publish { record, publisher },
         };
-        self.request(format, input, room)
-    }
-
-    /// Gives the node a write that only members of this format can read.
-    fn request(
-        &self,
-        format: u64,
-        input: impl FnOnce(Publisher) -> Input,
-        room: Option<OwnedSemaphorePermit>,
-    ) -> Result<Receipt, PublishError> {
-        if format > 0
-            && let outdated = self.gossiper.0.links.outdated(format)
-            && !outdated.is_empty()
-        {
-            return Err(PublishError::Outdated(outdated));
-        }
-        let (publisher, answer) = oneshot::channel();
-        let input = input(publisher);
-        self.gossiper.command(Command::Input(input, room))?;
-        Ok(Receipt { gossiper: self.gossiper.clone(), answer })
+        self.gossiper.request(format, input, room)
     }
 
     /// Subscribes to the topic. The subscription first yields the messages that the node has, and
@@ -303,6 +285,27 @@ impl Topic {
     fn read(&self, since: Since, is_live: bool) -> Result<Subscription, SubscribeError> {
         let names = self.gossiper.names();
         Subscription::new(self.gossiper.0.log.clone(), &self.name, since, is_live, names)
+    }
+}
+
+impl Gossiper {
+    /// Gives the node a write that only members of this format can read.
+    pub(crate) fn request(
+        &self,
+        format: u64,
+        input: impl FnOnce(Publisher) -> Input,
+        room: Option<OwnedSemaphorePermit>,
+    ) -> Result<Receipt, PublishError> {
+        if format > 0
+            && let outdated = self.0.links.outdated(format)
+            && !outdated.is_empty()
+        {
+            return Err(PublishError::Outdated(outdated));
+        }
+        let (publisher, answer) = oneshot::channel();
+        let input = input(publisher);
+        self.command(Command::Input(input, room))?;
+        Ok(Receipt { gossiper: self.clone(), answer })
     }
 }
 

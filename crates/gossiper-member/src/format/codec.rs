@@ -16,6 +16,7 @@ use bytes::Bytes;
 use gossiper_core::{Acked, Frame, NodeId, Payload, Rumor, RumorId};
 
 use crate::format::attribution::Attribution;
+use crate::format::census::{Census, Tally};
 use crate::format::fields::{
     FIELD_MAX, Field, Malformed, Reader, put, put_list, put_number, put_with,
 };
@@ -95,8 +96,10 @@ const CLOCK: u64 = 19;
 const VALUES: u64 = 24;
 const RECALL: u64 = 30;
 const RECALLED: u64 = 31;
+const CENSUS: u64 = 34;
+const TALLY: u64 = 35;
 /// The kinds that can be within another packet.
-const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT];
+const RELAYED: &[u64] = &[ASK, HAS, SEARCH, SEARCHED, SURVEY, REPORT, CENSUS, TALLY];
 
 /// The tags of the fields in a frame. [`RUMORS`] is no field: everything after it is rumors.
 mod tag {
@@ -297,6 +300,14 @@ impl Encoder {
                 put_number(out, REPORT);
                 report.put(out);
             }
+            Packet::Census { query, census } => {
+                put_number(out, CENSUS);
+                census.put(*query, out);
+            }
+            Packet::Tally { query, tally } => {
+                put_number(out, TALLY);
+                tally.put(*query, out);
+            }
             Packet::Repeat(rumors) => {
                 if rumors.is_empty() {
                     // The peer has asked for the copies, even if this stream has carried them.
@@ -470,6 +481,11 @@ impl Decoder {
             VALUES => return Ok(values::take_exchange(reader)?.map(Packet::Values)),
             SURVEY => Packet::Survey(Question::take(reader)?),
             REPORT => Packet::Report(Report::take(reader)?),
+            CENSUS => {
+                let Some((query, census)) = Census::take(reader)? else { return Ok(None) };
+                Packet::Census { query, census }
+            }
+            TALLY => Tally::take(reader).map(|(query, tally)| Packet::Tally { query, tally })?,
             REPEAT => Packet::Repeat(take_question(reader)?.1),
             IDENTITY => Packet::Identity(Identity::take(reader)?),
             AUDIT => {

@@ -3,6 +3,7 @@
 pub mod attempts;
 pub mod attribution;
 pub mod bookmark;
+pub mod census;
 pub mod codec;
 pub mod epochs;
 pub mod fields;

@@ -4,6 +4,7 @@ use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
 use super::attempts::{Aged, Rest};
 use super::attribution::Attribution;
+use super::census::{Census, Tally};
 use super::identity::Identity;
 use super::member::Member;
 use super::record::Record;
@@ -125,13 +126,35 @@ pub enum Packet {
         /// Whether there are more.
         rest: Rest,
     },
+    /// The sender wants to know about the receiver's subscribers.
+    Census {
+        /// The number of the query, which its answer repeats.
+        query: u64,
+        /// The question.
+        census: Census,
+    },
+    /// The answer to that.
+    Tally {
+        /// The number of the query.
+        query: u64,
+        /// The sender's subscribers.
+        tally: Tally,
+    },
 }
 
 impl Packet {
-    /// How many bytes of messages it keeps in memory.
+    /// How many bytes of messages and of channel names it keeps in memory.
     pub fn held_bytes(&self) -> usize {
-        let Self::Frame { records, .. } = self else { return 0 };
-        records.iter().flatten().map(|record| record.as_bytes().len()).sum()
+        match self {
+            Self::Frame { records, .. } => {
+                records.iter().flatten().map(|record| record.as_bytes().len()).sum()
+            }
+            Self::Census { census, .. } => census.size(),
+            Self::Tally { tally, .. } => tally.size(),
+            Self::Flood { question, .. } => question.held_bytes(),
+            Self::Answers { answers, .. } => answers.iter().map(|(_, it)| it.held_bytes()).sum(),
+            _ => 0,
+        }
     }
 }
 

@@ -8,6 +8,10 @@ use super::fields::{Field, Malformed, Reader, put_bytes, put_number, put_with};
 use super::meaning::{MEANINGS, Meaning, tag};
 use crate::model::time::WallTime;
 
+mod channel;
+
+pub use channel::{Lifetime, ShortLived};
+
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
 /// The longest name of an author, in bytes.

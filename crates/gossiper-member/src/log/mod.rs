@@ -19,6 +19,7 @@ pub use index::load::{Expiry, Loader};
 pub use index::messages::{Found, Removed, Stored};
 pub use index::sources::Sources;
 pub use index::space::{Pinned, Quota, Usage};
+pub use index::tail::{Lagged, Live, Tail, Taken};
 pub use index::topic::Removals;
 pub use index::{Log, Next};
 pub use read::cursor::{Begin, Cursor, Step, Yield};

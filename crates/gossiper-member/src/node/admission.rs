@@ -39,9 +39,11 @@ impl Admission {
     }
 
     /// Drops the author of a plain message if that could lock a member out, also one that is offline.
+    /// A short-lived message keeps its fields, because it would otherwise stay for the topic's retention.
     pub(super) fn make_readable(&self, cx: &Context, record: Record) -> Record {
         let locks_out = self.required_format < SKIPS_FIELDS
             && record.format() == SKIPS_FIELDS
+            && record.lifetime().is_none()
             && cx.peers.iter().any(|(peer, _)| !self.skip_fields.contains(&peer));
         if locks_out && record.author().is_some() { record.without_fields() } else { record }
     }

@@ -57,6 +57,7 @@ impl Node {
                 let record = self.admission.make_readable(cx, record);
                 self.publish(record, publisher);
             }
+            Input::PublishAll { records, publisher } => self.publish_all(records, publisher),
             Input::Change { record, meaning, publisher } => {
                 self.change(Change { record, meaning, condition: None, publisher });
             }
@@ -74,6 +75,8 @@ impl Node {
             Input::Survey { question, answers } => {
                 self.surveys.ask(cx, &self.traces, question, answers);
             }
+            Input::Subscribers(subscribers) => self.censuses.set_subscribers(subscribers),
+            Input::Census { census, tallies } => self.censuses.ask(cx, census, tallies),
             Input::Arrivals { since, counts } => {
                 _ = counts.send(since.into_iter().map(|at| self.traces.count_since(at)).collect());
             }
@@ -118,6 +121,7 @@ impl Node {
         self.recall.tick(cx);
         self.relay.tick(cx);
         self.changes.tick(cx);
+        self.censuses.tick();
         self.lags.answer_if_due(cx);
         for record in self.rollback.tick(cx, &mut self.stream) {
             self.broadcast(record);
@@ -221,6 +225,10 @@ impl Node {
                 }
             }
             Packet::Report(report) => self.surveys.on_report(cx, from, report),
+            Packet::Census { query, census } => {
+                self.answer(from, Packet::Tally { query, tally: self.censuses.tally(&census) });
+            }
+            Packet::Tally { query, tally } => self.censuses.on_answer(from, query, tally),
             Packet::Flood { origin, number, question } => {
                 if self.relay.on_flood(cx, from, origin, number, &question) {
                     self.on_packet(origin, *question);
@@ -288,9 +296,21 @@ impl Node {
 
     /// Publishes a message of the application, which gets its answer when the message is stored.
     fn publish(&mut self, record: Record, publisher: Publisher) {
+        self.publish_all([record], publisher);
+    }
+
+    /// The same for several messages. They join one batch, so the last one stands for all.
+    fn publish_all(&mut self, records: impl IntoIterator<Item = Record>, publisher: Publisher) {
         if let Some(error) = self.cx.backlog.failure(self.cx.now.at) {
             _ = publisher.send(Err(error));
-        } else if let Some(id) = self.broadcast(record) {
+            return;
+        }
+        let mut last = None;
+        for record in records {
+            let Some(id) = self.broadcast(record) else { return };
+            last = Some(id);
+        }
+        if let Some(id) = last {
             self.cx.batch.publishers.push((id, publisher));
         }
     }

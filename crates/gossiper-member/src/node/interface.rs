@@ -1,12 +1,14 @@
 //! The settings, inputs, and outputs of a node.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Answer, Audited, Condition, Waiter};
+use super::{Answer, Audited, Condition, Subscribers, Tallies, Waiter};
 use crate::cluster::links::Event;
+use crate::format::census::Census;
 use crate::format::meaning::Meaning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
@@ -63,6 +65,13 @@ pub enum Input {
         /// Gets the id when the message is stored.
         publisher: Publisher,
     },
+    /// The application publishes several messages, in this order. They are stored together.
+    PublishAll {
+        /// The messages. There is at least one.
+        records: Vec<Record>,
+        /// Gets the id of the last one when all are stored.
+        publisher: Publisher,
+    },
     /// The application publishes a message with a meaning.
     Change {
         /// The message.
@@ -113,6 +122,15 @@ pub enum Input {
         question: Question,
         /// Gets each member's answer.
         answers: mpsc::UnboundedSender<Answer>,
+    },
+    /// From now on, the node reports these subscribers in each census.
+    Subscribers(Arc<dyn Subscribers>),
+    /// The application asks all members about their subscribers. See [`RollCall`](super::RollCall).
+    Census {
+        /// The question.
+        census: Census,
+        /// Gets each member's answer.
+        tallies: Tallies,
     },
     /// The application wants to know how many messages have arrived since each of these times.
     Arrivals {

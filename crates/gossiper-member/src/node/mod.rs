@@ -18,6 +18,7 @@ use gossiper_core::{self as core, Config, Outbox, Topology};
 use self::admission::Admission;
 use self::ask::audit::Audits;
 use self::ask::catch_up::CatchUps;
+use self::ask::census::Censuses;
 use self::ask::lag::Lags;
 use self::ask::reach::Reach;
 use self::ask::recall::Recall;
@@ -64,6 +65,8 @@ mod values;
 
 pub use ask::audit::{AUDITED_MAX, Audited};
 pub use ask::catch_up::{Silent, Waiter};
+pub use ask::census::{Subscribers, Tallies};
+pub use ask::roll::{RollCall, RollStep, Standing};
 pub use ask::survey::Answer;
 pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
 pub use hand_over::{HandOver, HandOverStep};
@@ -101,6 +104,7 @@ pub struct Node {
     // Queries to other members.
     audits: Audits,
     catch_ups: CatchUps,
+    censuses: Censuses,
     lags: Lags,
     reach: Reach,
     recall: Recall,
@@ -168,6 +172,7 @@ impl Node {
             values: Values::new(&cx, past),
             audits: Audits::default(),
             catch_ups: CatchUps::default(),
+            censuses: Censuses::default(),
             lags: Lags::default(),
             reach: Reach::default(),
             recall: Recall::new(&cx, past.missed_at),

@@ -1,5 +1,6 @@
 //! Small clusters on loopback, as applications use them.
 
+mod channels;
 mod held_and_exported;
 mod membership;
 mod state;

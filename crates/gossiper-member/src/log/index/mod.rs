@@ -41,6 +41,7 @@ pub(super) mod requests;
 mod sizes;
 pub(super) mod sources;
 pub(super) mod space;
+pub(super) mod tail;
 pub(super) mod timeline;
 pub(super) mod topic;
 pub(super) mod topics;
@@ -58,6 +59,7 @@ use messages::{Found, Messages, Removed, Stored};
 use outline::Outline;
 use sources::Sources;
 use space::Quota;
+use tail::Tails;
 use topic::Shown;
 use topics::{Topics, wake};
 
@@ -110,6 +112,7 @@ pub(crate) struct Index {
     /// Wakes the subscribers of patterns.
     pub(crate) news: Arc<Notify>,
     pub(crate) journal: Journal,
+    tails: Tails,
     pub(crate) gaps: Gaps,
     pub(crate) quota: Quota,
     /// Wakes the subscribers that wait for a damaged message.
@@ -257,6 +260,7 @@ impl Log {
         let is_alike = |it: &Entry, next: &Entry| {
             it.position.is_some() == next.position.is_some() && it.record.has_topic_of(&next.record)
         };
+        let mut live = Vec::with_capacity(entries.len());
         for run in entries.chunk_by(is_alike).filter(|run| run[0].position.is_some()) {
             let has_expired = index.change_topic(run[0].record.topic(), times.now, |topic, fx| {
                 for &Entry { offset, position, id, ref record } in run {
@@ -272,6 +276,9 @@ impl Log {
                         ahead_ms,
                         meaning: record.meaning(),
                     };
+                    if !shown.meaning.as_ref().is_some_and(|it| it.changes_keys()) {
+                        live.push((record, ahead_ms.map_or(times.now, |ms| published.to_log(ms))));
+                    }
                     topic.push(shown, times, fx);
                 }
             });
@@ -285,6 +292,7 @@ impl Log {
             }
         }
         index.sweep_outline();
+        index.tails.push(live, times.now);
         match concerned {
             Some(concerned) if concerned.is_everyone => index.wake_all(),
             Some(concerned) => index.topics.announce(&concerned.topics),
@@ -341,6 +349,7 @@ impl Log {
     pub fn close(&self) {
         let mut index = self.lock();
         index.is_closed = true;
+        index.tails.close();
         index.repairs.notify_waiters();
         index.wake_all();
     }

@@ -110,6 +110,8 @@ pub struct Cursor {
     foreign: Option<Bookmark>,
     frontier: Option<Cached>,
     forewarning: Forewarning,
+    /// Covers the short-lived messages that it has yielded. The log forgets them, but other nodes may not have yet.
+    short_lived: Progress,
 }
 
 /// The log's frontier at some position, and the messages that were yielded since.
@@ -142,6 +144,7 @@ impl Cursor {
             foreign: None,
             frontier: None,
             forewarning: Forewarning::default(),
+            short_lived: Progress::default(),
         };
         match begin {
             Begin::Start => {}
@@ -251,7 +254,7 @@ impl Cursor {
                 Look::Removed(upto) if self.forewarning.has_told(&self.log, upto) => {
                     (self.after, self.frontier) = (upto, None);
                 }
-                Look::Removed(upto) => self.loaded(Next::Removed(upto)),
+                Look::Removed(upto) => self.truncate(upto),
                 _ if self.history_end.take().is_some() => return Step::Yield(Yield::Live),
                 Look::Closed => return Step::Closed,
                 Look::Nothing(news) => {
@@ -288,17 +291,26 @@ impl Cursor {
                     self.ready.push_back(Yield::Message(position, stored));
                 }
             }
-            Next::Removed(upto) | Next::Damaged(upto) => {
-                self.after = self.after.max(upto);
-                self.ready.push_back(Yield::Truncated(upto));
-            }
-            Next::Repairing(_) => {}
+            Next::Damaged(upto) => self.truncate(upto),
+            // The next scan knows whether a removed message is a loss.
+            Next::Removed(_) | Next::Repairing(_) => {}
         }
+    }
+
+    /// The subscriber never gets the messages up to this position.
+    fn truncate(&mut self, upto: Position) {
+        self.after = self.after.max(upto);
+        self.ready.push_back(Yield::Truncated(upto));
     }
 
     /// The subscriber gets this now.
     fn hand_over(&mut self, next: Yield) -> Yield {
         self.foreign = None;
+        if let Yield::Message(_, Stored { id, record }) = &next
+            && record.lifetime().is_some()
+        {
+            self.short_lived.advance(*id);
+        }
         match (&next, &mut self.frontier) {
             (&Yield::Message(position, Stored { id, .. }), Some(cached)) => {
                 cached.frontier.add(Mark { position, id }, true);
@@ -381,6 +393,9 @@ impl Cursor {
             Cached { frontier, lasts_until: Position(position.0.saturating_add(lasts)) }
         });
         let mut frontier = cached.frontier.clone();
+        for &id in self.short_lived.ids() {
+            frontier.add(Mark { position: Position::START, id }, false);
+        }
         for gap in self.log.lock().gaps.all() {
             if gap.closed_at.is_none_or(|end| position < end) {
                 frontier.stop_at(gap.after);

@@ -12,6 +12,7 @@
 //! | [`reach`] | tell me when you have stored this | at each tick | when the application stops waiting |
 //! | [`audit`] | which of these aren't on your disk? | never | when the application stops waiting |
 //! | [`survey`] | how are you, and how did you get this? | never | when the application stops waiting |
+//! | [`census`] | how many subscribers do you have? | each second | as its [`roll`] call says |
 //!
 //! The [`relay`] carries queries and answers between members that have no connection.
 
@@ -19,11 +20,13 @@ use std::time::Duration;
 
 pub(super) mod audit;
 pub(super) mod catch_up;
+pub(super) mod census;
 pub(super) mod lag;
 pub(super) mod reach;
 pub(super) mod recall;
 pub(super) mod relay;
 pub(super) mod repair;
+pub(super) mod roll;
 pub(super) mod search;
 pub(super) mod survey;
 

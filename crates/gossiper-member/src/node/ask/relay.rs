@@ -19,6 +19,8 @@ const ROUTE_TIME: Duration = Duration::from_secs(600);
 const RESTORED_AFTER: Duration = Duration::from_secs(10);
 /// How long answers wait for others. One by one, a thousand would overflow a peer's queue.
 const GATHER_TIME: Duration = Duration::from_millis(2);
+/// Answers travel together until they [hold](Packet::held_bytes) this many bytes, so that they fit into a packet.
+const GATHERED_BYTES: usize = 1 << 20;
 
 /// The routes back to the members that have asked, and the answers on their way there.
 #[derive(Default)]
@@ -102,9 +104,17 @@ impl Relay {
             return;
         }
         for (to, answers) in mem::take(&mut self.answers) {
-            if let Some(route) = self.routes.get(&to) {
-                cx.send(route.peer, Packet::Answers { to, answers });
+            let Some(route) = self.routes.get(&to) else { continue };
+            let (mut part, mut bytes) = (Vec::new(), 0);
+            for (from, answer) in answers {
+                if bytes >= GATHERED_BYTES {
+                    cx.send(route.peer, Packet::Answers { to, answers: mem::take(&mut part) });
+                    bytes = 0;
+                }
+                bytes += answer.held_bytes();
+                part.push((from, answer));
             }
+            cx.send(route.peer, Packet::Answers { to, answers: part });
         }
     }
 

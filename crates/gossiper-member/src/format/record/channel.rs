@@ -1,0 +1,190 @@
+//! Short-lived messages: the fields that a message gets when it is published on a channel.
+
+use std::time::Duration;
+
+use bytes::{BufMut as _, Bytes};
+
+use super::{AUTHOR_BYTES_MAX, FIELDS, FOLLOWS, Previous, Record, SKIPS_FIELDS, TIME_BYTES};
+use crate::format::fields::{Field, put, put_bytes, put_number};
+use crate::format::meaning::tag::AUTHOR;
+
+/// The tags of the fields. They share their numbers with those of a [`Meaning`](crate::format::meaning::Meaning).
+/// Releases before format 6 skip them, and keep such a message by their retention.
+///
+/// The lifetime is the first field, so that the head of an entry has it.
+const LIFETIME: u64 = 14;
+const SHARDED: u64 = 15;
+const CHANNEL: u64 = 16;
+
+/// How long a short-lived message lives, counted from its publication.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Lifetime(u32);
+
+impl Lifetime {
+    /// Rounds up to a millisecond. The longest lifetime has 49 days.
+    #[must_use]
+    pub fn new(duration: Duration) -> Self {
+        Self(duration.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u32::MAX))
+    }
+
+    /// Its length in milliseconds.
+    #[must_use]
+    pub fn ms(self) -> i64 {
+        self.0.into()
+    }
+}
+
+/// The fields of a short-lived message.
+#[derive(Clone, Copy, Debug)]
+pub struct ShortLived<'a> {
+    /// After this time, no node has the message.
+    pub lifetime: Lifetime,
+    /// The name of its channel, if that differs from the name of its topic.
+    pub channel: Option<&'a [u8]>,
+    /// Whether its channel is a shard channel. Those have subscribers of their own.
+    pub is_sharded: bool,
+    /// See [`Record::author`].
+    pub author: Option<&'a str>,
+}
+
+impl Record {
+    /// Creates a short-lived message, like [`new`](Self::new).
+    #[must_use]
+    pub fn short_lived(topic: &str, time_ms: u64, payload: &[u8], fields: ShortLived<'_>) -> Self {
+        let ShortLived { lifetime, channel, is_sharded, author } = fields;
+        debug_assert!(author.is_none_or(|name| name.len() <= AUTHOR_BYTES_MAX));
+        let texts = [(AUTHOR, author.map(str::as_bytes)), (CHANNEL, channel)];
+        let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?)));
+        // Each tag takes one byte.
+        let text_len = |(_, text): (u64, &[u8])| 1 + number_len(text.len()) + text.len();
+        let fields_len = 1
+            + number_len(lifetime.0 as usize)
+            + 2 * usize::from(is_sharded)
+            + texts.clone().map(text_len).sum::<usize>();
+        let head_len = 1 + topic.len() + TIME_BYTES + 1 + number_len(fields_len) + fields_len;
+
+        let mut bytes = Vec::with_capacity(head_len + payload.len());
+        bytes.push(u8::try_from(topic.len()).expect("the caller checks the length"));
+        bytes.extend_from_slice(topic.as_bytes());
+        bytes.put_uint_le(time_ms.min(FIELDS - 1) | FIELDS, TIME_BYTES);
+        put_number(&mut bytes, SKIPS_FIELDS);
+        put_number(&mut bytes, fields_len as u64);
+        put(&mut bytes, LIFETIME, lifetime.0.into());
+        if is_sharded {
+            put(&mut bytes, SHARDED, 1);
+        }
+        for (tag, text) in texts {
+            put_number(&mut bytes, tag << 1 | 1);
+            put_bytes(&mut bytes, text);
+        }
+        debug_assert_eq!(bytes.len(), head_len);
+        bytes.extend_from_slice(payload);
+        Self(bytes.into())
+    }
+
+    /// How long it lives, if it is short-lived.
+    #[must_use]
+    pub fn lifetime(&self) -> Option<Lifetime> {
+        Self::lifetime_in(&self.0)
+    }
+
+    /// The same for a message of which perhaps only the beginning is there.
+    #[must_use]
+    pub fn lifetime_in(bytes: &[u8]) -> Option<Lifetime> {
+        let (&topic_len, rest) = bytes.split_first()?;
+        let (time, mut rest) = rest.get(topic_len.into()..)?.split_first_chunk::<TIME_BYTES>()?;
+        let flags = u64::from(time[TIME_BYTES - 1]) << (8 * (TIME_BYTES - 1));
+        if flags & FIELDS == 0 {
+            return None;
+        }
+        if flags & FOLLOWS != 0 {
+            rest = rest.get(size_of::<Previous>()..)?;
+        }
+        let (format, fields_len) = (take_number(&mut rest)?, take_number(&mut rest)?);
+        // A message with an operation is never short-lived: keys must not depend on a field that some skip.
+        if format != SKIPS_FIELDS || fields_len == 0 || take_number(&mut rest)? != LIFETIME << 1 {
+            return None;
+        }
+        Some(Lifetime(take_number(&mut rest)?.try_into().unwrap_or(u32::MAX)))
+    }
+
+    /// Whether it was published on a shard channel.
+    #[must_use]
+    pub fn is_sharded(&self) -> bool {
+        self.find_field(|field| matches!(field, Field::Number(SHARDED, 1..)).then_some(()))
+            .is_some()
+    }
+
+    /// The name of its channel, if that differs from the name of its topic.
+    #[must_use]
+    pub fn channel(&self) -> Option<Bytes> {
+        self.find_field(|field| match field {
+            Field::Bytes(CHANNEL, name) => Some(name.0),
+            _ => None,
+        })
+    }
+
+    fn find_field<T>(&self, pick: impl Fn(Field) -> Option<T>) -> Option<T> {
+        let mut fields = self.fields();
+        while !fields.is_empty() {
+            if let Some(found) = pick(fields.field().ok()?) {
+                return Some(found);
+            }
+        }
+        None
+    }
+}
+
+/// How many bytes a number of variable length takes.
+fn number_len(number: usize) -> usize {
+    1 + number.checked_ilog2().unwrap_or(0) as usize / 7
+}
+
+/// Like [`Reader::number`](crate::format::fields::Reader::number), for borrowed bytes.
+fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let len = 1 + bytes.iter().take(10).position(|&byte| byte < 0x80)?;
+    let digits = bytes.split_off(..len)?.iter().rev();
+    Some(digits.fold(0, |number, &byte| number << 7 | u64::from(byte & 0x7f)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::meaning::{MEANINGS, Meaning};
+
+    #[test]
+    fn a_short_lived_message_keeps_its_parts() {
+        let (lifetime, long) = (Lifetime::new(Duration::from_secs(60)), vec![0xff; 20_000]);
+        for (channel, is_sharded, author) in [
+            (None, false, None),
+            (Some(&b""[..]), true, Some("Zoë")),
+            (Some(&long[..]), false, None),
+        ] {
+            let fields = ShortLived { lifetime, channel, is_sharded, author };
+            let record = Record::short_lived("room", 7, b"hello", fields);
+            for record in [record.at(9), record.after(Previous { incarnation: 9, sequence: 7 })] {
+                let record = Record::from_bytes(record.as_bytes().clone()).unwrap();
+                assert_eq!((record.topic(), record.payload().as_ref()), ("room", &b"hello"[..]));
+                assert_eq!((record.format(), record.meaning()), (SKIPS_FIELDS, None));
+                assert_eq!((record.lifetime(), record.is_sharded()), (Some(lifetime), is_sharded));
+                assert_eq!(record.channel().as_deref(), channel);
+                assert_eq!(record.author().as_deref(), author);
+                let head = &record.as_bytes()[..record.payload_start().min(40)];
+                assert_eq!(Record::lifetime_in(head), Some(lifetime));
+            }
+        }
+    }
+
+    #[test]
+    fn no_other_message_has_a_lifetime() {
+        // This payload looks like the field.
+        let plain = Record::new("room", 7, b"\x1c\x05");
+        let value = plain.with_fields(MEANINGS, &Meaning::value("k", Some(5)).encode());
+        let others = [plain.with_author("a"), plain.with_fields(SKIPS_FIELDS, b""), value, plain];
+        for record in others {
+            for len in 0..=record.as_bytes().len() {
+                assert_eq!(Record::lifetime_in(&record.as_bytes()[..len]), None);
+            }
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Counts the subscribers of channels in the whole cluster.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use gossiper_core::NodeId;
+use gossiper_member::cluster::members::Status;
+use gossiper_member::format::census::{
+    CENSUSES, Census, Kind, NAME_BYTES_MAX, NAMES_MAX, Tally, Wanted, fit,
+};
+use gossiper_member::format::survey::{ASKED_MAX, Question};
+use gossiper_member::node::{Answer, Input, RollCall, RollStep, Standing, Subscribers};
+use tokio::sync::mpsc;
+use tokio::time::sleep_until;
+
+use crate::run::Command;
+use crate::{Closed, Gossiper};
+
+/// The reason why subscribers can't be counted.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CensusError {
+    /// These members count as up, but haven't answered.
+    #[error("can't count the subscribers, because these members don't answer: {}; try again", .0.join(", "))]
+    Silent(Vec<String>),
+    /// The question or its answer has too many names.
+    #[error(
+        "that concerns more than {NAMES_MAX} names, or {NAME_BYTES_MAX} bytes of them: ask for fewer"
+    )]
+    TooMany,
+    /// See [`Closed`].
+    #[error(transparent)]
+    Closed(#[from] Closed),
+}
+
+impl Gossiper {
+    /// From now on, this node reports these subscribers when a member asks.
+    #[doc(hidden)]
+    pub fn set_subscribers(&self, subscribers: Arc<dyn Subscribers>) {
+        // A node that has shut down gets no questions.
+        _ = self.command(Command::Input(Input::Subscribers(subscribers), None));
+    }
+
+    /// How many subscribers each name has at the members that are up, including this node.
+    ///
+    /// This takes one round trip. If a member has just died, it takes until that member counts as down.
+    ///
+    /// # Errors
+    ///
+    /// If a member stays up and silent, or there are too many names.
+    #[doc(hidden)]
+    pub async fn count_subscribers(
+        &self,
+        kind: Kind,
+        names: Vec<Bytes>,
+    ) -> Result<Vec<u64>, CensusError> {
+        if !fit(names.iter()) {
+            return Err(CensusError::TooMany);
+        }
+        let mut sums = vec![0_u64; names.len()];
+        let add = |tally| {
+            let Tally::Counts(counts) = tally else { return Err(CensusError::TooMany) };
+            for (sum, count) in sums.iter_mut().zip(counts) {
+                *sum = sum.saturating_add(count);
+            }
+            Ok(())
+        };
+        self.take_census(Census { kind, wanted: Wanted::Counts(names) }, add).await?;
+        Ok(sums)
+    }
+
+    /// The names that have a subscriber at any member that is up, and match the glob if there is one. They are
+    /// sorted.
+    ///
+    /// # Errors
+    ///
+    /// Like [`count_subscribers`](Self::count_subscribers).
+    #[doc(hidden)]
+    pub async fn list_subscribed(
+        &self,
+        kind: Kind,
+        glob: Option<Bytes>,
+    ) -> Result<Vec<Bytes>, CensusError> {
+        if !fit(glob.iter()) {
+            return Err(CensusError::TooMany);
+        }
+        let (mut all, mut bytes) = (BTreeSet::new(), 0);
+        let add = |tally| {
+            let Tally::Names(names) = tally else { return Err(CensusError::TooMany) };
+            for name in names {
+                if !all.contains(&name) {
+                    bytes += name.len();
+                    // The name shares the memory of its whole packet.
+                    all.insert(Bytes::copy_from_slice(&name));
+                }
+            }
+            let fits = all.len() <= NAMES_MAX && bytes <= NAME_BYTES_MAX;
+            if fits { Ok(()) } else { Err(CensusError::TooMany) }
+        };
+        self.take_census(Census { kind, wanted: Wanted::Names { glob } }, add).await?;
+        Ok(all.into_iter().collect())
+    }
+
+    /// Passes `add` one answer of each member that counts.
+    async fn take_census(
+        &self,
+        census: Census,
+        mut add: impl FnMut(Tally) -> Result<(), CensusError>,
+    ) -> Result<(), CensusError> {
+        let (tallies_in, mut tallies) = mpsc::unbounded_channel();
+        let (reports_in, mut reports) = mpsc::unbounded_channel::<Answer>();
+        let (mut has_changed, end) = self.0.links.watch();
+        let mut call = RollCall::new(self.started(), Instant::now());
+        let (mut arrived, mut reported) = (Vec::new(), Vec::new());
+        loop {
+            match call.step(&self.standings(), Instant::now()) {
+                RollStep::Ask { mut doubtful } => {
+                    let (census, tallies) = (census.clone(), tallies_in.clone());
+                    self.command(Command::Input(Input::Census { census, tallies }, None))?;
+                    if doubtful.is_empty() {
+                        continue;
+                    }
+                    if doubtful.len() > ASKED_MAX {
+                        // This asks all members.
+                        doubtful.clear();
+                    }
+                    let question = Question { members: doubtful, ..Question::default() };
+                    let answers = reports_in.clone();
+                    self.command(Command::Input(Input::Survey { question, answers }, None))?;
+                }
+                RollStep::Wait(until) => tokio::select! {
+                    biased;
+                    _ = tallies.recv_many(&mut arrived, usize::MAX) => {}
+                    _ = reports.recv_many(&mut reported, usize::MAX) => {}
+                    () = end.cancelled() => return Err(Closed.into()),
+                    Ok(()) = has_changed.changed() => {}
+                    () = sleep_until(until.into()) => {}
+                },
+                RollStep::Done => return Ok(()),
+                RollStep::Silent(members) => {
+                    let names = members.into_iter().map(|it| self.0.links.name_of(it).to_string());
+                    return Err(CensusError::Silent(names.collect()));
+                }
+            }
+            for (from, tally) in arrived.drain(..) {
+                if call.on_answer(from) {
+                    add(tally)?;
+                }
+            }
+            for answer in reported.drain(..) {
+                call.on_report(answer.from, answer.received);
+            }
+        }
+    }
+
+    /// A node counts as up since its start.
+    fn started(&self) -> Instant {
+        let is_me = |status: &Status<'_>| status.member.name == self.0.name;
+        let since = self.0.links.with_members(|all| all.status().find(is_me).map(|it| it.since));
+        since.unwrap_or_else(Instant::now)
+    }
+
+    fn standings(&self) -> Vec<(NodeId, Standing)> {
+        let outdated = BTreeSet::from_iter(self.0.links.outdated(CENSUSES));
+        let standing = |status: &Status<'_>| {
+            if outdated.contains(&status.member.name) {
+                Standing::Outdated
+            } else if status.is_connected {
+                Standing::Direct
+            } else if status.is_up {
+                Standing::Relayed
+            } else {
+                Standing::Down
+            }
+        };
+        let links = &self.0.links;
+        links.with_members(|all| all.status().map(|it| (it.member.number, standing(&it))).collect())
+    }
+}
