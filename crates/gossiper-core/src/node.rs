@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use crate::digest::{SetDigest, SetDigester};
 use crate::link::{Link, Rtt};
 use crate::members::Roster;
-use crate::overlay::{Computed, Overlay, Place};
+use crate::overlay::{Attachment, Overlay, Place};
 use crate::peers::Peers;
 use crate::rng::Rng;
 use crate::store::{Delivery, Store, ValueIx};
@@ -58,7 +58,7 @@ pub struct Node {
 
     pub(crate) members: Roster,
     pub(crate) overlay: Overlay,
-    pub(crate) shape: Shape,
+    shape: Shape,
     pub(crate) peers: Peers,
     pub(crate) place: Place,
     /// In boxes, because a node of the map has room for eleven links and most nodes need few.
@@ -249,7 +249,10 @@ impl Node {
 
     /// Says how the host is connected to the cluster. A wake-up is due at once.
     pub fn set_shape(&mut self, shape: Shape) {
-        if !core::mem::replace(&mut self.shape, shape).is_sparse() && shape.is_sparse() {
+        let before = self.overlay.attachment();
+        self.shape = shape;
+        self.overlay.update(&self.members, shape);
+        if (before, self.overlay.attachment()) == (Attachment::ByParent, Attachment::ByChild) {
             // From now on, a child counts only once its answer confirms that it is one.
             self.links.values_mut().for_each(|link| link.doubt());
         }
@@ -434,7 +437,7 @@ impl Node {
 
     /// Chooses the overlay. A topology with cycles isn't a tree.
     fn set_topology(&mut self, given: Option<Topology>) {
-        let computed = |members: &Roster| Overlay::Computed(Computed::new(members.clone()));
+        let computed = |members: &Roster| Overlay::computed(members, self.shape);
         self.overlay = match (self.config.strategy, given) {
             (Strategy::Gossip, _) | (Strategy::Flood | Strategy::Hybrid, None) => Overlay::Random,
             (Strategy::Tree, None) => computed(&self.members),
@@ -443,7 +446,11 @@ impl Node {
             }
             (_, Some(topology)) => Overlay::Given(topology),
         };
-        self.overlay.on_members_changed(&self.members);
+        self.refresh_overlay();
+    }
+
+    fn refresh_overlay(&mut self) {
+        self.overlay.update(&self.members, self.shape);
         self.refresh_place();
     }
 
@@ -451,9 +458,8 @@ impl Node {
         if self.members.add(peer) {
             // Until all nodes know the new peer, it may miss values.
             self.trouble_at = Some(self.now);
-            self.overlay.on_members_changed(&self.members);
-            self.refresh_place();
-            if self.shape.is_sparse() {
+            self.refresh_overlay();
+            if self.overlay.attachment() == Attachment::ByChild {
                 self.link(peer).doubt();
             }
         } else if let Some(link) = self.links.get_mut(&peer) {
@@ -478,8 +484,7 @@ impl Node {
             self.links.remove(&peer);
             self.transfers.remove(&peer);
             self.peers.forget(peer);
-            self.overlay.on_members_changed(&self.members);
-            self.refresh_place();
+            self.refresh_overlay();
         }
     }
 }

@@ -92,7 +92,7 @@ impl Node {
         let delivery = Delivery { via: Via::Gossip, hops: 1 };
         let learned = payloads.iter().map(|payload| self.learn(from, payload, None, delivery));
         let new: Vec<ValueIx> = learned.filter_map(Learned::if_new).collect();
-        if matches!(self.overlay, Overlay::Computed(_)) {
+        if self.overlay.is_computed() {
             self.pass_on(from, &new, false);
         } else {
             new.iter().for_each(|&value| self.push_later(value, Some(from)));

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use crate::node::Node;
-use crate::overlay::Overlay;
+use crate::overlay::Attachment;
 use crate::peers::Speaks;
 use crate::streams::RANGES_MAX;
 use crate::{Frame, Instant, Message, NodeId, Strategy, StreamDigest, Summary};
@@ -59,11 +59,12 @@ impl Node {
         let calm = interval.saturating_mul(CALM_ROUNDS).as_nanos();
         let quiet = ((self.now - self.learned_at).as_nanos() / calm) as u64;
         // If the uplink has died, no other node may be able to bypass it, and this node just sees silence.
-        let is_troubled = self.is_troubled() || self.shape.is_sparse() && self.is_quiet();
+        let is_on_its_own = self.overlay.attachment() == Attachment::ByChild;
+        let is_troubled = self.is_troubled() || is_on_its_own && self.is_quiet();
         let is_well = !is_troubled && self.is_well();
         let one_in = match () {
             () if is_troubled => 1,
-            () if is_well && self.shape.is_sparse() => WELL_ROUNDS,
+            () if is_well && is_on_its_own => WELL_ROUNDS,
             () if is_well => quiet.max(WELL_ROUNDS.min(self.members.peer_count() as u64)),
             () => quiet.min(WELL_ROUNDS),
         };
@@ -101,7 +102,7 @@ impl Node {
         let has_told =
             |peer: &NodeId| self.links.get(peer).is_some_and(|link| link.told().is_some());
         // Right after the start, the link to the uplink compares by itself.
-        let is_new = matches!(self.overlay, Overlay::Computed(_))
+        let is_new = self.overlay.is_computed()
             && self.place.uplink.is_some()
             && self.now - self.started_at < self.round_interval().saturating_mul(2);
         is_new
@@ -119,14 +120,14 @@ impl Node {
         if self.store.is_empty() {
             // The node has nothing to send, but in a timed round it can ask a peer. If it has an
             // uplink, that link already asks.
-            let has_uplink =
-                !self.shape.is_sparse() && self.links.values().any(|link| link.compares);
+            let has_uplink = self.overlay.attachment() == Attachment::ByParent
+                && self.links.values().any(|link| link.compares);
             let asked = self.draw_peers(usize::from(is_timed && !has_uplink), None);
             asked.into_iter().for_each(|peer| self.ask(peer));
             return;
         }
         let drawn = self.draw_peers(self.config.fanout, None);
-        let is_computed = matches!(self.overlay, Overlay::Computed(_));
+        let is_computed = self.overlay.is_computed();
         for to in drawn {
             match self.peers.speaks(to) {
                 Speaks::Frames => self.ask_for_difference(to),
@@ -161,7 +162,7 @@ impl Node {
             payloads.push(self.store.payload(value));
         }
         let end = start + payloads.len();
-        let is_computed = matches!(self.overlay, Overlay::Computed(_));
+        let is_computed = self.overlay.is_computed();
         let announces = is_timed && self.peers.announces_on_sync(to, is_computed);
         if self.send(to, Message::Sync { payloads }, announces).is_some() {
             *self.peers.synced(to) = if end == self.store.len() { 0 } else { end as u32 };

@@ -1,8 +1,8 @@
 //! Tells a host which way values take.
 
+use crate::NodeId;
 use crate::node::Node;
 use crate::store::ValueIx;
-use crate::{NodeId, Shape};
 
 impl Node {
     /// The neighbor through which the node reaches the rest of the cluster at the moment. The root
@@ -23,14 +23,8 @@ impl Node {
     /// all nodes answered, the payload would have come from another peer.
     #[must_use]
     pub fn is_bypass(&self, from: NodeId, place: usize) -> bool {
-        if let Shape::Sparse { uplink } = self.shape {
-            // Any later node can be a child.
-            return from < self.me && Some(from) != uplink;
-        }
         let value = ValueIx(place as u64);
-        match self.store.has(value).then(|| self.own_tree(value)).flatten() {
-            Some(tree) => !tree.children(from).any(|child| child == self.me),
-            None => !self.overlay.neighbors().contains(&from),
-        }
+        let own_tree = if self.store.has(value) { self.own_tree(value) } else { None };
+        self.overlay.is_bypass(self.me, from, own_tree)
     }
 }

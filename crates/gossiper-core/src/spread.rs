@@ -7,7 +7,7 @@ use crate::node::Node;
 use crate::overlay::{LARGE, Overlay, OwnTree};
 use crate::peers::Speaks;
 use crate::store::ValueIx;
-use crate::{Message, MessageId, NodeId, RumorId, Shape, Strategy};
+use crate::{Message, MessageId, NodeId, RumorId, Strategy};
 
 impl Node {
     /// Pushes a new value to all peers that should get it from this node, but not back to the peer
@@ -39,7 +39,7 @@ impl Node {
     }
 
     fn spread_on_tree(&mut self, value: ValueIx, from: Option<NodeId>) {
-        let is_computed = matches!(self.overlay, Overlay::Computed(_));
+        let is_computed = self.overlay.is_computed();
         // If the sender has bypassed a suspect, it also delivers to the other nodes on its side.
         let side = from.and_then(|from| self.overlay.hop_toward(from));
         let own_tree = self.own_tree_hops(value, self.me);
@@ -75,10 +75,7 @@ impl Node {
     pub(crate) fn own_tree(&self, value: ValueIx) -> Option<OwnTree<'_>> {
         let size = self.store.size(value);
         let name = self.store.name(value).filter(|_| size >= LARGE)?;
-        let (Overlay::Computed(_), Shape::Mesh) = (&self.overlay, self.shape) else {
-            return None;
-        };
-        Some(OwnTree::new(&self.members, self.streams.id_of(name), size))
+        self.overlay.own_tree(self.streams.id_of(name), size)
     }
 
     /// Pushes a value in a message of its own. On the value's first hop, `has_traveled` is false.
@@ -103,7 +100,7 @@ impl Node {
     /// Returns whether a push should announce that this node understands frames, and the rumor's
     /// name if so.
     fn announcement(&mut self, to: NodeId, value: ValueIx) -> (bool, Option<RumorId>) {
-        let is_computed = matches!(self.overlay, Overlay::Computed(_));
+        let is_computed = self.overlay.is_computed();
         let announces = self.peers.announces_on_push(to, is_computed, self.now);
         let name = self.store.name(value).filter(|_| announces);
         (announces, name.map(|name| self.streams.id_of(name)))

@@ -7,10 +7,10 @@ use core::time::Duration;
 
 use crate::link::{Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
 use crate::node::Node;
-use crate::overlay::{Overlay, Place, View, sparse_place};
+use crate::overlay::{Attachment, Overlay, Place, View};
 use crate::peers::{Peers, Speaks};
 use crate::store::ValueIx;
-use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Shape, Strategy};
+use crate::{Frame, Instant, Message, MessageId, NodeId, Output, Rumor, Strategy};
 
 /// After a pause, this many batches of values leave at once. The course expects four.
 const BURST: u32 = 4;
@@ -52,17 +52,12 @@ impl Node {
     /// Updates the node's place in the tree. The old and the new uplink soon get a frame that shows
     /// the change.
     pub(crate) fn refresh_place(&mut self) {
-        let place = match (&self.overlay, self.shape) {
-            (Overlay::Computed(_), Shape::Sparse { uplink }) => {
-                sparse_place(uplink, &self.members, &self.watched())
-            }
-            _ => self.overlay.place(&self.members, &self.watched()),
-        };
+        let place = self.overlay.place(&self.members, &self.watched());
         let before = core::mem::replace(&mut self.place, place);
         self.links.values_mut().for_each(|link| link.compares = false);
         let Place { uplink, neighbors } = self.place.clone();
         let is_flood = self.config.strategy == Strategy::Flood;
-        let is_computed = matches!(self.overlay, Overlay::Computed(_));
+        let is_computed = self.overlay.is_computed();
         for &peer in &neighbors {
             // On a given tree, a neighbor may be another program. Only gossip rounds compare with it.
             let may_compare = !is_flood && (is_computed || self.peers.speaks_frames(peer));
@@ -71,11 +66,11 @@ impl Node {
             let is_leaf = is_computed && link.uplink() == Some(peer);
             link.compares = may_compare && (uplink == Some(peer) || is_leaf);
         }
-        if before.uplink != uplink && (!before.neighbors.is_empty() || self.shape.is_sparse()) {
+        let must_introduce = self.overlay.attachment() == Attachment::ByChild;
+        if before.uplink != uplink && (!before.neighbors.is_empty() || must_introduce) {
             // The old uplink may have acknowledged values without passing them on.
             uplink.iter().for_each(|&peer| self.link(peer).doubt());
-            // In a sparse cluster, the new one doesn't know of this child until then.
-            let told = before.uplink.into_iter().chain(uplink.filter(|_| self.shape.is_sparse()));
+            let told = before.uplink.into_iter().chain(uplink.filter(|_| must_introduce));
             told.for_each(|peer| self.link(peer).answer_soon());
         }
         if before.uplink.is_some_and(|peer| self.peers.speaks(peer) == Speaks::Plain) {
@@ -357,10 +352,7 @@ impl Node {
             values.collect::<Vec<_>>().into_iter().map(|value| self.rumor(value)).collect();
         let streams = has_digest.then(|| self.digest());
         let incarnation = self.streams.incarnation();
-        let uplink = match self.overlay {
-            Overlay::Computed(_) => self.place.uplink,
-            Overlay::Given(_) | Overlay::Random => Some(self.me),
-        };
+        let uplink = if self.overlay.is_computed() { self.place.uplink } else { Some(self.me) };
         let frame = Frame { incarnation, uplink, rumors, streams, ..frame };
         self.send(peer, Message::Frame(Box::new(frame)), false);
     }

@@ -28,6 +28,10 @@ impl Computed {
         Self { neighbors: neighbors.collect(), members }
     }
 
+    pub(super) fn members(&self) -> &Roster {
+        &self.members
+    }
+
     pub(crate) fn neighbors(&self) -> &[NodeId] {
         &self.neighbors
     }

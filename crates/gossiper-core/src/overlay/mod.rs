@@ -1,24 +1,26 @@
 //! Trees: which nodes push to each other, and which node takes over when one fails.
 //!
-//! The host gives a tree, or all nodes compute the same one from the member list. Next to the
-//! computed tree, each large rumor has a tree of its own.
+//! The host gives a tree, or all nodes compute the same one from the member list, or each node
+//! of a large cluster chooses its uplink. Next to the computed tree, each large rumor has a tree of
+//! its own.
 
 mod computed;
 mod given;
 mod own_tree;
 mod shape;
+mod sparse;
 
 use alloc::vec::Vec;
 
-pub(crate) use computed::Computed;
+use computed::Computed;
 pub use computed::TREE_CHILDREN_MAX;
 pub use given::Topology;
 pub(crate) use own_tree::{LARGE, OwnTree};
 pub use shape::Shape;
-pub(crate) use shape::sparse_place;
+use sparse::Sparse;
 
-use crate::NodeId;
 use crate::members::Roster;
+use crate::{NodeId, RumorId};
 
 /// The overlay that a node pushes on.
 #[derive(Debug)]
@@ -27,6 +29,7 @@ pub(crate) enum Overlay {
     Random,
     Given(Topology),
     Computed(Computed),
+    Sparse(Sparse),
 }
 
 /// A node's peers, as far as an overlay needs to know them.
@@ -54,13 +57,44 @@ pub(crate) struct Place {
     pub(crate) neighbors: Vec<NodeId>,
 }
 
+/// Which end of a link notices that it belongs to the tree.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Attachment {
+    /// A node knows its children, and serves those of a dead neighbor.
+    ByParent,
+    /// A node knows only the children that have introduced themselves. If it dies, they just see
+    /// silence.
+    ByChild,
+}
+
 impl Overlay {
+    /// Chooses the tree that nodes find without a given topology.
+    pub(crate) fn computed(members: &Roster, shape: Shape) -> Self {
+        match shape {
+            Shape::Mesh => Self::Computed(Computed::new(members.clone())),
+            Shape::Sparse { uplink } => Self::Sparse(Sparse { wanted: uplink }),
+        }
+    }
+
+    /// Whether the nodes find the tree by themselves.
+    pub(crate) fn is_computed(&self) -> bool {
+        !matches!(self, Self::Random | Self::Given(_))
+    }
+
+    pub(crate) fn attachment(&self) -> Attachment {
+        match self {
+            Self::Random | Self::Given(_) | Self::Computed(_) => Attachment::ByParent,
+            Self::Sparse(_) => Attachment::ByChild,
+        }
+    }
+
     /// The node's neighbors in the tree, whether they answer or not.
     pub(crate) fn neighbors(&self) -> &[NodeId] {
         match self {
             Self::Random => &[],
             Self::Given(topology) => topology.neighbors(),
             Self::Computed(tree) => tree.neighbors(),
+            Self::Sparse(tree) => tree.wanted.as_slice(),
         }
     }
 
@@ -69,7 +103,7 @@ impl Overlay {
         match self {
             Self::Random => false,
             Self::Given(topology) => !topology.neighbors().is_empty(),
-            Self::Computed(_) => true,
+            Self::Computed(_) | Self::Sparse(_) => true,
         }
     }
 
@@ -85,6 +119,24 @@ impl Overlay {
             Self::Random => Place::default(),
             Self::Given(topology) => topology.place(members, view),
             Self::Computed(tree) => tree.place(view),
+            Self::Sparse(tree) => tree.place(members, view),
+        }
+    }
+
+    /// The tree of a large rumor, if such rumors have their own.
+    pub(crate) fn own_tree(&self, id: RumorId, size: usize) -> Option<OwnTree<'_>> {
+        match self {
+            Self::Computed(tree) => Some(OwnTree::new(tree.members(), id, size)),
+            Self::Random | Self::Given(_) | Self::Sparse(_) => None,
+        }
+    }
+
+    /// Whether a rumor would have come from another peer if all nodes answered.
+    pub(crate) fn is_bypass(&self, me: NodeId, from: NodeId, own: Option<OwnTree<'_>>) -> bool {
+        match (self, own) {
+            (Self::Sparse(tree), _) => tree.is_bypass(me, from),
+            (_, Some(tree)) => !tree.children(from).any(|child| child == me),
+            (_, None) => !self.neighbors().contains(&from),
         }
     }
 
@@ -92,16 +144,16 @@ impl Overlay {
     pub(crate) fn hop_toward(&self, node: NodeId) -> Option<NodeId> {
         match self {
             Self::Given(topology) => topology.hop_toward(node),
-            Self::Random | Self::Computed(_) => None,
+            _ => None,
         }
     }
 
-    /// The member list has changed. A given tree stays as it is.
-    pub(crate) fn on_members_changed(&mut self, members: &Roster) {
+    /// The member list or the shape has changed. A given tree stays as it is.
+    pub(crate) fn update(&mut self, members: &Roster, shape: Shape) {
         match self {
             Self::Random => {}
             Self::Given(topology) => topology.explore(members.peers()),
-            Self::Computed(tree) => *tree = Computed::new(members.clone()),
+            _ => *self = Self::computed(members, shape),
         }
     }
 }
