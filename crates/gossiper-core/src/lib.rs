@@ -25,7 +25,8 @@
 //! - **Gossip rounds.** Now and then, a node compares what it holds with a random peer.
 //! - **Digests.** Two nodes that differ send each other exactly what is missing.
 //!
-//! A [`Strategy`] selects some of these, or all.
+//! A [`Strategy`] selects some of these, or all. With [`Zones`], each site has a tree of its own, and
+//! a value enters each other site once.
 //!
 //! # Guarantees
 //!
@@ -61,6 +62,7 @@ mod streams;
 mod tend;
 mod time;
 mod transfer;
+mod zones;
 
 pub use config::{Config, Strategy};
 pub use digest::{SetDigest, StreamDigest, Summary};
@@ -75,6 +77,7 @@ pub use stats::{Awaited, Stats};
 pub use store::{Delivery, Via};
 pub use streams::Retirement;
 pub use time::Instant;
+pub use zones::{Zone, Zones};
 
 /// The version of the messages between gossiper nodes. Nodes announce it to their peers.
 pub const DIALECT: u32 = 2;

@@ -15,7 +15,7 @@ use crate::streams::Streams;
 use crate::transfer::Transfer;
 use crate::{
     Awaited, Config, Input, Instant, Members, Message, MessageId, NodeId, Outbox, Output, Payload,
-    Refusal, RumorId, Shape, Stats, Strategy, Topology,
+    Refusal, RumorId, Shape, Stats, Strategy, Topology, Zones,
 };
 
 /// After this many outputs, a call to [`Node::handle`] starts nothing new. The host first writes
@@ -59,6 +59,7 @@ pub struct Node {
     pub(crate) members: Roster,
     pub(crate) overlay: Overlay,
     shape: Shape,
+    pub(crate) zones: Zones,
     pub(crate) peers: Peers,
     pub(crate) place: Place,
     /// In boxes, because a node of the map has room for eleven links and most nodes need few.
@@ -143,6 +144,7 @@ impl Node {
             members: Roster::new(id, members),
             overlay: Overlay::Random,
             shape: Shape::default(),
+            zones: Zones::default(),
             peers: Peers::new(hash_seed, only_frames),
             place: Place::default(),
             links: BTreeMap::new(),
@@ -251,13 +253,29 @@ impl Node {
     pub fn set_shape(&mut self, shape: Shape) {
         let before = self.overlay.attachment();
         self.shape = shape;
-        self.overlay.update(&self.members, shape);
+        self.overlay.update(&self.members, shape, &self.zones);
         if (before, self.overlay.attachment()) == (Attachment::ByParent, Attachment::ByChild) {
             // From now on, a child counts only once its answer confirms that it is one.
             self.links.values_mut().for_each(|link| link.doubt());
         }
         self.refresh_place();
         self.links_due = Some(self.now);
+    }
+
+    /// Says which zones the members are in. It only matters for a computed tree. A wake-up is due at once.
+    ///
+    /// A host that isn't connected to all members lists them all the same. It proposes an uplink in the
+    /// node's own zone. If there is none, it connects the node to the first member of each other zone.
+    ///
+    /// Zones may be wrong, and nodes may disagree about them. That costs only time and traffic.
+    pub fn set_zones(&mut self, zones: Zones) {
+        if zones != self.zones {
+            self.zones = zones;
+            // Until all nodes know the same zones, some may miss values.
+            self.trouble_at = Some(self.now);
+            self.refresh_overlay();
+            self.links_due = Some(self.now);
+        }
     }
 
     /// Returns when the node next needs an [`Input::Wakeup`], unless something else happens before.
@@ -437,7 +455,7 @@ impl Node {
 
     /// Chooses the overlay. A topology with cycles isn't a tree.
     fn set_topology(&mut self, given: Option<Topology>) {
-        let computed = |members: &Roster| Overlay::computed(members, self.shape);
+        let computed = |members: &Roster| Overlay::computed(members, self.shape, &self.zones);
         self.overlay = match (self.config.strategy, given) {
             (Strategy::Gossip, _) | (Strategy::Flood | Strategy::Hybrid, None) => Overlay::Random,
             (Strategy::Tree, None) => computed(&self.members),
@@ -450,7 +468,7 @@ impl Node {
     }
 
     fn refresh_overlay(&mut self) {
-        self.overlay.update(&self.members, self.shape);
+        self.overlay.update(&self.members, self.shape, &self.zones);
         self.refresh_place();
     }
 
@@ -471,6 +489,10 @@ impl Node {
         self.transfers.remove(&peer);
         // The peer may not have passed on what it has acknowledged.
         self.trouble_at = Some(self.now);
+        if self.overlay.is_far(peer) && self.members.is_peer(peer) {
+            // Otherwise, a border would try each node of a lost zone for a whole time-out.
+            self.link(peer);
+        }
         if self.links.get(&peer).is_some_and(|link| !link.is_suspect()) {
             self.pass_over(peer);
         }

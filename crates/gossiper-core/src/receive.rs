@@ -137,7 +137,7 @@ impl Node {
         let is_random = matches!(self.overlay, Overlay::Random);
         let are_many = new.len() > BATCH && (is_random || new.len() * 2 > self.store.len());
         if are_many || is_history && !new.is_empty() {
-            for &peer in self.place.neighbors.iter().filter(|&&peer| peer != from) {
+            for peer in self.place.targets().filter(|&peer| peer != from) {
                 if let Some(link) = self.links.get_mut(&peer) {
                     link.doubt();
                 }

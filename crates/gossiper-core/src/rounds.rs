@@ -33,6 +33,11 @@ const WELL_ROUNDS: u64 = 20;
 /// average. A guess: with 1, it took minutes to notice a relay that had stopped forwarding.
 const CALM_ROUNDS: u32 = 4;
 
+/// With zones, one partner in this many is drawn from the whole cluster, and the others from the own
+/// zone. While new values keep coming, a far node lacks mostly what is on its way to it.
+const ANY_ZONE_IN_DOUBT: usize = 2;
+const ANY_ZONE_UNDER_LOAD: usize = 16;
+
 impl Node {
     /// When the next timed round is due.
     pub(crate) fn next_round(&self) -> Option<Instant> {
@@ -78,7 +83,24 @@ impl Node {
         // All neighbors answer and agree, so a full round would find nothing. An occasional one
         // with a single peer finds out if a neighbor is wrong.
         self.stats.rounds += 1;
-        self.draw_peers(1, None).into_iter().for_each(|peer| self.ask(peer));
+        self.draw_partners(1).into_iter().for_each(|peer| self.ask(peer));
+    }
+
+    /// Draws up to `count` peers for a round.
+    fn draw_partners(&mut self, count: usize) -> Vec<NodeId> {
+        let mut partners = self.draw_peers(count, None);
+        let preferred = self.overlay.preferred(&self.place, &self.watched());
+        if preferred.is_empty() {
+            return partners;
+        }
+        let is_in_doubt = self.is_troubled() || self.is_quiet();
+        let one_in = if is_in_doubt { ANY_ZONE_IN_DOUBT } else { ANY_ZONE_UNDER_LOAD };
+        partners.retain(|_| self.rng.below(one_in) == 0);
+        let drawn = self.rng.sample(preferred.len(), count - partners.len());
+        partners.extend(drawn.into_iter().map(|drawn| preferred[drawn]));
+        partners.sort_unstable();
+        partners.dedup();
+        partners
     }
 
     /// Whether the tree has had time to deliver everything. If a comparison finds a difference now,
@@ -109,7 +131,7 @@ impl Node {
             || self.place.neighbors.iter().all(|&peer| self.peers.speaks_frames(peer))
                 && match &self.place.uplink {
                     Some(uplink) => has_told(uplink),
-                    None => self.place.neighbors.iter().any(has_told),
+                    None => self.place.targets().any(|peer| has_told(&peer)),
                 }
     }
 
@@ -122,11 +144,11 @@ impl Node {
             // uplink, that link already asks.
             let has_uplink = self.overlay.attachment() == Attachment::ByParent
                 && self.links.values().any(|link| link.compares);
-            let asked = self.draw_peers(usize::from(is_timed && !has_uplink), None);
+            let asked = self.draw_partners(usize::from(is_timed && !has_uplink));
             asked.into_iter().for_each(|peer| self.ask(peer));
             return;
         }
-        let drawn = self.draw_peers(self.config.fanout, None);
+        let drawn = self.draw_partners(self.config.fanout);
         let is_computed = self.overlay.is_computed();
         for to in drawn {
             match self.peers.speaks(to) {
@@ -215,15 +237,23 @@ impl Node {
     }
 
     /// Asks a peer for what is missing here, but only one peer at a time, because all would send
-    /// the same.
+    /// the same. A peer in the own zone that is ahead takes over from one in another zone.
     pub(crate) fn catch_up(&mut self, from: NodeId, asks: bool) {
         let (by, until) = self.catching_up;
-        if by == from || until <= self.now {
+        let is_nearer =
+            self.overlay.is_far(by) && !self.overlay.is_far(from) && self.is_ahead(from);
+        if by == from || until <= self.now || is_nearer {
             self.catching_up = (from, self.now + self.config.ack_timeout);
             self.send_digest(from, asks);
         } else if let Some(link) = self.links.get_mut(&from) {
             link.doubt();
         }
+    }
+
+    /// Whether a peer has said that it holds more than this node.
+    fn is_ahead(&mut self, peer: NodeId) -> bool {
+        let told = self.links.get(&peer).and_then(|link| link.told());
+        told.is_some_and(|told| told.count > self.summary().count)
     }
 
     fn send_digest(&mut self, to: NodeId, asks: bool) {

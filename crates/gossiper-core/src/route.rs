@@ -24,7 +24,9 @@ impl Node {
     #[must_use]
     pub fn is_bypass(&self, from: NodeId, place: usize) -> bool {
         let value = ValueIx(place as u64);
-        let own_tree = if self.store.has(value) { self.own_tree(value) } else { None };
-        self.overlay.is_bypass(self.me, from, own_tree)
+        let is_held = self.store.has(value);
+        let origin = if is_held { self.origin_of(value) } else { None };
+        let own_tree = if is_held { self.own_tree(value) } else { None };
+        self.overlay.is_bypass(self.me, from, origin, own_tree)
     }
 }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use crate::link::PLAIN_MAX;
 use crate::node::Node;
-use crate::overlay::{LARGE, Overlay, OwnTree};
+use crate::overlay::{LARGE, Overlay, OwnTree, Place};
 use crate::peers::Speaks;
 use crate::store::ValueIx;
 use crate::{Message, MessageId, NodeId, RumorId, Strategy};
@@ -42,8 +42,7 @@ impl Node {
         let is_computed = self.overlay.is_computed();
         // If the sender has bypassed a suspect, it also delivers to the other nodes on its side.
         let side = from.and_then(|from| self.overlay.hop_toward(from));
-        let own_tree = self.own_tree_hops(value, self.me);
-        for to in own_tree.unwrap_or_else(|| self.place.neighbors.clone()) {
+        for to in self.next_hops(value, from) {
             let is_served = side.is_some()
                 && self.overlay.hop_toward(to) == side
                 && !self.overlay.neighbors().contains(&to);
@@ -64,14 +63,82 @@ impl Node {
         }
     }
 
-    /// If a value is large enough for a tree of its own, returns the nodes that get it from `node`
-    /// there.
-    pub(crate) fn own_tree_hops(&self, value: ValueIx, node: NodeId) -> Option<Vec<NodeId>> {
-        let mut hops = self.own_tree(value)?.next_hops(node, &self.watched());
-        hops.retain(|&hop| hop != self.me);
-        Some(hops)
+    /// Returns the nodes that get a value from this one. The list may include the sender.
+    fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> Vec<NodeId> {
+        let mut hops = match self.own_tree(value) {
+            Some(tree) => self.hops_of_large(&tree, from),
+            None => self.place.neighbors.clone(),
+        };
+        if self.overlay.has_zones() {
+            hops.extend(self.overlay.across(&self.place, self.origin_of(value), from));
+            hops.sort_unstable();
+            hops.dedup();
+        }
+        hops
     }
 
+    /// Returns the nodes that get a large value from this one. In a zone, the value first rises to the
+    /// border, which starts its tree. Children in other zones aren't in that tree.
+    fn hops_of_large(&self, tree: &OwnTree<'_>, from: Option<NodeId>) -> Vec<NodeId> {
+        let mut hops = self.hops_below(tree, self.me);
+        if from.is_none_or(|from| self.overlay.is_far(from) || self.place.is_child(from)) {
+            hops.extend(self.hops_to_root(tree));
+        }
+        hops.extend(self.place.neighbors.iter().filter(|&&peer| self.overlay.is_far(peer)));
+        hops
+    }
+
+    /// Returns the next hop on the way to a tree's root. A node that has taken over from the root starts
+    /// the tree itself.
+    fn hops_to_root(&self, tree: &OwnTree<'_>) -> Vec<NodeId> {
+        match (tree.distant_root(), self.place.uplink) {
+            (None, _) => Vec::new(),
+            (Some(_), Some(uplink)) => Vec::from([uplink]),
+            (Some(root), None) => self.hops_below(tree, root),
+        }
+    }
+
+    /// Returns the nodes that get a value from `node` on its own tree, except this one.
+    fn hops_below(&self, tree: &OwnTree<'_>, node: NodeId) -> Vec<NodeId> {
+        let mut hops = tree.next_hops(node, &self.watched());
+        hops.retain(|&hop| hop != self.me);
+        hops
+    }
+
+    /// Returns the nodes that get a value in place of a peer that has just become a suspect. `before` is
+    /// this node's place until then.
+    pub(crate) fn heirs(&self, value: ValueIx, suspect: NodeId, before: &Place) -> Vec<NodeId> {
+        let was_uplink = before.uplink == Some(suspect);
+        let mut heirs = Vec::new();
+        if let Some(tree) = self.own_tree(value) {
+            heirs = self.hops_below(&tree, suspect);
+            if was_uplink {
+                heirs.extend(self.hops_to_root(&tree));
+            }
+        } else {
+            let is_heir = |&heir: &NodeId| {
+                before.neighbors.binary_search(&heir).is_err()
+                    || was_uplink && self.place.uplink == Some(heir)
+            };
+            heirs.extend(self.place.neighbors.iter().copied().filter(is_heir));
+        }
+        if self.overlay.is_far(suspect) {
+            let is_successor = |&peer: &NodeId| self.zones.of(peer) == self.zones.of(suspect);
+            heirs.extend(self.place.crossings.targets().filter(is_successor));
+        } else if was_uplink && self.overlay.has_zones() {
+            heirs.extend(self.overlay.across(&self.place, self.origin_of(value), None));
+        }
+        heirs.sort_unstable();
+        heirs.dedup();
+        heirs
+    }
+
+    /// The node that has named a value.
+    pub(crate) fn origin_of(&self, value: ValueIx) -> Option<NodeId> {
+        self.store.name(value).map(|name| self.streams.id_of(name).origin)
+    }
+
+    /// The tree of a value, if it is large enough for one of its own.
     pub(crate) fn own_tree(&self, value: ValueIx) -> Option<OwnTree<'_>> {
         let size = self.store.size(value);
         let name = self.store.name(value).filter(|_| size >= LARGE)?;

@@ -5,7 +5,9 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::link::{Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings};
+use crate::link::{
+    Announced, Due, FRAME_BYTES_MAX, FRAME_RUMORS_MAX, Link, Rates, Rtt, Surroundings,
+};
 use crate::node::Node;
 use crate::overlay::{Attachment, Overlay, Place, View};
 use crate::peers::{Peers, Speaks};
@@ -39,6 +41,15 @@ impl View for Watched<'_> {
         self.links.get(&peer)?.uplink()
     }
 
+    fn is_root(&self, peer: NodeId) -> bool {
+        self.links.get(&peer).is_some_and(|link| link.is_root())
+    }
+
+    fn has_outlasted(&self, peer: NodeId, suspect: NodeId) -> bool {
+        let since = self.links.get(&suspect).and_then(|link| link.suspect_since());
+        self.links.get(&peer).and_then(|link| link.answered()) > since
+    }
+
     fn remarkable(&self) -> impl Iterator<Item = NodeId> {
         self.links.keys().copied()
     }
@@ -55,7 +66,7 @@ impl Node {
         let place = self.overlay.place(&self.members, &self.watched());
         let before = core::mem::replace(&mut self.place, place);
         self.links.values_mut().for_each(|link| link.compares = false);
-        let Place { uplink, neighbors } = self.place.clone();
+        let Place { uplink, neighbors, .. } = self.place.clone();
         let is_flood = self.config.strategy == Strategy::Flood;
         let is_computed = self.overlay.is_computed();
         for &peer in &neighbors {
@@ -75,6 +86,35 @@ impl Node {
         }
         if before.uplink.is_some_and(|peer| self.peers.speaks(peer) == Speaks::Plain) {
             self.serve_plain_neighbors(&before);
+        }
+        if self.overlay.has_zones() {
+            self.refresh_crossings(&before);
+        }
+    }
+
+    /// Acts on the changes in the node's links across zones.
+    fn refresh_crossings(&mut self, before: &Place) {
+        let (now, known) = (self.place.crossings.clone(), &before.crossings);
+        // The digest finds what the last route has lost, and its answer measures the long round trip.
+        for &entry in now.entries.iter().filter(|entry| !known.entries.contains(entry)) {
+            self.link(entry).doubt();
+        }
+        for detour in now.detours.iter().filter(|detour| !known.detours.contains(detour)) {
+            self.link(detour.entry).doubt();
+            self.trouble_at = Some(self.now);
+        }
+        if let Some(partner) = now.partner() {
+            self.link(partner).compares = true;
+        }
+        // Peers act on the last uplink that they have heard of, even if they aren't neighbors.
+        for (&peer, link) in &mut self.links {
+            let is_due = match link.announced() {
+                Announced::Nothing => now.requests.contains_key(&peer),
+                Announced::Uplink(uplink) => uplink != self.place.announced_to(peer),
+            };
+            if is_due && !link.is_suspect() {
+                link.answer_soon();
+            }
         }
     }
 
@@ -136,7 +176,9 @@ impl Node {
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
-        if heard.is_back || heard.has_moved {
+        let is_tested = heard.round_trip.is_some() && self.place.crossings.untested.contains(&from);
+        let may_be_border = heard.is_first && self.overlay.is_far(from);
+        if heard.is_back || heard.has_moved || is_tested || may_be_border {
             self.refresh_place();
         }
     }
@@ -312,14 +354,8 @@ impl Node {
         let before = self.place.clone();
         self.refresh_place();
         let was_uplink = before.uplink == Some(peer);
-        let is_heir = |&heir: &NodeId| {
-            before.neighbors.binary_search(&heir).is_err()
-                || was_uplink && self.place.uplink == Some(heir)
-        };
-        let heirs: Vec<NodeId> = self.place.neighbors.iter().copied().filter(is_heir).collect();
         for value in undelivered {
-            let own_tree = self.own_tree_hops(value, peer);
-            let heirs = own_tree.as_ref().unwrap_or(&heirs);
+            let heirs = self.heirs(value, peer, &before);
             heirs.iter().for_each(|&heir| self.link(heir).owe(value));
             self.report_undelivered(peer, value, heirs.len());
         }
@@ -352,7 +388,9 @@ impl Node {
             values.collect::<Vec<_>>().into_iter().map(|value| self.rumor(value)).collect();
         let streams = has_digest.then(|| self.digest());
         let incarnation = self.streams.incarnation();
-        let uplink = if self.overlay.is_computed() { self.place.uplink } else { Some(self.me) };
+        let is_computed = self.overlay.is_computed();
+        let uplink = if is_computed { self.place.announced_to(peer) } else { Some(self.me) };
+        self.link(peer).on_announced(uplink);
         let frame = Frame { incarnation, uplink, rumors, streams, ..frame };
         self.send(peer, Message::Frame(Box::new(frame)), false);
     }

@@ -211,7 +211,7 @@ impl Node {
                 None if id.sequence == 1 && postponed.contains(&id.origin) => {}
                 None => forgotten.entry(stream).or_default().push((id.sequence, last)),
                 Some(value)
-                    if end.is_none_or(|end| value < end) && self.is_due(value, &under_way) =>
+                    if end.is_none_or(|end| value < end) && self.is_due(value, to, &under_way) =>
                 {
                     bytes += self.store.size(value);
                     frame.asks = frame.rumors.len() == FRAME_RUMORS_MAX
@@ -244,13 +244,16 @@ impl Node {
 
     /// Whether a peer that lacks a value should get it in answer to its digest. `under_way` lists
     /// what is on its way to the peer.
-    fn is_due(&self, value: ValueIx, under_way: &[ValueIx]) -> bool {
-        // While all neighbors answer, a large value that has just arrived is probably still on its
-        // way to the others, so it needn't be sent twice.
-        let is_settled = (value.0 as usize) < self.known_at_rounds.0
-            || self.store.size(value) < LARGE
-            || self.is_troubled()
-            || self.next_round().is_none();
+    fn is_due(&self, value: ValueIx, to: NodeId, under_way: &[ValueIx]) -> bool {
+        // A value that has just arrived is probably still on its way to the others. It is sent anyway if a
+        // second copy is cheap, or if the tree has failed and this node is a way around that.
+        let is_urgent = if self.overlay.is_far(to) {
+            self.is_troubled() && self.place.targets().any(|target| target == to)
+        } else {
+            self.is_troubled() || self.store.size(value) < LARGE
+        };
+        let is_settled =
+            (value.0 as usize) < self.known_at_rounds.0 || is_urgent || self.next_round().is_none();
         is_settled && under_way.binary_search(&value).is_err() && !self.unreadable.contains(&value)
     }
 }

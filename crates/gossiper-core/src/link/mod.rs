@@ -90,6 +90,8 @@ struct Inbound {
 #[derive(Debug, Default)]
 struct Health {
     heard: Instant,
+    /// When the neighbor last acknowledged a frame.
+    answered: Option<Instant>,
     /// When a first acknowledgement was overdue and everything was sent again.
     struck: Option<Instant>,
     suspect: Option<Suspect>,
@@ -111,10 +113,20 @@ struct Sync {
     told_in: u64,
     /// The neighbor's latest uplink.
     uplink: Option<NodeId>,
+    /// The uplink in the last frame to the neighbor.
+    announced: Announced,
     /// The link is in doubt, so a digest must go out.
     owes_digest: bool,
     /// When the last digest went out.
     showed: Instant,
+}
+
+/// The uplink that a neighbor has been told.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Announced {
+    #[default]
+    Nothing,
+    Uplink(Option<NodeId>),
 }
 
 /// One end of a link.
@@ -137,6 +149,8 @@ pub(crate) struct Heard {
     pub(crate) is_back: bool,
     /// The neighbor has restarted or has another uplink.
     pub(crate) has_moved: bool,
+    /// This is the first frame that says anything about its uplink.
+    pub(crate) is_first: bool,
     /// A new measurement of the round trip.
     pub(crate) round_trip: Option<Duration>,
 }
@@ -156,6 +170,28 @@ impl Link {
     /// The neighbor's latest uplink.
     pub(crate) fn uplink(&self) -> Option<NodeId> {
         self.sync.uplink
+    }
+
+    /// Whether the neighbor has announced that it has no uplink.
+    pub(crate) fn is_root(&self) -> bool {
+        self.sync.told_in > 0 && self.sync.uplink.is_none()
+    }
+
+    pub(crate) fn announced(&self) -> Announced {
+        self.sync.announced
+    }
+
+    pub(crate) fn on_announced(&mut self, uplink: Option<NodeId>) {
+        self.sync.announced = Announced::Uplink(uplink);
+    }
+
+    pub(crate) fn suspect_since(&self) -> Option<Instant> {
+        self.health.suspect.map(|suspect| suspect.since)
+    }
+
+    /// When the neighbor last acknowledged a frame.
+    pub(crate) fn answered(&self) -> Option<Instant> {
+        self.health.answered
     }
 
     /// The neighbor's latest summary.
@@ -259,6 +295,7 @@ impl Link {
         }
         if frame.number >= self.sync.told_in {
             heard.has_moved |= self.sync.uplink != frame.uplink;
+            heard.is_first = self.sync.told_in == 0;
             self.sync.told_in = frame.number;
             self.sync.uplink = frame.uplink;
             self.sync.told = Some(frame.summary);
@@ -269,6 +306,7 @@ impl Link {
             let sample = (now - newest).saturating_sub(acked.delay);
             self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
+            self.health.answered = Some(now);
             heard.round_trip = Some(sample);
             heard.is_back = self.on_answer();
         }

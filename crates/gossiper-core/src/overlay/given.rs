@@ -112,7 +112,7 @@ impl Topology {
         }
         let first = self.hops.first_key_value().filter(|&(&first, _)| first < self.me);
         let uplink = first.map(|(_, &hop)| hop).filter(|&hop| !view.is_suspect(hop));
-        let mut place = Place { uplink, neighbors };
+        let mut place = Place { uplink, neighbors, ..Place::default() };
         place.neighbors.sort_unstable();
         place.neighbors.dedup();
         place

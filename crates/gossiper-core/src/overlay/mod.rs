@@ -2,14 +2,16 @@
 //!
 //! The host gives a tree, or all nodes compute the same one from the member list, or each node
 //! of a large cluster chooses its uplink. Next to the computed tree, each large rumor has a tree of
-//! its own.
+//! its own. With zones, each zone has such trees, and their roots push to each other.
 
 mod computed;
 mod given;
 mod own_tree;
 mod shape;
 mod sparse;
+mod zoned;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use computed::Computed;
@@ -18,9 +20,10 @@ pub use given::Topology;
 pub(crate) use own_tree::{LARGE, OwnTree};
 pub use shape::Shape;
 use sparse::Sparse;
+use zoned::{Crossings, Zoned};
 
 use crate::members::Roster;
-use crate::{NodeId, RumorId};
+use crate::{NodeId, RumorId, Zones};
 
 /// The overlay that a node pushes on.
 #[derive(Debug)]
@@ -30,6 +33,7 @@ pub(crate) enum Overlay {
     Given(Topology),
     Computed(Computed),
     Sparse(Sparse),
+    Zoned(Box<Zoned>),
 }
 
 /// A node's peers, as far as an overlay needs to know them.
@@ -43,6 +47,16 @@ pub(crate) trait View {
     /// A peer's latest uplink.
     fn uplink_of(&self, peer: NodeId) -> Option<NodeId>;
 
+    /// Whether a peer has announced that it has no uplink.
+    fn is_root(&self, _peer: NodeId) -> bool {
+        false
+    }
+
+    /// Whether a peer has answered since another one became a suspect.
+    fn has_outlasted(&self, _peer: NodeId, _suspect: NodeId) -> bool {
+        true
+    }
+
     /// All peers that any of the methods above says something about, and possibly others.
     fn remarkable(&self) -> impl Iterator<Item = NodeId>;
 }
@@ -55,6 +69,23 @@ pub(crate) struct Place {
     pub(crate) uplink: Option<NodeId>,
     /// The nodes that the node pushes to, including the uplink.
     pub(crate) neighbors: Vec<NodeId>,
+    pub(crate) crossings: Crossings,
+}
+
+impl Place {
+    /// All nodes that the node pushes any values to.
+    pub(crate) fn targets(&self) -> impl Iterator<Item = NodeId> {
+        self.neighbors.iter().copied().chain(self.crossings.targets())
+    }
+
+    pub(crate) fn is_child(&self, peer: NodeId) -> bool {
+        self.uplink != Some(peer) && self.neighbors.binary_search(&peer).is_ok()
+    }
+
+    /// The uplink in the node's frames to a peer.
+    pub(crate) fn announced_to(&self, peer: NodeId) -> Option<NodeId> {
+        self.uplink.or_else(|| self.crossings.requests.get(&peer).copied())
+    }
 }
 
 /// Which end of a link notices that it belongs to the tree.
@@ -69,8 +100,9 @@ pub(crate) enum Attachment {
 
 impl Overlay {
     /// Chooses the tree that nodes find without a given topology.
-    pub(crate) fn computed(members: &Roster, shape: Shape) -> Self {
+    pub(crate) fn computed(members: &Roster, shape: Shape, zones: &Zones) -> Self {
         match shape {
+            _ if !zones.is_empty() => Self::Zoned(Box::new(Zoned::new(members, shape, zones))),
             Shape::Mesh => Self::Computed(Computed::new(members.clone())),
             Shape::Sparse { uplink } => Self::Sparse(Sparse { wanted: uplink }),
         }
@@ -85,6 +117,36 @@ impl Overlay {
         match self {
             Self::Random | Self::Given(_) | Self::Computed(_) => Attachment::ByParent,
             Self::Sparse(_) => Attachment::ByChild,
+            Self::Zoned(zoned) => zoned.attachment(),
+        }
+    }
+
+    pub(crate) fn has_zones(&self) -> bool {
+        matches!(self, Self::Zoned(_))
+    }
+
+    /// Whether a node is in another zone.
+    pub(crate) fn is_far(&self, node: NodeId) -> bool {
+        matches!(self, Self::Zoned(zoned) if zoned.is_far(node))
+    }
+
+    /// The peers that anti-entropy prefers: those in the node's zone that answer, and a border's partner.
+    pub(crate) fn preferred(&self, place: &Place, view: &impl View) -> Vec<NodeId> {
+        let Self::Zoned(zoned) = self else { return Vec::new() };
+        let mates = zoned.mates().filter(|&mate| !view.is_suspect(mate));
+        mates.chain(place.crossings.partner()).collect()
+    }
+
+    /// The nodes in other zones that get a value, besides the neighbors.
+    pub(crate) fn across(
+        &self,
+        place: &Place,
+        origin: Option<NodeId>,
+        from: Option<NodeId>,
+    ) -> Vec<NodeId> {
+        match self {
+            Self::Zoned(zoned) => zoned.across(place, origin, from),
+            _ => Vec::new(),
         }
     }
 
@@ -95,6 +157,7 @@ impl Overlay {
             Self::Given(topology) => topology.neighbors(),
             Self::Computed(tree) => tree.neighbors(),
             Self::Sparse(tree) => tree.wanted.as_slice(),
+            Self::Zoned(zoned) => zoned.neighbors(),
         }
     }
 
@@ -103,7 +166,7 @@ impl Overlay {
         match self {
             Self::Random => false,
             Self::Given(topology) => !topology.neighbors().is_empty(),
-            Self::Computed(_) | Self::Sparse(_) => true,
+            Self::Computed(_) | Self::Sparse(_) | Self::Zoned(_) => true,
         }
     }
 
@@ -120,6 +183,7 @@ impl Overlay {
             Self::Given(topology) => topology.place(members, view),
             Self::Computed(tree) => tree.place(view),
             Self::Sparse(tree) => tree.place(members, view),
+            Self::Zoned(zoned) => zoned.place(members, view),
         }
     }
 
@@ -127,15 +191,23 @@ impl Overlay {
     pub(crate) fn own_tree(&self, id: RumorId, size: usize) -> Option<OwnTree<'_>> {
         match self {
             Self::Computed(tree) => Some(OwnTree::new(tree.members(), id, size)),
+            Self::Zoned(zoned) => zoned.own_tree(id, size),
             Self::Random | Self::Given(_) | Self::Sparse(_) => None,
         }
     }
 
     /// Whether a rumor would have come from another peer if all nodes answered.
-    pub(crate) fn is_bypass(&self, me: NodeId, from: NodeId, own: Option<OwnTree<'_>>) -> bool {
-        match (self, own) {
+    pub(crate) fn is_bypass(
+        &self,
+        me: NodeId,
+        from: NodeId,
+        origin: Option<NodeId>,
+        own_tree: Option<OwnTree<'_>>,
+    ) -> bool {
+        match (self, own_tree) {
+            (Self::Zoned(zoned), own_tree) => zoned.is_bypass(from, origin, own_tree),
             (Self::Sparse(tree), _) => tree.is_bypass(me, from),
-            (_, Some(tree)) => !tree.children(from).any(|child| child == me),
+            (_, Some(tree)) => !tree.leads(from, me),
             (_, None) => !self.neighbors().contains(&from),
         }
     }
@@ -148,12 +220,12 @@ impl Overlay {
         }
     }
 
-    /// The member list or the shape has changed. A given tree stays as it is.
-    pub(crate) fn update(&mut self, members: &Roster, shape: Shape) {
+    /// The member list, the shape, or a zone has changed. A given tree stays as it is.
+    pub(crate) fn update(&mut self, members: &Roster, shape: Shape, zones: &Zones) {
         match self {
             Self::Random => {}
             Self::Given(topology) => topology.explore(members.peers()),
-            _ => *self = Self::computed(members, shape),
+            _ => *self = Self::computed(members, shape, zones),
         }
     }
 }

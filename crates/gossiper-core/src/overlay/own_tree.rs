@@ -21,21 +21,32 @@ const CHILDREN: usize = 4;
 
 /// The tree of one rumor.
 ///
-/// All members except the origin have a rank in it. The children of rank r are the ranks 4·r + 1 to
-/// 4·r + 4.
+/// The root sends one copy, to rank 0. All members except the root and the origin have a rank. The
+/// children of rank r are the ranks 4·r + 1 to 4·r + 4.
 #[derive(Debug)]
 pub(crate) struct OwnTree<'a> {
     members: &'a Roster,
-    /// The origin's place, if it is still a member.
+    /// The origin's place, if it is a member.
     origin: Option<usize>,
+    /// The root's place: that of the origin, or 0.
+    root: Option<usize>,
     /// Which node the tree starts at.
     first: usize,
 }
 
 impl<'a> OwnTree<'a> {
-    /// `size` is the rumor's size in bytes.
+    /// Creates a tree whose root is the origin. `size` is the rumor's size in bytes.
     pub(crate) fn new(members: &'a Roster, id: RumorId, size: usize) -> Self {
-        let mut tree = Self { members, origin: members.place_of(id.origin), first: 0 };
+        Self::with_root(members, members.place_of(id.origin), id, size)
+    }
+
+    /// Creates a tree whose root is the first member. In a zone, all rumors pass that node anyway.
+    pub(super) fn below_first(members: &'a Roster, id: RumorId, size: usize) -> Self {
+        Self::with_root(members, Some(0), id, size)
+    }
+
+    fn with_root(members: &'a Roster, root: Option<usize>, id: RumorId, size: usize) -> Self {
+        let mut tree = Self { members, origin: members.place_of(id.origin), root, first: 0 };
         let run = id.sequence / (RUN / size).max(1) as u64;
         // Rumors that several nodes publish at the same time take different trees.
         let turn = run.wrapping_add(tree.origin.unwrap_or_default() as u64);
@@ -43,26 +54,44 @@ impl<'a> OwnTree<'a> {
         tree
     }
 
+    /// The member that has to get the rumor before the tree can start, unless the origin starts it.
+    pub(crate) fn distant_root(&self) -> Option<NodeId> {
+        self.root.filter(|_| self.root != self.origin).map(|place| self.members.at(place))
+    }
+
+    /// The places that have no rank, in rising order.
+    fn unranked(&self) -> impl Iterator<Item = usize> {
+        self.root.into_iter().chain(self.origin.filter(|_| self.origin != self.root))
+    }
+
     fn count(&self) -> usize {
-        self.members.len() - usize::from(self.origin.is_some())
+        self.members.len() - self.unranked().count()
     }
 
     fn at(&self, rank: usize) -> NodeId {
-        let place = (self.first + rank) % self.count();
-        self.members.at(place + usize::from(self.origin.is_some_and(|origin| place >= origin)))
+        let mut place = (self.first + rank) % self.count();
+        for unranked in self.unranked() {
+            place += usize::from(place >= unranked);
+        }
+        self.members.at(place)
     }
 
-    pub(crate) fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
+    fn children(&self, node: NodeId) -> impl Iterator<Item = NodeId> + use<'_, 'a> {
         let ranks = match self.members.place_of(node) {
-            place if place == self.origin => 0..1,
-            Some(place) => {
-                let place = place - usize::from(self.origin.is_some_and(|origin| place > origin));
+            place if place == self.root => 0..1,
+            Some(place) if Some(place) != self.origin => {
+                let place = place - self.unranked().filter(|&unranked| unranked < place).count();
                 let rank = (place + self.count() - self.first) % self.count();
                 rank * CHILDREN + 1..rank * CHILDREN + CHILDREN + 1
             }
-            None => 0..0,
+            _ => 0..0,
         };
         ranks.take_while(|&rank| rank < self.count()).map(|rank| self.at(rank))
+    }
+
+    /// Whether one node is the parent of the other.
+    pub(super) fn leads(&self, from: NodeId, to: NodeId) -> bool {
+        self.children(from).any(|child| child == to)
     }
 
     /// Returns the nodes that should get the rumor from `node`, or from another node that replaces

@@ -21,7 +21,7 @@ impl Sparse {
         let uplink = before.min_by_key(|&peer| Some(peer) != self.wanted);
         let is_neighbor =
             |&peer: &NodeId| Some(peer) == uplink || view.uplink_of(peer) == Some(members.me());
-        Place { uplink, neighbors: answering().filter(is_neighbor).collect() }
+        Place { uplink, neighbors: answering().filter(is_neighbor).collect(), ..Place::default() }
     }
 
     /// Whether a push from a peer has bypassed another node. Any later node can be a child.

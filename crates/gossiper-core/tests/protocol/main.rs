@@ -15,3 +15,4 @@ mod rest;
 mod support;
 mod transfer;
 mod years;
+mod zones;

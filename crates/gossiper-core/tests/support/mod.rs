@@ -95,6 +95,10 @@ pub(crate) struct Cluster {
     /// Wake-ups come at multiples of this only.
     pub(crate) tick: Duration,
     pub(crate) network: Network,
+    /// The site of each node, if there are sites. Within one, a message takes 1 ms.
+    pub(crate) sites: Vec<u64>,
+    /// Whether nothing gets from one node to another.
+    pub(crate) is_cut: fn(usize, usize) -> bool,
     /// How long a node takes to send a byte of payload, and until when each node is busy with that.
     pub(crate) byte_time: Duration,
     uploaded: Vec<Instant>,
@@ -133,6 +137,8 @@ impl Cluster {
             impostors: BTreeMap::new(),
             tick: Duration::from_nanos(1),
             network,
+            sites: Vec::new(),
+            is_cut: |_, _| false,
             rng: ChaCha8Rng::seed_from_u64(seed),
             byte_time: Duration::ZERO,
             uploaded: vec![Instant::START; count],
@@ -176,6 +182,14 @@ impl Cluster {
 
     pub(crate) fn node(&self, place: usize) -> &Node {
         self.nodes[place].as_ref().expect("the node is up")
+    }
+
+    /// Changes a setting of a node that is up.
+    pub(crate) fn change(&mut self, place: usize, change: impl FnOnce(&mut Node)) {
+        if let Some(node) = &mut self.nodes[place] {
+            change(node);
+        }
+        self.schedule_wakeup(place);
     }
 
     /// Gives every node the same topology.
@@ -264,7 +278,7 @@ impl Cluster {
                 self.rumors += rumors_in(&message);
                 self.check_forgotten(place, &message);
                 let copies = if self.chance(self.network.duplication) { 2 } else { 1 };
-                let is_lost = self.chance(self.network.loss);
+                let is_lost = self.chance(self.network.loss) || (self.is_cut)(place, to.0 as usize);
                 self.note_push(place, to, &message, is_lost);
                 for _ in 0..if is_lost { 0 } else { copies } {
                     self.send(place, to, (id, dialect, message.clone()));
@@ -292,7 +306,9 @@ impl Cluster {
             _ => 0,
         };
         self.uploaded[from] = self.uploaded[from].max(self.now) + self.byte_time * bytes;
-        let delay = self.uploaded[from] - self.now + self.delay();
+        let is_near = self.sites.get(from).is_some_and(|&site| site == self.sites[to.0 as usize]);
+        let latency = if is_near { Duration::from_millis(1) } else { self.delay() };
+        let delay = self.uploaded[from] - self.now + latency;
         self.world.act(from, |_, turn| turn.send_after(to.0 as usize, delay, sent));
     }
 
