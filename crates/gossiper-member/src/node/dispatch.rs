@@ -16,6 +16,7 @@ use super::rollback::Rollback;
 use super::trace::Carrier;
 use super::{Input, Node, TICK};
 use crate::cluster::links::Event;
+use crate::cluster::members::Zoning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::log::write::Gone;
@@ -147,7 +148,11 @@ impl Node {
                 self.run_core(core::Input::PeerUp(peer));
             }
             Event::Zone(member, zone) => cx.peers.set_zone(member, zone),
-            Event::Zoning(_) => _ = cx.peers.zones(),
+            Event::Zoning(Zoning::Active) => {
+                let zones = cx.peers.zones().map(|(member, zone)| (member, core::Zone(zone.0)));
+                cx.core.set_zones(core::Zones::new(zones));
+            }
+            Event::Zoning(_) => cx.core.set_zones(core::Zones::default()),
             Event::Left(peer) => {
                 self.roster.invalidate();
                 self.lags.on_left(peer);
