@@ -72,7 +72,7 @@ function suspectButton() {
   // In a run that was cut short, values may still have been on their way.
   if (!suspect || !hasDiagram || ending) return null;
   const { value, isStuck } = suspect;
-  const follow = run.values.named ? `Follow value ${value}` : `Follow the slowest value, ${value}`;
+  const follow = run.values.named ? `Follow value ${value}` : `Follow the most delayed value, ${value}`;
   const text = isStuck ? `See where value ${value} got stuck` : follow;
   return el("button", { type: "button", class: isStuck ? "suspect stuck" : "suspect", onclick: () => followValue(value, true) }, `${text} ↓`);
 }

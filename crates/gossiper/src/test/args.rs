@@ -63,7 +63,7 @@ pub(crate) struct TestArgs {
     /// Run gossiper's own node in memory and in virtual time: the same test in a second
     ///
     /// Nodes answer in no time, and the same seed gives the same run, to the last message.
-    #[arg(long = "virtual", conflicts_with_all = ["program", "bin", "log_stderr"])]
+    #[arg(long = "virtual", conflicts_with = "log_stderr")]
     pub(super) is_virtual: bool,
 
     /// The node program, as in Maelstrom; the same as PROGRAM

@@ -148,6 +148,12 @@ impl Program {
             return Self::own(args, seed);
         };
         let shown = command.join(" ");
+        if args.is_virtual {
+            return Err(format!(
+                "--virtual cannot be used with {shown}, because only gossiper's own node runs in \
+                 virtual time. Leave out --virtual; --time-limit shortens a run"
+            ));
+        }
         Ok(Self { command, shown, in_memory: None })
     }
 

@@ -110,6 +110,10 @@ fn failure() {
     let log = r#"print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)"#;
     let ack = r#"pending.pop(body["in_reply_to"], None)"#;
     let no_timer = ("threading.Thread(target=timer, daemon=True).start()", "");
+    let bare_ack = (
+        r#"reply(message, type="broadcast_ack" if src in tree else "broadcast_ok")"#,
+        r#"send(src, {"type": "broadcast_ack"}) if src in tree else reply(message)"#,
+    );
     let ack_all = "[pending.pop(key) for key in list(pending) if pending[key][1] == src]";
     let by_neighbor =
         [("pending[msg_id] =", "pending[neighbor] ="), (ack, "pending.pop(src, None)")];
@@ -121,6 +125,7 @@ fn failure() {
             (&[("if neighbor != source:", "if True:")], "where it came from"),
             (&[("tree.get(name, []):", "set(tree) - {name}:")], "which isn't its neighbor"),
             (&[(ack, "pass")], "although it was acknowledged"),
+            (&[(ack, "pass"), bare_ack], "don't say which forward they answer"),
             (&[(ack, "pending.clear()")], "but `pending` is 0"),
             (&[("if time.monotonic() >= deadline:", "if True:"), no_timer], "too early"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 500")], "even `check_acks` doesn't bypass it"),

@@ -32,7 +32,7 @@ pub(super) fn flaw(choices: &[BTreeSet<Node>]) -> Option<String> {
     if !never.is_empty() {
         let count = choices.len();
         return Some(format!(
-            "in {count} choices, n1 never chose {}; draw from all other nodes, anew each time",
+            "in {count} choices, n1 never chose {}; draw from all other nodes, again each time",
             names(never)
         ));
     }

@@ -81,6 +81,11 @@ fn acknowledgement<'a>(network: &'a Network<'_>, forward: &Message) -> Option<&'
     network.log.iter().filter(|it| it.at >= forward.at).find(is_back)
 }
 
+fn names_no_forward(ack: &Message) -> bool {
+    let mut fields = ack.body.as_object().into_iter().flatten();
+    fields.all(|(name, value)| name == "type" || name == "msg_id" || value.is_null())
+}
+
 /// Returns whether enough acknowledgements came in time to tell.
 fn trusts_acknowledgements(network: &mut Network<'_>) -> Checked<bool> {
     let mut in_time = Vec::new();
@@ -118,10 +123,18 @@ fn trusts_acknowledgements(network: &mut Network<'_>) -> Checked<bool> {
         return Ok(in_time.len() == CONFIRMATIONS);
     }
     let (value, sent) = (in_time[0], sent(network, in_time[0]));
-    let text = format!(
-        "n1 sends {value} again, although it was acknowledged; stop waiting once the reply is there"
-    );
     let acks = sent[..2].iter().filter_map(|forward| acknowledgement(network, forward));
+    let text = if acks.clone().all(names_no_forward) {
+        format!(
+            "n1 sends {value} again, and the acknowledgements don't say which forward they \
+             answer; add `in_reply_to`, or the value"
+        )
+    } else {
+        format!(
+            "n1 sends {value} again, although it was acknowledged; stop waiting once the reply is \
+             there"
+        )
+    };
     Err(Violation::new(text, acks.chain(sent.iter().copied())))
 }
 
