@@ -87,7 +87,9 @@ groups:
         annotations:
           summary: The node still uses its old {{ $labels.file }}, because a reload has failed.
       - alert: GossiperRequestsDenied
-        expr: sum by (job, instance) (increase(gossiper_http_errors_total{status=~"401|403"}[10m])) > 20
+        expr: >
+          sum by (job, instance) (increase(gossiper_http_errors_total{status=~"401|403"}[10m])) > 20
+          or sum by (job, instance) (increase(gossiper_redis_denied_total[10m])) > 20
         for: 0m
         labels: {severity: warning}
         annotations:

@@ -36,7 +36,7 @@ use tokio::task;
 
 pub(crate) use self::headers::check as check_headers;
 pub(crate) use self::node::READY_TIMEOUT;
-use self::outage::Outage;
+pub(crate) use self::outage::Outage;
 pub(crate) use self::refusal::Refusal;
 pub(crate) use self::sse::HEADERS as STREAM_HEADERS;
 pub(crate) use self::status::Report;

@@ -2,6 +2,7 @@
 
 mod keys;
 mod reach;
+mod redis;
 mod serve;
 mod sync;
 
@@ -16,6 +17,7 @@ pub(crate) use self::keys::{
     RestoreArgs, SetArgs,
 };
 pub(crate) use self::reach::ReachArgs;
+pub(crate) use self::redis::RedisArgs;
 pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
 pub(crate) use self::sync::{SyncArgs, WaitApplied};
 

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd as _, AsRawFd as _};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -25,18 +25,19 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
 use self::exchange::Connection;
-pub(crate) use self::exchange::{Exchange, Leased, SMALL};
-use crate::memory::{self, Memory, Pool, lock};
+pub(crate) use self::exchange::{Exchange, Leased, SMALL, WAIT_MAX};
+pub(crate) use self::transport::{HANDSHAKE, TLS_BYTES, TLS_UNSENT};
+use crate::memory::{self, Account, Lease, Memory, Pool, lock};
 use crate::starting::Starting;
-use crate::system;
 use crate::tls::Tls;
+use crate::{redis, system};
 
 /// How long the node waits for a request's headers, or for more of its body. This is hyper's default.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How many new connections may wait. It is the most that Linux allows by default.
 const BACKLOG: u32 = 4_096;
 /// How long open requests may take after the node has stopped. The process ends a second later.
-const GRACE: Duration = Duration::from_secs(3);
+pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// Clients leave this many file descriptors to the store and to probes, or a quarter of a low limit.
 const RESERVE: u64 = 128;
 /// How long a connection may use the reserve. `/metrics` can take two seconds.
@@ -45,7 +46,7 @@ const RESERVE_TIME: Duration = Duration::from_secs(3);
 const CLOSE_MAX: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-const CROWDED: &str =
+pub(crate) const CROWDED: &str =
     "the node has no file descriptors left for more clients: raise `ulimit -n` or LimitNOFILE";
 
 pub(crate) struct Settings {
@@ -76,6 +77,38 @@ pub(crate) struct Shared {
     memory_warning: Warning,
 }
 
+impl Shared {
+    /// Counts and logs a refusal for lack of memory, and returns its reason.
+    pub(crate) fn out_of_memory(&self, peer: SocketAddr, purpose: &str) -> String {
+        self.counters.memory_refusals.fetch_add(1, Ordering::Relaxed);
+        let reason = format!(
+            "this token's clients have used up their share of the node's memory for {purpose}: \
+             try again, keep fewer of them open, or raise --http-memory"
+        );
+        if self.memory_warning.is_due() {
+            tracing::warn!("refusing {peer}: {reason}");
+        }
+        reason
+    }
+
+    pub(crate) fn note_eviction(&self, peer: SocketAddr) {
+        self.counters.evictions.fetch_add(1, Ordering::Relaxed);
+        if self.memory_warning.is_due() {
+            tracing::warn!(
+                "disconnecting {peer}, which has stalled while others need its memory or file descriptor"
+            );
+        }
+    }
+
+    /// Counts a connection toward a token's share of the file descriptors.
+    pub(crate) fn descriptor(&self, account: Account) -> Result<Lease, &'static str> {
+        self.descriptors.try_take(account, 1).ok_or(
+            "this token's clients have used up their share of the node's file descriptors: \
+             keep fewer connections open, or raise `ulimit -n` or LimitNOFILE",
+        )
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) connections: AtomicU64,
@@ -84,6 +117,7 @@ pub(crate) struct Counters {
     /// Requests and connections that were refused for lack of memory.
     pub(crate) memory_refusals: AtomicU64,
     pub(crate) evictions: AtomicU64,
+    pub(crate) redis: redis::Counters,
 }
 
 /// A warning that clients can cause, and that they must not flood the log with.
@@ -112,10 +146,7 @@ pub(crate) struct Server {
 impl Server {
     /// Listens. Until it gets its [routes](Self::route), it answers for a node that is starting.
     pub(crate) fn start(address: SocketAddr, settings: Settings) -> io::Result<Self> {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        let listener = socket.listen(BACKLOG)?;
+        let listener = bind(address)?;
         let shared = Arc::new(Shared {
             memory: Memory::new(settings.memory),
             settings,
@@ -136,6 +167,10 @@ impl Server {
         format!("{scheme}://{}", self.address)
     }
 
+    pub(crate) fn shared(&self) -> &Arc<Shared> {
+        &self.shared
+    }
+
     pub(crate) fn starting(&self) -> &Starting {
         &self.shared.starting
     }
@@ -154,12 +189,19 @@ impl Server {
     }
 }
 
+pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
 fn reserve(files_max: u64) -> u64 {
     RESERVE.min(files_max / 4)
 }
 
 /// A new descriptor has the lowest free number, so all below it are in use.
-fn is_in_reserve(stream: &TcpStream) -> bool {
+pub(crate) fn is_in_reserve(stream: &TcpStream) -> bool {
     let limit = system::files_max();
     stream.as_raw_fd() as u64 >= limit - reserve(limit)
 }
@@ -172,8 +214,12 @@ async fn replace_stranger(stream: TcpStream, shared: &Shared) -> TcpStream {
     copy.and_then(|copy| TcpStream::from_std(copy.into())).unwrap_or(stream)
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
-    let (mut in_reserve, warning) = (JoinSet::new(), Warning::default());
+/// Accepts a connection. It is only [in the reserve](is_in_reserve) if no stranger could make way for it.
+pub(crate) async fn next_client(
+    listener: &TcpListener,
+    shared: &Shared,
+    warning: &Warning,
+) -> (TcpStream, SocketAddr) {
     loop {
         let (mut stream, peer) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -187,8 +233,16 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
             }
         };
         if is_in_reserve(&stream) {
-            stream = replace_stranger(stream, &shared).await;
+            stream = replace_stranger(stream, shared).await;
         }
+        return (stream, peer);
+    }
+}
+
+async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
+    let (mut in_reserve, warning) = (JoinSet::new(), Warning::default());
+    loop {
+        let (stream, peer) = next_client(&listener, &shared, &warning).await;
         let is_in_reserve = is_in_reserve(&stream);
         let connection = Connection::open(shared.clone(), peer, is_in_reserve).await;
         let served = transport::serve(stream, connection, stopping.subscribe());

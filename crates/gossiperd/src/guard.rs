@@ -1,4 +1,4 @@
-//! Keeps strangers out of the HTTP API.
+//! Keeps strangers out of the HTTP API and the backplane.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use crate::api::{Refusal, Upload, check_headers};
 use crate::connections::{Exchange, Warning};
 use crate::memory::Account;
 use crate::secret::warn_if_public;
-use crate::tokens::{Rights, Tokens};
+use crate::tokens::{Right, Rights, Tokens};
 
 /// Browsers send this also where they send no `Origin`, such as for an image.
 pub(crate) const FETCH_SITE: &str = "sec-fetch-site";
@@ -40,14 +40,7 @@ impl Guard {
     /// Reads the token. An API that other machines can reach needs one.
     pub(crate) fn new(address: SocketAddr, token_file: Option<&Path>) -> Result<Self, Failure> {
         let Some(path) = token_file else {
-            return if address.ip().is_loopback() {
-                Ok(Self(None))
-            } else {
-                Err(format!(
-                    "other machines can reach {address}: add --token-file, or let --http listen on 127.0.0.1"
-                )
-                .into())
-            };
+            return Self(None).allow_listening(address, "--http").map(|()| Self(None));
         };
         warn_if_public(path);
         let tokens = Tokens::read(path)?;
@@ -56,6 +49,19 @@ impl Guard {
         }
         tokens.warn(path);
         Ok(Self(Some(watch::Sender::new(tokens))))
+    }
+
+    /// Refuses the address of a flag if other machines could use it without a token.
+    pub(crate) fn allow_listening(&self, address: SocketAddr, flag: &str) -> Result<(), Failure> {
+        if self.has_tokens() || address.ip().is_loopback() {
+            return Ok(());
+        }
+        let remedy = format!("add --token-file, or let {flag} listen on 127.0.0.1");
+        Err(format!("other machines can reach {address}: {remedy}").into())
+    }
+
+    pub(crate) fn has_tokens(&self) -> bool {
+        self.0.is_some()
     }
 
     /// Reads the tokens again. After an error, the old ones stay.
@@ -73,16 +79,18 @@ impl Guard {
 
     fn caller(&self, headers: &HeaderMap) -> Option<Caller> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        if !self.has_tokens() && (is_foreign_page(headers) || !text(HOST).is_none_or(is_local)) {
+            return None;
+        }
+        self.caller_with(text(AUTHORIZATION).and_then(bearer))
+    }
+
+    /// Without tokens, this admits every client.
+    pub(crate) fn caller_with(&self, token: Option<&str>) -> Option<Caller> {
         let Some(tokens) = &self.0 else {
-            let is_admitted = !is_foreign_page(headers) && text(HOST).is_none_or(is_local);
-            return is_admitted.then(|| Caller {
-                rights: Rights::all().into(),
-                name: None,
-                token: None,
-            });
+            return Some(Caller { rights: Rights::all().into(), name: None, token: None });
         };
-        let (hash, tokens) =
-            (Tokens::hash(text(AUTHORIZATION).and_then(bearer)?), tokens.subscribe());
+        let (hash, tokens) = (Tokens::hash(token?), tokens.subscribe());
         let rights = tokens.borrow().rights(&hash)?.clone();
         let name = tokens.borrow().name(&hash).cloned();
         Some(Caller { rights, name, token: Some((hash, tokens)) })
@@ -90,25 +98,59 @@ impl Guard {
 }
 
 /// A client that the guard admits.
-struct Caller {
+#[derive(Clone)]
+pub(crate) struct Caller {
     rights: Arc<Rights>,
     name: Option<Author>,
     token: Option<(blake3::Hash, watch::Receiver<Tokens>)>,
 }
 
 impl Caller {
+    pub(crate) fn name(&self) -> Option<&Author> {
+        self.name.as_ref()
+    }
+
+    pub(crate) fn may(&self, right: Right, topic: &str) -> bool {
+        self.rights.allow_topic(right, topic)
+    }
+
+    pub(crate) fn may_somewhere(&self, right: Right) -> bool {
+        self.rights.allow_somewhere(right)
+    }
+
+    pub(crate) fn account(&self) -> Account {
+        let Some((hash, _)) = &self.token else { return Account::Local };
+        Account::Token(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+    }
+
+    /// Whether other tokens compete with the caller's for file descriptors.
+    pub(crate) fn has_rivals(&self) -> bool {
+        self.token.as_ref().is_some_and(|(_, tokens)| tokens.borrow().count() > 1)
+    }
+
     /// Makes the caller's token pay for a request.
     fn assign(&self, exchange: &Exchange) -> Result<(), Refusal> {
-        let Some((hash, tokens)) = &self.token else { return exchange.assign(Account::Local) };
-        let account = Account::Token(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"));
-        if tokens.borrow().count() > 1 {
-            exchange.assign_descriptor(account)?;
+        if self.has_rivals() {
+            exchange.assign_descriptor(self.account())?;
         }
-        exchange.assign(account)
+        exchange.assign(self.account())
+    }
+
+    /// Whether the token still has these permissions. That takes a lookup only after a reload.
+    pub(crate) fn is_current(&mut self) -> bool {
+        let Some((hash, tokens)) = &mut self.token else { return true };
+        if !tokens.has_changed().unwrap_or(false) {
+            return true;
+        }
+        let is_current = tokens.borrow_and_update().rights(hash) == Some(&self.rights);
+        if !is_current {
+            tokens.mark_changed();
+        }
+        is_current
     }
 
     /// Ends when a reload changes the token's permissions, and says whether it has removed the token.
-    async fn changed(self) -> bool {
+    pub(crate) async fn changed(self) -> bool {
         let Some((hash, mut tokens)) = self.token else { return pending().await };
         if tokens.wait_for(|now| now.rights(&hash) != Some(&self.rights)).await.is_err() {
             // Without the guard, nothing changes anymore.
@@ -249,11 +291,14 @@ pub(crate) async fn check(
             "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`",
         );
     }
+    note_wrong_token(Exchange::of(&request).peer());
+    unauthorized("this isn't the API's token")
+}
+
+pub(crate) fn note_wrong_token(peer: SocketAddr) {
     if WRONG_TOKEN.is_due() {
-        let peer = Exchange::of(&request).peer();
         tracing::warn!("{peer} has sent a wrong token; this is logged at most once a minute");
     }
-    unauthorized("this isn't the API's token")
 }
 
 #[cfg(test)]

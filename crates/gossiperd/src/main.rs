@@ -2,7 +2,7 @@
 //!
 //! `cli.rs` has the arguments, `serve.rs` starts nodes, `api.rs` is their HTTP API, and `client.rs`
 //! uses it from a terminal. Until a node is ready, `starting.rs` answers for it. `page.rs` serves
-//! the page for browsers.
+//! the page for browsers, and `redis.rs` the backplane.
 
 mod api;
 mod backup;
@@ -18,6 +18,7 @@ mod metrics;
 mod origins;
 mod output;
 mod page;
+mod redis;
 mod reload;
 mod remote;
 mod retention;

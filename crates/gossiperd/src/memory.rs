@@ -66,6 +66,8 @@ pub(crate) enum Account {
     Local,
     /// The beginning of the token's hash.
     Token([u8; 8]),
+    /// The messages for Redis clients, which the subscribers of all tokens share.
+    Channels,
 }
 
 /// The part of a connection that a pool needs to evict it.
@@ -277,6 +279,12 @@ impl Lease {
             self.bytes += bytes;
         }
         fits
+    }
+
+    /// Moves some of its bytes to a new lease.
+    pub(crate) fn split(&mut self, bytes: usize) -> Self {
+        self.bytes = self.bytes.checked_sub(bytes).expect("a part is no larger than its lease");
+        self.pool.lease(self.account, bytes)
     }
 
     /// Replaces an estimate with the real size, whether that fits or not.

@@ -1,5 +1,6 @@
 //! Figures for Prometheus.
 
+mod redis;
 mod server;
 
 use std::fmt::{Display, Write as _};

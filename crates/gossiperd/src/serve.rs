@@ -1,4 +1,4 @@
-//! Starts nodes and their HTTP APIs.
+//! Starts nodes with their HTTP APIs and backplanes.
 
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
@@ -11,14 +11,14 @@ use iroh::protocol::Router;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
-use crate::cli::{DevArgs, LogFormat, ServeArgs};
+use crate::cli::{DevArgs, LogFormat, RedisArgs, ServeArgs};
 use crate::connections::{Server, Settings};
 use crate::guard::Guard;
 use crate::lifecycle::{self, Lifecycle};
 use crate::reload::Reloader;
 use crate::signals::Stop;
 use crate::tls::Tls;
-use crate::{Failure, api, note, print, secret, system};
+use crate::{Failure, api, note, print, redis, secret, system};
 
 /// The size that iroh requests for the buffers of its sockets.
 const UDP_BUFFER: u64 = 7 << 20;
@@ -40,7 +40,8 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
     };
     let http = listen(args.http, settings)?;
     if !args.data.as_deref().is_some_and(lifecycle::has_left) {
-        let (gossiper, router) = stop.or_exit(join(&args, secrets, &http)).await?;
+        let mut redis = listen_for_redis(&args.backplane, 0, &http, &guard)?;
+        let (gossiper, router) = stop.or_exit(join(&args, secrets, &http, redis.as_mut())).await?;
         let lifecycle =
             Lifecycle::start(gossiper.clone(), args.data.clone(), !args.join.is_empty());
         let reloader = Reloader {
@@ -54,9 +55,10 @@ pub(crate) async fn serve(args: ServeArgs) -> Result<(), Failure> {
         reloader.spawn(hangups);
         api::serve(&http, gossiper, guard, lifecycle.clone(), stop.signal()).await;
         if !lifecycle.left.initialized() {
-            http.stop().await;
+            tokio::join!(http.stop(), stop_redis(redis));
             return Ok(router.shutdown().await?);
         }
+        stop_redis(redis).await;
         router.shutdown().await?;
     }
     http.route(lifecycle::idle(args.data.as_deref()));
@@ -70,6 +72,7 @@ async fn join(
     args: &ServeArgs,
     secrets: Vec<Secret>,
     http: &Server,
+    redis: Option<&mut redis::Server>,
 ) -> Result<(Gossiper, Router), Failure> {
     let endpoint = gossiper_net::endpoint(secrets[0].key_for(&args.name), args.listen).await;
     let endpoint = endpoint.map_err(|error| format!("{error}; choose another --listen"))?;
@@ -90,7 +93,11 @@ async fn join(
     gossiper.join(args.join.clone())?;
     note_small_buffers();
     let (name, bound, http) = (&args.name, bound.join(" and "), http.url());
-    let line = format!("{name} listens for nodes on {bound} and serves {http}");
+    let mut line = format!("{name} listens for nodes on {bound} and serves {http}");
+    if let Some(redis) = redis {
+        redis.serve(gossiper.clone());
+        line = format!("{line} and {}", redis.url());
+    }
     match args.log_format {
         LogFormat::Text => print(line)?,
         // Container runtimes merge stdout into the log.
@@ -144,12 +151,17 @@ pub(crate) async fn dev(args: DevArgs) -> Result<(), Failure> {
         None => Secret::generate(),
     };
     let stop = Stop::listen()?;
-    let (urls, nodes) = stop.or_exit(start_all(&args, &secret, &stop)).await?;
+    let Started { urls, redis_urls, nodes } =
+        stop.or_exit(start_all(&args, &secret, &stop)).await?;
     let last = urls.last().expect("there is at least one node");
     // Scripts take the addresses from the first line of stdout.
     note(&format!("See the cluster in your browser: {}/\n", urls[0]));
+    let backplane = match &redis_urls[..] {
+        [] => String::new(),
+        urls => format!("\nRedis clients connect to: {}", urls.join(" ")),
+    };
     print(format!(
-        "{} nodes are running: {}\n\nTry these in other terminals:\n\n  \
+        "{} nodes are running: {}{backplane}\n\nTry these in other terminals:\n\n  \
          curl -N {last}/v1/topics/greetings/events\n  \
          curl -d hello '{}/v1/topics/greetings/messages?reach={}'\n  \
          curl {}/v1/members\n\nCtrl+C ends the cluster.",
@@ -165,14 +177,18 @@ pub(crate) async fn dev(args: DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns the URLs of the nodes, and their tasks, which end after a signal.
-async fn start_all(
-    args: &DevArgs,
-    secret: &Secret,
-    stop: &Stop,
-) -> Result<(Vec<String>, Vec<JoinHandle<Result<(), Failure>>>), Failure> {
+/// The nodes of `gossiperd dev`.
+struct Started {
+    urls: Vec<String>,
+    redis_urls: Vec<String>,
+    /// These end after a signal.
+    nodes: Vec<JoinHandle<Result<(), Failure>>>,
+}
+
+async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Started, Failure> {
     let mut first: Option<Address> = None;
     let (mut urls, mut nodes, mut started) = (Vec::new(), Vec::new(), Vec::new());
+    let mut redis_urls = Vec::new();
     for number in 0..args.nodes {
         let name = format!("n{}", number + 1);
         let port = args.http.port().checked_add(number).ok_or("the ports go beyond 65535")?;
@@ -180,6 +196,7 @@ async fn start_all(
         let guard = Guard::new(address, None)?;
         let http = listen(address, Settings::plain(args.pages.allow_origin.clone()))?;
         urls.push(http.url());
+        let mut redis = listen_for_redis(&args.backplane, number, &http, &guard)?;
         let local = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
         let endpoint = gossiper_net::endpoint(secret.key_for(&name), local).await?;
         let bound = endpoint.bound_sockets().first().copied().ok_or("no port for the node")?;
@@ -191,12 +208,16 @@ async fn start_all(
         let data = args.data.as_ref().map(|folder| folder.join(&name));
         let (gossiper, router) = start(builder, data.clone(), endpoint, &http).await?;
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);
+        if let Some(redis) = &mut redis {
+            redis.serve(gossiper.clone());
+            redis_urls.push(redis.url());
+        }
         started.push(gossiper.clone());
         first = first.or(format!("{name}@{bound}").parse().ok());
         let stop = stop.signal();
         nodes.push(tokio::spawn(async move {
             api::serve(&http, gossiper, guard, lifecycle, stop).await;
-            http.stop().await;
+            tokio::join!(http.stop(), stop_redis(redis));
             Ok(router.shutdown().await?)
         }));
     }
@@ -204,7 +225,7 @@ async fn start_all(
     for gossiper in started {
         gossiper.join(first.clone())?;
     }
-    Ok((urls, nodes))
+    Ok(Started { urls, redis_urls, nodes })
 }
 
 /// Starts a node, and lets others connect to it. Meanwhile, its API says how far it is.
@@ -240,4 +261,27 @@ fn listen(address: SocketAddr, settings: Settings) -> Result<Server, Failure> {
     Server::start(address, settings).map_err(|error| {
         format!("can't listen on {address}: {error}; choose another --http").into()
     })
+}
+
+/// Opens the backplane of the node with this number, if there is to be one.
+fn listen_for_redis(
+    args: &RedisArgs,
+    number: u16,
+    http: &Server,
+    guard: &Guard,
+) -> Result<Option<redis::Server>, Failure> {
+    let Some(mut address) = args.redis else { return Ok(None) };
+    if address.port() != 0 {
+        address.set_port(address.port().checked_add(number).ok_or("the ports go beyond 65535")?);
+    }
+    guard.allow_listening(address, "--redis")?;
+    let server = redis::Server::start(address, args.redis_max_age, http, guard.clone());
+    let explain = |error| format!("can't listen on {address}: {error}; choose another --redis");
+    Ok(Some(server.map_err(explain)?))
+}
+
+async fn stop_redis(server: Option<redis::Server>) {
+    if let Some(server) = server {
+        server.stop().await;
+    }
 }

@@ -16,7 +16,7 @@ use crate::Failure;
 use crate::api::{READY_TIMEOUT, Refusal, Report, STREAM_HEADERS};
 
 /// Most starts take far less, and clients wait at least twice as long for a response.
-const HOLD: Duration = Duration::from_secs(5);
+pub(crate) const HOLD: Duration = Duration::from_secs(5);
 
 /// How long a request waits for the node. Scripts use the API as soon as `/healthz` succeeds.
 pub(crate) fn hold(path: &str) -> Duration {

@@ -70,6 +70,16 @@ impl Rights {
         })
     }
 
+    /// The same for one topic, without parsing it.
+    pub(crate) fn allow_topic(&self, right: Right, topic: &str) -> bool {
+        self.0.iter().any(|(granted, pattern)| granted.includes(right) && selects(pattern, topic))
+    }
+
+    /// Whether any rule grants the right.
+    pub(crate) fn allow_somewhere(&self, right: Right) -> bool {
+        self.0.iter().any(|(granted, _)| granted.includes(right))
+    }
+
     pub(crate) fn allow_all(&self, right: Right, patterns: &[String]) -> bool {
         patterns.iter().all(|pattern| self.allow(right, pattern))
     }
@@ -89,6 +99,22 @@ fn parts(pattern: &str) -> Result<Vec<Part>, String> {
         Selection::Topic(name) => name.split('.').map(|part| Part::Text(part.into())).collect(),
         Selection::Patterns(mut patterns) => patterns.swap_remove(0),
     })
+}
+
+fn selects(pattern: &[Part], topic: &str) -> bool {
+    if *pattern == [Part::Rest] {
+        return true;
+    }
+    let mut parts = topic.split('.');
+    for granted in pattern {
+        match (granted, parts.next()) {
+            (Part::Rest, Some(_)) => return true,
+            (Part::Any, Some(_)) => {}
+            (Part::Text(text), Some(part)) if text == part => {}
+            _ => return false,
+        }
+    }
+    parts.next().is_none()
 }
 
 fn covers(granted: &[Part], wanted: &[Part]) -> bool {
@@ -285,6 +311,18 @@ fn read_text(path: &Path) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_topic_is_allowed_exactly_if_its_literal_pattern_is() {
+        for pattern in [">", "a", "a.>", "*", "*.b", "a.*.>", r"\*", "a."] {
+            let rights = Rights(vec![(Right::Read, parts(pattern).unwrap())]);
+            for topic in ["a", "b", "a.", "a.b", "a.b.c", ".b", "*", "a.>", "ab"] {
+                let expected = rights.allow(Right::Read, &gossiper_net::literal(topic));
+                assert_eq!(rights.allow_topic(Right::Read, topic), expected, "{pattern} {topic}");
+                assert!(!rights.allow_topic(Right::Write, topic));
+            }
+        }
+    }
 
     #[test]
     fn comments_are_never_tokens() {

@@ -186,6 +186,7 @@ pub(super) async fn metrics(
             metrics.disk(data);
         }
         metrics.server(exchange.server(), &lifecycle);
+        metrics.redis(&exchange.server().counters.redis, gossiper.messages_too_old());
         metrics.process();
         ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], metrics.0)
             .into_response()

@@ -12,14 +12,14 @@ use tokio::time::sleep;
 const FAILS_FOR: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(250);
 
-pub(super) struct Outage {
+pub(crate) struct Outage {
     gossiper: Gossiper,
     /// The failure, once it has lasted for `FAILS_FOR`.
     lasting: watch::Sender<Option<String>>,
 }
 
 impl Outage {
-    pub(super) fn new(gossiper: Gossiper) -> Self {
+    pub(crate) fn new(gossiper: Gossiper) -> Self {
         Self { gossiper, lasting: watch::Sender::new(None) }
     }
 
@@ -29,12 +29,12 @@ impl Outage {
         Some(format!("the node can't store messages: {error}"))
     }
 
-    pub(super) fn lasting_failure(&self) -> Option<String> {
+    pub(crate) fn lasting_failure(&self) -> Option<String> {
         self.lasting.borrow().clone()
     }
 
     /// Waits for a lasting failure. This method is cancel safe.
-    pub(super) async fn wait(&self) -> String {
+    pub(crate) async fn wait(&self) -> String {
         let mut lasting = self.lasting.subscribe();
         let failure = lasting.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         match failure {
@@ -44,7 +44,7 @@ impl Outage {
     }
 
     /// Keeps the state up to date, and never returns.
-    pub(super) async fn watch(&self) {
+    pub(crate) async fn watch(&self) {
         let mut since = None;
         loop {
             let failure = self.failure();

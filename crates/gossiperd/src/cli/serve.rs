@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, ValueEnum};
 use gossiper_net::{Address, InvalidAddress, Zone};
 
+use super::RedisArgs;
 use crate::memory;
 use crate::retention::RetentionArgs;
 
@@ -106,6 +107,9 @@ pub(crate) struct ServeArgs {
     #[command(flatten)]
     pub(crate) pages: PageArgs,
 
+    #[command(flatten)]
+    pub(crate) backplane: RedisArgs,
+
     /// The format of the log
     #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub(crate) log_format: LogFormat,
@@ -159,6 +163,9 @@ pub(crate) struct DevArgs {
 
     #[command(flatten)]
     pub(crate) pages: PageArgs,
+
+    #[command(flatten)]
+    pub(crate) backplane: RedisArgs,
 }
 
 #[derive(Args, Debug)]

@@ -27,7 +27,7 @@ const REQUEST_BYTES: usize = 6 << 10;
 /// Parsed, each `a.` of a pattern takes up to about 80 bytes.
 const BYTES_PER_QUERY_BYTE: usize = 40;
 /// How long a request waits for memory. Clients that have stalled are evicted well before.
-const WAIT_MAX: Duration = Duration::from_secs(10);
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A connection belongs to the strangers at first, and then to the token of its latest request.
 pub(super) struct Connection {
@@ -100,25 +100,11 @@ impl Connection {
     }
 
     fn out_of_memory(&self, purpose: &str) -> Refusal {
-        self.shared.counters.memory_refusals.fetch_add(1, Ordering::Relaxed);
-        let reason = format!(
-            "this token's clients have used up their share of the node's memory for {purpose}: \
-             try again, keep fewer of them open, or raise --http-memory"
-        );
-        if self.shared.memory_warning.is_due() {
-            tracing::warn!("refusing {}: {reason}", self.peer);
-        }
-        Refusal(StatusCode::SERVICE_UNAVAILABLE, reason)
+        Refusal(StatusCode::SERVICE_UNAVAILABLE, self.shared.out_of_memory(self.peer, purpose))
     }
 
     pub(super) fn note_eviction(&self) {
-        self.shared.counters.evictions.fetch_add(1, Ordering::Relaxed);
-        if self.shared.memory_warning.is_due() {
-            let peer = self.peer;
-            tracing::warn!(
-                "disconnecting {peer}, which has stalled while others need its memory or file descriptor"
-            );
-        }
+        self.shared.note_eviction(self.peer);
     }
 
     pub(super) fn is_used(&self) -> bool {
@@ -222,14 +208,11 @@ impl Exchange {
     pub(crate) fn assign_descriptor(&self, account: Account) -> Result<(), Refusal> {
         let mut descriptor = lock(&self.connection.descriptor);
         if descriptor.as_ref().is_none_or(|lease| lease.account() != account) {
-            *descriptor = self.server().descriptors.try_take(account, 1);
+            *descriptor = None;
+            let refusal = |why: &str| Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into());
+            *descriptor = Some(self.server().descriptor(account).map_err(refusal)?);
         }
-        if descriptor.is_some() {
-            return Ok(());
-        }
-        let reason = "this token's clients have used up their share of the node's file descriptors: \
-                      keep fewer connections open, or raise `ulimit -n` or LimitNOFILE";
-        Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, reason.into()))
+        Ok(())
     }
 
     /// Accounts for memory that lasts as long as the request.

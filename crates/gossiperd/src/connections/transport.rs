@@ -33,10 +33,10 @@ const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 const RESERVE_SILENCE_MAX: Duration = Duration::from_millis(200);
 
 /// The first byte of a TLS handshake.
-const HANDSHAKE: u8 = 22;
+pub(crate) const HANDSHAKE: u8 = 22;
 /// rustls buffers up to 64 KiB of a handshake, and later a record in each direction and `TLS_UNSENT`.
-const TLS_BYTES: usize = 72 << 10;
-const TLS_UNSENT: usize = 32 << 10;
+pub(crate) const TLS_BYTES: usize = 72 << 10;
+pub(crate) const TLS_UNSENT: usize = 32 << 10;
 const PLAIN_HTTP: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\n\
     connection: close\r\n\r\n{\"error\":\"this node serves HTTPS: begin its URL with https://\"}";
 

@@ -25,6 +25,7 @@ mod page;
 mod positions;
 mod progress;
 mod proxy;
+mod redis;
 mod reference;
 mod restart;
 mod search;

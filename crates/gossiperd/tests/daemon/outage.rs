@@ -10,7 +10,7 @@ use crate::support::{Cluster, Node, wait_until};
 
 const CAUSE: &str = ": the node can't store messages: ";
 
-fn limit_files(node: &Node, current: Option<u64>) {
+pub(crate) fn limit_files(node: &Node, current: Option<u64>) {
     let limit = Rlimit { current, maximum: None };
     prlimit(Pid::from_raw(node.pid() as i32), Resource::Fsize, limit).unwrap();
 }

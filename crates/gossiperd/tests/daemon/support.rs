@@ -91,6 +91,7 @@ impl Cluster {
             process: None,
             address: String::new(),
             api: Api::default(),
+            redis: String::new(),
         };
         node.start();
         node
@@ -124,6 +125,8 @@ pub(crate) struct Node {
     /// Where other nodes join.
     pub(crate) address: String,
     pub(crate) api: Api,
+    /// Where Redis clients connect, if the node has `--redis`.
+    pub(crate) redis: String,
 }
 
 impl Node {
@@ -152,6 +155,11 @@ impl Node {
             self.command[flag + 1] = address;
         }
         self.api = Api(serves);
+        if let Some((_, redis)) =
+            line.split_once(" and redis").and_then(|it| it.1.split_once("://"))
+        {
+            self.redis = redis.trim().into();
+        }
     }
 
     /// Starts the node again, with another program.

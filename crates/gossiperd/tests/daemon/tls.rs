@@ -17,7 +17,7 @@ use crate::support::{Cluster, Node, PATIENCE, TOKEN, error_of};
 const DAY: u64 = 24 * 3_600;
 
 /// Writes `NAME.crt`, which signs itself, and `NAME.key`.
-fn certify(cluster: &Cluster, name: &str, key: &str, days: u64) {
+pub(crate) fn certify(cluster: &Cluster, name: &str, key: &str, days: u64) {
     let arguments = format!(
         "req -x509 -nodes -subj /CN={name} -days {days} -newkey {key} -keyout {name}.key \
          -out {name}.crt -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
@@ -34,13 +34,13 @@ fn install(cluster: &Cluster, certificate: &str, key: &str) {
     }
 }
 
-fn node(cluster: &Cluster, flags: &[&str]) -> Node {
+pub(crate) fn node(cluster: &Cluster, flags: &[&str]) -> Node {
     let [certificate, key] = ["tls.crt", "tls.key"].map(|name| cluster.path(name));
     cluster.node("a", &[&["--tls-cert", &certificate, "--tls-key", &key], flags].concat())
 }
 
 #[expect(deprecated, reason = "the daemon uses it as well")]
-fn provider() -> rustls::crypto::CryptoProvider {
+pub(crate) fn provider() -> rustls::crypto::CryptoProvider {
     rustls::crypto::ring::default_provider()
 }
 

@@ -1,0 +1,26 @@
+//! The flags of the backplane, which `serve` and `dev` share. The comments are the help texts.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use clap::Args;
+
+#[derive(Args, Debug)]
+pub(crate) struct RedisArgs {
+    /// Serve pub/sub over the Redis protocol here, such as 127.0.0.1:6379
+    ///
+    /// This is a backplane for web frameworks: it has channels, but no keys, transactions, or scripts.
+    /// Tokens and TLS are those of the HTTP API. With `dev`, the other nodes take the next ports.
+    #[arg(long, value_name = "ADDR")]
+    pub(crate) redis: Option<SocketAddr>,
+
+    /// How long a channel's messages live; Redis clients get no older message
+    #[arg(long, value_name = "TIME", value_parser = max_age, default_value = "1m")]
+    pub(crate) redis_max_age: Duration,
+}
+
+fn max_age(text: &str) -> Result<Duration, &'static str> {
+    let time = humantime::parse_duration(text).ok();
+    let time = time.filter(|time| (1..=24 * 3_600).contains(&time.as_secs()));
+    time.ok_or("write a time from 1s to 24h, such as 30s")
+}

@@ -1,0 +1,210 @@
+//! The backplane: the pub/sub part of the Redis protocol, on a port of its own.
+//!
+//! ```text
+//! connection.rs ─▶ parse.rs ─▶ session.rs ─▶ the node ─▶ fan_out.rs
+//!  TCP and TLS                     │  └─▶ subscriptions.rs ◀──┤
+//!                                  └────▶ outlet.rs ◀─────────┘
+//! ```
+//!
+//! Each connection has a task, which runs its commands. One task per node delivers all messages, and
+//! writes them to the subscribers' sockets itself. Tokens, TLS, memory, and file descriptors are shared
+//! with the HTTP server.
+
+mod budget;
+mod commands;
+mod connection;
+mod fan_out;
+mod glob;
+mod outlet;
+mod parse;
+mod reply;
+mod session;
+mod subscriptions;
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use gossiper_net::Gossiper;
+use tokio::net::TcpListener;
+use tokio::sync::{SetOnce, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::budget::Budget;
+use self::subscriptions::Subscriptions;
+use crate::api::Outage;
+use crate::connections::{self, CROWDED, GRACE, Warning};
+use crate::guard::Guard;
+
+/// Figures for `/metrics` and `INFO`.
+#[derive(Default)]
+pub(crate) struct Counters {
+    pub(crate) connections: AtomicU64,
+    pub(crate) subscriptions: AtomicU64,
+    pub(crate) published: AtomicU64,
+    pub(crate) delivered: AtomicU64,
+    pub(crate) errors: AtomicU64,
+    /// The errors about a token or its permissions.
+    pub(crate) denied: AtomicU64,
+    /// In the order of [`Cut::ALL`].
+    pub(crate) cuts: [AtomicU64; Cut::ALL.len()],
+}
+
+/// Why the node has closed a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cut {
+    Slow,
+    Lagged,
+    Outage,
+    Token,
+    Protocol,
+    Foreign,
+    Timeout,
+}
+
+impl Cut {
+    pub(crate) const ALL: [Self; 7] = [
+        Self::Slow,
+        Self::Lagged,
+        Self::Outage,
+        Self::Token,
+        Self::Protocol,
+        Self::Foreign,
+        Self::Timeout,
+    ];
+
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Self::Slow => "slow",
+            Self::Lagged => "lagged",
+            Self::Outage => "outage",
+            Self::Token => "token",
+            Self::Protocol => "protocol",
+            Self::Foreign => "foreign",
+            Self::Timeout => "timeout",
+        }
+    }
+
+    fn explanation(self) -> &'static str {
+        match self {
+            Self::Slow => "it reads too slowly, and would miss messages",
+            Self::Lagged => "the node delivers too slowly, and has dropped messages",
+            Self::Outage => "the node can't store, and misses the messages of other members",
+            Self::Token => "its token was removed or changed",
+            Self::Protocol => "it has sent something that isn't a command",
+            Self::Foreign => "it speaks another protocol, such as HTTP, or TLS without --tls-cert",
+            Self::Timeout => "it hasn't sent a token, or the rest of a command, in time",
+        }
+    }
+}
+
+/// The state that all connections of a port share.
+struct Shared {
+    http: Arc<connections::Shared>,
+    guard: Guard,
+    address: SocketAddr,
+    /// How old a message may be when a subscriber gets it, and how long a channel's messages live.
+    max_age: Duration,
+    /// Is set once the node has started.
+    node: SetOnce<Arc<Node>>,
+    /// In the order of [`Cut::ALL`].
+    cut_warnings: [Warning; Cut::ALL.len()],
+}
+
+impl Shared {
+    fn counters(&self) -> &Counters {
+        &self.http.counters.redis
+    }
+}
+
+struct Node {
+    gossiper: Gossiper,
+    subscriptions: Arc<Subscriptions>,
+    outage: Outage,
+}
+
+pub(crate) struct Server {
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+    /// Each connection has a receiver until it has sent its last reply.
+    stopping: watch::Sender<()>,
+}
+
+impl Server {
+    /// Listens. Clients wait until it gets its [node](Self::serve).
+    pub(crate) fn start(
+        address: SocketAddr,
+        max_age: Duration,
+        http: &connections::Server,
+        guard: Guard,
+    ) -> io::Result<Self> {
+        let listener = connections::bind(address)?;
+        let shared = Arc::new(Shared {
+            http: http.shared().clone(),
+            guard,
+            address: listener.local_addr()?,
+            max_age,
+            node: SetOnce::new(),
+            cut_warnings: Default::default(),
+        });
+        let (mut tasks, stopping) = (JoinSet::new(), watch::Sender::new(()));
+        tasks.spawn(accept(listener, shared.clone(), stopping.clone()));
+        Ok(Self { shared, tasks, stopping })
+    }
+
+    pub(crate) fn url(&self) -> String {
+        let scheme = if self.shared.http.settings.tls.is_some() { "rediss" } else { "redis" };
+        format!("{scheme}://{}", self.shared.address)
+    }
+
+    pub(crate) fn serve(&mut self, gossiper: Gossiper) {
+        let subscriptions = Arc::new(Subscriptions::default());
+        gossiper.set_subscribers(subscriptions.clone());
+        let node =
+            Arc::new(Node { outage: Outage::new(gossiper.clone()), gossiper, subscriptions });
+        _ = self.shared.node.set(node.clone());
+        self.tasks.spawn(async move {
+            tokio::join!(node.outage.watch(), node.disconnect_at_outages());
+        });
+    }
+
+    /// Closes the port, and gives the connections a moment to send the replies that they owe.
+    pub(crate) async fn stop(mut self) {
+        self.tasks.shutdown().await;
+        self.stopping.send_replace(());
+        _ = timeout(GRACE, self.stopping.closed()).await;
+    }
+}
+
+impl Node {
+    /// Subscribers can't learn that they miss messages, except by losing their connection.
+    async fn disconnect_at_outages(&self) {
+        loop {
+            self.outage.wait().await;
+            self.subscriptions.cut_all(Cut::Outage);
+            // A subscription can slip in while the outage begins.
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+    }
+}
+
+async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
+    let warning = Warning::default();
+    for id in 1.. {
+        let (stream, peer) = connections::next_client(&listener, &shared.http, &warning).await;
+        if connections::is_in_reserve(&stream) {
+            if warning.is_due() {
+                tracing::warn!("{CROWDED}");
+            }
+            // Clients know these words. A new socket always has room for them.
+            let error = format!("-ERR max number of clients reached: {CROWDED}\r\n");
+            _ = socket2::SockRef::from(&stream).send(error.as_bytes());
+            continue;
+        }
+        let budget = Budget::open(shared.clone(), id, peer).await;
+        tokio::spawn(connection::serve(stream, budget, stopping.subscribe()));
+    }
+}

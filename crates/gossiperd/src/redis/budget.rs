@@ -1,0 +1,118 @@
+//! Accounts for the memory and the file descriptor of a connection, in the HTTP server's pools.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use tokio::time::timeout;
+
+use super::{Cut, Shared};
+use crate::connections::WAIT_MAX;
+use crate::guard::Caller;
+use crate::memory::{Account, Holder, Lease, Pool};
+
+/// The size of the read buffer, unless a command needs more.
+pub(super) const BUFFER: usize = 16 << 10;
+/// That buffer, the connection's task, and its outlet with a short queue.
+const CONNECTION_BYTES: usize = BUFFER + (8 << 10);
+
+/// Who is at the other end of a connection.
+pub(super) struct Client {
+    pub(super) shared: Arc<Shared>,
+    pub(super) holder: Arc<Holder>,
+    pub(super) id: u64,
+    pub(super) peer: SocketAddr,
+}
+
+impl Client {
+    /// Counts and logs that the node closes the connection.
+    pub(super) fn note_cut(&self, cut: Cut) {
+        self.shared.counters().cuts[cut as usize].fetch_add(1, Relaxed);
+        if self.shared.cut_warnings[cut as usize].is_due() {
+            tracing::warn!(
+                "disconnecting the Redis client {}: {}; this is logged at most once a minute",
+                self.peer,
+                cut.explanation()
+            );
+        }
+    }
+
+    /// Counts and logs a refusal for lack of memory, and returns its error.
+    fn out_of_memory(&self, purpose: &str) -> String {
+        format!("OOM {}", self.shared.http.out_of_memory(self.peer, purpose))
+    }
+}
+
+/// A connection belongs to the strangers, who can be evicted, until it has a token.
+pub(super) struct Budget {
+    pub(super) client: Arc<Client>,
+    /// The buffers and the subscriptions.
+    lease: Lease,
+    /// Only while tokens compete for descriptors.
+    descriptor: Option<Lease>,
+}
+
+impl Budget {
+    pub(super) async fn open(shared: Arc<Shared>, id: u64, peer: SocketAddr) -> Self {
+        let pool = &shared.http.memory.connections;
+        let mut lease = pool.take(Account::Strangers, CONNECTION_BYTES).await;
+        let holder = Holder::new();
+        lease.make_evictable(&holder);
+        shared.counters().connections.fetch_add(1, Relaxed);
+        Self { client: Arc::new(Client { shared, holder, id, peer }), lease, descriptor: None }
+    }
+
+    /// Lets the caller's token pay from now on.
+    pub(super) fn assign(&mut self, caller: &Caller) -> Result<(), String> {
+        let account = caller.account();
+        if caller.has_rivals() && self.descriptor.as_ref().is_none_or(|it| it.account() != account)
+        {
+            let descriptor = self.client.shared.http.descriptor(account);
+            self.descriptor = Some(descriptor.map_err(|why| format!("OOM {why}"))?);
+        }
+        let fits = self.lease.try_transfer(account);
+        if fits { Ok(()) } else { Err(self.client.out_of_memory("connections")) }
+    }
+
+    /// Accounts for the buffers of a stranger, who may wait for that and evict others.
+    pub(super) async fn grow(&mut self, bytes: usize) -> Result<(), String> {
+        let pool = &self.client.shared.http.memory.connections;
+        let _room = self.wait_for(pool, bytes, "connections").await?;
+        self.lease.settle(self.lease.bytes() + bytes);
+        self.lease.make_evictable(&self.client.holder);
+        Ok(())
+    }
+
+    pub(super) fn try_grow(&mut self, bytes: usize) -> Result<(), String> {
+        let fits = self.lease.try_grow(bytes);
+        if fits { Ok(()) } else { Err(self.client.out_of_memory("connections")) }
+    }
+
+    pub(super) fn shrink(&mut self, bytes: usize) {
+        self.lease.settle(self.lease.bytes() - bytes);
+    }
+
+    pub(super) async fn reserve_upload(&self, bytes: usize) -> Result<Lease, String> {
+        self.wait_for(&self.client.shared.http.memory.uploads, bytes, "uploads").await
+    }
+
+    pub(super) fn try_reserve_response(&self, bytes: usize) -> Option<Lease> {
+        self.client.shared.http.memory.responses.try_take(self.lease.account(), bytes)
+    }
+
+    async fn wait_for(
+        &self,
+        pool: &Arc<Pool>,
+        bytes: usize,
+        purpose: &str,
+    ) -> Result<Lease, String> {
+        let lease = timeout(WAIT_MAX, pool.take(self.lease.account(), bytes)).await;
+        lease.map_err(|_| self.client.out_of_memory(purpose))
+    }
+}
+
+impl Drop for Budget {
+    fn drop(&mut self) {
+        self.client.shared.counters().connections.fetch_sub(1, Relaxed);
+    }
+}
