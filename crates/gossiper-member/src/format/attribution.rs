@@ -1,5 +1,6 @@
 //! The topics of messages that are gone.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -87,6 +88,30 @@ impl Attribution {
             (topic.clone(), Progress::from_iter(lost.ids().iter().filter_map(clip)))
         });
         clipped.filter(|(_, lost)| !lost.is_empty()).collect()
+    }
+
+    /// Digests leave out retired streams, so a node can lack messages that it has never heard of. They lie
+    /// between the last one that it has `held` of a publisher and the first one of its `question`. A topic
+    /// that has lost one of these counts as if it had lost that first one.
+    pub fn include_retired(
+        &mut self,
+        question: &[StreamDigest],
+        held: impl Fn() -> Vec<StreamDigest>,
+    ) {
+        let extents = Extent::by_publisher(question);
+        let ends = LazyCell::new(|| {
+            BTreeSet::from_iter(held().iter().filter_map(Extent::of).map(|it| it.last))
+        });
+        let is_unheard_of = |id: RumorId, first: RumorId| {
+            first.sequence == 1 && id < first && ends.range(id..first).next().is_none()
+        };
+        for lost in self.topics.values_mut() {
+            let firsts = lost.ids().iter().filter_map(|&id| {
+                let first = extents.get(&id.origin)?.first;
+                is_unheard_of(id, first).then_some(first)
+            });
+            lost.merge(&firsts.collect());
+        }
     }
 
     /// Takes in another answer to the same question, for the streams that this one leaves open.
@@ -187,6 +212,16 @@ mod tests {
         assert_eq!(all.topics_of(&question), topics(&[("within", id(1, 6)), ("beyond", id(1, 9))]));
         assert_eq!(all.topics_of(&[range(1, 7, 8)]), topics(&[("beyond", id(1, 8))]));
         assert!(all.explains(&question[0]) && !all.explains(&question[1]));
+    }
+
+    #[test]
+    fn a_topic_is_concerned_if_it_has_lost_messages_that_the_node_has_never_heard_of() {
+        let earlier = |incarnation| RumorId { incarnation, ..id(1, 2) };
+        let mut answer = answer(1, &[("held", earlier(3)), ("retired", earlier(5))]);
+        let (question, held) =
+            ([range(1, 1, 9)], StreamDigest { incarnation: 3, ..range(1, 1, 2) });
+        answer.include_retired(&question, || vec![held.clone()]);
+        assert_eq!(answer.topics_of(&question), topics(&[("retired", id(1, 1))]));
     }
 
     #[test]

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use gossiper_core::{RumorId, StreamDigest};
 
 use crate::format::attribution::{ATTRIBUTED_TOPICS_MAX, Attribution, Extent, TopicLosses};
-use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::outline::BLOCK_POSITIONS;
+use crate::log::{Log, Sources};
 use crate::model::progress::Progress;
+use crate::model::ranges::stream_of;
 
 /// How many topics it looks at while it holds the log's lock.
 const AT_ONCE: usize = BLOCK_POSITIONS as usize;
@@ -22,17 +23,25 @@ impl Log {
     /// The topics that may have had these messages, all of which the log has removed or given up.
     ///
     /// A topic knows only the last id that it has lost of each publisher. So it may have had a message if
-    /// that id isn't an earlier one.
+    /// that id isn't an earlier one. The answer also has the topics of retired streams before these messages,
+    /// because the peer can't ask for those. See [`Attribution::include_retired`].
     ///
     /// It releases the lock between its steps. A topic that changes meanwhile only moves further back in the
     /// walk. Whatever the log forgets meanwhile becomes unattributed, so the last step checks that again.
     pub fn attribute<'a>(&self, rumors: impl Iterator<Item = &'a StreamDigest>) -> Attribution {
+        let sources = self.sources();
         let mut index = self.lock();
         let mut known = Vec::from_iter(rumors.filter(|rumors| index.knows_topics_of(rumors)));
         if known.is_empty() {
             return Attribution::default();
         }
-        let extents = Extent::by_publisher(known.iter().copied());
+        let mut extents = Extent::by_publisher(known.iter().copied());
+        for Extent { first, .. } in extents.values_mut() {
+            if may_follow_retired(&sources, *first) {
+                first.incarnation = 0;
+            }
+        }
+        drop(sources);
         let clip = |id: RumorId| extents.get(&id.origin)?.clip(id);
         // A topic that has had one of them was active after the log had got that far.
         let mut after = index
@@ -74,6 +83,13 @@ impl Index {
     fn knows_topics_of(&self, rumors: &StreamDigest) -> bool {
         Extent::of(rumors).is_some_and(|it| !self.losses.unattributed().covers(it.first))
     }
+}
+
+/// Whether a retired stream may come right before a message. Such a stream has no source any more.
+fn may_follow_retired(sources: &Sources, id: RumorId) -> bool {
+    let has_retired =
+        |incarnation| incarnation > 0 && sources.name((id.origin, incarnation)).is_none();
+    id.sequence == 1 && sources.previous(stream_of(id)).is_none_or(|it| has_retired(it.incarnation))
 }
 
 /// Names a topic if it has lost anything.

@@ -211,7 +211,9 @@ impl Search {
         round.answered.insert(from);
         round.has_evicted |= answer.has_evicted;
         round.has_damaged |= answer.has_damaged;
-        round.attribution.complete_with(&answer.attribution, &round.rumors);
+        let mut attribution = answer.attribution.clone();
+        attribution.include_retired(&round.rumors, || cx.core.held());
+        round.attribution.complete_with(&attribution, &round.rumors);
         self.round = Some(round);
         self.resume(cx);
     }
