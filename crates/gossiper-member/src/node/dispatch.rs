@@ -10,6 +10,7 @@ use super::ask::audit::Audits;
 use super::ask::repair::Repair;
 use super::ask::survey;
 use super::change::{Accepted, Change};
+use super::frames::Frames;
 use super::past::SPARSE;
 use super::peers::Connection;
 use super::rollback::Rollback;
@@ -268,6 +269,7 @@ impl Node {
         let forgotten = mem::take(&mut frame.forgotten);
         let (is_history, count_before) = (frame.is_history(), cx.core.payload_count());
         let carrier = Carrier::of(from, &frame);
+        Frames::mark_history(cx, &mut frame, &records);
         let ids = Vec::from_iter(frame.rumors.iter().map(|rumor| rumor.id));
         let arrived = iter::zip(ids, records)
             .filter_map(|(id, record)| Some(Arrived { id: Some(id?), record: record?, carrier }));

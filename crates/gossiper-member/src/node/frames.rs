@@ -8,6 +8,7 @@ use gossiper_core::{Frame, NodeId, Payload, Summary};
 use super::context::Context;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
+use crate::model::ranges::digests_of;
 
 /// The same request for history goes to a peer at most this often.
 const REPEATS_AFTER: Duration = Duration::from_millis(100);
@@ -59,6 +60,22 @@ impl Frames {
             // The peer needs the next digest for itself.
             self.forget_request(from);
         }
+    }
+
+    /// The core passes on the last frame of a history like new messages. Its changes may be replaced already,
+    /// and would reach a peer that is behind before the values do. So a frame counts as history for the core
+    /// if the node has had the values that follow from it.
+    pub(super) fn mark_history(cx: &Context, frame: &mut Frame, records: &[Option<Record>]) {
+        if frame.number > 0 || frame.is_history() {
+            return;
+        }
+        let changes = frame.rumors.iter().zip(records).filter_map(|(rumor, record)| {
+            rumor.id.filter(|_| {
+                record.as_ref().and_then(Record::meaning).is_some_and(|it| it.changes_keys())
+            })
+        });
+        let mut new = changes.filter(|&id| !cx.core.holds(id));
+        frame.asks |= new.any(|id| cx.log.covers(&digests_of([id])));
     }
 
     /// `has_evicted` says whether this node may have forgotten messages that haven't expired.
