@@ -33,6 +33,7 @@ use crate::model::progress::Progress;
 use crate::model::ranges::{Ranges, StreamId};
 use crate::model::time::LogTime;
 use crate::node::context::Context;
+use crate::node::values::status::STALL;
 use crate::node::{Output, TICK};
 
 /// How long a node in a large cluster waits for absent members. Then it asks all members once more.
@@ -119,6 +120,8 @@ struct Round {
     rumors: Vec<StreamDigest>,
     /// Since when the node has been able to read answers.
     since: Instant,
+    /// When the node last looked at it. That happens at each tick, unless the node is frozen.
+    resumed: Instant,
     stage: Stage,
     /// When the connections began on which the question went out.
     asked: BTreeMap<NodeId, Instant>,
@@ -221,7 +224,8 @@ impl Search {
     /// Asks the members that haven't got the question, and ends rounds until one has to wait.
     pub(in crate::node) fn resume(&mut self, cx: &mut Context) {
         while let Some(mut round) = self.round.take().or_else(|| self.begin_round(cx)) {
-            if !cx.backlog.takes_packets(cx.now.at) {
+            let was_frozen = cx.now.at - mem::replace(&mut round.resumed, cx.now.at) >= STALL;
+            if was_frozen || !cx.backlog.takes_packets(cx.now.at) {
                 round.since = cx.now.at;
             }
             round.ask_peers(cx);
@@ -249,6 +253,7 @@ impl Search {
             query: cx.next_query(),
             rumors,
             since: cx.now.at,
+            resumed: cx.now.at,
             stage: Stage::Peers,
             asked: BTreeMap::new(),
             answered: BTreeSet::new(),

@@ -10,7 +10,7 @@ use crate::node::context::Context;
 use crate::node::past::JOINING;
 
 /// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
-pub(super) const STALL: Duration = Duration::from_secs(3);
+pub(in crate::node) const STALL: Duration = Duration::from_secs(3);
 /// How long a node that joins for the first time waits without any member. Then it is a new cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after its first connection a node waits for the other members. Those that are up dial it at once.
