@@ -163,7 +163,10 @@ impl Rollback {
         let mut again = Vec::new();
         for message in self.unconfirmed.extract_if(.., |it| ids.contains(&it.id)) {
             self.unconfirmed_bytes -= message.record.as_bytes().len();
-            if cx.core.holds(message.id) {
+            // The log's clock doesn't count the time since the snapshot.
+            let age_ms = cx.now.wall().0 - message.record.published().0;
+            let has_expired = message.record.lifetime().is_some_and(|it| age_ms >= it.ms());
+            if cx.core.holds(message.id) && !has_expired {
                 again.push(message.record);
             }
         }

@@ -13,6 +13,7 @@ use crate::model::numbers::Version;
 use crate::model::retention::Retentions;
 use crate::model::time::LogTime;
 
+mod channels;
 pub(super) mod cluster;
 mod recall;
 mod writes;

@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use gossiper_core::{NodeId, RumorId};
 
 use crate::format::meaning::{MEANINGS, Meaning};
-use crate::format::record::Record;
+use crate::format::record::{Lifetime, Record};
 use crate::model::numbers::{Offset, Position};
 use crate::model::time::WallTime;
 use crate::store::{Location, Store};
@@ -95,6 +95,8 @@ pub struct Head<'a> {
     pub published: WallTime,
     /// Its operation on the topic.
     pub meaning: Option<Meaning>,
+    /// How long it lives, if it is short-lived.
+    pub lifetime: Option<Lifetime>,
 }
 
 impl<'a> Head<'a> {
@@ -109,11 +111,20 @@ impl<'a> Head<'a> {
             _ => return None,
         };
         let (topic, time_ms) = Record::topic_and_time(head.get(NUMBERS_BYTES..)?)?;
+        let lifetime = Record::lifetime_in(&head[NUMBERS_BYTES..]);
         let (offset, position) = (Offset(head.get_u64_le()), Position(head.get_u64_le()));
         let position = (position != Position::START).then_some(position);
         let origin = NodeId(head.get_u64_le());
         let id = RumorId { origin, incarnation: head.get_u64_le(), sequence: head.get_u64_le() };
-        Some(Self { offset, position, id, topic, published: WallTime(time_ms as i64), meaning })
+        Some(Self {
+            offset,
+            position,
+            id,
+            topic,
+            published: WallTime(time_ms as i64),
+            meaning,
+            lifetime,
+        })
     }
 }
 

@@ -20,6 +20,7 @@ use super::sources::Sources;
 use super::topic::{Removals, Shown, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
+use crate::format::record::Lifetime;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::time::WallTime;
@@ -38,6 +39,8 @@ pub struct Loader {
     last_topic: usize,
     /// The exact times of the messages that have a meaning, and that meaning, by position.
     meanings: BTreeMap<Position, (WallTime, Meaning)>,
+    /// Of the short-lived messages.
+    lifetimes: Vec<(Position, Lifetime)>,
     /// See [`Messages`].
     delayed: BTreeMap<Position, Offset>,
     /// The offsets of the hidden messages.
@@ -114,6 +117,9 @@ impl Loader {
         }
         let time = u32::try_from((head.published.0 as u64).div_ceil(1000)).unwrap_or(u32::MAX);
         self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
+        if let Some(lifetime) = head.lifetime {
+            self.lifetimes.push((position, lifetime));
+        }
         self.meanings.extend(head.meaning.map(|meaning| (position, (head.published, meaning))));
     }
 
@@ -190,6 +196,7 @@ impl Loader {
             .partition(|offset| *offset <= newest && !hidden.contains(offset));
         shown.into_iter().for_each(|offset| messages.remove(offset.position()));
         index.topics.keep_notes();
+        self.lifetimes.sort_unstable();
         for (name, mut items) in self.topics {
             let note = expiry.topics.remove(&*name);
             if let Some(removed) = note {
@@ -207,7 +214,10 @@ impl Loader {
                         WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
                     let (published, ahead_ms) =
                         (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
-                    let shown = Shown { position, id, bytes, published, ahead_ms, meaning };
+                    let at = self.lifetimes.binary_search_by_key(&position, |it| it.0);
+                    let lifetime = at.ok().map(|at| self.lifetimes[at].1);
+                    let shown =
+                        Shown { position, id, bytes, published, ahead_ms, meaning, lifetime };
                     topic.push(shown, times, fx);
                     if note.is_none() && position <= newest.position() {
                         topic.restore_implied_loss(position);

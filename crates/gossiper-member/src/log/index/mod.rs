@@ -275,11 +275,11 @@ impl Log {
                         published,
                         ahead_ms,
                         meaning: record.meaning(),
+                        lifetime: record.lifetime(),
                     };
-                    if !shown.meaning.as_ref().is_some_and(|it| it.changes_keys()) {
-                        live.push((record, ahead_ms.map_or(times.now, |ms| published.to_log(ms))));
+                    if let Some(published) = topic.push(shown, times, fx) {
+                        live.push((record, published));
                     }
-                    topic.push(shown, times, fx);
                 }
             });
             if has_expired {

@@ -35,7 +35,7 @@ impl Mark {
 /// Translates between the positions of one topic and [`Progress`].
 ///
 /// The topic passes each message to [`add`](Self::add), in the order of positions, and once to
-/// [`remove`](Self::remove). A topic without messages keeps only `removed`.
+/// [`remove`](Self::remove) or [`release`](Self::release). A topic without messages keeps only `removed`.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     /// The end of the removed messages of each stream, sorted by id. Earlier streams matter because a
@@ -126,7 +126,8 @@ impl Removing<'_> {
             }
         }
         for (end, count) in self.streams.into_values() {
-            self.origins.on_removed(end, count);
+            self.origins.on_gone(end.id.origin, count);
+            self.origins.restore(end);
         }
     }
 }
@@ -159,27 +160,32 @@ impl Origins {
 
     /// Removes a message that was added.
     pub(crate) fn remove(&mut self, position: Position, id: RumorId) {
-        let Some(live) = &mut self.live else { return };
-        if live.find(id.origin).is_err() {
-            return;
+        if self.has_messages_of(id.origin) {
+            self.release(position, id);
+            self.restore(Mark { position, id });
         }
+    }
+
+    /// The same without remembering that the message is removed.
+    pub(crate) fn release(&mut self, position: Position, id: RumorId) {
+        let Some(live) = self.live.as_mut().filter(|it| it.find(id.origin).is_ok()) else { return };
         let checkpoint = live.checkpoints.partition_point(|it| it.position < position);
         *live.count_mut(checkpoint) -= 1;
         live.drop_if_needless(checkpoint);
         if checkpoint > 0 {
             live.drop_if_needless(checkpoint - 1);
         }
-        self.on_removed(Mark { position, id }, 1);
+        self.on_gone(id.origin, 1);
     }
 
     pub(crate) fn remove_many(&mut self) -> Removing<'_> {
         Removing { origins: self, streams: BTreeMap::new(), checkpoint: 0 }
     }
 
-    /// So many messages of one stream are gone. The checkpoints no longer count them.
-    fn on_removed(&mut self, end: Mark, count: usize) {
+    /// So many messages of one publisher are gone. The checkpoints no longer count them.
+    fn on_gone(&mut self, publisher: NodeId, count: usize) {
         let Some(live) = &mut self.live else { return };
-        let Ok(at) = live.find(end.id.origin) else { return };
+        let Ok(at) = live.find(publisher) else { return };
         live.publishers[at].count -= count;
         if live.publishers[at].count == 0 {
             live.publishers.remove(at);
@@ -188,7 +194,6 @@ impl Origins {
             debug_assert!(live.tail_count == 0 && live.checkpoints.is_empty());
             self.live = None;
         }
-        self.restore(end);
     }
 
     /// Takes in the end of some removed messages. A start does that after it has added the others.

@@ -47,7 +47,7 @@ impl Preview {
     pub(crate) fn of(entry: &Entry, last: Option<&Self>) -> Option<Self> {
         let Entry { offset, position, id, ref record } = *entry;
         let (topic, published, meaning) = (record.topic(), record.published(), record.meaning());
-        let head = Head { offset, position, id, topic, published, meaning };
+        let head = Head { offset, position, id, topic, published, meaning, lifetime: None };
         Self::new(head, record.as_bytes().len() as u32, last)
     }
 
@@ -159,6 +159,7 @@ impl Log {
                     published,
                     ahead_ms,
                     meaning: Some(meaning),
+                    lifetime: None,
                 });
             }
             index.newest = index.newest.max(position);

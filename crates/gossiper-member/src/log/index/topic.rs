@@ -19,6 +19,7 @@ use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
 use super::topics::garbage::Garbage;
 use crate::format::meaning::Meaning;
+use crate::format::record::Lifetime;
 use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::model::time::{LogTime, WallTime};
@@ -26,6 +27,7 @@ use crate::model::time::{LogTime, WallTime};
 mod clear;
 mod loss;
 mod read;
+mod short_lived;
 
 pub use loss::Removals;
 
@@ -40,6 +42,8 @@ pub use loss::Removals;
 /// 3. A passed message stays while it has a [`Role`], which [`Changes`] gives and takes.
 /// 4. Any other passed message is *discarded*: the topic records the loss, so that subscribers learn of it.
 ///    It is then gone from the log. Only its idempotency key stays, in the [`Attempts`].
+///
+/// A message with a lifetime of its own follows [other rules](short_lived).
 ///
 /// A start replays the messages on disk in the order of their positions. Some of them were passed before,
 /// which [`removed`](Self::removed) tells, and those are passed again at once.
@@ -59,6 +63,7 @@ pub(crate) struct Topic {
 #[derive(Debug, Default)]
 struct Contents {
     timeline: Timeline,
+    short_lived: Option<Box<Timeline>>,
     changes: Option<Box<Changes>>,
     requests: Option<Box<Requests>>,
     /// When its newest message was published.
@@ -76,6 +81,7 @@ pub(crate) struct Shown {
     pub(crate) published: WallTime,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) meaning: Option<Meaning>,
+    pub(crate) lifetime: Option<Lifetime>,
 }
 
 /// The parts of the log that a change of a topic affects.
@@ -113,16 +119,24 @@ impl Effects<'_> {
 /// The next message that eviction removes.
 #[derive(Clone, Copy)]
 enum Victim {
+    ShortLived,
     Previous(KeyHash),
     Oldest,
 }
 
 impl Topic {
-    /// Takes in a message that becomes visible.
-    pub(crate) fn push(&mut self, shown: Shown, times: Times, fx: &mut Effects<'_>) {
+    /// Takes in a message that becomes visible. Returns when it was published, if it belongs in a
+    /// [tail](super::tail).
+    pub(crate) fn push(
+        &mut self,
+        shown: Shown,
+        times: Times,
+        fx: &mut Effects<'_>,
+    ) -> Option<LogTime> {
         let Shown { position, id, bytes, .. } = shown;
         if matches!(shown.meaning, Some(Meaning::Clear { .. })) {
-            return self.take_removal(shown, times, false, fx);
+            self.take_removal(shown, times, false, fx);
+            return None;
         }
         self.last = self.last.max(position);
         let contents = self.contents.get_or_insert_default();
@@ -154,12 +168,16 @@ impl Topic {
             _ => {}
         }
         let was_passed = position <= self.removed.all || position == self.removed.last;
-        if is_covered || was_passed {
+        if let Some(lifetime) = shown.lifetime.filter(|_| !is_covered) {
+            self.push_short_lived(item, dated.exact + lifetime.ms(), fx);
+        } else if is_covered || was_passed {
             self.pass(item, fx);
         } else {
             contents.timeline.push(dated.run, item);
         }
         self.settle(fx);
+        let is_live = !is_covered && !item.has(Item::IS_SILENT | Item::IS_VALUE);
+        is_live.then_some(dated.exact)
     }
 
     /// Takes in the copy of a change or a removal whose original hasn't arrived yet.
@@ -241,14 +259,16 @@ impl Topic {
         let is_blank = |keys: &Keys| keys.is_empty() && keys.forgotten_version() <= covered;
         contents.changes.take_if(|changes| is_blank(changes.keys()));
         contents.requests.take_if(|requests| requests.is_empty());
-        if contents.timeline.is_empty() && contents.changes.is_none() && contents.requests.is_none()
-        {
+        contents.short_lived.take_if(|timeline| timeline.is_empty());
+        let Contents { timeline, short_lived, changes, requests, .. } = &**contents;
+        if timeline.is_empty() && short_lived.is_none() && changes.is_none() && requests.is_none() {
             self.contents = None;
         }
     }
 
     /// Removes what has expired, and ends TTLs. `Index::expire` in `topics.rs` calls this for each topic that is due.
     pub(crate) fn expire(&mut self, retention: &Retention, fx: &mut Effects<'_>) {
+        self.expire_short_lived(retention, fx);
         while let Some(timeline) = self.timeline()
             && let Some(oldest) = timeline.oldest()
             && let limited = timeline.sums().limited
@@ -276,6 +296,7 @@ impl Topic {
     pub(crate) fn next_due(&self, retention: &Retention) -> Option<Due> {
         let times = [
             self.timeline().and_then(Timeline::oldest).map(|it| Due::At(expiry(it, retention))),
+            self.short_lived_due().map(Due::At),
             self.keys().and_then(Keys::next_due),
             self.removal.next_due().map(Due::At),
         ];
@@ -297,6 +318,7 @@ impl Topic {
     fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
         let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
         match (victim, changes) {
+            (Victim::ShortLived, _) => self.remove_short_lived(fx),
             (Victim::Previous(key), Some(changes)) => changes.release_previous(key, timeline, fx),
             (Victim::Previous(_), None) => unreachable!("a previous value belongs to a key"),
             (Victim::Oldest, _) => {
@@ -311,6 +333,9 @@ impl Topic {
 
     /// The oldest message that isn't pinned. `None` also if retention must first pass one with a role.
     fn first_victim(&self) -> Option<(Victim, Item)> {
+        if let Some(item) = self.short_lived().and_then(Timeline::oldest) {
+            return Some((Victim::ShortLived, item));
+        }
         if let Some(oldest) = self.timeline()?.oldest() {
             let ordinary = (oldest.role() == Role::Ordinary).then_some((Victim::Oldest, oldest));
             return self.replaced_by(oldest).or(ordinary);
@@ -355,7 +380,7 @@ impl Topic {
 
     /// The bytes of its other messages.
     pub(crate) fn evictable_bytes(&self) -> u64 {
-        self.timeline().map_or(0, |timeline| timeline.sums().evictable_bytes)
+        self.timelines().map(|timeline| timeline.sums().evictable_bytes).sum()
     }
 }
 

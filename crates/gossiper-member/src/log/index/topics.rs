@@ -283,21 +283,26 @@ impl Topics {
         self.audiences.retain(|_, audience| Arc::strong_count(&audience.news) > 1);
         let (surplus, mut ids) = (self.unused.len().saturating_sub(TOPICS_MAX), Vec::new());
         let unused = self.unused.iter().filter(|(_, name)| !self.audiences.contains_key(name));
-        for entry in Vec::from_iter(unused.take(surplus).cloned()) {
-            let (last, name) = &entry;
-            self.schedule(name, None);
-            let forgotten = self.by_name.remove(name).expect("it is unused");
-            ids.extend(forgotten.topic.origins.last_ids());
-            match &mut self.unnoted {
-                Some(unnoted) if forgotten.has_note => _ = unnoted.insert(name.clone()),
-                Some(unnoted) => _ = unnoted.remove(name),
-                None => {}
-            }
-            self.active.list_of(Figures::of(&forgotten.topic)).remove(last);
-            self.keyed.remove(name);
-            self.unused.remove(&entry);
+        for (_, name) in Vec::from_iter(unused.take(surplus).cloned()) {
+            ids.extend(self.forget(&name).origins.last_ids());
         }
         ids
+    }
+
+    /// Takes a topic without messages out of all lists.
+    fn forget(&mut self, name: &Arc<str>) -> Topic {
+        self.schedule(name, None);
+        let Scheduled { topic, has_note, .. } = *self.by_name.remove(name).expect("it exists");
+        debug_assert_eq!(topic.bytes(), 0);
+        match &mut self.unnoted {
+            Some(unnoted) if has_note => _ = unnoted.insert(name.clone()),
+            Some(unnoted) => _ = unnoted.remove(name),
+            None => {}
+        }
+        self.active.list_of(Figures::of(&topic)).remove(&topic.last);
+        self.keyed.remove(name);
+        self.unused.remove(&(topic.last, name.clone()));
+        topic
     }
 
     /// The topics by size. The first call looks at all of them.
@@ -434,14 +439,20 @@ impl Index {
         let mut has_expired = false;
         for name in Vec::from_iter(due.cloned()) {
             let (retention, mut next, mut forgotten) = (retentions.of(&name), None, Vec::new());
+            let mut is_blank = false;
             has_expired |= self.change_topic(&name, now, |topic, fx| {
                 topic.expire(&retention, fx);
                 next = topic.next_due(&retention);
                 forgotten = topic.origins.forget_spent();
                 fx.has_lost |= !forgotten.is_empty();
+                is_blank = topic.is_blank();
             });
             self.losses.forget(forgotten);
-            self.topics.schedule(&name, next);
+            if is_blank {
+                self.topics.forget(&name);
+            } else {
+                self.topics.schedule(&name, next);
+            }
         }
         self.losses.forget(self.topics.forget_unused());
         self.outline.tick();

@@ -1,6 +1,6 @@
 //! A few nodes with simulated disks, whose connections the test opens and closes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -8,14 +8,17 @@ use gossiper_core::NodeId;
 use tokio::sync::oneshot;
 
 use crate::cluster::links::Event;
+use crate::format::bookmark::Bookmark;
 use crate::format::meaning::Meaning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
+use crate::format::source::Source;
 use crate::format::values::Exchange;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::{FILE_BYTES, now};
 use crate::log::{Begin, Cursor, Log, Step, Yield};
+use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::selection::Selection;
 use crate::model::time::Now;
@@ -39,6 +42,8 @@ pub(in crate::node) struct Host {
 pub(in crate::node) struct Cluster {
     pub(in crate::node) hosts: Vec<Host>,
     pub(in crate::node) now: Now,
+    /// How many seconds each machine's time of day is ahead.
+    pub(in crate::node) skews_s: Vec<i64>,
     retentions: Retentions,
     wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
     /// Packets for which this returns `true` are lost.
@@ -74,13 +79,14 @@ impl Cluster {
         Self {
             hosts: hosts.collect(),
             now: now(),
+            skews_s: vec![0; size],
             retentions,
             wires: BTreeMap::new(),
             loses: Box::new(|_| false),
         }
     }
 
-    fn number(&self, at: usize) -> NodeId {
+    pub(in crate::node) fn number(&self, at: usize) -> NodeId {
         self.hosts[at].node.cx.me
     }
 
@@ -88,23 +94,43 @@ impl Cluster {
         self.hosts[at].node.status()
     }
 
+    /// The clocks of one machine.
+    pub(in crate::node) fn now_of(&self, at: usize) -> Now {
+        let (time, skew) = (self.now.time, Duration::from_secs(self.skews_s[at].unsigned_abs()));
+        Now { time: if self.skews_s[at] < 0 { time - skew } else { time + skew }, ..self.now }
+    }
+
     pub(in crate::node) fn pass(&mut self, at: usize, input: Input) {
+        let now = self.now_of(at);
         let host = &mut self.hosts[at];
-        host.node.handle(input, self.now);
+        host.node.handle(input, now);
         let sends = host.node.outputs().filter_map(|output| match output {
             Output::Send { to, packet } => Some((to, packet)),
             _ => None,
         });
         let mut sends = Vec::from_iter(sends);
-        host.worker.carry_out(vec![host.node.submit(self.now.at)], self.now);
+        host.worker.carry_out(vec![host.node.submit(now.at)], now);
         sends.extend(host.stored.try_iter());
         for (to, mut packet) in sends {
             self.read_records(at, &mut packet);
             let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
+            let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
-                wire.push_back(packet);
+                wire.extend(sources.into_iter().map(Packet::Source).chain([packet]));
             }
         }
+    }
+
+    /// The sources that a packet needs, if the machines' clocks differ.
+    fn sources_of(&self, at: usize, to: usize, packet: &Packet) -> Vec<Source> {
+        let Packet::Frame { frame, .. } = packet else { return Vec::new() };
+        if self.skews_s[at] == self.skews_s[to] {
+            return Vec::new();
+        }
+        let streams =
+            BTreeSet::from_iter(frame.rumors.iter().filter_map(|it| it.id).map(stream_of));
+        let sources = self.hosts[at].log.sources();
+        streams.into_iter().filter_map(|stream| sources.tell(stream, self.now.at)).collect()
     }
 
     fn read_records(&self, at: usize, packet: &mut Packet) {
@@ -257,6 +283,10 @@ pub(in crate::node) struct Subscriber {
 }
 
 impl Subscriber {
+    pub(in crate::node) fn bookmark(&mut self) -> Bookmark {
+        self.cursor.bookmark()
+    }
+
     /// Everything that it can get now, except `Live`.
     pub(in crate::node) fn read(&mut self) -> Vec<String> {
         let mut all = Vec::new();

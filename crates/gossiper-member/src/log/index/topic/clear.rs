@@ -47,14 +47,14 @@ impl Topic {
 
     /// Discards what the removal covers, now that it has a part with this version.
     fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
-        let Contents { timeline, changes, requests, .. } =
+        let Contents { timeline, short_lived, changes, requests, .. } =
             &mut **self.contents.get_or_insert_default();
         let survivors = match changes {
             Some(changes) => changes.clear(version, &mut self.removal, timeline, fx),
             None => Survivors::default(),
         };
         let (mut discarded, mut origins) = (Vec::new(), self.origins.remove_many());
-        timeline.retain(|item| {
+        let mut stays = |item: &Item| {
             let (position, id) = (item.position, fx.messages.id(item.position));
             let stays = if item.has(Item::IS_VALUE) {
                 survivors.has(position)
@@ -68,7 +68,11 @@ impl Topic {
                 }
             }
             stays
-        });
+        };
+        timeline.retain(&mut stays);
+        if let Some(short_lived) = short_lived {
+            short_lived.retain(stays);
+        }
         origins.finish();
         if let Some(changes) = changes {
             changes.on_cleared(timeline, fx);

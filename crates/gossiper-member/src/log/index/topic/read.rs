@@ -23,6 +23,11 @@ impl Topic {
         Some(&self.contents.as_ref()?.timeline)
     }
 
+    /// That timeline, and the one of the [short-lived](super::short_lived) messages.
+    pub(super) fn timelines(&self) -> impl Iterator<Item = &Timeline> {
+        self.timeline().into_iter().chain(self.short_lived())
+    }
+
     pub(crate) fn changes(&self) -> Option<&Changes> {
         self.contents.as_ref()?.changes.as_deref()
     }
@@ -46,12 +51,20 @@ impl Topic {
 
     /// How many messages subscribers get.
     pub(crate) fn len(&self) -> usize {
-        self.timeline().map_or(0, |timeline| timeline.sums().shown)
+        self.timelines().map(|timeline| timeline.sums().shown).sum()
     }
 
     /// Whether it has neither a message for subscribers nor a value.
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0 && self.keys().is_none_or(|keys| keys.value_count() == 0)
+    }
+
+    /// Whether it has nothing, and nothing to tell about what it has had. Then it can be forgotten.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.contents.is_none()
+            && self.removal.parts().is_empty()
+            && self.removed.last == Position::START
+            && self.origins.last_ids().next().is_none()
     }
 
     /// How many bytes all of its messages have.
@@ -64,16 +77,16 @@ impl Topic {
         &self,
         after: Position,
     ) -> impl Iterator<Item = Box<dyn Iterator<Item = &Item> + '_>> {
-        self.timeline().into_iter().flat_map(move |timeline| timeline.after(after))
+        self.timelines().flat_map(move |timeline| timeline.after(after))
     }
 
     /// The last message before a position.
     pub(crate) fn last_before(&self, end: Position) -> Option<&Item> {
-        self.timeline()?.last_before(end)
+        self.timelines().filter_map(|it| it.last_before(end)).max_by_key(|item| item.position)
     }
 
     pub(crate) fn count_after(&self, after: Position) -> usize {
-        self.timeline().map_or(0, |timeline| timeline.count_after(after))
+        self.timelines().map(|timeline| timeline.count_after(after)).sum()
     }
 
     /// The position, the id, and the size of each message after a position that decides a key or removes
@@ -90,7 +103,7 @@ impl Topic {
         let mut lists: Vec<Sizes<'_>> = vec![Box::new(parts.into_iter())];
         if let Some(changes) = self.changes() {
             lists.push(Box::new(changes.previews_after(after)));
-            for run in self.runs_after(after) {
+            for run in self.timeline().into_iter().flat_map(|timeline| timeline.after(after)) {
                 let deciding = run.filter(|item| item.role() == Role::Deciding);
                 lists.push(Box::new(deciding.map(|item| (item.position, item.bytes() as u32))));
             }

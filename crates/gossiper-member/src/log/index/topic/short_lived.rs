@@ -1,0 +1,67 @@
+//! The messages of a topic that have a lifetime of their own.
+//!
+//! They are live traffic, and leave no trace, so that a topic which has had only such messages can be forgotten:
+//!
+//! 1. They have a [`Timeline`] of their own, in which an item's time is the second in which its life ends. So they
+//!    never push out other messages. Their lifetime replaces the topic's maximum age, and the topic's limits on
+//!    count and bytes apply to them separately.
+//! 2. A message that leaves that timeline is no loss. No subscriber gets a notice, and no peer that has missed it.
+//!    Only a removal of the topic [discards](Topic::discard) them like all others.
+//! 3. Eviction takes them first.
+
+use super::{Contents, Effects, Topic};
+use crate::log::index::age::Second;
+use crate::log::index::timeline::{Item, Timeline};
+use crate::model::retention::Retention;
+use crate::model::time::LogTime;
+
+impl Topic {
+    pub(super) fn short_lived(&self) -> Option<&Timeline> {
+        self.contents.as_ref()?.short_lived.as_deref()
+    }
+
+    /// Takes in a message whose life ends at this time.
+    pub(super) fn push_short_lived(&mut self, mut item: Item, ends: LogTime, fx: &mut Effects<'_>) {
+        if ends <= fx.now {
+            return self.forget(item, fx);
+        }
+        let timeline = self.contents.get_or_insert_default().short_lived.get_or_insert_default();
+        let (run, run_last) = timeline.run_for(Second::of(ends));
+        item.time = Second::of(ends).max(run_last);
+        timeline.push(run, item);
+    }
+
+    /// Removes those whose life has ended, and those beyond the limits.
+    pub(super) fn expire_short_lived(&mut self, retention: &Retention, fx: &mut Effects<'_>) {
+        while let Some(timeline) = self.short_lived()
+            && let Some(end) = self.short_lived_due()
+            && let limited = timeline.sums().limited
+            && (end <= fx.now || limited.count > retention.count || limited.bytes > retention.bytes)
+        {
+            // Otherwise, it could come back after a start without the time of day.
+            fx.has_expired = true;
+            self.remove_short_lived(fx);
+        }
+    }
+
+    /// When the life of the first one has certainly ended.
+    pub(super) fn short_lived_due(&self) -> Option<LogTime> {
+        Some(self.short_lived()?.oldest()?.time.start() + 1000)
+    }
+
+    /// Removes the one whose life ends first.
+    pub(super) fn remove_short_lived(&mut self, fx: &mut Effects<'_>) {
+        let Contents { short_lived, .. } = &mut **self.contents.get_or_insert_default();
+        if let Some(item) = short_lived.as_mut().and_then(|timeline| timeline.take_oldest()) {
+            self.forget(item, fx);
+        }
+    }
+
+    /// A message leaves the topic without a trace.
+    fn forget(&mut self, item: Item, fx: &mut Effects<'_>) {
+        if let Some(id) = fx.messages.id(item.position) {
+            self.origins.release(item.position, id);
+        }
+        fx.messages.remove(item.position);
+    }
+}

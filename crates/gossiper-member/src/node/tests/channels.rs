@@ -1,0 +1,301 @@
+//! Short-lived messages, the live tail, and the census.
+
+use std::collections::BTreeMap;
+use std::iter;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{mpsc, oneshot};
+
+use super::cluster::Cluster;
+use crate::format::attribution::ATTRIBUTED_TOPICS_MAX;
+use crate::format::census::{Census, Kind, NAMES_MAX, Tally, Wanted};
+use crate::format::meaning::Meaning;
+use crate::format::record::{Lifetime, Record, ShortLived};
+use crate::log::{Begin, Tail, Taken};
+use crate::model::retention::{Retention, Retentions};
+use crate::model::selection::Selection;
+use crate::node::{Input, Subscribers};
+
+const LIFETIME: Duration = Duration::from_secs(10);
+/// By then, every node has removed a message.
+const GONE_AFTER: Duration = Duration::from_secs(13);
+const SECOND: Duration = Duration::from_secs(1);
+const NOTHING: [&str; 0] = [];
+
+impl Cluster {
+    fn pair() -> Self {
+        let mut cluster = Self::new(2);
+        cluster.connect(0, 1);
+        cluster
+    }
+
+    fn short_lived(&self, at: usize, topic: &str, text: &str, lifetime: Duration) -> Record {
+        let lifetime = Lifetime::new(lifetime);
+        let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+        Record::short_lived(topic, self.now_of(at).wall().0 as u64, text.as_bytes(), fields)
+    }
+
+    fn publish_all(&mut self, at: usize, records: Vec<Record>) {
+        self.pass(at, Input::PublishAll { records, publisher: oneshot::channel().0 });
+    }
+
+    /// Publishes a short-lived message.
+    fn say(&mut self, at: usize, topic: &str, text: &str) {
+        self.publish_all(at, vec![self.short_lived(at, topic, text, LIFETIME)]);
+    }
+
+    /// Publishes an ordinary message.
+    fn write(&mut self, at: usize, topic: &str, text: &str) {
+        let record = Record::new(topic, self.now_of(at).wall().0 as u64, text.as_bytes());
+        self.publish_all(at, vec![record]);
+    }
+
+    /// Uses each of these channels once.
+    fn say_in_each(&mut self, at: usize, channels: Range<usize>) {
+        let record = |number| self.short_lived(at, &format!("c.{number}"), "", LIFETIME);
+        self.publish_all(at, channels.map(record).collect());
+    }
+
+    fn topics(&self, at: usize) -> Vec<String> {
+        let next = |after: Option<&str>| self.hosts[at].log.next_topic(after, self.now.at);
+        let topics = iter::successors(next(None), |last| next(Some(&last.name)));
+        topics.map(|topic| topic.name.to_string()).collect()
+    }
+
+    fn take(&self, tail: &Tail) -> Vec<String> {
+        match tail.take(self.now.at).0 {
+            Taken::Messages(all) => {
+                all.iter().map(|it| String::from_utf8_lossy(&it.record.payload()).into()).collect()
+            }
+            Taken::Nothing(_) => Vec::new(),
+            other => vec![format!("{other:?}")],
+        }
+    }
+}
+
+fn everything() -> Selection {
+    Selection::parse(&[">".into()]).unwrap()
+}
+
+#[test]
+fn only_the_short_lived_messages_of_a_topic_expire_and_no_subscriber_hears_of_it() {
+    let mut cluster = Cluster::pair();
+    let mut late = cluster.follow(1, everything(), Begin::Now);
+    cluster.say(0, "room", "a");
+    cluster.write(0, "room", "B");
+    cluster.publish_all(0, vec![cluster.short_lived(0, "room", "c", 3 * LIFETIME)]);
+    cluster.say(0, "room", "d");
+    cluster.say(0, "other", "e");
+    cluster.run_for(LIFETIME - SECOND);
+    assert_eq!(cluster.history(1, "room"), ["a", "B", "c", "d"]);
+    cluster.run_for(GONE_AFTER - LIFETIME + SECOND);
+    assert_eq!(late.read(), ["B", "c"]);
+    for _ in 0..2 {
+        for at in 0..2 {
+            assert_eq!(cluster.history(at, "room"), ["B", "c"]);
+            assert_eq!(cluster.history(at, "other"), NOTHING);
+            assert_eq!(cluster.topics(at), ["room"]);
+            cluster.crash(at);
+        }
+    }
+    cluster.run_for(2 * LIFETIME);
+    assert_eq!(cluster.history(0, "room"), ["B"], "a restart keeps the lifetime");
+}
+
+#[test]
+fn short_lived_messages_have_a_budget_of_their_own() {
+    let default = Retention { count: 2, ..Retention::default() };
+    let mut cluster = Cluster::retaining(1, Retentions { default, ..Retentions::default() });
+    cluster.write(0, "room", "A");
+    cluster.write(0, "room", "B");
+    for text in ["c", "d", "e"] {
+        cluster.say(0, "room", text);
+    }
+    cluster.run_for(2 * SECOND);
+    assert_eq!(cluster.history(0, "room"), ["A", "B", "d", "e"]);
+}
+
+#[test]
+fn the_total_limit_evicts_short_lived_messages_first() {
+    let retentions = Retentions { total: Some(25_000), ..Retentions::default() };
+    let mut cluster = Cluster::retaining(1, retentions);
+    cluster.publish(0, 0..1);
+    for number in 1..4 {
+        cluster.say(0, "logs", &format!("{number:<10000}"));
+    }
+    cluster.run_for(2 * SECOND);
+    assert_eq!(cluster.history(0, "logs"), ["0", "3"]);
+}
+
+#[test]
+fn a_removal_of_the_topic_covers_short_lived_messages() {
+    let mut cluster = Cluster::pair();
+    cluster.say(0, "room", "a");
+    cluster.run_for(SECOND);
+    for meaning in cluster.hosts[1].log.clearing("room", cluster.now.wall()) {
+        cluster.change(1, "room", meaning, "");
+    }
+    cluster.say(0, "room", "b");
+    cluster.run_for(2 * SECOND);
+    for at in [0, 1, 0] {
+        let history = cluster.history(at, "room");
+        assert!(history[0].starts_with("Truncated") && history[1..] == ["b"], "{history:?}");
+        cluster.crash(at);
+    }
+}
+
+#[test]
+fn a_node_that_has_missed_many_channels_reports_no_loss_in_any_topic() {
+    let mut cluster = Cluster::new(3);
+    cluster.connect(0, 1);
+    cluster.run_for(SECOND);
+    cluster.disconnect(0, 1);
+    let mut waiting = cluster.follow(1, everything(), Begin::Now);
+    for (number, text) in ["A", "B", "C"].into_iter().enumerate() {
+        let each = ATTRIBUTED_TOPICS_MAX / 2;
+        cluster.say_in_each(0, number * each..(number + 1) * each);
+        cluster.say(0, "room", "gone");
+        cluster.write(0, "room", text);
+    }
+    cluster.run_for(GONE_AFTER);
+    cluster.crash(0);
+    // The last node is new, and has only the word of one that never had the messages.
+    for at in [1, 2] {
+        cluster.connect(at - 1, at);
+        cluster.run_until(|cluster| cluster.history(at, "room").len() >= 3);
+        assert_eq!(cluster.follow(at, everything(), Begin::Start).read(), ["A", "B", "C"]);
+        assert_eq!(cluster.topics(at), ["room"]);
+    }
+    assert_eq!(waiting.read(), ["A", "B", "C"]);
+}
+
+#[test]
+fn a_bookmark_covers_short_lived_messages_that_its_node_has_forgotten() {
+    let mut cluster = Cluster::pair();
+    cluster.say(0, "room", "a");
+    let mut subscriber = cluster.subscribe(0, "room", Begin::Start);
+    assert_eq!(subscriber.read(), ["a"]);
+    cluster.run_for(SECOND);
+    // Only the first node goes on.
+    cluster.disconnect(0, 1);
+    cluster.advance(GONE_AFTER);
+    cluster.pass(0, Input::Wakeup);
+    assert_eq!((cluster.history(0, "room").len(), cluster.history(1, "room").len()), (0, 1));
+    let again = cluster.subscribe(0, "room", Begin::After(subscriber.bookmark())).bookmark();
+    assert_eq!(cluster.subscribe(1, "room", Begin::After(again)).read(), NOTHING);
+}
+
+#[test]
+fn a_tail_has_the_messages_of_all_topics_in_order_and_nothing_else() {
+    let mut cluster = Cluster::new(2);
+    cluster.say(0, "room", "before");
+    let tails = [0, 1].map(|at| cluster.hosts[at].log.tail(LIFETIME));
+    for at in 0..2 {
+        cluster.change(at, "orders", Meaning::request("once", b"order"), "order");
+    }
+    cluster.say(0, "room", "a");
+    cluster.set(0, "key", "value");
+    cluster.write(0, "\0own", "internal");
+    cluster.write(0, "logs", "B");
+    for meaning in cluster.hosts[0].log.clearing("flags", cluster.now.wall()) {
+        cluster.change(0, "flags", meaning, "");
+    }
+    cluster.say(0, "room", "c");
+    cluster.connect(0, 1);
+    cluster.run_for(3 * SECOND);
+    assert_eq!(cluster.take(&tails[0]), ["order", "a", "B", "c"]);
+    assert_eq!(cluster.take(&tails[1]), ["order", "before", "a", "B", "c"]);
+    assert_eq!(tails.map(|tail| tail.end()), [4, 5]);
+}
+
+#[test]
+fn after_a_partition_a_tail_gets_only_what_is_young_whatever_the_clocks_say() {
+    for ahead_s in [0, 3_600, -3_600] {
+        let mut cluster = Cluster::new(2);
+        cluster.skews_s[0] = ahead_s;
+        let tail = cluster.hosts[1].log.tail(LIFETIME);
+        cluster.write(0, "room", "OLD");
+        cluster.publish_all(0, vec![cluster.short_lived(0, "room", "old", 3 * LIFETIME)]);
+        cluster.run_for(LIFETIME - 2 * SECOND);
+        cluster.write(0, "room", "YOUNG");
+        cluster.say(0, "room", "young");
+        cluster.run_for(3 * SECOND);
+        cluster.connect(0, 1);
+        cluster.run_until(|cluster| cluster.history(1, "room").len() == 4);
+        assert_eq!(cluster.take(&tail), ["YOUNG", "young"], "{ahead_s}");
+
+        cluster.skews_s[0] -= 7_200;
+        cluster.say(0, "room", "after a jump");
+        cluster.run_for(SECOND);
+        assert_eq!(cluster.take(&tail), ["after a jump"], "{ahead_s}");
+        assert_eq!(cluster.hosts[1].log.too_old(), 0);
+    }
+}
+
+#[test]
+fn a_message_that_arrives_after_its_lifetime_is_counted_and_never_shown() {
+    let mut cluster = Cluster::pair();
+    cluster.run_for(SECOND);
+    let tail = cluster.hosts[1].log.tail(3 * LIFETIME);
+    cluster.say(0, "room", "first");
+    cluster.run_for(SECOND);
+    assert_eq!(cluster.take(&tail), ["first"]);
+    cluster.say(0, "late", "held up on the wire");
+    cluster.pass(0, Input::Wakeup);
+    cluster.advance(LIFETIME);
+    cluster.run_until(|cluster| cluster.hosts[1].log.too_old() == 1);
+    assert_eq!((cluster.take(&tail).len(), cluster.history(1, "late").len()), (0, 0));
+}
+
+#[test]
+fn a_slow_reader_of_a_tail_learns_that_it_has_missed_messages() {
+    let mut cluster = Cluster::new(1);
+    let tail = cluster.hosts[0].log.tail(LIFETIME);
+    cluster.say(0, "room", "a");
+    cluster.run_for(LIFETIME);
+    cluster.say(0, "room", "b");
+    assert_eq!([cluster.take(&tail), cluster.take(&tail)], [["Lagged"], ["b"]]);
+
+    cluster.publish(0, 0..150);
+    assert_eq!(cluster.take(&tail), ["Lagged"]);
+    let rest = cluster.take(&tail);
+    assert!(rest.len() < 100 && rest[rest.len() - 1].starts_with("149"));
+}
+
+/// Each channel whose name is a number below this has one subscriber.
+struct Numbers(usize);
+
+impl Subscribers for Numbers {
+    fn count(&self, kind: Kind, name: &[u8]) -> u64 {
+        self.names(kind, None, usize::MAX).iter().filter(|it| *it == name).count() as u64
+    }
+
+    fn names(&self, _: Kind, _: Option<&[u8]>, max: usize) -> Vec<Bytes> {
+        (0..self.0).take(max).map(|number| number.to_string().into()).collect()
+    }
+}
+
+#[test]
+fn each_member_answers_a_census_and_writes_nothing() {
+    let mut cluster = Cluster::new(3);
+    cluster.connect(0, 1);
+    cluster.connect(0, 2);
+    cluster.pass(0, Input::Subscribers(Arc::new(Numbers(1))));
+    cluster.pass(1, Input::Subscribers(Arc::new(Numbers(NAMES_MAX + 1))));
+    cluster.run_for(3 * SECOND);
+    let mut ask = |wanted| {
+        let (tallies, mut answers) = mpsc::unbounded_channel();
+        cluster.pass(0, Input::Census { census: Census { kind: Kind::Channel, wanted }, tallies });
+        cluster.run_until(|_| answers.len() == 3);
+        assert!(cluster.hosts.iter().all(|host| host.log.end().1.0 == 0));
+        let mut answers = BTreeMap::from_iter(iter::from_fn(|| answers.try_recv().ok()));
+        [0, 1, 2].map(|at| answers.remove(&cluster.number(at)).unwrap())
+    };
+    let counts = [[1, 0], [1, 1], [0, 0]].map(|counts| Tally::Counts(counts.into()));
+    assert_eq!(ask(Wanted::Counts(vec!["0".into(), "1".into()])), counts);
+    let names = [Tally::Names(vec!["0".into()]), Tally::TooMany, Tally::Names(Vec::new())];
+    assert_eq!(ask(Wanted::Names { glob: None }), names);
+}
