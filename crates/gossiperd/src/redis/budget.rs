@@ -16,7 +16,7 @@ pub(super) const BUFFER: usize = 16 << 10;
 /// That buffer, the connection's task, and its outlet with a short queue.
 const CONNECTION_BYTES: usize = BUFFER + (8 << 10);
 
-/// Who is at the other end of a connection.
+/// The other end of a connection.
 pub(super) struct Client {
     pub(super) shared: Arc<Shared>,
     pub(super) holder: Arc<Holder>,

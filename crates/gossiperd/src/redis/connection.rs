@@ -137,7 +137,7 @@ struct Reader {
     parser: Parser,
     /// Exists while the parser's buffer is larger than `BUFFER`.
     upload: Option<Upload>,
-    /// The error for the command that the parser was told to discard.
+    /// The error for the command that the parser is discarding.
     refusal: Option<String>,
     /// When a client without a token is disconnected.
     stranger_until: Option<Instant>,

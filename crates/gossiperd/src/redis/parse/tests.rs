@@ -4,7 +4,7 @@ use super::*;
 
 type Words = Vec<Vec<u8>>;
 
-/// What a parser makes of an input that arrives in pieces. A discarded command has no words.
+/// Parses an input that arrives in pieces. A discarded command has no words.
 fn parse<'a>(
     pieces: impl IntoIterator<Item = &'a [u8]>,
     is_stranger: bool,
