@@ -95,6 +95,9 @@ impl Node {
         for (to, request) in self.values.resume(&mut self.cx, &mut self.catch_ups) {
             self.send_frame(to, request);
         }
+        if !self.cx.outbox.is_empty() {
+            self.carry_out([]);
+        }
     }
 
     fn send_frame(&mut self, to: NodeId, frame: Frame) {
@@ -224,7 +227,10 @@ impl Node {
             Packet::Recalled { query, keys, rest } => {
                 self.recall.on_answer(cx, from, query, &keys, rest)
             }
-            Packet::Count { count, asks } => self.lags.on_count(cx, from, count, asks),
+            Packet::Count { count, asks } => {
+                self.lags.on_count(cx, from, count, asks);
+                self.values.on_count(cx, from, count);
+            }
             Packet::Survey(question) => {
                 if let Some(report) = survey::report(cx, &self.traces, &question) {
                     self.answer(from, Packet::Report(report));
@@ -265,6 +271,7 @@ impl Node {
         self.repair.on_frame(cx, &frame, &records);
         self.catch_ups.on_frame(cx, from, &frame);
         self.frames.on_frame(cx, from, &frame);
+        self.values.on_count(cx, from, frame.summary.count);
 
         let forgotten = mem::take(&mut frame.forgotten);
         let (is_history, count_before) = (frame.is_history(), cx.core.payload_count());
@@ -374,7 +381,7 @@ impl Node {
                     self.on_delivered(id, place, message.expect("it has just arrived"));
                 }
                 core::Output::Send { to, message: Message::Frame(frame), .. } => {
-                    if let Some(frame) = self.values.withhold(&self.cx, to, *frame) {
+                    if let Some(frame) = self.values.withhold(&mut self.cx, to, *frame) {
                         self.send_frame(to, frame);
                     }
                 }

@@ -82,6 +82,25 @@ impl Peers {
         };
     }
 
+    pub(super) fn has_zone(&self, me: NodeId) -> bool {
+        self.zones.contains_key(&me)
+    }
+
+    /// Whether a member is in this node's zone.
+    pub(super) fn is_near(&self, me: NodeId, other: NodeId) -> bool {
+        self.has_zone(me) && self.zones.get(&me) == self.zones.get(&other)
+    }
+
+    /// Whether this node has a zone, and a member isn't in it.
+    pub(super) fn is_far(&self, me: NodeId, other: NodeId) -> bool {
+        self.has_zone(me) && !self.is_near(me, other)
+    }
+
+    /// The other members of this node's zone, whether they are peers or not.
+    pub(super) fn near_members(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
+        self.zones.keys().copied().filter(move |&other| other != me && self.is_near(me, other))
+    }
+
     /// The members that have a zone, including this node.
     pub(super) fn zones(&self) -> impl Iterator<Item = (NodeId, ZoneId)> {
         self.zones.iter().map(|(&number, &zone)| (number, zone))

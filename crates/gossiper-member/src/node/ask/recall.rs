@@ -42,7 +42,7 @@ pub(in crate::node) struct Recall {
     /// The messages of the present search, and those of the next one.
     wanted: Messages,
     queued: Messages,
-    /// The peer that has told of the last miss. It is asked first.
+    /// The peer that has told of the last miss. It is asked first, unless it is in another zone.
     teller: Option<NodeId>,
     /// The peers that have sent what they know of the wanted messages.
     asked: BTreeSet<NodeId>,
@@ -143,7 +143,9 @@ impl Recall {
         let unasked = Vec::from_iter(cx.peers.iter().filter(may_know));
         let connected = unasked.iter().filter(|(_, peer)| peer.is_up());
         let turn = |number: &NodeId| self.silent.iter().position(|peer| peer == number);
-        let next = connected.min_by_key(|(number, _)| (turn(number), Some(*number) != self.teller));
+        let next = connected.min_by_key(|(number, _)| {
+            (turn(number), cx.peers.is_far(cx.me, *number), Some(*number) != self.teller)
+        });
         match next {
             Some(&(peer, Peer { since: connected, .. })) if !self.wanted.is_empty() => {
                 let (query, sent) = (cx.next_query(), cx.now.at);

@@ -84,7 +84,7 @@ impl Repair {
         }
     }
 
-    /// Asks up to this many more peers.
+    /// Asks up to this many more peers, those of its own zone first.
     fn ask(&mut self, cx: &mut Context, count: usize) {
         let Some(round) = &mut self.round else { return };
         let copies = Vec::from_iter(self.wanted.keys().map(|id| StreamDigest {
@@ -94,7 +94,9 @@ impl Repair {
             beyond: vec![(id.sequence, id.sequence)],
         }));
         let able = cx.peers.iter().filter(|(_, peer)| peer.answers_queries());
-        for (to, _) in able.filter(|&(to, _)| round.asked.insert(to)).take(count) {
+        let mut able = Vec::from_iter(able.map(|(number, _)| number));
+        able.sort_by_key(|&peer| cx.peers.is_far(cx.me, peer));
+        for to in able.into_iter().filter(|&to| round.asked.insert(to)).take(count) {
             cx.outputs.push(Output::Send { to, packet: Packet::Repeat(copies.clone()) });
         }
     }

@@ -8,12 +8,14 @@ use gossiper_core::NodeId;
 use tokio::sync::oneshot;
 
 use crate::cluster::links::Event;
+use crate::cluster::members::Zoning;
 use crate::format::bookmark::Bookmark;
 use crate::format::meaning::Meaning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::source::Source;
-use crate::format::values::Exchange;
+use crate::format::values::{Body, Exchange};
+use crate::format::zone::ZoneId;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
 use crate::log::write::tests::{FILE_BYTES, now};
@@ -46,6 +48,8 @@ pub(in crate::node) struct Cluster {
     pub(in crate::node) skews_s: Vec<i64>,
     retentions: Retentions,
     wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
+    /// How many bytes of messages and values each node has sent to each other one.
+    pub(in crate::node) carried: BTreeMap<(usize, usize), usize>,
     /// Packets for which this returns `true` are lost.
     pub(in crate::node) loses: Box<dyn FnMut(&Packet) -> bool>,
 }
@@ -82,6 +86,7 @@ impl Cluster {
             skews_s: vec![0; size],
             retentions,
             wires: BTreeMap::new(),
+            carried: BTreeMap::new(),
             loses: Box::new(|_| false),
         }
     }
@@ -116,6 +121,7 @@ impl Cluster {
             let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
             let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
+                *self.carried.entry((at, to)).or_default() += payload_bytes(&packet);
                 wire.extend(sources.into_iter().map(Packet::Source).chain([packet]));
             }
         }
@@ -151,6 +157,16 @@ impl Cluster {
         }
     }
 
+    /// Tells all nodes the zone of each.
+    pub(in crate::node) fn set_zones(&mut self, zones: &[u64]) {
+        for at in 0..self.hosts.len() {
+            for (other, &zone) in zones.iter().enumerate() {
+                self.pass(at, Input::Member(Event::Zone(self.number(other), Some(ZoneId(zone)))));
+            }
+            self.pass(at, Input::Member(Event::Zoning(Zoning::Active)));
+        }
+    }
+
     /// Makes two nodes members of each other's lists.
     pub(in crate::node) fn introduce(&mut self, one: usize, other: usize) {
         for (at, peer) in [(one, other), (other, one)] {
@@ -167,8 +183,13 @@ impl Cluster {
         self.tell(one, other, Event::Up);
     }
 
-    pub(in crate::node) fn disconnect(&mut self, one: usize, other: usize) {
+    /// Drops all packets between two nodes, and tells neither.
+    pub(in crate::node) fn cut(&mut self, one: usize, other: usize) {
         self.wires.retain(|&ends, _| ends != (one, other) && ends != (other, one));
+    }
+
+    pub(in crate::node) fn disconnect(&mut self, one: usize, other: usize) {
+        self.cut(one, other);
         self.tell(one, other, Event::Down);
     }
 
@@ -301,6 +322,15 @@ impl Subscriber {
             }
         }
     }
+}
+
+fn payload_bytes(packet: &Packet) -> usize {
+    let Packet::Values(Exchange::Part(part)) = packet else { return packet.held_bytes() };
+    let sizes = part.changes.iter().map(|change| match &change.body {
+        Body::Record(record) => record.as_bytes().len(),
+        Body::Stored(_) | Body::Unreadable => 0,
+    });
+    sizes.sum()
 }
 
 fn text(record: &Record) -> String {

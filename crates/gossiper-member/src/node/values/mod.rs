@@ -1,7 +1,7 @@
 //! Values before history: keeps the node's keys current, and knows whether they are.
 //!
 //! The history arrives in each publisher's order, so the newest value of a key can be gigabytes away. This
-//! part fetches such values on the side, as *previews*, and leaves the history as it is. There are four rules:
+//! part fetches such values on the side, as *previews*, and leaves the history as it is. There are five rules:
 //!
 //! 1. **Peers offer their coverage:** the ids of the messages that their keys reflect. They do so on each
 //!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
@@ -10,6 +10,7 @@
 //! 3. **A batch takes effect as a whole,** and the node then covers what the peer did. A batch is the peer's
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
 //! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
+//! 5. **The own zone comes first,** for values and for history, as long as it has them ([`locality`]).
 //!
 //! Previews are offered like all other changes, so a value spreads even if its original never arrives.
 //! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
@@ -17,18 +18,20 @@
 
 mod fetch;
 mod history;
+mod locality;
 mod offers;
 mod serve;
 pub(super) mod status;
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::time::{Duration, Instant};
+use std::{cmp, mem};
 
 use gossiper_core::{Frame, NodeId, StreamDigest};
 
 use self::fetch::{Fetched, Fetcher};
 use self::history::History;
+use self::locality::Locality;
 use self::offers::Offers;
 use self::serve::Server;
 use self::status::{Comparison, STALL, Standing, Status};
@@ -41,7 +44,7 @@ use crate::format::packet::Packet;
 use crate::format::values::{Exchange, Offer, Part};
 use crate::log::write::commit::Task;
 
-/// How often the node looks at the log while it waits for it.
+/// How often the node looks at the log or at its zone while it waits for them.
 const POLL: Duration = Duration::from_millis(20);
 /// How long a fetch goes on after the last frame of history.
 const FOLLOWS_FOR: Duration = Duration::from_secs(2);
@@ -82,6 +85,7 @@ pub(super) struct Values {
     offers: Offers,
     server: Server,
     history: History,
+    locality: Locality,
     fetcher: Option<Fetcher>,
     /// The peer that history last came from, and until when a fetch goes on for that reason.
     following: Option<(NodeId, Instant)>,
@@ -106,6 +110,7 @@ impl Values {
             offers: Offers::default(),
             server: Server::new(cx),
             history: History::default(),
+            locality: Locality::default(),
             fetcher: None,
             following: None,
             batches_committed: 0,
@@ -169,7 +174,13 @@ impl Values {
     }
 
     pub(super) fn on_connected(&mut self, cx: &mut Context, peer: NodeId) {
+        self.locality.on_connected(cx, peer);
         self.offers.ask(cx, peer);
+    }
+
+    /// A peer says that it has had this many messages.
+    pub(super) fn on_count(&mut self, cx: &Context, peer: NodeId, count: u64) {
+        self.locality.on_count(cx, peer, count);
     }
 
     /// The peer that has just connected makes no offers.
@@ -181,6 +192,7 @@ impl Values {
     pub(super) fn on_disconnected(&mut self, cx: &mut Context, peer: NodeId) {
         self.offers.on_disconnected(peer);
         self.server.on_disconnected(peer);
+        self.locality.on_disconnected(cx, peer);
         self.withheld.remove(&peer);
         if let Some(fetcher) = self.fetcher.take_if(|it| it.peer == peer) {
             fetcher.end(cx);
@@ -189,6 +201,9 @@ impl Values {
 
     /// A peer has sent history, and more may follow. New changes wait behind it in the reorder buffer.
     pub(super) fn on_history(&mut self, cx: &Context, from: NodeId) {
+        if cx.peers.is_near(cx.me, from) {
+            self.locality.on_progress(cx.now.at);
+        }
         if self.offers.has_answered(from) {
             self.following = Some((from, cx.now.at + FOLLOWS_FOR));
             if self.fetcher.is_none() {
@@ -237,23 +252,40 @@ impl Values {
         self.wake(cx);
     }
 
-    /// Takes the request for history out of a frame while rule 4 applies, or might. Returns what is left.
-    pub(super) fn withhold(&mut self, cx: &Context, to: NodeId, mut frame: Frame) -> Option<Frame> {
+    /// Takes the request for history out of a frame while rule 4 or 5 applies, or might. Returns what is left.
+    pub(super) fn withhold(
+        &mut self,
+        cx: &mut Context,
+        to: NodeId,
+        mut frame: Frame,
+    ) -> Option<Frame> {
+        let is_far_request = frame.streams.is_some() && cx.peers.is_far(cx.me, to);
+        if is_far_request {
+            self.locality.on_far_request(cx);
+        }
         if frame.streams.is_none() || !self.withholds(cx, to) {
             return Some(frame);
         }
         let Frame { incarnation, summary, asks, .. } = frame;
         let streams = frame.streams.take();
-        self.withheld.insert(to, Frame { incarnation, summary, asks, streams, ..Frame::default() });
+        let request = if is_far_request {
+            self.wake(cx);
+            // The own zone is about to outdate this digest, so the comparison must begin again.
+            Frame { incarnation, summary, asks: true, ..Frame::default() }
+        } else {
+            Frame { incarnation, summary, asks, streams, ..Frame::default() }
+        };
+        self.withheld.insert(to, request);
         // A frame of a link also has acknowledgements and new messages.
         (frame.number > 0 || frame.acked.is_some() || !frame.rumors.is_empty()).then_some(frame)
     }
 
     fn withholds(&self, cx: &Context, to: NodeId) -> bool {
-        self.offers.awaits(to) || self.delay.applies(cx.now.at)
+        self.offers.awaits(to) || self.delay.applies(cx.now.at) || self.locality.withholds(cx, to)
     }
 
-    /// Call this after each input. Returns the requests for history that may go out now.
+    /// Call this after each input. Returns the requests for history that may go out now. It can also
+    /// leave one in the core's outbox.
     pub(super) fn resume(
         &mut self,
         cx: &mut Context,
@@ -264,6 +296,8 @@ impl Values {
             return Vec::new();
         }
         self.offers.settle(cx);
+        let listed = self.status().members.max(cx.peers.len() + 1);
+        self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
         let is_storing = cx.log.batches_shown() < self.batches_awaited;
         if !is_storing {
             self.choose_peer(cx);
@@ -285,9 +319,18 @@ impl Values {
             // Whatever waits for the history must not take this pause for its end.
             cx.batch.tasks.push(Task::Wait);
             catch_ups.on_progress(now);
+            self.locality.on_progress(now);
+        }
+        let awaits_own_zone = self.withheld.keys().any(|&peer| self.locality.withholds(cx, peer));
+        if awaits_own_zone {
+            self.locality.ask_instead(cx);
         }
 
-        let poll = (is_storing || !self.history.is_complete()).then_some(now + POLL);
+        let waits = is_storing
+            || !self.history.is_complete()
+            || awaits_own_zone
+            || self.locality.expects_near_peers();
+        let poll = waits.then_some(now + POLL);
         let fetch = self.fetcher.as_ref().map(Fetcher::next_wakeup);
         self.due = [poll, fetch, self.standing.next_wakeup()].into_iter().flatten().min();
         let released = self.withheld.keys().copied().filter(|&peer| !self.withholds(cx, peer));
@@ -295,12 +338,16 @@ impl Values {
         released.into_iter().filter_map(|peer| self.withheld.remove_entry(&peer)).collect()
     }
 
-    /// Applies rule 2. A fetch stays with its peer if it can, because a new one begins the batch again.
+    /// Applies rules 2 and 5. A fetch stays with its peer if it can, because a new one begins the batch again.
     fn choose_peer(&mut self, cx: &mut Context) {
         let (now, present) = (cx.now.at, self.fetcher.as_ref().map(|it| it.peer));
-        let ahead = self.offers.ahead(now).min_by_key(|&peer| Some(peer) != present);
+        let is_far = |peer| cx.peers.is_far(cx.me, peer);
+        let rank = |&peer: &NodeId| (is_far(peer), Some(peer) != present);
+        let ahead = self.offers.ahead(now).min_by_key(rank);
+        let ahead = ahead.filter(|&peer| !is_far(peer) || !self.locality.expects_near_peers());
         let following = self.following.filter(|&(_, until)| now < until);
-        let followed = following.map(|(peer, _)| present.unwrap_or(peer));
+        let followed =
+            following.map(|(peer, _)| cmp::min_by_key(peer, present.unwrap_or(peer), rank));
         let wanted = ahead.or(followed.filter(|&peer| self.offers.has_answered(peer)));
         if wanted != present {
             if let Some(fetcher) = self.fetcher.take() {

@@ -161,6 +161,11 @@ impl Offers {
         matches!(self.peers.get(&peer), Some(Knowledge::Told(_)))
     }
 
+    /// Whether a peer has answered, and isn't waiting for its first values itself.
+    pub(super) fn is_witness(&self, peer: NodeId) -> bool {
+        matches!(self.peers.get(&peer), Some(Knowledge::Told(told)) if !told.is_joining)
+    }
+
     /// Whether a connected peer makes no offers.
     pub(super) fn has_older_peers(&self) -> bool {
         self.peers.values().any(|it| matches!(it, Knowledge::Unavailable))

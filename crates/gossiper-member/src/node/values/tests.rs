@@ -1,5 +1,7 @@
 //! The rules of the module, on a few nodes. The lab's swarm checks them under random faults.
 
+mod zones;
+
 use std::ops::Range;
 use std::time::Duration;
 
