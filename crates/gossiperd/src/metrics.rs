@@ -2,6 +2,7 @@
 
 mod redis;
 mod server;
+mod zones;
 
 use std::fmt::{Display, Write as _};
 use std::fs;
@@ -40,6 +41,7 @@ impl Metrics {
         let connected = members.iter().filter(|member| member.is_connected).count();
         let help = "Members that this node can reach, with itself.";
         self.gauge("gossiper_members_connected", help, connected as u64);
+        self.zones(gossiper.zone(), &members);
         let state = gossiper.status().state;
         let states = [
             ("caught_up", Currency::CaughtUp),
