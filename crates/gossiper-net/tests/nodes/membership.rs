@@ -94,3 +94,22 @@ async fn a_renamed_node_is_listed_once_and_keeps_its_positions() {
     let d = Node::start("d", builder("d", None), Some(&a)).await;
     d.wait("both names", async |node| node.history().await == ["b: 1", "c: 2"]).await;
 }
+
+#[tokio::test]
+async fn members_have_zones_and_a_message_reaches_them() {
+    let a = Node::start("a", builder("a", None).zone("eu"), None).await;
+    let b = Node::start("b", builder("b", None), Some(&a)).await;
+    let sent = b.gossiper.topic("t").publish("").await.unwrap();
+    assert_eq!(sent.reached_zones(1).await.unwrap().zones, ["eu"]);
+    let two = b.gossiper.reach_zones(sent.id(), 0, 2, Duration::from_millis(100)).await;
+    assert!(two.zones.len() < 2, "a node without a zone is no second one");
+
+    let c = Node::start("c", builder("c", None).zone("us"), Some(&a)).await;
+    assert_eq!(b.gossiper.reach_zones(sent.id(), 3, 2, PATIENCE).await.zones, ["eu", "us"]);
+    let zones = Vec::from_iter(b.gossiper.members().into_iter().map(|member| member.zone));
+    assert_eq!(zones, [a.gossiper.zone(), None, c.gossiper.zone()]);
+
+    let wrong =
+        builder("d", None).zone("eu west").start(secret(), "127.0.0.1:0".parse().unwrap(), []);
+    assert!(matches!(wrong.await, Err(StartError::InvalidZone(_))));
+}

@@ -37,3 +37,4 @@ mod tls;
 mod tokens;
 mod upgrade;
 mod ways;
+mod zones;

@@ -5,6 +5,7 @@
 
 mod life;
 mod operations;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;

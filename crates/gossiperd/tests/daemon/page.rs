@@ -43,6 +43,25 @@ fn the_page_follows_a_message_past_a_killed_root() {
 }
 
 #[test]
+fn the_page_groups_nodes_by_zone_and_names_a_lost_one() {
+    let cluster = Cluster::new();
+    let mut nodes = crate::zones::nodes_in(&cluster, &["eu", "us", "eu", ""]);
+    let Some(mut page) = open(&cluster, &nodes[2]) else { return };
+    page.wait_for("#headline", "All 4 nodes are up to date");
+    page.wait_for("[data-zone=eu]", "2 of 2 up");
+    let rows = "[...members.querySelectorAll('tbody th')].map((it) => it.textContent).join()";
+    assert_eq!(page.eval(rows), "Zone eu,a,c,Zone us,b,Without a zone,d");
+    page.submit("#publish-payload", "first");
+    page.wait_for("#story", "It crossed between zones");
+    page.wait_for("#arrivals", "Zone us");
+
+    nodes[1].kill();
+    page.wait_for("#headline", "Zone us is down");
+    page.wait_for(".lost[data-zone=us]", "0 of 1 up");
+    assert_eq!(page.printed(), [""; 0]);
+}
+
+#[test]
 fn values_can_be_browsed_and_changed_and_stay_text() {
     const MARKUP: &str = "<u>x";
     let cluster = Cluster::new();

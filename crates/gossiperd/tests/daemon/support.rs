@@ -168,6 +168,16 @@ impl Node {
         self.start();
     }
 
+    /// Gives a flag another value for the next start, or removes it.
+    pub(crate) fn set_flag(&mut self, flag: &str, value: Option<&str>) {
+        if let Some(at) = self.command.iter().position(|argument| argument == flag) {
+            self.command.drain(at..at + 2);
+        }
+        if let Some(value) = value {
+            self.command.extend([flag.into(), value.into()]);
+        }
+    }
+
     /// `kill -9`.
     pub(crate) fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {

@@ -5,6 +5,7 @@ mod edits;
 mod interface;
 mod load;
 mod round_trip;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::thread;
