@@ -27,6 +27,8 @@ export interface Abortable {
 export interface WriteOptions extends Abortable {
   /** Waits until this many nodes have stored the write. Check the receipt's `reached`. */
   reach?: number;
+  /** Waits until nodes in this many zones have stored it. Nodes without a zone don't count. */
+  zones?: number;
   /** How many milliseconds to wait for them. The default is 5 seconds. */
   reachTimeout?: number;
 }
@@ -108,12 +110,14 @@ export interface MessagesOptions extends HistoryOptions {
 
 export interface Receipt {
   id: string;
-  /** False if fewer than `reach` nodes confirmed in time. The others get the message later. */
+  /** False if fewer nodes or zones than wanted confirmed in time. The others get it later. */
   reached: boolean;
-  /** With `reach`, the nodes that have confirmed. */
+  /** With `reach` or `zones`, the nodes that have confirmed. */
   at: string[];
-  /** With `reach`, the nodes that haven't. */
+  /** With `reach` or `zones`, the nodes that haven't. */
   lacking: string[];
+  /** The zones of the nodes in `at`, if any has one. */
+  zones?: string[];
 }
 
 export interface BatchReceipt extends Omit<Receipt, "id"> {
@@ -220,6 +224,8 @@ export interface Member {
   /** Whether the answering node can reach it. */
   connected: boolean;
   addresses: string[];
+  /** Its zone, if it has one. */
+  zone?: string;
 }
 
 /** Iterate over it with `for await`. */

@@ -68,7 +68,12 @@ export class Gossiper {
     const request = { path: "/v1/members", field: "members", signal };
     /** @type {api.Member[]} */
     const members = (await this.#nodes.request(request)).body.members;
-    return members.map(({ name, connected, addresses }) => ({ name, connected, addresses }));
+    return members.map(({ name, connected, addresses, zone }) => ({
+      name,
+      connected,
+      addresses,
+      ...(zone !== undefined && { zone }),
+    }));
   }
 
   /** @type {api.Gossiper["removeReader"]} */

@@ -1,6 +1,6 @@
 // Reports arguments that a method would ignore. JavaScript itself accepts any.
 
-const WRITE = ["reach", "reachTimeout", "signal"];
+const WRITE = ["reach", "zones", "reachTimeout", "signal"];
 
 /** The options of each method. types.d.ts documents them. */
 const KNOWN = {

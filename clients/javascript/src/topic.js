@@ -303,9 +303,14 @@ export class Topic {
   }
 
   /** @param {Request} request @param {api.WriteOptions} options */
-  async #write(request, { reach, reachTimeout = 5000, signal }) {
-    if (reach !== undefined) {
-      request.query = { ...request.query, reach, timeout: duration("reachTimeout", reachTimeout) };
+  async #write(request, { reach, zones, reachTimeout = 5000, signal }) {
+    if (reach !== undefined || zones !== undefined) {
+      request.query = {
+        ...request.query,
+        ...(reach !== undefined && { reach }),
+        ...(zones !== undefined && { zones }),
+        timeout: duration("reachTimeout", reachTimeout),
+      };
       request.wait = reachTimeout;
     }
     const { status, body } = await this.#nodes.request({ field: "id", ...request, signal });

@@ -70,6 +70,17 @@ test("a receipt says that too few nodes were reached", async (cluster) => {
   assert.equal((await topic.publish("x", { reach: 2, reachTimeout: 10 })).reached, false);
 });
 
+test("a write waits for zones", async (cluster) => {
+  const first = await cluster.newestNode("--zone", "eu");
+  const gossiper = cluster.client(first);
+  const topic = gossiper.topic("t");
+  assert.equal((await topic.publish("x", { zones: 2, reachTimeout: 10 })).reached, false);
+  await cluster.newestNode("--zone", "us", "--join", first.address);
+  const { reached, zones } = await topic.set("k", "v", { zones: 2, reachTimeout: 60_000 });
+  assert.deepEqual([reached, zones], [true, ["eu", "us"]]);
+  assert.deepEqual((await gossiper.members()).map((it) => it.zone).sort(), ["eu", "us"]);
+});
+
 test("expired messages are reported", async (cluster) => {
   const topic = cluster.client(await cluster.node("--retain-count=2")).topic("t");
   await topic.set("k", "first");

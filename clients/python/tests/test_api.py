@@ -75,6 +75,23 @@ def test_a_receipt_says_that_too_few_nodes_were_reached(cluster: Cluster) -> Non
     assert not topic.publish("x", reach=2, reach_timeout=0.01).reached
 
 
+def test_a_write_waits_for_zones(cluster: Cluster) -> None:
+    first = cluster.node("--zone=eu", program=NEWEST)
+    gossiper = cluster.client(first)
+    topic = gossiper.topic("t")
+    assert not topic.publish("x", zones=2, reach_timeout=0.01).reached
+    cluster.node("--zone=us", f"--join={first.address}", program=NEWEST)
+    for receipt in [
+        topic.publish("x", zones=2, reach_timeout=60),
+        topic.publish_batch(["y"], zones=2, reach_timeout=60),
+        topic.set("k", "v", zones=2, reach_timeout=60),
+        topic.remove("k", zones=2, reach_timeout=60),
+        topic.restore("k", zones=2, reach_timeout=60),
+    ]:
+        assert (receipt.reached, receipt.zones) == (True, ["eu", "us"])
+    assert {member.zone for member in gossiper.members()} == {"eu", "us"}
+
+
 def test_expired_messages_are_reported(cluster: Cluster) -> None:
     topic = cluster.client(cluster.node("--retain-count=2")).topic("t")
     topic.set("k", "first")

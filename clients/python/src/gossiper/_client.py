@@ -104,7 +104,10 @@ class Gossiper:
     async def members(self) -> list[Member]:
         """Returns all nodes of the cluster."""
         answer = json_of(await self._nodes.request(Request("GET", "/v1/members")), "members")
-        return [Member(it["name"], it["connected"], it["addresses"]) for it in answer["members"]]
+        return [
+            Member(it["name"], it["connected"], it["addresses"], it.get("zone"))
+            for it in answer["members"]
+        ]
 
     async def remove_reader(self, name: str) -> None:
         """Makes the cluster forget a reader and its position."""

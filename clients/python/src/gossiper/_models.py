@@ -103,11 +103,13 @@ class ImportPlan:
 @dataclass(frozen=True, slots=True)
 class _Reach:
     reached: bool
-    """False if fewer than `reach` nodes confirmed in time. The others get the message later."""
+    """False if fewer nodes or zones than wanted confirmed in time. The others get it later."""
     at: list[str]
-    """With `reach`, the nodes that have confirmed."""
+    """With `reach` or `zones`, the nodes that have confirmed."""
     lacking: list[str]
-    """With `reach`, the nodes that haven't."""
+    """With `reach` or `zones`, the nodes that haven't."""
+    zones: list[str] = field(default_factory=list, kw_only=True)
+    """With `reach` or `zones`, the zones of the nodes that have confirmed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,6 +133,7 @@ class Member:
     name: str
     connected: bool
     addresses: list[str]
+    zone: str | None = None
 
 
 def payload_of(data: dict[str, Any]) -> bytes:

@@ -47,6 +47,7 @@ class Topic:
     """Messages and keys under one name.
 
     A write with `reach` waits up to `reach_timeout` seconds until that many nodes have stored it.
+    With `zones`, it waits as long until nodes in that many zones have.
     """
 
     def __init__(self, gossiper: "Gossiper", name: str) -> None:
@@ -60,11 +61,12 @@ class Topic:
         payload: str | bytes,
         *,
         reach: int | None = None,
+        zones: int | None = None,
         reach_timeout: float = 5,
         idempotency_key: str | None = None,
     ) -> Receipt:
         """Publishes a message. Subscribers get it once, however many attempts it takes."""
-        request = self._write("POST", "messages", encode(payload), reach, reach_timeout)
+        request = self._write("POST", "messages", encode(payload), reach, zones, reach_timeout)
         return _receipt(await self._send_once(request, idempotency_key))
 
     async def publish_batch(
@@ -72,6 +74,7 @@ class Topic:
         payloads: Iterable[str | bytes],
         *,
         reach: int | None = None,
+        zones: int | None = None,
         reach_timeout: float = 5,
         idempotency_key: str | None = None,
     ) -> BatchReceipt:
@@ -83,9 +86,10 @@ class Topic:
             raise ValueError("a message in a batch can't contain a line feed: use publish()")
         # The node strips one CRLF, so a CR at the end of a payload survives.
         body = b"".join(line + b"\r\n" for line in lines)
-        request = self._write("POST", "batch", body, reach, reach_timeout)
+        request = self._write("POST", "batch", body, reach, zones, reach_timeout)
         response = await self._send_once(request, idempotency_key)
-        return BatchReceipt(*_outcome(response, "ids"))
+        answer = json_of(response, "ids")
+        return BatchReceipt(ids=answer["ids"], **_reach(response, answer))
 
     async def set(
         self,
@@ -95,6 +99,7 @@ class Topic:
         ttl: float | None = None,
         lifetime: float | None = None,
         reach: int | None = None,
+        zones: int | None = None,
         reach_timeout: float = 5,
         retry: bool = True,
         if_match: str | None = None,
@@ -108,7 +113,9 @@ class Topic:
         """
         if ttl is not None and lifetime is not None:
             raise TypeError("ttl and lifetime are the same option: pass one of them")
-        request = self._write("PUT", f"keys/{segment(key)}", encode(value), reach, reach_timeout)
+        request = self._write(
+            "PUT", f"keys/{segment(key)}", encode(value), reach, zones, reach_timeout
+        )
         if ttl is not None:
             request.query["lifetime"] = duration("ttl", ttl)
         elif lifetime is not None:
@@ -121,13 +128,14 @@ class Topic:
         key: str,
         *,
         reach: int | None = None,
+        zones: int | None = None,
         reach_timeout: float = 5,
         retry: bool = True,
         if_match: str | None = None,
         idempotency_key: str | None = None,
     ) -> Receipt:
         """Removes a key, whether or not it has a value, or only the value `if_match` names."""
-        request = self._write("DELETE", f"keys/{segment(key)}", None, reach, reach_timeout)
+        request = self._write("DELETE", f"keys/{segment(key)}", None, reach, zones, reach_timeout)
         _add_condition(request, condition(if_match, False))
         return _receipt(await self._send_once(request, idempotency_key, retry))
 
@@ -188,7 +196,13 @@ class Topic:
             return found
 
     async def restore(
-        self, key: str, id: str | None = None, *, reach: int | None = None, reach_timeout: float = 5
+        self,
+        key: str,
+        id: str | None = None,
+        *,
+        reach: int | None = None,
+        zones: int | None = None,
+        reach_timeout: float = 5,
     ) -> Receipt:
         """Sets a key to the value of the revision `id`, or else to its previous value.
 
@@ -205,6 +219,7 @@ class Topic:
                         it.payload,
                         ttl=it.ttl,
                         reach=reach,
+                        zones=zones,
                         reach_timeout=reach_timeout,
                         if_match=present.id if present else None,
                         if_absent=present is None,
@@ -231,7 +246,7 @@ class Topic:
         unchanged = frozenset(plan.unchanged)
         for key, payload, lifetime_ms in items:
             if key not in unchanged:
-                request = self._write("PUT", f"keys/{segment(key)}", payload, None, 0)
+                request = self._write("PUT", f"keys/{segment(key)}", payload, None, None, 0)
                 request.query = {"lifetime": f"{lifetime_ms}ms"} if lifetime_ms else {}
                 await self._send_once(request, None)
         for key in plan.removed:
@@ -311,11 +326,18 @@ class Topic:
             request.query["after"] = page["next"]
 
     def _write(
-        self, method: str, path: str, body: bytes | None, reach: int | None, wait: float
+        self,
+        method: str,
+        path: str,
+        body: bytes | None,
+        reach: int | None,
+        zones: int | None,
+        wait: float,
     ) -> Request:
         request = Request(method, f"{self._path}/{path}", body=body)
-        if reach is not None:
-            request.query = {"reach": reach, "timeout": duration("reach_timeout", wait)}
+        wanted = {name: it for name, it in [("reach", reach), ("zones", zones)] if it is not None}
+        if wanted:
+            request.query = {**wanted, "timeout": duration("reach_timeout", wait)}
             request.wait = wait
         return request
 
@@ -365,11 +387,11 @@ def _check_page(prefix: str, response: httpx.Response) -> None:
             raise UnavailableError(f"the key {entry['key']!r} is damaged: {entry.get('error')}")
 
 
-def _outcome(response: httpx.Response, field: str) -> tuple[bool, list[str], list[str], Any]:
-    answer = json_of(response, field)
-    reached = response.status_code != 202
-    return reached, answer.get("at", []), answer.get("lacking", []), answer[field]
-
-
 def _receipt(response: httpx.Response) -> Receipt:
-    return Receipt(*_outcome(response, "id"))
+    answer = json_of(response, "id")
+    return Receipt(id=answer["id"], **_reach(response, answer))
+
+
+def _reach(response: httpx.Response, answer: dict[str, Any]) -> dict[str, Any]:
+    lists = {name: answer.get(name, []) for name in ["at", "lacking", "zones"]}
+    return {"reached": response.status_code != 202, **lists}

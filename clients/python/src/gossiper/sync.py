@@ -152,6 +152,7 @@ class Topic:
         payloads: Iterable[str | bytes],
         *,
         reach: int | None = None,
+        zones: int | None = None,
         reach_timeout: float = 5,
         idempotency_key: str | None = None,
     ) -> BatchReceipt:
@@ -160,7 +161,11 @@ class Topic:
         batch = payloads if isinstance(payloads, Sequence) else list(payloads)
         return self._loop.run(
             lambda: self._inner.publish_batch(
-                batch, reach=reach, reach_timeout=reach_timeout, idempotency_key=idempotency_key
+                batch,
+                reach=reach,
+                zones=zones,
+                reach_timeout=reach_timeout,
+                idempotency_key=idempotency_key,
             )
         )
 
