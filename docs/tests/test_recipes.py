@@ -150,3 +150,39 @@ def test_an_observer_sees_a_killed_worker_expire_after_its_own_node_has_crashed(
     presence.nodes[0].kill()
     worker.kill()
     assert next_line(observer) == "w2 is offline"
+
+
+def test_a_write_for_two_zones_outlasts_the_loss_of_its_site(cluster):
+    serve, write = blocks("recipes/several-sites.md", "sh")
+    nodes = []
+    for flag in re.findall(r"--zone \S+", serve):
+        nodes.append(cluster.node(*flag.split(), *(f"--join={it.address}" for it in nodes[:1])))
+    europe, america = nodes[:2], nodes[2:]
+    members = cluster.client(europe[1]).members
+    wait_until(lambda: sum(it.connected for it in members()) == len(nodes))
+
+    def run_at(node):
+        path = f"{Path(GOSSIPERD).parent}{os.pathsep}{os.environ['PATH']}"
+        env = os.environ | {"PATH": path, "GOSSIPERD_URL": node.url, "no_proxy": "127.0.0.1"}
+        script = write.replace("http://127.0.0.1:8080", node.url)
+        return subprocess.run(
+            ["bash", "-ec", script], env=env, capture_output=True, text=True, check=False
+        )
+
+    output = run_at(europe[1]).stdout
+    assert '"zones":["eu","us"]' in output
+    assert output.count(" zone us\n") == len(america)
+    for node in europe:
+        node.kill()
+    for node in america:
+        gossiper = cluster.client(node)
+        wait_until(lambda it=gossiper: it.topic("config").get("limit") == "100")
+        wait_until(lambda it=gossiper: len(list(it.topic("orders").history())) == 1)
+
+    write = write.replace("limit 100", "limit 200")
+    refused = run_at(america[0])
+    assert refused.returncode == 1
+    assert "stored, but not in 2 zones yet, only in us" in refused.stderr
+    europe[0].start()
+    config = cluster.client(europe[0]).topic("config")
+    wait_until(lambda: config.get("limit") == "200")
