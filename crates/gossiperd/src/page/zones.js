@@ -1,13 +1,12 @@
 // Groups members by their zones.
 
 /* global Tree, byName, el, num, say, shortened */
-/* exported ZoneTrees */
 
 const hasZones = (members) => members.some((it) => it.zone);
 const zoneTitle = (zone) => (zone ? `Zone ${zone}` : "Without a zone");
 
 /** Draws a tree for each zone, or a single one if no member has a zone. */
-class ZoneTrees {
+export class ZoneTrees {
   /** By zone. They are kept, because each listens to the window. */
   cards = new Map();
 
