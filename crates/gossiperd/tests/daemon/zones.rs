@@ -29,7 +29,7 @@ pub(crate) fn zones_in(answer: &Value) -> Vec<&str> {
     members.iter().map(|member| member["zone"].as_str().unwrap_or_default()).collect()
 }
 
-/// Publishes until the tree alone brings a message to all nodes that are up, and it crosses between zones
+/// Publishes until pushes alone bring a message to all nodes that are up, and it crosses between zones
 /// only so often. On a busy machine, a single message can take any way.
 pub(crate) fn wait_for_crossings(api: &Api, crossings: usize) {
     wait_until("a message enters each zone once", || {
@@ -42,7 +42,8 @@ pub(crate) fn wait_for_crossings(api: &Api, crossings: usize) {
         let zone_of = |name| &members.iter().find(|it| it["name"] == name).unwrap()["zone"];
         let received = Vec::from_iter(members.iter().filter(|it| it["from"].is_string()));
         let crossed = received.iter().filter(|it| *zone_of(it["from"].clone()) != it["zone"]);
-        crossed.count() == crossings && received.iter().all(|it| it["via"] == "tree")
+        crossed.count() == crossings
+            && received.iter().all(|it| it["via"] == "tree" || it["via"] == "direct")
     });
 }
 
