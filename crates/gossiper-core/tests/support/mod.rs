@@ -113,6 +113,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new(count: usize, config: Config, network: Network, seed: u64) -> Self {
         let course = Course {
+            sites: None,
             nodes: count,
             seed,
             latency: Latency::range(0, 0),

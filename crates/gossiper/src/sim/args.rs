@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use gossiper_lab::load::RATE_HZ_MAX;
-use gossiper_lab::network::{Distribution, Latency};
+use gossiper_lab::network::{Distribution, Latency, Sites};
 use gossiper_lab::simulation::{BROADCASTS_MAX, Crash, NODES_MAX, Partition, RATE_HZ_MIN, share};
 use gossiper_lab::topology::Topology;
 use gossiper_maelstrom::Strategy;
@@ -29,6 +29,7 @@ const SWARM: &str = "Swarm of random runs";
 ///   gossiper sim --nodes 100 --report report.html
 ///   gossiper sim --strategy hybrid --nodes 60 --crash hub@1s --loss 0.02 --json
 ///   gossiper sim --nodes 25 --broadcasts 100 --partition majority@1s..5s
+///   gossiper sim --nodes 60 --zones 3 --latency 80
 ///   gossiper sim plans/faults.toml
 ///   gossiper sim --network --nodes 1000 --latency 50
 ///   gossiper sim --swarm --seeds 10000
@@ -120,6 +121,22 @@ pub(crate) struct SimArgs {
         help_heading = CLUSTER
     )]
     pub(super) latency_dist: Option<Distribution>,
+
+    /// Deal the nodes to this many zones, or to the regions of `world`, and show the traffic between them
+    ///
+    /// Within a zone, a message takes 1 ms, and --latency holds between zones. Tree and hybrid use the
+    /// zones if the nodes compute their tree.
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with_all = ["plan", "report", "swarm"],
+        help_heading = CLUSTER
+    )]
+    pub(super) zones: Option<Sites>,
+
+    /// Don't tell the nodes their zones, to see what these are worth
+    #[arg(long, requires = "zones", help_heading = CLUSTER)]
+    pub(super) hide_zones: bool,
 
     /// How much each node can send per second, such as 100mbit [default: no limit]
     #[arg(

@@ -15,10 +15,11 @@ use std::process::ExitCode;
 use gossiper_core::Instant;
 use gossiper_lab::fault::{Action, Event, FaultPlan};
 use gossiper_lab::input;
-use gossiper_lab::network::Latency;
+use gossiper_lab::network::{Latency, Sites};
 use gossiper_lab::simulation::report::{Comparison, Wrong, comparison_page};
 use gossiper_lab::simulation::{
-    self, Cluster, LoadPlan, Results, Scenario, ScenarioError, Trouble, strategy_name,
+    self, Cluster, Crossed, LoadPlan, Results, Scenario, ScenarioError, Trouble, ZONED_NODES_MAX,
+    Zoning, strategy_name,
 };
 use gossiper_lab::topology::Topology;
 use gossiper_maelstrom::{Config, Strategy};
@@ -44,6 +45,9 @@ fn try_run(args: &SimArgs) -> Result<u8, Failure> {
             return Err(bad(format!("{flag} needs --swarm, which draws its own scenarios")));
         }
     }
+    if args.hide_zones && args.zones.is_none() {
+        return Err(bad("--hide-zones needs --zones"));
+    }
     for (flag, path) in [("--report", &args.report), ("--out", &args.out)] {
         if let Some(path) = path {
             expect_writable(path).map_err(|error| bad(format!("{flag} {error}")))?;
@@ -67,6 +71,11 @@ fn try_run(args: &SimArgs) -> Result<u8, Failure> {
     let latency = latency(args).map_err(bad)?;
     if args.network {
         return size::run(args, latency, seed);
+    }
+    if args.zones.is_some() && nodes > ZONED_NODES_MAX {
+        return Err(bad(format!(
+            "--nodes {nodes}: --zones is for {ZONED_NODES_MAX} nodes at most"
+        )));
     }
     let wrong = wrong(args)?;
     let load = LoadPlan {
@@ -108,23 +117,31 @@ fn try_run(args: &SimArgs) -> Result<u8, Failure> {
         print(&table::head(args, &scenarios))?;
     }
     if let Some(path) = &args.report {
-        let comparison = Comparison::play(&scenario, strategies, &wrong, |each| play(args, each));
+        let play = |each| Ok(play(args, each)?.results());
+        let comparison = Comparison::play(&scenario, strategies, &wrong, play);
         let comparison = comparison.map_err(bad)?;
         let page = comparison_page(&comparison, &command_line(Some(seed)));
-        show(args, &comparison.cases[0].runs)?;
+        show(args, &comparison.cases[0].runs, &[])?;
         write_report(path, &page)?;
         return Ok(exit_code(comparison.cases.iter().flat_map(|case| &case.runs)));
     }
-    let results = scenarios.into_iter().map(|scenario| play(args, scenario));
-    let results = results.collect::<Result<Vec<Results>, _>>().map_err(bad)?;
-    show(args, &results)?;
+    let (mut results, mut crossed) = (Vec::new(), Vec::new());
+    for scenario in scenarios {
+        let cluster = play(args, scenario).map_err(bad)?;
+        results.push(cluster.results());
+        crossed.extend(cluster.crossed());
+    }
+    show(args, &results, &crossed)?;
     Ok(exit_code(results.iter()))
 }
 
 /// Plays a run, with a progress bar on a terminal.
-fn play(args: &SimArgs, scenario: Scenario) -> Result<Results, ScenarioError> {
+fn play(args: &SimArgs, scenario: Scenario) -> Result<Cluster, ScenarioError> {
     let name = strategy_name(scenario.config.strategy);
-    let mut cluster = Cluster::on_threads(plan::threads(args), scenario)?;
+    let mut cluster = match zoning(args) {
+        Some(zoning) => Cluster::in_zones(plan::threads(args), scenario, zoning)?,
+        None => Cluster::on_threads(plan::threads(args), scenario)?,
+    };
     let in_s = |at: Instant| at.0 / 1_000_000_000;
     let end_s = in_s(cluster.times().1);
     let bar = plan::styled_bar(end_s, "{bar:30.cyan} {msg}: {pos} of {len} s of virtual time");
@@ -138,7 +155,11 @@ fn play(args: &SimArgs, scenario: Scenario) -> Result<Results, ScenarioError> {
         }
     }
     bar.finish_and_clear();
-    Ok(cluster.results())
+    Ok(cluster)
+}
+
+fn zoning(args: &SimArgs) -> Option<Zoning> {
+    args.zones.map(|sites| Zoning::new(sites, !args.hide_zones))
 }
 
 /// The settings of the nodes.
@@ -155,10 +176,11 @@ fn config(args: &SimArgs, strategy: Strategy) -> Config {
 }
 
 /// Prints the results.
-fn show(args: &SimArgs, results: &[Results]) -> Result<(), Failure> {
+fn show(args: &SimArgs, results: &[Results], crossed: &[Crossed]) -> Result<(), Failure> {
     print(&match args.json {
-        true => simulation::json(results),
-        false => table::table(results),
+        true if crossed.is_empty() => simulation::json(results),
+        true => simulation::json_with_zones(results, crossed),
+        false => table::table(results, crossed),
     })
 }
 
@@ -216,7 +238,14 @@ fn exit_code<'a>(results: impl Iterator<Item = &'a Results> + Clone) -> u8 {
 }
 
 fn latency(args: &SimArgs) -> Result<Latency, String> {
-    let latency = args.latency.unwrap_or(Latency::range(10, 50));
+    let is_world = args.zones == Some(Sites::World);
+    let usual = if is_world { Latency::world() } else { Latency::range(10, 50) };
+    let latency = args.latency.unwrap_or(usual);
+    if args.zones.is_some() && is_world != (latency == Latency::world()) {
+        return Err(
+            "--zones world and --latency world belong together: write both, or neither".into()
+        );
+    }
     let shaped = args.latency_dist.map_or(Ok(latency), |shape| latency.shaped(shape));
     let hint = match args.latency {
         Some(_) => "",

@@ -7,7 +7,9 @@ use std::panic;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gossiper_lab::swarm::{self, Breach, Hunt, Outcome, Scenario, Seen, Shrunk, Tally, core_node};
+use gossiper_lab::swarm::{
+    self, Breach, Case, Hunt, Outcome, Scenario, Seen, Shrunk, Tally, core_node,
+};
 use gossiper_lab::text::counted;
 use indicatif::ProgressBar;
 
@@ -38,7 +40,7 @@ pub(super) fn quietly<T>(play: impl FnOnce() -> T) -> T {
 pub(super) fn run(args: &SimArgs) -> Result<u8, Failure> {
     match (&args.replay, args.seed) {
         (Some(path), _) => replay(args, path),
-        (None, Some(seed)) if args.trace => play(args, &Scenario::draw(seed)),
+        (None, Some(seed)) if args.trace => play(args, &Case::draw(seed)),
         (None, _) => hunt(args),
     }
 }
@@ -48,7 +50,7 @@ fn hunt(args: &SimArgs) -> Result<u8, Failure> {
     let seeds = args.seeds.unwrap_or(if args.seed.is_some() { 1 } else { SEEDS });
     let bar = styled_bar(seeds, "{bar:30.cyan} {pos} of {len} seeds{msg}, {eta} left");
     let failed = AtomicU64::new(0);
-    let hunt = swarm::hunt(first, seeds, threads(args), &core_node, &|seed, breach| {
+    let hunt = Case::hunt(first, seeds, threads(args), &core_node, &|seed, breach| {
         if let Some(breach) = breach {
             // Print failures at once, in case the user interrupts the run.
             say(&bar, &format!("seed {seed} failed: {breach}; repeat with: {}", again(seed)));
@@ -65,14 +67,15 @@ fn hunt(args: &SimArgs) -> Result<u8, Failure> {
         return Ok(0);
     };
     say(&bar, &format!("shrinking seed {seed}"));
-    let failed = Scenario::draw(seed);
-    let shrunk = swarm::shrink(failed.clone(), breach, &core_node, SHRINK_PLAYS_MAX);
+    let failed = Case::draw(seed);
+    let (smallest, breach, plays) = failed.clone().shrink(breach, &core_node, SHRINK_PLAYS_MAX);
     let path = args.out.clone().unwrap_or_else(|| PathBuf::from(format!("swarm-{seed}.json")));
-    fs::write(&path, shrunk.scenario.to_json() + "\n")
+    fs::write(&path, smallest.to_json() + "\n")
         .map_err(|error| crash(format!("cannot write {}: {error}", path.display())))?;
+    let shrunk = Shrunk { scenario: smallest.scenario, breach, plays };
     print(&match args.json {
         true => json(&hunt, Some((&shrunk, &path))),
-        false => failure(first, &hunt, &failed, &shrunk, &path),
+        false => failure(first, &hunt, &failed.scenario, &shrunk, &path),
     })?;
     Ok(exit::FAILED)
 }
@@ -90,17 +93,18 @@ fn again(seed: u64) -> String {
 }
 
 fn replay(args: &SimArgs, path: &Path) -> Result<u8, Failure> {
-    let scenario = Scenario::from_json(&read(path)?);
-    play(args, &scenario.map_err(|error| bad(format!("{}: {error}", path.display())))?)
+    let case = Case::from_json(&read(path)?);
+    play(args, &case.map_err(|error| bad(format!("{}: {error}", path.display())))?)
 }
 
-fn play(args: &SimArgs, scenario: &Scenario) -> Result<u8, Failure> {
+fn play(args: &SimArgs, case: &Case) -> Result<u8, Failure> {
+    let scenario = &case.scenario;
     let mut out = io::BufWriter::new(io::stdout().lock());
     let mut is_read = true;
     // If the reader is gone, as with `head`, the exit code still follows.
     let mut tell = |line: &str| is_read = is_read && writeln!(out, "{line}").is_ok();
     let trace = args.trace.then_some(&mut tell as &mut swarm::Trace<'_>);
-    let Outcome { breach, seen } = swarm::play_traced(scenario, &core_node, trace).map_err(bad)?;
+    let Outcome { breach, seen } = case.play(&core_node, trace).map_err(bad)?;
     drop(out);
     let text = match (&breach, args.json) {
         (_, true) => serde_json::json!({

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::simulation::{
-    Results, Scenario, Setting, faults_in_words, overlays_in_words, strategy_name,
+    Crossed, Results, Scenario, Setting, faults_in_words, overlays_in_words, strategy_name,
 };
 use gossiper_lab::text::counted;
 
@@ -33,6 +33,15 @@ const ROWS: [Row; 18] = [
     ("ms to recover", |run| told(run.recovery_ms, whole)),
     ("lost or cut off", |run| (run.dropped.loss + run.dropped.cut).to_string()),
     ("sent to the dead", |run| run.dropped.down.to_string()),
+];
+
+/// A row about the traffic between zones.
+type ZoneRow = (&'static str, fn(&Crossed) -> String);
+
+const ZONE_ROWS: [ZoneRow; 3] = [
+    ("copies into each zone", |run| figure(run.copies_per_zone)),
+    ("messages per broadcast", |run| figure(run.messages_per_broadcast)),
+    ("bytes per broadcast", |run| told(run.bytes_per_broadcast, whole)),
 ];
 
 /// These rows are only shown if there was any such event.
@@ -74,7 +83,9 @@ pub(super) fn head(args: &SimArgs, scenarios: &[Scenario]) -> String {
 /// The settings that differ from the defaults.
 fn given(args: &SimArgs) -> String {
     let time = |time: Duration| humantime::format_duration(time).to_string();
+    let hidden = if args.hide_zones { " (hidden from the nodes)" } else { "" };
     let given = [
+        ("zones", args.zones.map(|sites| format!("{sites}{hidden}"))),
         ("value size", args.bytes.map(|bytes| format!("{bytes} bytes"))),
         ("bandwidth", args.bandwidth.map(|rate| format!("{} Mbit/s", rate as f64 / 1e6))),
         ("fanout", args.fanout.map(|fanout| fanout.to_string())),
@@ -89,7 +100,7 @@ fn given(args: &SimArgs) -> String {
 }
 
 /// The table of figures.
-pub(super) fn table(results: &[Results]) -> String {
+pub(super) fn table(results: &[Results], crossed: &[Crossed]) -> String {
     let mut text = String::new();
     let names = results.iter().map(|run| run.strategy.to_owned());
     row(&mut text, "", &names.collect::<Vec<_>>());
@@ -101,6 +112,13 @@ pub(super) fn table(results: &[Results]) -> String {
         }
         text.push('\n');
         row(&mut text, name, &cells);
+    }
+    if let Some(Crossed { zones, .. }) = crossed.first() {
+        let _ = write!(text, "\n\nbetween {}", counted(*zones, "zone"));
+        for (name, cell) in ZONE_ROWS {
+            text.push('\n');
+            row(&mut text, name, &Vec::from_iter(crossed.iter().map(cell)));
+        }
     }
     if let Some(first) = results.first().filter(|run| run.live_nodes == 0) {
         let _ = write!(text, "\n\n{}", nobody_left(first));

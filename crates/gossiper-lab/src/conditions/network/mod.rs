@@ -29,6 +29,7 @@ mod chance;
 mod count;
 mod inbox;
 mod latency;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod world;
@@ -45,6 +46,8 @@ pub use self::count::{Count, DropReason};
 use self::inbox::Inbox;
 pub(crate) use self::latency::WORLD_MS_MAX;
 pub use self::latency::{Distribution, LATENCY_MS_MAX, Latency};
+pub use self::sites::Sites;
+pub(crate) use self::sites::WITHIN_SITE_MS;
 use crate::seed::{Stream, at_ms};
 
 /// Messages that may wait for one node. Without a limit, a flood would take all memory. At 100,000

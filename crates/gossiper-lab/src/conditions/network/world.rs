@@ -70,7 +70,7 @@ pub(super) fn latency_ms(from: usize, to: usize) -> (u32, u32) {
 }
 
 /// The region of a node.
-fn place(node: usize) -> usize {
+pub(super) fn place(node: usize) -> usize {
     let all: u64 = REGIONS.iter().map(|region| region.nodes).sum();
     let mut left = (node as u64).wrapping_mul(STEP) % all;
     let is_past = |region: &Region| {

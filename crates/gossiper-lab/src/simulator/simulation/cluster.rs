@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use gossiper_core as core;
-use gossiper_core::{Input, Instant, Members, Node, NodeId, Outbox, Payload};
+use gossiper_core::{Input, Instant, Members, Node, NodeId, Outbox, Payload, Zones};
 
 use super::census::Census;
 use super::player::{Core, Delivered, Shared, Tally};
 use super::results::{Account, Results};
 use super::scenario::{Scenario, ScenarioError, Told};
+use super::zones::{Crossed, ZONED_NODES_MAX, Zoning};
 use crate::fault::Change;
 use crate::seed::{Stream, at_ms};
 use crate::world::{Course, Next, World};
@@ -25,6 +26,7 @@ pub struct Cluster {
     /// All nodes share the list.
     members: Members,
     told: Told,
+    zones: Zones,
     world: World<Core>,
     /// The number of starts and deaths of each node.
     lives: Vec<u32>,
@@ -58,7 +60,35 @@ impl Cluster {
     ///
     /// If the scenario is invalid.
     pub fn on_threads(threads: usize, scenario: Scenario) -> Result<Self, ScenarioError> {
+        Self::with(threads, scenario, None)
+    }
+
+    /// Like [`on_threads`](Self::on_threads), for nodes in several zones. The scenario's latency holds
+    /// between the zones.
+    ///
+    /// # Errors
+    ///
+    /// If the scenario is invalid, or has more than [`ZONED_NODES_MAX`] nodes.
+    pub fn in_zones(
+        threads: usize,
+        scenario: Scenario,
+        zoning: Zoning,
+    ) -> Result<Self, ScenarioError> {
+        if scenario.nodes > ZONED_NODES_MAX {
+            return Err(ScenarioError::new(format!(
+                "zones are for {ZONED_NODES_MAX} nodes at most"
+            )));
+        }
+        Self::with(threads, scenario, Some(zoning))
+    }
+
+    fn with(
+        threads: usize,
+        scenario: Scenario,
+        zoning: Option<Zoning>,
+    ) -> Result<Self, ScenarioError> {
         scenario.check()?;
+        let sites = zoning.map(|zoning| zoning.sites);
         let threads = threads.clamp(1, scenario.nodes);
         let (nodes, seed) = (scenario.nodes, scenario.seed);
         // Plans of faults count in whole milliseconds.
@@ -68,15 +98,17 @@ impl Cluster {
             nodes,
             seed,
             latency: scenario.latency,
+            sites,
             bandwidth: scenario.bandwidth,
             tick: Duration::ZERO,
             faults: scenario.faults.clone(),
             faults_from: main,
         };
-        let shared = (0..threads).map(|_| Shared::new(main)).collect();
+        let shared = (0..threads).map(|_| Shared::new(main, sites)).collect();
         let mut cluster = Self {
             members: Members::new((0..nodes as u64).map(NodeId).collect()),
             told: scenario.told(),
+            zones: zoning.map(|zoning| zoning.told(nodes)).unwrap_or_default(),
             world: World::new(course, shared),
             lives: vec![0; nodes],
             next_broadcast: 0,
@@ -138,8 +170,7 @@ impl Cluster {
 
     /// The results so far.
     pub fn results(&self) -> Results {
-        let mut tally = Tally::default();
-        self.world.all_shared().for_each(|shared| tally.add(&shared.tally));
+        let mut tally = self.tally();
         tally.events = self.outside + self.world.events();
         tally.traffic.drops = self.world.drops();
         Results::new(&Account {
@@ -151,6 +182,18 @@ impl Cluster {
             simulated: self.world.now() - self.main,
             unplaced: self.unplaced,
         })
+    }
+
+    /// The traffic between zones so far, if the cluster has zones.
+    pub fn crossed(&self) -> Option<Crossed> {
+        let zones = self.world.course().sites?.used_by(self.scenario.nodes);
+        Some(Crossed::new(&self.tally().crossed, zones, self.census.values().len()))
+    }
+
+    fn tally(&self) -> Tally {
+        let mut tally = Tally::default();
+        self.world.all_shared().for_each(|shared| tally.add(&shared.tally));
+        tally
     }
 
     /// Draws the seed of a node's next life, and the time of its first start.
@@ -183,6 +226,7 @@ impl Cluster {
             started.handle(at, Input::Topology(topology), &mut outbox);
             debug_assert!(outbox.is_empty(), "a topology causes no messages");
         }
+        started.set_zones(self.zones.clone());
         self.world.start(node, at, Core(started));
         self.census.on_start(at);
     }

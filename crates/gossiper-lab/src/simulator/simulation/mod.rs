@@ -36,6 +36,7 @@ mod sweep;
 mod tests;
 mod traffic;
 mod trouble;
+mod zones;
 
 pub use self::cluster::Cluster;
 pub use self::coverage::Coverage;
@@ -48,6 +49,7 @@ pub use self::setting::{Paths, Setting, Spell, faults_in_words, overlays_in_word
 pub use self::sweep::{Answer, Label, Point, RUNS_MAX, Sweep, answers_json};
 pub use self::traffic::{Kinds, Traffic};
 pub use self::trouble::{Crash, Partition, RING_NODES_MAX, Span, Split, Trouble, Victims, share};
+pub use self::zones::{Crossed, ZONED_NODES_MAX, Zoning, json_with_zones};
 pub use crate::world::Drops;
 
 /// Plays a scenario to its end.

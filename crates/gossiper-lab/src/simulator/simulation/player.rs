@@ -6,6 +6,7 @@ use gossiper_core::{Delivery, Input, Instant, Node, Outbox, Output};
 
 use super::size::line_bytes;
 use super::traffic::Traffic;
+use crate::network::Sites;
 use crate::simulator::packet::{Packet, input};
 use crate::world::{Event, Player, Turn};
 
@@ -17,11 +18,12 @@ pub(super) struct Shared {
     pub(super) tally: Tally,
     /// The start of the main phase. Earlier messages don't count.
     main: Instant,
+    sites: Option<Sites>,
 }
 
 impl Shared {
-    pub(super) fn new(main: Instant) -> Self {
-        Self { main, ..Self::default() }
+    pub(super) fn new(main: Instant, sites: Option<Sites>) -> Self {
+        Self { main, sites, ..Self::default() }
     }
 }
 
@@ -31,15 +33,18 @@ pub(super) struct Tally {
     /// The number of faults, broadcasts, messages, and wake-ups.
     pub(super) events: u64,
     pub(super) traffic: Traffic,
+    /// The part of it that goes between zones.
+    pub(super) crossed: Traffic,
     pub(super) undelivered: u64,
     pub(super) direct: u64,
 }
 
 impl Tally {
     pub(super) fn add(&mut self, other: &Self) {
-        let Self { events, traffic, undelivered, direct } = other;
+        let Self { events, traffic, crossed, undelivered, direct } = other;
         self.events += events;
         self.traffic.add(traffic);
+        self.crossed.add(crossed);
         self.undelivered += undelivered;
         self.direct += direct;
     }
@@ -84,6 +89,9 @@ impl Core {
                     let bytes = line_bytes(turn.node, to, id, dialect, &message);
                     if turn.now >= turn.shared.main {
                         turn.shared.tally.traffic.on_sent(&message, bytes);
+                        if turn.shared.sites.is_some_and(|it| it.of(turn.node) != it.of(to)) {
+                            turn.shared.tally.crossed.on_sent(&message, bytes);
+                        }
                     }
                     turn.send(to, bytes, Packet { id, dialect, message });
                 }

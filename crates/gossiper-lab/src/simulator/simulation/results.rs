@@ -103,7 +103,7 @@ pub(super) struct Account<'a> {
 impl Results {
     pub(super) fn new(account: &Account<'_>) -> Self {
         let Account { scenario, census, tally, .. } = account;
-        let Tally { events, traffic, undelivered, direct } = tally;
+        let Tally { events, traffic, undelivered, direct, .. } = tally;
         let (values, up) = (census.values(), census.up());
         let is_complete = |value: &&Value| value.holders == up && value.holders > 0;
         let complete: Vec<&Value> = values.iter().filter(is_complete).collect();
@@ -169,23 +169,24 @@ impl Results {
 /// The results as JSON: an object for a single run, and an object of objects by protocol for
 /// several.
 pub fn json(results: &[Results]) -> String {
-    let text = match results {
-        [only] => serde_json::to_string_pretty(only),
-        several => {
-            // A map from serde_json would sort the names.
-            let fields = several.iter().map(|each| (each.strategy, each));
-            serde_json::to_string_pretty(&ByName(fields.collect()))
-        }
+    json_by_name(results.iter().map(|each| (each.strategy, each)).collect())
+}
+
+pub(super) fn json_by_name<T: Serialize>(runs: Vec<(&'static str, T)>) -> String {
+    let text = match &runs[..] {
+        [(_, only)] => serde_json::to_string_pretty(only),
+        // A map from serde_json would sort the names.
+        _ => serde_json::to_string_pretty(&ByName(runs)),
     };
     text.expect("names, numbers and lists of them are JSON")
 }
 
 /// An object that keeps the order of its fields.
-struct ByName<'a>(Vec<(&'static str, &'a Results)>);
+struct ByName<T>(Vec<(&'static str, T)>);
 
-impl Serialize for ByName<'_> {
+impl<T: Serialize> Serialize for ByName<T> {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_map(self.0.iter().copied())
+        serializer.collect_map(self.0.iter().map(|(name, run)| (name, run)))
     }
 }
 

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::hostile::Hostility;
 use super::scenario::{Broadcast, Jolt, Jolted, NODES_MAX, Scenario, ScenarioError};
+use super::zones::{Case, Layout};
 use crate::fault::FaultPlan;
 use crate::network::{Distribution, Latency};
 use crate::simulation::strategy_name;
@@ -38,6 +39,8 @@ struct Written {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     jolts: Vec<WrittenJolt>,
     calm_at_ms: u64,
+    #[serde(default, skip_serializing_if = "Layout::is_empty")]
+    zones: Layout,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -74,21 +77,44 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
+impl Case {
+    /// Reads a case, or a scenario.
+    ///
+    /// # Errors
+    ///
+    /// If the text or the case is invalid.
+    pub fn from_json(text: &str) -> Result<Self, ScenarioError> {
+        let case = read(text).map_err(ScenarioError)?;
+        case.check()?;
+        Ok(case)
+    }
+
+    /// The case as text. [`Self::from_json`] reads it.
+    pub fn to_json(&self) -> String {
+        self.scenario.to_json_with(self.layout.clone())
+    }
+}
+
 impl Scenario {
     /// Reads a scenario.
     ///
     /// # Errors
     ///
-    /// If the text or the scenario is invalid.
+    /// If the text or the scenario is invalid, or if it has zones.
     pub fn from_json(text: &str) -> Result<Self, ScenarioError> {
-        read(text).map_err(ScenarioError).and_then(|scenario| {
-            scenario.check()?;
-            Ok(scenario)
-        })
+        let Case { scenario, layout } = Case::from_json(text)?;
+        if !layout.is_empty() {
+            return Err(ScenarioError("it has zones: read it with `Case::from_json`".into()));
+        }
+        Ok(scenario)
     }
 
     /// The scenario as text. [`Self::from_json`] reads it.
     pub fn to_json(&self) -> String {
+        self.to_json_with(Layout::default())
+    }
+
+    fn to_json_with(&self, zones: Layout) -> String {
         let raw = |line: &str| RawValue::from_string(line.to_owned());
         let faults = self.faults.to_json();
         let (latency, around) = self.latency.spelled();
@@ -109,12 +135,13 @@ impl Scenario {
             faults: faults.lines().filter_map(|line| raw(line).ok()).collect(),
             jolts: self.jolts.iter().map(WrittenJolt::of).collect(),
             calm_at_ms: self.calm_at_ms,
+            zones,
         };
         serde_json::to_string(&written).expect("numbers, names and lists of them are JSON")
     }
 }
 
-fn read(text: &str) -> Result<Scenario, String> {
+fn read(text: &str) -> Result<Case, String> {
     if text.len() > TEXT_BYTES_MAX {
         return Err(format!("{} bytes are too long", text.len()));
     }
@@ -136,7 +163,7 @@ fn read(text: &str) -> Result<Scenario, String> {
         Ok((node, hostility.ok_or_else(|| format!("no member is hostile by being {name:?}"))?))
     });
     let broadcast = |it: Given| Broadcast { at_ms: it.at_ms, node: it.node, value: it.value };
-    Ok(Scenario {
+    let scenario = Scenario {
         seed: written.seed,
         nodes: written.nodes,
         topology: written.topology.parse()?,
@@ -149,7 +176,8 @@ fn read(text: &str) -> Result<Scenario, String> {
         faults: faults.map_err(|error| error.to_string())?,
         jolts: written.jolts.into_iter().map(WrittenJolt::jolt).collect::<Result<_, _>>()?,
         calm_at_ms: written.calm_at_ms,
-    })
+    };
+    Ok(Case { scenario, layout: written.zones })
 }
 
 impl Settings {

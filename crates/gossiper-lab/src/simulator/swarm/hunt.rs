@@ -9,8 +9,8 @@ use serde::Serialize;
 use super::ledger::Breach;
 use super::machine::Maker;
 use super::outcome::Outcome;
-use super::play::play;
 use super::scenario::Scenario;
+use super::zones::Case;
 use crate::simulation::strategy_name;
 use crate::threads;
 
@@ -62,8 +62,8 @@ pub struct Tally {
 }
 
 impl Tally {
-    fn of(seed: u64, scenario: &Scenario, outcome: &Outcome) -> Self {
-        let seen = outcome.seen;
+    fn of(seed: u64, case: &Case, outcome: &Outcome) -> Self {
+        let (scenario, seen) = (&case.scenario, outcome.seen);
         let share = |of: Option<u64>, most: u64| Some((of? * 1_000 / most.max(1), seed));
         let strategy: Strategy = scenario.config.strategy;
         let idle = seen.idle_messages.zip(scenario.thrifty_messages_max());
@@ -71,7 +71,7 @@ impl Tally {
             seeds: 1,
             nodes: scenario.nodes as u64,
             strategies: BTreeMap::from([(strategy_name(strategy), 1)]),
-            features: scenario.features().into_iter().map(|name| (name, 1)).collect(),
+            features: case.features().into_iter().map(|name| (name, 1)).collect(),
             broadcasts: seen.broadcasts,
             messages: seen.messages,
             lost: seen.lost,
@@ -116,12 +116,12 @@ impl Hunt {
         self.tally.add(other.tally);
     }
 
-    fn play(&mut self, seed: u64, maker: &Maker, on_done: &OnDone<'_>) {
-        let scenario = Scenario::draw(seed);
+    fn play(&mut self, case: &Case, maker: &Maker, on_done: &OnDone<'_>) {
+        let seed = case.scenario.seed;
         // A test ensures that drawn scenarios can be played.
-        let Ok(outcome) = play(&scenario, maker) else { return };
+        let Ok(outcome) = case.play(maker, None) else { return };
         on_done(seed, outcome.breach.as_ref());
-        self.tally.add(Tally::of(seed, &scenario, &outcome));
+        self.tally.add(Tally::of(seed, case, &outcome));
         self.failures.extend(outcome.breach.map(|breach| (seed, breach)));
     }
 }
@@ -132,6 +132,30 @@ pub type OnDone<'a> = dyn Fn(u64, Option<&Breach>) + Sync + 'a;
 /// Plays `seeds` seeds from `first` on. The result doesn't depend on the number of threads.
 /// `on_done` is called on any thread, in any order.
 pub fn hunt(first: u64, seeds: u64, threads: usize, maker: &Maker, on_done: &OnDone<'_>) -> Hunt {
+    hunt_drawn(|seed| Scenario::draw(seed).into(), first, seeds, threads, maker, on_done)
+}
+
+impl Case {
+    /// Like [`hunt`], with the cases that [`draw`](Self::draw) returns.
+    pub fn hunt(
+        first: u64,
+        seeds: u64,
+        threads: usize,
+        maker: &Maker,
+        on_done: &OnDone<'_>,
+    ) -> Hunt {
+        hunt_drawn(Self::draw, first, seeds, threads, maker, on_done)
+    }
+}
+
+fn hunt_drawn(
+    draw: fn(u64) -> Case,
+    first: u64,
+    seeds: u64,
+    threads: usize,
+    maker: &Maker,
+    on_done: &OnDone<'_>,
+) -> Hunt {
     let next = AtomicU64::new(0);
     let work = || {
         let mut hunt = Hunt::default();
@@ -141,7 +165,7 @@ pub fn hunt(first: u64, seeds: u64, threads: usize, maker: &Maker, on_done: &OnD
                 return hunt;
             }
             for place in from..seeds.min(from + PORTION) {
-                hunt.play(first.wrapping_add(place), maker, on_done);
+                hunt.play(&draw(first.wrapping_add(place)), maker, on_done);
             }
         }
     };

@@ -1,7 +1,7 @@
 //! The programs that run in a swarm.
 
 use gossiper_core::{
-    Awaited, Config, Input, Instant, Node, NodeId, Outbox, Output, Stats, Topology,
+    Awaited, Config, Input, Instant, Node, NodeId, Outbox, Output, Stats, Topology, Zones,
 };
 
 /// A node as the swarm uses it, with the interface of [`Node`].
@@ -23,6 +23,9 @@ pub trait Machine {
 
     /// See [`Node::payload`].
     fn payload(&self, place: usize) -> Option<&[u8]>;
+
+    /// See [`Node::set_zones`]. A machine may ignore them.
+    fn set_zones(&mut self, _zones: Zones) {}
 }
 
 /// The arguments of a node's start.
@@ -93,6 +96,10 @@ impl Machine for Core {
 
     fn payload(&self, place: usize) -> Option<&[u8]> {
         self.node.payload(place)
+    }
+
+    fn set_zones(&mut self, zones: Zones) {
+        self.node.set_zones(zones);
     }
 }
 

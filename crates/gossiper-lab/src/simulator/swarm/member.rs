@@ -8,6 +8,7 @@ use gossiper_core::{Config, Input, Instant, Output};
 use super::ledger::{Breach, Check, Found, Ledger};
 use super::machine::Machine;
 use super::trace::Spelled;
+use super::zones::{Backbone, Passage};
 use crate::simulator::packet::{Packet, input};
 use crate::world::{Event, Player, Turn};
 
@@ -33,13 +34,29 @@ pub(super) struct Watch<'a> {
     pub(super) acting: Option<usize>,
     /// The messages that members have sent, except for hostile ones.
     pub(super) messages: u64,
+    backbone: Backbone<'a>,
+    /// The messages that it has dropped.
+    pub(super) dropped: u64,
     /// Kept to reuse the memory.
     outputs: Vec<Output>,
 }
 
 impl<'a> Watch<'a> {
-    pub(super) fn new(ledger: Ledger, trace: Option<&'a mut Trace<'a>>) -> Self {
-        Self { trace, ledger, breach: None, acting: None, messages: 0, outputs: Vec::new() }
+    pub(super) fn new(
+        ledger: Ledger,
+        backbone: Backbone<'a>,
+        trace: Option<&'a mut Trace<'a>>,
+    ) -> Self {
+        Self {
+            trace,
+            ledger,
+            breach: None,
+            acting: None,
+            messages: 0,
+            backbone,
+            dropped: 0,
+            outputs: Vec::new(),
+        }
     }
 
     /// Adds a line to the trace.
@@ -88,9 +105,19 @@ impl<'a> Member<'a> {
         turn.shared.messages += u64::from(!self.is_hostile);
         let is_traced = turn.shared.trace.is_some();
         let spelled = is_traced.then(|| Spelled(&packet.message).to_string());
-        // The swarm's nodes have all the bandwidth that they want.
-        let latency_ms = turn.send(to, 0, packet);
         let (now, node) = (turn.now, turn.node);
+        let latency_ms = match turn.shared.backbone.pass(node, to, now) {
+            // The swarm's nodes have all the bandwidth that they want.
+            Passage::Free => turn.send(to, 0, packet),
+            Passage::Queued(delay) => {
+                turn.send_after(to, delay, packet);
+                Some(delay.as_millis() as u64)
+            }
+            Passage::Lost => {
+                turn.shared.dropped += 1;
+                None
+            }
+        };
         turn.shared.tell(now, || {
             let fate = latency_ms.map_or("lost".into(), |ms| format!("{ms} ms"));
             format!("n{node} to n{to} ({fate}): {}", spelled.unwrap_or_default())

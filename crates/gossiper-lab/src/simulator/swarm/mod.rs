@@ -31,6 +31,11 @@
 //! - The *clock* of a node steps forward for good. It never goes back, because the core may rely on
 //!   that.
 //!
+//! # Zones
+//!
+//! A [`Case`] is a scenario with zones, which may be wrong or change, and with faults between them. It has
+//! the same functions as methods.
+//!
 //! # Machines
 //!
 //! The swarm plays a [`Machine`]: the core's node, or a wrapper that breaks one of the promises.
@@ -50,6 +55,7 @@ mod shrink;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod zones;
 
 pub use self::hostile::Hostility;
 pub use self::hunt::{Hunt, OnDone, Tally, hunt};
@@ -60,3 +66,4 @@ pub use self::outcome::{Outcome, Seen};
 pub use self::play::{play, play_traced};
 pub use self::scenario::{Broadcast, Jolt, Jolted, NODES_MAX, Scenario, ScenarioError};
 pub use self::shrink::{Shrunk, shrink};
+pub use self::zones::Case;

@@ -11,6 +11,7 @@ use super::machine::{Birth, Maker};
 use super::member::{Member, Trace, Watch};
 use super::outcome::{Outcome, Seen};
 use super::scenario::{Jolted, Scenario, ScenarioError};
+use super::zones::{Backbone, Case, Layout};
 use crate::fault::Change;
 use crate::seed::{Stream, at_ms};
 use crate::world::{Course, Next, World};
@@ -45,22 +46,41 @@ pub fn play_traced(
     maker: &Maker,
     trace: Option<&mut Trace<'_>>,
 ) -> Result<Outcome, ScenarioError> {
-    scenario.check()?;
-    let mut run = Run::new(scenario, maker, trace.map(|trace| trace as &mut Trace<'_>));
-    let breach = match catch_unwind(AssertUnwindSafe(|| run.play())) {
-        Ok(played) => played.err(),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.to_owned()));
-            Some(run.breach(Check::Panic, text.unwrap_or_else(|| "it panics".into())))
-        }
-    };
-    Ok(Outcome { breach, seen: run.seen() })
+    Case::from(scenario.clone()).play(maker, trace)
+}
+
+impl Case {
+    /// Plays the case, like [`play_traced`].
+    ///
+    /// # Errors
+    ///
+    /// See [`play`].
+    pub fn play(
+        &self,
+        maker: &Maker,
+        trace: Option<&mut Trace<'_>>,
+    ) -> Result<Outcome, ScenarioError> {
+        self.check()?;
+        let mut run = Run::new(self, maker, trace.map(|trace| trace as &mut Trace<'_>));
+        let breach = match catch_unwind(AssertUnwindSafe(|| run.play())) {
+            Ok(played) => played.err(),
+            Err(panic) => {
+                let text = panic.downcast_ref::<String>().cloned();
+                let text =
+                    text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.to_owned()));
+                Some(run.breach(Check::Panic, text.unwrap_or_else(|| "it panics".into())))
+            }
+        };
+        Ok(Outcome { breach, seen: run.seen() })
+    }
 }
 
 /// A scenario that is being played.
 struct Run<'a> {
     scenario: &'a Scenario,
+    layout: &'a Layout,
+    /// When which node hears of another zone, the latest first.
+    news: Vec<(Instant, usize)>,
     maker: &'a Maker,
     members: Vec<NodeId>,
     world: World<Member<'a>>,
@@ -84,9 +104,11 @@ struct Host {
 }
 
 impl<'a> Run<'a> {
-    fn new(scenario: &'a Scenario, maker: &'a Maker, trace: Option<&'a mut Trace<'a>>) -> Self {
+    fn new(case: &'a Case, maker: &'a Maker, trace: Option<&'a mut Trace<'a>>) -> Self {
+        let Case { scenario, layout } = case;
         let (nodes, seed) = (scenario.nodes, scenario.seed);
         let course = Course {
+            sites: None,
             nodes,
             seed,
             latency: scenario.latency,
@@ -97,9 +119,14 @@ impl<'a> Run<'a> {
         };
         Self {
             scenario,
+            layout,
+            news: layout.news(scenario),
             maker,
             members: (0..nodes as u64).map(NodeId).collect(),
-            world: World::new(course, vec![Watch::new(Ledger::new(scenario), trace)]),
+            world: World::new(
+                course,
+                vec![Watch::new(Ledger::new(scenario), Backbone::new(case), trace)],
+            ),
             hosts: vec![Host::default(); nodes],
             next_broadcast: 0,
             next_jolt: 0,
@@ -115,7 +142,11 @@ impl<'a> Run<'a> {
 
     fn seen(&self) -> Seen {
         let (drops, messages) = (self.world.drops(), self.watch().messages);
-        Seen { lost: drops.cut + drops.loss + drops.down, messages, ..self.seen }
+        Seen {
+            lost: drops.cut + drops.loss + drops.down + self.watch().dropped,
+            messages,
+            ..self.seen
+        }
     }
 
     /// Plays the whole scenario.
@@ -144,7 +175,8 @@ impl<'a> Run<'a> {
         let jolt = self.scenario.jolts.get(self.next_jolt).map(|jolt| at_ms(jolt.at_ms));
         let broadcast = self.scenario.broadcasts.get(self.next_broadcast);
         let broadcast = broadcast.map(|broadcast| at_ms(broadcast.at_ms));
-        let call = jolt.into_iter().chain(broadcast).min();
+        let news = self.news.last().map(|&(at, _)| at);
+        let call = jolt.into_iter().chain(broadcast).chain(news).min();
         let before = self.world.now();
         let Some(next) = self.world.next(call, until) else {
             self.world.skip_to(until);
@@ -156,6 +188,7 @@ impl<'a> Run<'a> {
         match next {
             Next::Faults(changes) => self.apply(changes)?,
             Next::Call if jolt == call => self.on_jolt(),
+            Next::Call if news == call => self.on_news(),
             Next::Call => self.on_broadcast(),
             Next::Turn => self.world.turn(),
         }
@@ -182,12 +215,13 @@ impl<'a> Run<'a> {
         };
         let hostility = self.scenario.hostile.get(&node);
         let ahead = host.ahead;
-        let machine = match hostility {
+        let mut machine = match hostility {
             Some(&hostility) => {
                 Box::new(Hostile::new(hostility, birth, self.scenario.calm_at() + ahead))
             }
             None => (self.maker)(birth),
         };
+        machine.set_zones(self.layout.known_to(self.scenario, node, now));
         let is_hostile = hostility.is_some();
         self.world.start(node, now, Member { machine, config, is_hostile, ahead });
         self.world.shared_mut().ledger.on_start(node);
@@ -230,6 +264,14 @@ impl<'a> Run<'a> {
                 self.world.crash(jolt.node, Duration::from_millis(down_ms));
             }
         }
+    }
+
+    /// A node hears that a member has another zone.
+    fn on_news(&mut self) {
+        let Some((at, node)) = self.news.pop() else { return };
+        let zones = self.layout.known_to(self.scenario, node, at);
+        self.tell(|| format!("n{node} hears of another zone"));
+        self.world.act(node, |member, _| member.machine.set_zones(zones));
     }
 
     /// A client gives a value to the next node that is running.

@@ -332,7 +332,7 @@ impl Scenario {
 }
 
 /// Whether a node starts rounds by a timer.
-fn makes_rounds(config: &Config) -> bool {
+pub(super) fn makes_rounds(config: &Config) -> bool {
     matches!(config.strategy, Strategy::Gossip | Strategy::Hybrid)
 }
 

@@ -10,8 +10,8 @@ use gossiper_core::Config;
 
 use super::ledger::Breach;
 use super::machine::Maker;
-use super::play::play;
 use super::scenario::Scenario;
+use super::zones::{Case, Layout};
 use crate::fault::{Action, Event, Fault, FaultPlan, Group};
 use crate::network::{Distribution, Latency};
 use crate::topology::Topology;
@@ -29,13 +29,21 @@ pub struct Shrunk {
 
 /// Reduces a scenario that breaks a promise, with a limited number of runs.
 pub fn shrink(scenario: Scenario, breach: Breach, maker: &Maker, plays_max: u64) -> Shrunk {
-    let mut smaller = Shrinking { best: scenario, breach, maker, plays: 0, plays_max };
-    while smaller.pass() && smaller.plays < plays_max {}
-    Shrunk { scenario: smaller.best, breach: smaller.breach, plays: smaller.plays }
+    let (case, breach, plays) = Case::from(scenario).shrink(breach, maker, plays_max);
+    Shrunk { scenario: case.scenario, breach, plays }
+}
+
+impl Case {
+    /// Like [`shrink`]. Returns the reduced case, the broken promise, and the number of runs.
+    pub fn shrink(self, breach: Breach, maker: &Maker, plays_max: u64) -> (Self, Breach, u64) {
+        let mut smaller = Shrinking { best: self, breach, maker, plays: 0, plays_max };
+        while smaller.pass() && smaller.plays < plays_max {}
+        (smaller.best, smaller.breach, smaller.plays)
+    }
 }
 
 struct Shrinking<'a> {
-    best: Scenario,
+    best: Case,
     breach: Breach,
     maker: &'a Maker,
     plays: u64,
@@ -74,7 +82,10 @@ impl Shrinking<'_> {
             },
         );
         for simpler in SIMPLER {
-            did |= self.attempt(simpler);
+            did |= self.attempt(|it| simpler(&mut it.scenario));
+        }
+        for simpler in SIMPLER_ZONES {
+            did |= self.attempt(|it| simpler(&mut it.layout));
         }
         did
     }
@@ -86,12 +97,12 @@ impl Shrinking<'_> {
         take: fn(&mut Scenario, usize, usize) -> bool,
     ) -> bool {
         let mut did = false;
-        let mut stretch = len(&self.best).div_ceil(2).max(1);
+        let mut stretch = len(&self.best.scenario).div_ceil(2).max(1);
         loop {
             let mut from = 0;
-            while from < len(&self.best) {
-                let to = (from + stretch).min(len(&self.best));
-                if self.attempt(|it| take(it, from, to)) {
+            while from < len(&self.best.scenario) {
+                let to = (from + stretch).min(len(&self.best.scenario));
+                if self.attempt(|it| take(&mut it.scenario, from, to)) {
                     did = true;
                 } else {
                     from = to;
@@ -105,13 +116,13 @@ impl Shrinking<'_> {
     }
 
     /// Keeps a change if the same promise is still broken.
-    fn attempt(&mut self, change: impl Fn(&mut Scenario) -> bool) -> bool {
+    fn attempt(&mut self, change: impl Fn(&mut Case) -> bool) -> bool {
         let mut smaller = self.best.clone();
         if self.plays >= self.plays_max || !change(&mut smaller) {
             return false;
         }
         self.plays += 1;
-        let breach = play(&smaller, self.maker).ok().and_then(|outcome| outcome.breach);
+        let breach = smaller.play(self.maker, None).ok().and_then(|outcome| outcome.breach);
         let same = breach.filter(|breach| breach.check == self.breach.check);
         if let Some(breach) = same {
             (self.best, self.breach) = (smaller, breach);
@@ -141,6 +152,16 @@ const SIMPLER: [fn(&mut Scenario) -> bool; 10] = [
         let last = last.max(it.jolts.last().map_or(0, |jolt| jolt.at_ms));
         replace(&mut it.calm_at_ms, last + 1)
     },
+];
+
+/// The same for zones.
+const SIMPLER_ZONES: [fn(&mut Layout) -> bool; 6] = [
+    |it| replace(it, Layout::default()),
+    |it| it.unaware.pop().is_some(),
+    |it| replace(&mut it.labels, Vec::new()),
+    |it| it.labels.pop().is_some(),
+    |it| replace(&mut it.links, Vec::new()),
+    |it| it.links.pop().is_some(),
 ];
 
 fn replace<T: PartialEq>(place: &mut T, with: T) -> bool {

@@ -35,8 +35,8 @@ fn scenarios_that_once_failed_pass() {
     let mut files = 0;
     for entry in fs::read_dir(&folder).unwrap() {
         let path = entry.unwrap().path();
-        let scenario = Scenario::from_json(&fs::read_to_string(&path).unwrap()).unwrap();
-        let breach = play(&scenario, &core_node).unwrap().breach;
+        let case = Case::from_json(&fs::read_to_string(&path).unwrap()).unwrap();
+        let breach = case.play(&core_node, None).unwrap().breach;
         assert_eq!(breach, None, "gossiper sim --swarm --replay {}", path.display());
         files += 1;
     }
@@ -45,10 +45,26 @@ fn scenarios_that_once_failed_pass() {
 
 #[test]
 fn the_first_seeds_keep_every_promise() {
-    let hunt = hunt(1, 60, 2, &core_node, &nothing);
+    let hunt = Case::hunt(1, 60, 2, &core_node, &nothing);
     assert!(hunt.failures.is_empty(), "{:?}", hunt.failures);
     let tally = hunt.tally;
     assert!(tally.seeds == 60 && tally.lost > 0 && tally.deaths > 0 && tally.promised > 30);
+    for feature in
+        ["wrong or changed zones", "cut between zones", "narrow between zones", "lost zone"]
+    {
+        assert!(tally.features.contains_key(feature), "no seed has {feature}");
+    }
+}
+
+#[test]
+fn zones_are_written_and_read_and_leave_other_seeds_as_they_are() {
+    for seed in 0..200 {
+        let case = Case::draw(seed);
+        let text = case.to_json();
+        assert_eq!(format!("{:?}", Case::from_json(&text).unwrap()), format!("{case:?}"));
+        assert_eq!(text == Scenario::draw(seed).to_json(), case.layout.is_empty());
+        assert_eq!(Scenario::from_json(&text).is_ok(), case.layout.is_empty());
+    }
 }
 
 #[test]

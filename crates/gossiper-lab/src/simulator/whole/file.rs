@@ -100,6 +100,7 @@ impl Scenario {
             match incident.what {
                 What::CopyOf(original) => machine(original)?,
                 What::Loss(percent) => within("`loss`", percent, 0..=100)?,
+                What::NarrowLink(_, kbit) => within("`narrow-link`", kbit, 250..=100_000_000)?,
                 What::Clock(ms) => jumped = jumped.saturating_add(ms.unsigned_abs()),
                 What::Skip(ms) => skipped = skipped.saturating_add(ms),
                 _ => {}

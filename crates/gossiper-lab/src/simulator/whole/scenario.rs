@@ -31,6 +31,13 @@ pub struct Scenario {
     /// [skipped](What::Skip) hours. Machines beyond the list have exact clocks.
     #[serde(default)]
     pub clock_ppm: Vec<i32>,
+    /// The site of each machine. Machines beyond the list stand in site 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<u8>,
+    /// The zones that each machine's node is given, one for each start. The last one stays. Machines
+    /// beyond the list have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub zones: Vec<Vec<Option<u8>>>,
     /// The retention of each topic.
     pub topics: Vec<Keep>,
     /// The published messages.
@@ -147,6 +154,10 @@ pub enum What {
     CutOff,
     /// The machines up to this one are cut off from the rest.
     Split,
+    /// Nothing gets between the machine's site and this one.
+    CutLink(u8),
+    /// All traffic between the machine's site and this one shares this many kbit/s in each direction.
+    NarrowLink(u8, u32),
     /// This percentage of all datagrams is lost.
     Loss(u8),
     /// The process is paused.
@@ -193,6 +204,8 @@ impl What {
             Self::Leave => "leave",
             Self::CutOff => "cut off",
             Self::Split => "split",
+            Self::CutLink(_) => "cut between zones",
+            Self::NarrowLink(..) => "narrow between zones",
             Self::Loss(_) => "loss",
             Self::Pause => "pause",
             Self::SlowReader => "slow reader",
@@ -240,6 +253,27 @@ impl Scenario {
         ms as i64 * i64::from(self.clock_ppm.get(machine).copied().unwrap_or(0)) / 1_000_000
     }
 
+    pub(super) fn site_of(&self, machine: usize) -> u8 {
+        self.sites.get(machine).copied().unwrap_or(0)
+    }
+
+    /// The zone of a machine's node after this many earlier starts.
+    pub(super) fn zone_of(&self, machine: usize, starts: usize) -> Option<u8> {
+        let zones = self.zones.get(machine)?;
+        *zones.get(starts).or(zones.last())?
+    }
+
+    /// Whether something happens to all machines of a site at once, while there are other sites.
+    fn loses_site(&self) -> bool {
+        self.incidents.iter().any(|first| {
+            let is_hit = |machine| self.incidents.contains(&Incident { machine, ..*first });
+            let is_there = |machine| self.site_of(machine) == self.site_of(first.machine);
+            let hit = (0..self.machines.len()).filter(|&machine| is_hit(machine)).count();
+            (2..self.machines.len()).contains(&hit)
+                && (0..self.machines.len()).all(|machine| is_hit(machine) == is_there(machine))
+        })
+    }
+
     /// The size of the largest payload.
     pub(super) fn largest(&self) -> usize {
         self.publishes.iter().map(|publish| publish.bytes).max().unwrap_or(0)
@@ -262,7 +296,11 @@ impl Scenario {
     /// The names of its unusual settings, for summaries.
     pub(super) fn features(&self) -> impl Iterator<Item = &'static str> {
         let has = |is_it: fn(&Kind) -> bool| self.machines.iter().any(is_it);
+        let is_odd = |(zones, &site): (&Vec<Option<u8>>, &u8)| *zones != [Some(site)];
         let features = [
+            ("zones", !self.zones.is_empty()),
+            ("wrong or changed zones", self.zones.iter().zip(&self.sites).any(is_odd)),
+            ("lost zone", !self.sites.is_empty() && self.loses_site()),
             ("in memory", has(|kind| *kind == Kind::InMemory)),
             ("slow disk", has(|kind| *kind == Kind::SlowDisk)),
             ("small volume", has(|kind| *kind == Kind::SmallVolume)),

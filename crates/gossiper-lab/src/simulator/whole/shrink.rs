@@ -6,7 +6,8 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 9] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 10] = [
+    |it| replace(&mut it.zones, Vec::new()),
     |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.joins_all, false),
     |it| replace(&mut it.near_limits, false),
@@ -165,6 +166,12 @@ fn remove_machine(it: &mut Scenario, gone: usize) -> bool {
     it.machines.remove(gone);
     if gone < it.clock_ppm.len() {
         it.clock_ppm.remove(gone);
+    }
+    if gone < it.sites.len() {
+        it.sites.remove(gone);
+    }
+    if gone < it.zones.len() {
+        it.zones.remove(gone);
     }
     it.publishes.retain_mut(|publish| renumber(&mut publish.machine));
     it.acts.retain_mut(|act| renumber(&mut act.machine));

@@ -1,14 +1,18 @@
 //! Measures a cluster of a given size: it starts, idles, delivers, and then a tenth of it dies.
 
+mod zones;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::Serialize;
 
+pub use self::zones::ZoneFigures;
 use super::host::{Faulty, Input, Item, Machine, Network, Position, Report, Setup};
 use super::scenario::{Keep, Kind, Scenario};
 use crate::network::Latency;
 use crate::seed::{Stream, at_ms};
+use crate::simulation::Zoning;
 use crate::world::World;
 
 /// The time between two messages, and between two looks at the cluster.
@@ -18,7 +22,7 @@ const PHASE_MS: u64 = 10_000;
 const PATIENCE_MS: u64 = 120_000;
 
 /// The costs of a cluster of whole nodes. A time is `None` if two minutes weren't enough.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, PartialEq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Figures {
     /// The seed of every random choice.
@@ -36,6 +40,9 @@ pub struct Figures {
     pub healed_ms: Option<u64>,
     /// From their death until each lists exactly the dead nodes as down.
     pub noticed_ms: Option<u64>,
+    /// The figures of a cluster with zones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zones: Option<ZoneFigures>,
 }
 
 struct Cluster {
@@ -44,13 +51,21 @@ struct Cluster {
     /// The subscribers of the living nodes, and the messages that they have got.
     subscribers: BTreeMap<usize, (Option<Position>, BTreeSet<usize>)>,
     published_at: Vec<u64>,
+    /// When each message last reached a node.
+    arrived_at: BTreeMap<usize, u64>,
     delays: Vec<u64>,
 }
 
 /// Plays a cluster of `nodes` whole nodes, at least one.
 #[must_use]
 pub fn measure(nodes: usize, latency: Latency, seed: u64) -> Figures {
-    let mut cluster = Cluster::start(nodes.max(1), latency, seed);
+    measure_in(nodes, latency, None, seed)
+}
+
+/// Like [`measure`], perhaps with zones. Then `latency` holds between them.
+#[must_use]
+pub fn measure_in(nodes: usize, latency: Latency, zoning: Option<Zoning>, seed: u64) -> Figures {
+    let mut cluster = Cluster::start(nodes.max(1), latency, zoning, seed);
     let joined_ms = cluster.wait_until(Cluster::is_listed);
     cluster.wait(PHASE_MS);
     let before = cluster.each(|machine| machine.sent_bytes);
@@ -63,6 +78,7 @@ pub fn measure(nodes: usize, latency: Latency, seed: u64) -> Figures {
     cluster.publish_for(PHASE_MS);
     cluster.wait_until(Cluster::agrees);
     let delivery_ms = median_and(99, cluster.delays.clone());
+    let zones = zoning.map(|zoning| cluster.cross(zoning.sites, zones::MESSAGE_BYTES));
     cluster.publish_for(1_000);
     for _ in 0..nodes / 10 {
         let victim = cluster.draw();
@@ -81,6 +97,7 @@ pub fn measure(nodes: usize, latency: Latency, seed: u64) -> Figures {
         delivery_ms,
         healed_ms,
         noticed_ms,
+        zones,
     }
 }
 
@@ -93,9 +110,12 @@ fn median_and(percentile: usize, mut figures: Vec<u64>) -> (u64, u64) {
 }
 
 impl Cluster {
-    fn start(nodes: usize, latency: Latency, seed: u64) -> Self {
-        let (mut world, mut random) =
-            (Network::world(nodes, latency, None, seed), Stream::new(seed, "size"));
+    fn start(nodes: usize, latency: Latency, zoning: Option<Zoning>, seed: u64) -> Self {
+        let sites = zoning.map(|zoning| zoning.sites);
+        let mut world = Network::world(nodes, latency, sites, None, seed);
+        let sites = Vec::from_iter((0..nodes).filter_map(|place| Some(sites?.of(place) as u8)));
+        world.shared_mut().backbone.sites.clone_from(&sites);
+        let mut random = Stream::new(seed, "size");
         let (machines, topics) = (vec![Kind::InMemory; nodes], vec![Keep::Forever]);
         let scenario = Arc::new(Scenario { machines, topics, ..Scenario::default() });
         let first = Setup::new(scenario.clone(), 0);
@@ -104,6 +124,9 @@ impl Cluster {
                 Setup { seed: random.next_u64(), ..Setup::new(scenario.clone(), place) };
             // A node's number comes from the time of its first start.
             setup.wall_ms += place as u64;
+            if zoning.is_some_and(|zoning| zoning.is_known) {
+                setup.zone = Some(sites[place]);
+            }
             let machine =
                 Machine::start(setup, &Faulty::new(0, 0), world.now()).expect("it needs no disk");
             world.start(place, world.now(), machine);
@@ -111,7 +134,14 @@ impl Cluster {
             world.act(place, |machine, turn| machine.pass(join, turn));
         }
         let subscribers = (0..nodes).map(|place| (place, Default::default())).collect();
-        Self { world, random, subscribers, published_at: Vec::new(), delays: Vec::new() }
+        Self {
+            world,
+            random,
+            subscribers,
+            published_at: Vec::new(),
+            arrived_at: BTreeMap::new(),
+            delays: Vec::new(),
+        }
     }
 
     fn now(&self) -> u64 {
@@ -144,16 +174,20 @@ impl Cluster {
 
     fn publish_for(&mut self, ms: u64) {
         for _ in 0..ms / STEP_MS {
-            let (place, number) = (self.draw(), self.published_at.len());
-            self.published_at.push(self.now());
-            for input in
-                [Input::Publish { number, topic: 0, bytes: 100, asks: false }, Input::Wakeup]
-            {
-                self.world.act(place, |machine, turn| machine.pass(input, turn));
-            }
-            self.read();
-            self.wait(STEP_MS);
+            let place = self.draw();
+            self.publish(place, 100);
         }
+    }
+
+    /// Publishes a message, and waits for one step.
+    fn publish(&mut self, place: usize, bytes: usize) {
+        let number = self.published_at.len();
+        self.published_at.push(self.now());
+        for input in [Input::Publish { number, topic: 0, bytes, asks: false }, Input::Wakeup] {
+            self.world.act(place, |machine, turn| machine.pass(input, turn));
+        }
+        self.read();
+        self.wait(STEP_MS);
     }
 
     /// Returns the time at which something holds.
@@ -186,6 +220,7 @@ impl Cluster {
             for item in machine.process.read(0, position) {
                 if let Item::Message(message) = item {
                     got.insert(message.number);
+                    self.arrived_at.insert(message.number, at.0 / 1_000_000);
                     self.delays.push(at.0 / 1_000_000 - self.published_at[message.number]);
                 }
             }

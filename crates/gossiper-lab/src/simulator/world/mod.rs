@@ -43,7 +43,7 @@ use self::turn::{Arrival, Due, Effect, Hand, Moment, Place, Sending, Surrounding
 pub use self::turn::{Drops, Event, Player, Turn};
 use self::window::Places;
 use crate::fault::{Change, FaultPlan, FaultState};
-use crate::network::Latency;
+use crate::network::{Latency, Sites};
 use crate::seed::{Stream, at_ms};
 
 /// A window needs at least this many events to be worth it.
@@ -61,6 +61,8 @@ pub struct Course {
     pub seed: u64,
     /// The latency between players.
     pub latency: Latency,
+    /// Where the players stand. With sites, `latency` holds only between them.
+    pub sites: Option<Sites>,
     /// How many bits per second each player can send. `None` means that bandwidth doesn't matter.
     pub bandwidth: Option<u64>,
     /// Players are woken only at multiples of this time. With 0, they are woken on time.
@@ -69,6 +71,16 @@ pub struct Course {
     pub faults: FaultPlan,
     /// The faults' times count from here.
     pub faults_from: Instant,
+}
+
+impl Course {
+    /// The latency from one player to another.
+    pub(crate) fn latency_between(&self, from: usize, to: usize) -> Latency {
+        match self.sites {
+            Some(sites) => sites.between(self.latency, from, to),
+            None => self.latency.between(from, to),
+        }
+    }
 }
 
 /// The next task of a world's owner.
@@ -135,6 +147,11 @@ impl<P: Player> World<P> {
             reports: Vec::new(),
             course,
         }
+    }
+
+    /// The conditions of the run.
+    pub fn course(&self) -> &Course {
+        &self.course
     }
 
     /// The current time.
@@ -419,7 +436,7 @@ where
     /// The end of a window that starts now, if it is worth it. Within a window, players don't affect
     /// each other, and nothing happens from outside.
     fn window_end(&mut self, limit: Instant) -> Option<Instant> {
-        let lookahead = window::lookahead(self.course.latency, &self.faults);
+        let lookahead = window::lookahead(&self.course, &self.faults);
         if self.now < self.is_quiet_until || lookahead.is_zero() || !self.held.is_empty() {
             return None;
         }

@@ -36,6 +36,7 @@ impl Player for Counter {
 
 fn world(threads: usize, latency: Latency) -> World<Counter> {
     let course = Course {
+        sites: None,
         nodes: NODES,
         seed: 1,
         latency,

@@ -184,6 +184,17 @@ impl<P: Player> Turn<'_, P> {
     /// Sends a message of this size to another player. Returns its latency in ms, or `None` if it
     /// gets lost.
     pub fn send(&mut self, to: usize, bytes: u64, message: P::Message) -> Option<u64> {
+        self.send_queued(to, bytes, Duration::ZERO, message)
+    }
+
+    /// Like [`send`](Self::send), for a message that also waits this long on its way.
+    pub fn send_queued(
+        &mut self,
+        to: usize,
+        bytes: u64,
+        wait: Duration,
+        message: P::Message,
+    ) -> Option<u64> {
         let Surroundings { course, faults, lives } = *self.around;
         let (from, number) = (self.node, *self.sent);
         *self.sent += 1;
@@ -195,7 +206,8 @@ impl<P: Player> Turn<'_, P> {
             }
             None => self.now,
         };
-        let latency = course.latency.between(from, to);
+        let leaves = leaves + wait;
+        let latency = course.latency_between(from, to);
         let chance = Chance::draw(latency, faults, self.chances, from as u64, number);
         if faults.is_cut(from, to) {
             self.drops.cut += 1;

@@ -17,14 +17,17 @@ use std::time::Duration;
 use gossiper_core::Instant;
 use slab::Slab;
 
+use super::Course;
 use super::turn::{Arrival, Due, Effect, Hand, Moment, Place, Player, Surroundings};
 use crate::fault::FaultState;
-use crate::network::{Conditions as _, Latency};
+use crate::network::{Conditions as _, WITHIN_SITE_MS};
 
 /// The shortest possible latency.
-pub(super) fn lookahead(latency: Latency, faults: &FaultState) -> Duration {
+pub(super) fn lookahead(course: &Course, faults: &FaultState) -> Duration {
     let is_least = faults.latency_factor() >= 1.0 && faults.reorder() <= 0.0;
-    Duration::from_millis(if is_least { latency.least_ms().into() } else { 0 })
+    let far_ms = course.latency.least_ms();
+    let least_ms = if course.sites.is_some() { far_ms.min(WITHIN_SITE_MS) } else { far_ms };
+    Duration::from_millis(if is_least { least_ms.into() } else { 0 })
 }
 
 /// All players, dealt to several parts in turn. In a tree, inner nodes have neighboring indices, and

@@ -2,6 +2,7 @@
 //! hardly ever produce, such as a long history and then a new member.
 
 mod workloads;
+mod zones;
 
 use super::acts::{Act, Does, KEYS};
 use super::scenario::{DAY_MS, Incident, Keep, Kind, Publish, Scenario, What};
@@ -19,7 +20,8 @@ impl Scenario {
         let mut draw = Draw { random: Stream::new(seed, "whole nodes"), scenario };
         draw.cluster();
         let mut is_workload = false;
-        match draw.random.below(100) {
+        let plot = draw.random.below(100);
+        match plot {
             _ if seed.is_multiple_of(1_000) => draw.days(365, DAY_MS),
             _ if seed % 1_000 == 125 => draw.large_cluster(),
             0 => draw.crowd(),
@@ -43,7 +45,8 @@ impl Scenario {
         }
         draw.scenario.acts.sort_by_key(|act| act.at_ms);
         draw.scenario.draw_clock_rates();
-        draw.scenario
+        let is_mix = plot > 22 || draw.scenario.machines.len() > 8 && !is_workload;
+        draw.scenario.with_zones(is_mix)
     }
 
     /// Lets the clocks drift in most scenarios that last for days. NTP slews by up to 500 ppm.

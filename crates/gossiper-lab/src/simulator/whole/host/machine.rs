@@ -10,9 +10,10 @@ use gossiper_core::Instant;
 
 use super::process::Process;
 use super::sockets::Datagram;
+use super::zones::Backbone;
 use super::{Faulty, Input, Report, Setup, Traffic};
 use crate::fault::FaultPlan;
-use crate::network::Latency;
+use crate::network::{Latency, Sites};
 use crate::seed::Stream;
 use crate::whole::scenario::{Incident, What};
 use crate::world::{Course, Event, Player, Turn, World};
@@ -23,12 +24,14 @@ pub(crate) struct Network {
     pub(crate) incidents: Vec<Incident>,
     pub(crate) random: Stream,
     pub(crate) traffic: Traffic,
+    pub(crate) backbone: Backbone,
 }
 
 impl Network {
     pub(crate) fn world(
         nodes: usize,
         latency: Latency,
+        sites: Option<Sites>,
         kbit: Option<u64>,
         seed: u64,
     ) -> World<Machine> {
@@ -36,16 +39,15 @@ impl Network {
             nodes,
             seed,
             latency,
+            sites,
             bandwidth: kbit.map(|kbit| kbit * 1_000),
             tick: Duration::from_millis(1),
             faults: FaultPlan::new(nodes, Vec::new()).expect("it is empty"),
             faults_from: Instant::START,
         };
         let random = Stream::new(seed, "losses");
-        World::new(
-            course,
-            vec![Self { incidents: Vec::new(), random, traffic: Traffic::default() }],
-        )
+        let (traffic, backbone) = Default::default();
+        World::new(course, vec![Self { incidents: Vec::new(), random, traffic, backbone }])
     }
 
     fn loses(&mut self, from: usize, to: usize) -> bool {
@@ -126,8 +128,13 @@ impl Machine {
         self.process.handle(now, input, &mut turn.shared.traffic);
         for (to, datagram) in self.process.sockets.outbox.drain(..) {
             self.sent_bytes += datagram.size();
-            if !turn.shared.loses(turn.node, to) {
-                turn.send(to, datagram.size(), datagram);
+            if turn.shared.loses(turn.node, to) {
+                continue;
+            }
+            let Network { backbone, incidents, .. } = &mut *turn.shared;
+            if let Some(wait) = backbone.pass((turn.node, to), datagram.size(), incidents, turn.now)
+            {
+                turn.send_queued(to, datagram.size(), wait, datagram);
             }
         }
         self.process.reports.drain(..).for_each(|report| turn.report(report));

@@ -13,6 +13,7 @@ mod sockets;
 mod storage;
 mod watch;
 mod wire;
+mod zones;
 
 use std::sync::Arc;
 
@@ -44,6 +45,8 @@ pub(crate) struct Setup {
     pub(crate) name: String,
     /// `place:port`.
     pub(crate) address: String,
+    /// The number of its zone.
+    pub(crate) zone: Option<u8>,
     /// Different for each start.
     pub(crate) seed: u64,
     /// The time of day, in ms since 1970.
@@ -62,6 +65,7 @@ impl Setup {
             place,
             name,
             address,
+            zone: None,
             seed: 0,
             wall_ms: EPOCH_MS,
             secret: 1,

@@ -99,7 +99,8 @@ impl Process {
             past.number,
             key(&setup.name),
             vec![setup.address.clone()],
-        );
+        )
+        .in_zone(setup.named_zone());
         let mut links = Links::new(me, past.incarnation, past.members.clone(), setup.seed, now.at);
         let (secrets, merges) = ([Fingerprint(setup.secret)], setup.breaks(Guarantee::Apart));
         links.set_cluster(past.cluster(&secrets, |_, _| true, merges, now.at));

@@ -84,7 +84,11 @@ impl Run<'_> {
             }
             What::Skip(ms) => self.skip(ms),
             // The network and the subscribers look these up.
-            What::CutOff | What::Split | What::Loss(_) => {
+            What::CutOff
+            | What::Split
+            | What::CutLink(_)
+            | What::NarrowLink(..)
+            | What::Loss(_) => {
                 self.judge.delayed_until = self.judge.delayed_until.max(real_until);
             }
             What::BitFlip => self.flip_a_bit(place),
@@ -149,7 +153,7 @@ impl Run<'_> {
                     && self.worst_fill(place).is_some_and(|it| it.1 == Filled::Readable)
             }
             What::Skip(_) => !self.judge.is_busy(),
-            What::Split | What::Loss(_) => true,
+            What::Split | What::CutLink(_) | What::NarrowLink(..) | What::Loss(_) => true,
             _ if !site.is_member => false,
             What::Leave => self.sites.iter().filter(|site| site.is_member).count() > 1,
             What::Drift => {

@@ -7,6 +7,7 @@ mod incidents;
 mod readers;
 mod sites;
 mod workloads;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -87,7 +88,7 @@ impl<'a> Run<'a> {
         let shared = Arc::new(scenario.clone());
         let mut run = Self {
             scenario,
-            world: Network::world(nodes, latency, scenario.bandwidth_kbit, seed),
+            world: Network::world(nodes, latency, None, scenario.bandwidth_kbit, seed),
             judge: Judge::new(scenario),
             sites: (0..nodes).map(|place| Site::new(shared.clone(), place, sabotage)).collect(),
             bookmarks: BTreeMap::new(),
@@ -100,6 +101,7 @@ impl<'a> Run<'a> {
             seeds: Stream::new(seed, "whole nodes' seeds"),
             trace: None,
         };
+        run.world.shared_mut().backbone.sites.clone_from(&scenario.sites);
         for place in 0..nodes {
             let joins = |it: &Incident| {
                 it.machine == place
@@ -117,7 +119,9 @@ impl<'a> Run<'a> {
     fn play(mut self) -> Outcome {
         let result = catch_unwind(AssertUnwindSafe(|| {
             self.wait(self.scenario.calm_at_ms)?;
-            self.finish()
+            self.finish()?;
+            self.check_zones();
+            Some(())
         }));
         let panic = result.err();
         self.judge.check(Guarantee::Runs, panic.is_none(), || {
@@ -193,6 +197,7 @@ impl<'a> Run<'a> {
         }
         for (_, place, report) in self.world.reports().collect::<Vec<_>>() {
             self.tell(place, format_args!("{report:?}"));
+            self.check_counted_zone(place, &report);
             self.on_report(place, report);
         }
     }

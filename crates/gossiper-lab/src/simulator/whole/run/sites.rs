@@ -36,7 +36,8 @@ pub(super) struct Site {
     pub(super) joined_at: Option<u64>,
     /// The address that other nodes use to join it.
     pub(super) known_address: String,
-    has_started: bool,
+    /// How often its node has started.
+    pub(super) starts: usize,
     /// The names and addresses that its running node was configured to join.
     joins: Vec<(String, String)>,
 }
@@ -57,7 +58,7 @@ impl Site {
             snapshot: None,
             old_names: Vec::new(),
             joined_at: None,
-            has_started: false,
+            starts: 0,
             joins: Vec::new(),
         }
     }
@@ -71,14 +72,15 @@ impl Run<'_> {
         let (health, wall_ms) = (self.health(place), self.wall_ms(place));
         let site = &mut self.sites[place];
         (site.setup.seed, site.setup.wall_ms) = (self.seeds.next_u64(), wall_ms);
+        site.setup.zone = self.scenario.zone_of(place, site.starts);
         site.setup.prepare(&site.disk, health);
         if site.setup.sabotage != Some(Guarantee::Starts) {
             site.disk.go_on();
         }
         match Machine::start(site.setup.clone(), &site.disk, self.world.now()) {
             Ok(machine) => {
-                self.judge.outcome.totals.add("restarts", site.has_started.into());
-                site.has_started = true;
+                self.judge.outcome.totals.add("restarts", (site.starts > 0).into());
+                site.starts += 1;
                 self.judge.check(Guarantee::Starts, true, String::new);
                 self.judge.on_start(place, site.ahead);
                 self.tell(place, format_args!("starts"));
