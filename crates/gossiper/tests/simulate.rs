@@ -47,6 +47,10 @@ fn bad_arguments_are_explained_and_end_with_254() {
         (&["--topology", "ring"], "line, grid, tree, tree2, tree3, tree4, total"),
         (&["--topology", "line", "--nodes", "2001"], "2000 nodes at most: take grid"),
         (&["--topology", "total", "--nodes", "2001"], "everyone to everyone"),
+        (&["--zones", "1"], "a number of zones from 2 to 64, or world"),
+        (&["--zones", "3", "--latency", "world"], "write both, or neither"),
+        (&["--zones", "world", "--latency", "80"], "write both, or neither"),
+        (&["--zones", "2", "--nodes", "5001"], "--zones is for 5000 nodes at most"),
         (&["--loss", "2"], "a probability from 0 to 1"),
         (&["--loss", "101%"], "such as 0.02 or 2%"),
         (&["--loss", "nan"], "a probability from 0 to 1"),
@@ -508,4 +512,16 @@ fn the_swarm_of_whole_nodes_takes_the_same_flags() {
     let case =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../cases/network/old-name-stays-listed.json");
     assert!(swarm(&["--replay", case, "--trace"]).contains("is now called"));
+}
+
+#[test]
+fn zones_add_the_traffic_between_them() {
+    let run = ["--nodes", "12", "--zones", "3", "--strategy", "hybrid", "--seed", "1"];
+    let copies = |run: Value| run["between_zones"]["copies_per_zone"].as_f64().unwrap();
+    assert!(copies(json(&run)) < 1.2);
+    assert!(copies(json(&[&run[..], &["--hide-zones"]].concat())) > 3.0);
+    assert!(text(&sim(&run).stdout).contains("between 3 zones\ncopies into each zone"));
+    let whole =
+        json(&["--network", "--nodes", "6", "--zones", "2", "--latency", "80", "--seed", "1"]);
+    assert!(whole["zones"]["stretch"][0].as_f64().unwrap() < 1.1, "{whole}");
 }

@@ -83,9 +83,9 @@ pub(super) fn head(args: &SimArgs, scenarios: &[Scenario]) -> String {
 /// The settings that differ from the defaults.
 fn given(args: &SimArgs) -> String {
     let time = |time: Duration| humantime::format_duration(time).to_string();
-    let hidden = if args.hide_zones { " (hidden from the nodes)" } else { "" };
+    let effect = if args.hide_zones { "hidden from the nodes" } else { "a computed tree in each" };
     let given = [
-        ("zones", args.zones.map(|sites| format!("{sites}{hidden}"))),
+        ("zones", args.zones.map(|sites| format!("{sites} ({effect})"))),
         ("value size", args.bytes.map(|bytes| format!("{bytes} bytes"))),
         ("bandwidth", args.bandwidth.map(|rate| format!("{} Mbit/s", rate as f64 / 1e6))),
         ("fanout", args.fanout.map(|fanout| fanout.to_string())),
