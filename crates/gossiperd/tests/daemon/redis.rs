@@ -6,7 +6,9 @@ mod guard;
 mod limits;
 mod tools;
 
-use std::iter;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::{iter, thread};
 
 use self::client::Client;
 use crate::support::{Cluster, Node, error_of, free_address, start, wait_until};
@@ -94,6 +96,61 @@ fn a_subscription_has_exactly_the_messages_between_its_replies() {
 }
 
 #[test]
+fn a_subscription_under_load_starts_between_its_command_and_its_reply() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--in-memory"]);
+    let acknowledged = AtomicUsize::new(0);
+    thread::scope(|scope| {
+        let subscriber = || {
+            let mut client = Client::of(&node);
+            for _ in 0..50 {
+                let before = acknowledged.load(SeqCst);
+                client.expect("SUBSCRIBE t", "[subscribe t :1]");
+                // One more message may be on its way.
+                let after = acknowledged.load(SeqCst) + 1;
+                let first = client.next();
+                let first = (before..=after).find(|it| first == format!("[message t {it}]"));
+                let mut number = first.expect("it is neither early nor late");
+                let mut next = client.call("UNSUBSCRIBE");
+                while next != "[unsubscribe t :0]" {
+                    number += 1;
+                    assert_eq!(next, format!("[message t {number}]"));
+                    next = client.next();
+                }
+                client.expect("PING", "+PONG");
+            }
+        };
+        let subscribers = [(); 3].map(|()| scope.spawn(subscriber));
+        let mut publisher = Client::of(&node);
+        while subscribers.iter().any(|it| !it.is_finished()) {
+            publisher.call(&format!("PUBLISH t {}", acknowledged.load(SeqCst)));
+            acknowledged.fetch_add(1, SeqCst);
+        }
+    });
+}
+
+#[test]
+fn many_subscribers_of_both_protocols_get_a_burst_in_order() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--in-memory", "--redis-max-age", "1h"]);
+    let mut subscribers = Vec::from_iter((0..150).map(|_| Client::of(&node)));
+    for (subscriber, version) in iter::zip(&mut subscribers, [2, 3].iter().cycle()) {
+        subscriber.send(&format!("HELLO {version}\r\nSUBSCRIBE a b"));
+        subscriber.take(3);
+    }
+    // Long runs of one channel share a frame, and the others take more than one write.
+    let channel = |number: usize| if number < 100 || number.is_multiple_of(2) { "a" } else { "b" };
+    let mut publisher = Client::of(&node);
+    let lines = Vec::from_iter((0..400).map(|it| format!("PUBLISH {} {it}", channel(it))));
+    publisher.send(&lines.join("\r\n"));
+    assert_eq!(publisher.take(400), [":150"; 400]);
+    for (subscriber, mark) in iter::zip(&mut subscribers, ["", ">"].iter().cycle()) {
+        let pushes = (0..400).map(|it| format!("{mark}[message {} {it}]", channel(it)));
+        assert_eq!(subscriber.take(400), Vec::from_iter(pushes));
+    }
+}
+
+#[test]
 fn publishing_goes_on_while_a_count_waits_for_a_dead_member() {
     let cluster = Cluster::new();
     let mut nodes = cluster.nodes(2, REDIS);
@@ -157,6 +214,15 @@ fn nothing_of_a_transaction_is_applied() {
         client.expect("PUBLISH t outside", ":0");
     }
     assert_eq!(node.api.payloads("t"), ["outside"; 3]);
+}
+
+#[test]
+fn only_the_messages_of_a_channel_are_short_lived() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--redis-max-age", "1s"]);
+    node.api.publish("t", "lasting");
+    Client::of(&node).expect("PUBLISH t brief", ":0");
+    wait_until("the message has expired", || node.api.payloads("t") == ["lasting"]);
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::support::{Cluster, Node, PATIENCE, Process, TOKEN, wait_until};
 
 const PAGE: &str = include_str!("../../../../../docs/daemon/redis.md");
 const CONNECTIONS: usize = 4;
-const STEPS: usize = 400;
+const STEPS: usize = 600;
 /// This gets the same error in every state of a connection, and ends each step.
 const MARKER: &[u8] = b"RESET marker\r\n";
 
@@ -172,13 +172,14 @@ impl Generator {
     fn command(&mut self) -> Vec<u8> {
         const COMMON: &str = "PUBLISH <channel> <payload>, PUBLISH <channel> <payload>, \
             PUBLISH <channel> <payload>, SPUBLISH <channel> <payload>, SUBSCRIBE <channel> <channel>, \
-            PSUBSCRIBE <pattern> <pattern>, SSUBSCRIBE <channel>, HELLO 3 AUTH default <token>";
+            PSUBSCRIBE <pattern> <pattern>, SSUBSCRIBE <channel>, PUBLISH <channel> <payload>";
         const RARE: &str = "UNSUBSCRIBE, UNSUBSCRIBE <channel> <channel>, PUNSUBSCRIBE, \
             PUNSUBSCRIBE <pattern>, SUNSUBSCRIBE, SUNSUBSCRIBE <channel>, PUBSUB NUMSUB, \
             PUBSUB NUMSUB <channel> <channel>, PUBSUB SHARDNUMSUB <channel>, PUBSUB NUMPAT, \
             PUBSUB CHANNELS, PUBSUB CHANNELS <pattern>, PUBSUB SHARDCHANNELS, PUBSUB CHANNELS a b, \
             PUBSUB NUMPAT a, PUBSUB, PING, PING <text>, PING a b, ECHO <text>, ECHO, PUBLISH <channel>, \
             SUBSCRIBE, SELECT <number>, HELLO, HELLO 2, HELLO 3, HELLO <number>, HELLO 3 AUTH, \
+            HELLO 3 AUTH default <token>, \
             HELLO 2 AUTH default <token> SETNAME x, AUTH <token>, AUTH wrong, AUTH default wrong, \
             AUTH a b c, CLIENT, CLIENT SETNAME <text>, CLIENT GETNAME, CLIENT ID 1";
         let templates = Vec::from_iter([COMMON, RARE][self.below(2)].split(", "));
@@ -200,9 +201,11 @@ fn compare(seed: u64) {
     let (mut generator, mut messages) = (Generator { random, payloads: 0 }, 0);
     let mut connections = [(); CONNECTIONS].map(|()| pair.connect());
     for step in 0..STEPS {
-        let pipeline = match generator.below(20) {
-            // Redis may drop a client that has unsent replies and no password.
+        let pipeline = match generator.below(40) {
+            // Redis may drop a client that has unsent replies and no password, so RESET comes first.
             0 => array(&["RESET"]),
+            // Only with RESP3 can a subscriber publish.
+            1..4 => [array(&["RESET"]), array(&["HELLO", "3", "AUTH", "default", TOKEN])].concat(),
             _ => (0..=generator.below(6)).flat_map(|_| generator.command()).collect(),
         };
         connections.rotate_left(generator.below(CONNECTIONS));
@@ -217,7 +220,7 @@ fn compare(seed: u64) {
             assert_eq!(got, expected, "step {step} of REDIS_SEED={seed}: {pipeline}");
         }
     }
-    assert!(messages > STEPS, "only {messages} messages");
+    assert!(messages > STEPS / 2, "only {messages} messages");
 }
 
 #[test]

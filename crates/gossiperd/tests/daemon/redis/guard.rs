@@ -10,7 +10,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use super::client::{Client, array, socket};
 use super::{REDIS, disconnects, node};
 use crate::browser::Browser;
-use crate::support::{Cluster, Node, TOKEN, wait_until};
+use crate::support::{Cluster, Node, PATIENCE, TOKEN, wait_until};
 use crate::{skip, tls};
 
 const SHOP: &str = "token shop\n# name: alice\nread orders.*\nwrite orders.new\n";
@@ -100,6 +100,16 @@ fn only_a_client_without_a_token_times_out() {
     let (mut idle, mut stranger) = (logged_in(&node, TOKEN), Client::of(&node));
     assert!(stranger.is_closed());
     idle.expect("PING", "+PONG");
+}
+
+#[test]
+fn a_client_without_a_token_cannot_pile_up_replies() {
+    let cluster = Cluster::new();
+    let node = guarded(&cluster, "", &["--http-idle-timeout", "1h"]);
+    let (mut stream, commands) = (socket(&node.redis), b"HELLO\r\n".repeat(1_000));
+    stream.set_write_timeout(Some(PATIENCE)).unwrap();
+    while stream.write_all(&commands).is_ok() {}
+    assert_eq!(disconnects(&node, "slow"), 1.0);
 }
 
 fn over_tls(cluster: &Cluster, node: &Node, protocols: &[&str]) -> Client {
