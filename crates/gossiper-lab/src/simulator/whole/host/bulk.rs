@@ -97,6 +97,12 @@ impl Process {
         call
     }
 
+    /// Whether the log has the idempotency key of an order.
+    pub(crate) fn knows_order(&self, number: usize, index: usize) -> bool {
+        let request = Meaning::request(&name(number, index), &[]);
+        self.storage.log.first_attempt(ORDER_TOPIC, &request).is_some()
+    }
+
     /// Whether the node refuses another payload under the idempotency key of an order.
     pub(crate) fn remembers_order(&mut self, number: usize, index: usize) -> bool {
         let index = if self.setup.breaks(Guarantee::Remembered) { usize::MAX } else { index };

@@ -25,6 +25,9 @@ impl Run<'_> {
                 self.judge.hoarded(place, counted, on_disk)
             });
             open.push((Guarantee::Bounded, hoarded));
+            if !self.remembered_orders().is_empty() {
+                open.push((Guarantee::Remembered, self.unknown_order()));
+            }
         }
         open
     }
@@ -39,15 +42,32 @@ impl Run<'_> {
         fills.min_by_key(|&(_, answer)| answer)
     }
 
+    /// The batches of orders whose idempotency keys all nodes must have: each act, and its number of orders.
+    fn remembered_orders(&self) -> Vec<(usize, usize)> {
+        let orders = self.judge.safe_acts().into_iter().filter_map(|(number, does, at)| {
+            let Does::Orders(count, _) = does else { return None };
+            // A node that has forgotten a key can't pass it on.
+            let may_forget = |place| self.judge.may_forget(place, self.judge.now - at);
+            (!(0..self.sites.len()).any(may_forget)).then_some((number, count))
+        });
+        orders.collect()
+    }
+
+    /// An idempotency key that hasn't reached a machine.
+    fn unknown_order(&self) -> Option<String> {
+        self.remembered_orders().into_iter().find_map(|(number, count)| {
+            let lacks_any = |&place: &usize| {
+                let machine = self.world.player(place);
+                machine.is_some_and(|it| !(0..count).all(|at| it.process.knows_order(number, at)))
+            };
+            let place = self.running().into_iter().find(lacks_any)?;
+            Some(format!("machine {place} lacks an idempotency key of act {number}"))
+        })
+    }
+
     /// A client uses the first and the last idempotency key of each batch of orders for another payload.
     pub(super) fn contradict_orders(&mut self) {
-        for (number, does, at) in self.judge.safe_acts() {
-            let Does::Orders(count, _) = does else { continue };
-            // A node that has forgotten a key can't pass it on.
-            if (0..self.sites.len()).any(|place| self.judge.may_forget(place, self.judge.now - at))
-            {
-                continue;
-            }
+        for (number, count) in self.remembered_orders() {
             for place in self.running() {
                 let mut remembers = false;
                 self.world.act(place, |machine, _| {
