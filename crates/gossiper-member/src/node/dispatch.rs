@@ -198,8 +198,16 @@ impl Node {
         let cx = &mut self.cx;
         match packet {
             Packet::Frame { frame, records } => self.on_frame(from, frame, records),
-            Packet::Source(source) => cx.log.sources().learn(source, cx.now.at),
-            Packet::Clock(source) => cx.log.sources().adjust(&source, cx.now.at),
+            Packet::Source(source) => {
+                let mut sources = cx.log.sources();
+                sources.follow_lead(from, &source, cx.now.at);
+                sources.learn(source, cx.now.at);
+            }
+            Packet::Clock(source) => {
+                let mut sources = cx.log.sources();
+                sources.follow_lead(from, &source, cx.now.at);
+                sources.adjust(&source, cx.now.at);
+            }
             Packet::Ask { query, id } => self.reach.on_query(cx, &self.relay, from, query, id),
             Packet::Has { query } => self.reach.on_answer(from, query),
             Packet::Search { query, rumors } => {

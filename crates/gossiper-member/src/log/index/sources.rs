@@ -38,7 +38,7 @@ const READINGS_APART_MS: i64 = 2_000;
 ///
 /// A source is known before the first message of its stream is visible, and stays until the stream retires.
 /// Where readings of a publisher's clock disagree, the one counts by which its messages are younger. So no
-/// message expires early. The exception is a difference that drift explains: see [`adjust`](Self::adjust).
+/// message expires early. Only the publisher itself can [make them older](Self::follow_lead).
 #[derive(Debug)]
 pub struct Sources {
     /// The clock by which messages age.
@@ -180,22 +180,12 @@ impl Sources {
         self.unstored.insert(source.stream);
     }
 
-    /// Follows a publisher's clock that runs at another rate.
-    ///
-    /// A lead counts if clocks can have drifted that far since the stream began. A packet that was held up shows
-    /// a lag, too, so only as much of one counts as the previous reading has also shown, or as clocks can have
-    /// drifted since.
+    /// Follows a publisher's clock that runs slow. A packet that was held up shows a lag, too, so only as
+    /// much counts as the previous reading has also shown, or as clocks can have drifted since.
     pub fn adjust(&mut self, source: &Source, at: Instant) {
         let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
         let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
         let at = self.clock.at(at);
-        let lead_ms = WallTime(told_ms).ahead_of(at) - *ahead_ms;
-        // An incarnation is at least the time at which its stream began, in nanoseconds.
-        let stream_age_ms = told_ms.saturating_sub((source.stream.1 / 1_000_000) as i64);
-        if lead_ms > TOLERANCE_MS && lead_ms <= stream_age_ms / DRIFT_PARTS {
-            *ahead_ms += lead_ms;
-            self.unstored.insert(source.stream);
-        }
         let mut lag_ms = (*ahead_ms - WallTime(told_ms).ahead_of(at)).max(0);
         let last = self.readings.entry(source.stream).or_insert(Reading { at, lag_ms });
         if at - last.at < READINGS_APART_MS {
@@ -208,6 +198,21 @@ impl Sources {
             self.unstored.insert(source.stream);
         }
         *last = Reading { at, lag_ms };
+    }
+
+    /// Follows a publisher's clock that runs fast, as far as clocks can have drifted since its stream began.
+    /// Another member's reading doesn't count, because it may lead only by the drift of that member's clock.
+    pub fn follow_lead(&mut self, from: NodeId, source: &Source, at: Instant) {
+        let (publisher, incarnation) = source.stream;
+        let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
+        let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
+        let lead_ms = WallTime(told_ms).ahead_of(self.clock.at(at)) - *ahead_ms;
+        // An incarnation is at least the time at which its stream began, in nanoseconds.
+        let stream_age_ms = told_ms.saturating_sub((incarnation / 1_000_000) as i64);
+        if from == publisher && lead_ms > TOLERANCE_MS && lead_ms <= stream_age_ms / DRIFT_PARTS {
+            *ahead_ms += lead_ms;
+            self.unstored.insert(source.stream);
+        }
     }
 
     /// Forgets a stream that has retired.
