@@ -7,6 +7,7 @@ use gossiper_core::Instant;
 use gossiper_member::format::zone::Zone;
 
 use super::{Process, Setup};
+use crate::whole::guarantee::Guarantee;
 use crate::whole::scenario::{Incident, What};
 
 /// A narrow link drops a datagram that would wait longer than this.
@@ -15,7 +16,9 @@ const QUEUE_MAX: Duration = Duration::from_secs(1);
 impl Setup {
     /// The zone under its name, such as `z3`.
     pub(super) fn named_zone(&self) -> Option<Zone> {
-        self.zone.map(|number| format!("z{number}").parse().expect("it is a valid name"))
+        let zone =
+            if self.breaks(Guarantee::Listed) { self.zone.map(|_| u8::MAX) } else { self.zone };
+        zone.map(|number| format!("z{number}").parse().expect("it is a valid name"))
     }
 }
 

@@ -14,7 +14,7 @@ impl Run<'_> {
         };
         let Some(zone) = process.listed_zone(holder) else { return };
         if process.label().1.is_some_and(|own| own != zone) {
-            self.judge.outcome.totals.add("answers from another zone", 1);
+            self.judge.outcome.totals.add("answers across zones", 1);
         }
         let machine = place_of(holder);
         let mut starts = 0..self.sites[machine].starts;
@@ -41,5 +41,32 @@ impl Run<'_> {
                 });
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::whole::run::{play, play_sabotaged};
+    use crate::whole::{Keep, Kind, Publish, Scenario};
+
+    #[test]
+    fn a_machine_that_claims_another_zone_is_found_out() {
+        let publish =
+            Publish { at_ms: 2_000, machine: 0, topics: vec![0], count: 1, bytes: 8, asks: true };
+        let scenario = Scenario {
+            machines: vec![Kind::Plain; 3],
+            zones: vec![vec![Some(0)], vec![Some(1)]],
+            topics: vec![Keep::Forever],
+            publishes: vec![publish],
+            calm_at_ms: 3_000,
+            ..Scenario::default()
+        };
+        let honest = play(&scenario);
+        assert_eq!(honest.breaches, []);
+        assert_eq!(honest.totals.0["answers across zones"], 1);
+        let breaches = play_sabotaged(&scenario, Some(Guarantee::Listed)).breaches;
+        let broken = Vec::from_iter(breaches.iter().map(|breach| breach.guarantee));
+        assert_eq!(broken, [Guarantee::Reached, Guarantee::Listed]);
     }
 }
