@@ -45,7 +45,7 @@ fn with_acts() -> Scenario {
 fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
     let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
     assert_eq!(failures, []);
-    assert_eq!((tally.faults.0.len(), tally.checked.len()), (26, 49), "{tally:?}");
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (28, 49), "{tally:?}");
     for limit in
         ["2^32 messages", "full stream", "old streams", "member expires", "full volume", "given up"]
     {
