@@ -27,7 +27,7 @@ impl Zoning {
         Self { sites, is_known }
     }
 
-    /// The zones that this many nodes are told.
+    /// The zones that this many nodes know.
     pub(super) fn told(self, nodes: usize) -> Zones {
         let known = if self.is_known { 0..nodes } else { 0..0 };
         Zones::new(known.map(|node| (NodeId(node as u64), Zone(self.sites.of(node) as u64))))
