@@ -76,6 +76,11 @@ impl Cluster {
     }
 }
 
+/// Writes each notice of a loss as `!`.
+fn marked(items: Vec<String>) -> Vec<String> {
+    items.into_iter().map(|it| if it.starts_with("Truncated") { "!".into() } else { it }).collect()
+}
+
 fn everything() -> Selection {
     Selection::parse(&[">".into()]).unwrap()
 }
@@ -115,7 +120,33 @@ fn short_lived_messages_have_a_budget_of_their_own() {
         cluster.say(0, "room", text);
     }
     cluster.run_for(2 * SECOND);
-    assert_eq!(cluster.history(0, "room"), ["A", "B", "d", "e"]);
+    for _ in 0..2 {
+        assert_eq!(marked(cluster.history(0, "room")), ["A", "B", "!", "d", "e"]);
+        cluster.crash(0);
+    }
+}
+
+#[test]
+fn a_peer_reports_what_a_limit_has_removed_before_the_end_of_its_life() {
+    let default = Retention { count: 2, ..Retention::default() };
+    let mut cluster = Cluster::retaining(2, Retentions { default, ..Retentions::default() });
+    cluster.introduce(0, 1);
+    for (topic, text) in [("busy", "a"), ("busy", "b"), ("busy", "c"), ("quiet", "d")] {
+        cluster.say(0, topic, text);
+    }
+    cluster.run_for(2 * SECOND);
+    cluster.connect(0, 1);
+    cluster.run_until(|cluster| !cluster.history(1, "quiet").is_empty());
+    assert_eq!(marked(cluster.history(1, "busy")), ["!", "b", "c"]);
+    assert_eq!(cluster.history(1, "quiet"), ["d"]);
+
+    // A subscriber that has passed the notice gets no other when the rest expires.
+    let mut subscriber = cluster.subscribe(0, "busy", Begin::Start);
+    assert_eq!(marked(subscriber.read()), ["!", "b", "c"]);
+    cluster.say(0, "busy", "e");
+    cluster.run_for(GONE_AFTER);
+    assert_eq!(subscriber.read(), NOTHING);
+    assert_eq!(cluster.topics(0), NOTHING);
 }
 
 #[test]
@@ -127,7 +158,7 @@ fn the_total_limit_evicts_short_lived_messages_first() {
         cluster.say(0, "logs", &format!("{number:<10000}"));
     }
     cluster.run_for(2 * SECOND);
-    assert_eq!(cluster.history(0, "logs"), ["0", "3"]);
+    assert_eq!(marked(cluster.history(0, "logs")), ["0", "!", "3"]);
 }
 
 #[test]

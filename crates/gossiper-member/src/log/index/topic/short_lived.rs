@@ -5,9 +5,9 @@
 //! 1. They have a [`Timeline`] of their own, in which an item's time is the second in which its life ends. So they
 //!    never push out other messages. Their lifetime replaces the topic's maximum age, and the topic's limits on
 //!    count and bytes apply to them separately.
-//! 2. A message that leaves that timeline is no loss. No subscriber gets a notice, and no peer that has missed it.
-//!    Only a removal of the topic [discards](Topic::discard) them like all others.
-//! 3. Eviction takes them first.
+//! 2. The end of a life is no loss. No subscriber gets a notice, and no peer that has missed the message.
+//! 3. One that must leave earlier, for a limit or a removal of the topic, is [discarded](Topic::discard) like all
+//!    others. Eviction takes them before the topic's other messages.
 
 use super::{Contents, Effects, Topic};
 use crate::log::index::age::Second;
@@ -52,8 +52,13 @@ impl Topic {
     /// Removes the one whose life ends first.
     pub(super) fn remove_short_lived(&mut self, fx: &mut Effects<'_>) {
         let Contents { short_lived, .. } = &mut **self.contents.get_or_insert_default();
-        if let Some(item) = short_lived.as_mut().and_then(|timeline| timeline.take_oldest()) {
+        let Some(item) = short_lived.as_mut().and_then(|timeline| timeline.take_oldest()) else {
+            return;
+        };
+        if item.time.start() <= fx.now {
             self.forget(item, fx);
+        } else {
+            self.discard(item, fx);
         }
     }
 
