@@ -145,6 +145,23 @@ fn a_folder_with_previews_and_authors_keeps_everything() {
 }
 
 #[test]
+fn a_folder_with_zones_and_short_lived_messages_keeps_everything() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, "9283619");
+    let node = cluster.node("a", &["--retain-age", "forever", "--zone", "eu"]);
+    let api = &node.api;
+    assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/kill", ""), "on");
+    assert_eq!(api.get("/v1/members")["members"][1]["zone"], "us");
+    wait_until("the short-lived messages have expired", || {
+        api.get("/v1/topics")["topics"].as_array().unwrap().len() == 2
+            && api.payloads("news") == ["one", "two", "three"]
+    });
+    let page = api.get("/v1/topics/news/messages?after=6b2c0b18-2.ADWJ6ub3gDhmxfc1iHzL9BgC2Rk");
+    assert_eq!(payloads(&page), ["two", "three"]);
+    assert_eq!(page["truncated"], false);
+}
+
+#[test]
 fn a_released_folder_keeps_everything() {
     let cluster = Cluster::new();
     copy_released(&cluster, "a");
