@@ -67,7 +67,7 @@ use topics::{Topics, wake};
 ///
 /// Any thread may read. Only the [`Writer`](super::write::Writer) changes messages. The index is behind one lock,
 /// which is never held while the disk is read. Readers release it between the steps of a long walk. A change
-/// holds it until it is complete, so removing a topic or evicting takes as long as what it removes.
+/// holds it until it is complete, but a removed topic is freed in steps.
 #[derive(Clone, Debug)]
 pub struct Log(Arc<Shared>);
 
