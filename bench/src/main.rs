@@ -1,4 +1,4 @@
-//! Measures gossiper beside iroh-gossip and NATS JetStream.
+//! Measures gossiper beside iroh-gossip, NATS JetStream, and Redis.
 //!
 //! Every cluster runs in a network namespace, so that it counts only its own traffic, and each node's
 //! bandwidth can be limited. The subjects take turns, because a machine's speed varies.
@@ -102,6 +102,8 @@ enum Part {
     Sizes,
     /// One daemon with up to 100,000 topics or keys, or 1,000 readers
     Scale,
+    /// The Redis protocol and HTTP: publishing beside JetStream, and fan-out beside Redis
+    Backplane,
 }
 
 impl Args {
@@ -140,6 +142,7 @@ fn main() -> ExitCode {
             Part::Rates => libraries::rates(&args),
             Part::Servers => servers::run(&args, "servers"),
             Part::Scale => servers::run(&args, "scale"),
+            Part::Backplane => servers::run(&args, "backplane"),
             Part::Sizes => libraries::sizes(&args),
         }),
     };
@@ -157,6 +160,9 @@ fn one(args: &Args) -> Result {
     network::set_up(args.mbit.unwrap_or(0))?;
     if args.only == [Part::Scale] {
         return servers::scale::measure();
+    }
+    if args.only == [Part::Backplane] {
+        return servers::backplane::measure(args);
     }
     let Some(subject) = args.subject.first() else { return servers::measure(args) };
     let runtime = tokio::runtime::Runtime::new()?;

@@ -1,7 +1,10 @@
 //! Compares three daemons with three NATS servers that replicate a JetStream stream.
 
+mod audience;
+pub(crate) mod backplane;
 mod daemons;
 mod jetstream;
+mod redis;
 pub(crate) mod scale;
 
 use std::os::unix::fs::FileExt as _;
@@ -63,6 +66,13 @@ impl Drop for Servers {
     fn drop(&mut self) {
         self.0.iter_mut().for_each(|server| _ = (server.kill(), server.wait()));
     }
+}
+
+/// Looks for an installed server. Debian puts some where only root's `PATH` leads.
+fn find_program(name: &str) -> Option<PathBuf> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    let folders = env::split_paths(&path).chain(["/usr/sbin".into()]);
+    folders.map(|folder| folder.join(name)).find(|program| program.exists())
 }
 
 /// Tries something until the servers are ready for it.

@@ -18,7 +18,9 @@ use super::{Cluster, Publisher, Servers, eventually};
 use crate::Result;
 
 /// The first daemon's port, for both UDP and HTTP.
-const PORT: u16 = 26_000;
+pub(super) const PORT: u16 = 26_000;
+/// Its port for the Redis protocol, if it has one.
+pub(super) const REDIS_PORT: u16 = 26_050;
 
 pub(super) struct Daemons(Servers);
 
@@ -37,17 +39,35 @@ pub(super) fn build() -> Result<PathBuf> {
 
 /// Starts a daemon that joins the first one. The secret must be in the temporary folder.
 pub(super) fn spawn(servers: &mut Servers, program: &Path, number: u16) -> Result {
+    spawn_with(servers, program, number, "")
+}
+
+fn spawn_with(servers: &mut Servers, program: &Path, number: u16, flags: &str) -> Result {
     let at = format!("127.0.0.1:{}", PORT + number);
-    let own = format!("--name n{number} --data n{number} --listen {at} --http {at}");
+    let own = format!("--name n{number} --data n{number} --listen {at} --http {at} {flags}");
     servers.spawn(program, &format!("serve {own} --secret-file secret --join n0@127.0.0.1:{PORT}"))
 }
 
 impl Daemons {
     pub(super) async fn start(program: &Path) -> Result<Self> {
+        Self::start_with(program, 3, |_| String::new()).await
+    }
+
+    /// Starts new daemons that also speak the Redis protocol, and have room for 10,000 event streams.
+    pub(super) async fn start_backplane(program: &Path, count: u16) -> Result<Self> {
+        for number in 0..count {
+            _ = fs::remove_dir_all(env::temp_dir().join(format!("n{number}")));
+        }
+        let flags =
+            |number| format!("--http-memory 1000000000 --redis 127.0.0.1:{}", REDIS_PORT + number);
+        Self::start_with(program, count, flags).await
+    }
+
+    async fn start_with(program: &Path, count: u16, flags: impl Fn(u16) -> String) -> Result<Self> {
         fs::write(env::temp_dir().join("secret"), "07".repeat(32))?;
         let mut servers = Servers::default();
-        for number in 0..3 {
-            spawn(&mut servers, program, number)?;
+        for number in 0..count {
+            spawn_with(&mut servers, program, number, &flags(number))?;
             _ = eventually(async || {
                 Client::connect(number).await?.ask(Method::GET, "/readyz", Bytes::new()).await
             })
@@ -55,7 +75,7 @@ impl Daemons {
         }
         _ = Client::connect(0)
             .await?
-            .ask(Method::POST, "/v1/topics/t/messages?reach=3", Bytes::new())
+            .ask(Method::POST, &format!("/v1/topics/t/messages?reach={count}"), Bytes::new())
             .await?;
         Ok(Self(servers))
     }

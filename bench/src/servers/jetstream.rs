@@ -1,7 +1,6 @@
 //! A stream with three replicas in files. Publishers share a connection to its leader, which is
 //! JetStream's best case. It acknowledges without waiting for a disk.
 
-use std::env;
 use std::time::Duration;
 
 use async_nats::jetstream::consumer::{DeliverPolicy, push};
@@ -10,7 +9,7 @@ use bytes::Bytes;
 use n0_future::StreamExt as _;
 use tokio::sync::mpsc;
 
-use super::{Cluster, Publisher, Servers, eventually};
+use super::{Cluster, Publisher, Servers, eventually, find_program};
 use crate::Result;
 
 /// The first server's ports for clients and for other servers.
@@ -27,9 +26,7 @@ async fn connect(server: u16) -> Result<async_nats::Client> {
 
 impl JetStream {
     pub(super) async fn start() -> Result<Option<Self>> {
-        let path = env::var_os("PATH").unwrap_or_default();
-        let folders = env::split_paths(&path).chain(["/usr/sbin".into()]);
-        let Some(program) = folders.map(|it| it.join("nats-server")).find(|it| it.exists()) else {
+        let Some(program) = find_program("nats-server") else {
             println!("JetStream is skipped: install the package nats-server to compare with it");
             return Ok(None);
         };
