@@ -10,7 +10,7 @@ use std::{fmt, io};
 use futures_core::Stream;
 use gossiper_member::format::bookmark;
 use gossiper_member::format::meaning::MEANINGS;
-use gossiper_member::log::{self, Known, Watch, Yield};
+use gossiper_member::log::{self, Known, MergeKey, Watch, Yield};
 use gossiper_member::model::selection::{self, Selection};
 
 use crate::links::Links;
@@ -293,6 +293,26 @@ impl Follower {
     #[must_use]
     pub fn has_read_ahead(&self) -> bool {
         self.reading.is_loading || self.reading.cursor.has_ready()
+    }
+
+    /// Followers of the same patterns and prefix that have equal keys yield the same from now on.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn merge_key(&self) -> Option<MergeKey> {
+        self.reading.cursor.merge_key().filter(|_| self.delayed.is_none())
+    }
+
+    /// A copy that goes on by itself.
+    ///
+    /// # Panics
+    ///
+    /// If it is a watcher that still waits for the node's first values.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fork(&self) -> Self {
+        assert!(self.delayed.is_none(), "a follower that waits for values can't be copied");
+        let (reading, links) = (self.reading.fork(), self.links.clone());
+        Self { reading, delayed: None, links, ending: self.ending }
     }
 
     /// Whether it leaves out messages that were read at another node. Until it has passed those, they come

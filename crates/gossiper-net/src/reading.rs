@@ -44,6 +44,19 @@ impl Reading {
         }
     }
 
+    /// A copy that goes on by itself. It repeats a step that is under way.
+    pub(crate) fn fork(&self) -> Self {
+        Self {
+            cursor: self.cursor.clone(),
+            log: self.log.clone(),
+            names: self.names.clone(),
+            topic: self.topic.clone(),
+            waiting: None,
+            is_loading: false,
+            has_failed: self.has_failed,
+        }
+    }
+
     /// Without `is_live`, this ends with the last message that the log has.
     pub(crate) fn poll(
         &mut self,

@@ -77,7 +77,7 @@ fn router(
 ) -> Router {
     // A layer costs each request time, so only the routes that need this one get it.
     let lifecycle = Extension(lifecycle);
-    let outage = Extension(outage);
+    let streams = Extension(events::Streams::new(outage));
     let surveys = Extension(Arc::<cluster::Surveys>::default());
     let questions = Extension(Arc::<way::Questions>::default());
     Router::new()
@@ -87,11 +87,11 @@ fn router(
         .route("/v1/topics/{topic}/messages", post(publish::publish).get(history::page))
         .route("/v1/topics/{topic}/batch", post(batch::publish))
         .route("/v1/topics/{topic}/newest", get(search::newest))
-        .route("/v1/topics/{topic}/events", get(events::of_topic).layer(outage.clone()))
+        .route("/v1/topics/{topic}/events", get(events::of_topic).layer(streams.clone()))
         .route("/v1/topics/{topic}/keys", get(keys::list).delete(keys::remove_prefix))
         .route("/v1/topics/{topic}/history/{*key}", get(revisions::page))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
-        .route("/v1/events", get(events::of_patterns).layer(outage))
+        .route("/v1/events", get(events::of_patterns).layer(streams))
         .route("/v1/readers", get(readers::list))
         .route("/v1/readers/{name}", post(readers::confirm).delete(readers::remove))
         .route("/v1/members", get(node::members))

@@ -30,6 +30,7 @@ pub(crate) use self::transport::{HANDSHAKE, TLS_BYTES, TLS_UNSENT};
 use crate::memory::{self, Account, Lease, Memory, Pool, lock};
 use crate::starting::Starting;
 use crate::tls::Tls;
+use crate::turns::Turns;
 use crate::{redis, system};
 
 /// How long the node waits for a request's headers, or for more of its body. This is hyper's default.
@@ -69,6 +70,7 @@ pub(crate) struct Shared {
     pub(crate) memory: Memory,
     pub(crate) counters: Counters,
     pub(crate) started: SystemTime,
+    pub(crate) turns: Turns,
     /// The file descriptors outside the reserve.
     descriptors: Arc<Pool>,
     /// Answers until there are `routes`.
@@ -118,6 +120,9 @@ pub(crate) struct Counters {
     pub(crate) memory_refusals: AtomicU64,
     pub(crate) evictions: AtomicU64,
     pub(crate) redis: redis::Counters,
+    /// The groups of event streams that exist, and the bytes that they have encoded.
+    pub(crate) stream_groups: AtomicU64,
+    pub(crate) encoded_bytes: AtomicU64,
 }
 
 /// A warning that clients can cause, and that they must not flood the log with.
@@ -152,6 +157,7 @@ impl Server {
             settings,
             counters: Counters::default(),
             started: SystemTime::now(),
+            turns: Turns::new(),
             descriptors: Pool::of_items(system::files_max() - reserve(system::files_max())),
             starting: Starting::default(),
             routes: watch::Sender::new(None),

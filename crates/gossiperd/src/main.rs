@@ -29,6 +29,7 @@ mod starting;
 mod system;
 mod tls;
 mod tokens;
+mod turns;
 
 use std::process;
 

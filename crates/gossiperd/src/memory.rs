@@ -159,6 +159,11 @@ impl State {
         fits
     }
 
+    fn ticket(&mut self) -> Ticket {
+        self.tickets += 1;
+        Ticket { since: Instant::now(), number: self.tickets }
+    }
+
     fn queue(&self, account: Account) -> Option<Arc<tokio::sync::Mutex<()>>> {
         self.queues.get(&account)?.upgrade()
     }
@@ -319,10 +324,31 @@ impl Lease {
     /// Says that closing the holder's connection would end this lease.
     pub(crate) fn make_evictable(&mut self, holder: &Arc<Holder>) {
         let mut state = lock(&self.pool.state);
-        state.tickets += 1;
-        let new = Ticket { since: Instant::now(), number: state.tickets };
+        let new = state.ticket();
         let lease = Evictable { account: self.account, bytes: self.bytes, holder: holder.clone() };
         state.evictable.insert(*self.ticket.get_or_insert(new), lease);
+    }
+
+    /// Lets one of several holders keep this lease. The bytes count once, and each holder is evictable for them.
+    pub(crate) fn share_with(self: &Arc<Self>, holder: &Arc<Holder>) -> SharedLease {
+        let mut state = lock(&self.pool.state);
+        let ticket = state.ticket();
+        let lease = Evictable { account: self.account, bytes: self.bytes, holder: holder.clone() };
+        state.evictable.insert(ticket, lease);
+        SharedLease { lease: self.clone(), ticket }
+    }
+}
+
+/// One holder's claim to a lease, which ends with the last claim.
+pub(crate) struct SharedLease {
+    lease: Arc<Lease>,
+    ticket: Ticket,
+}
+
+impl Drop for SharedLease {
+    fn drop(&mut self) {
+        // A waiter that has evicted this holder must go on to the next one.
+        self.lease.pool.release(|state| state.evictable.remove(&self.ticket));
     }
 }
 
@@ -376,6 +402,22 @@ mod tests {
         leases.pop();
         drop(large.await);
         small.await;
+    }
+
+    #[test]
+    fn a_shared_lease_counts_once_and_ends_with_its_last_holder() {
+        let pool = Pool::new(4_000, READER_PATIENCE);
+        let (lease, holders) =
+            (Arc::new(pool.try_take(A, 100).unwrap()), [(); 3].map(|()| Holder::new()));
+        let claims = holders.each_ref().map(|holder| lease.share_with(holder));
+        drop(lease);
+        for (claim, holder) in iter::zip(claims, holders) {
+            assert_eq!(pool.used(), 100);
+            pool.evict(A, 100, Instant::now() + READER_PATIENCE);
+            assert!(holder.evicted.notified().now_or_never().is_some());
+            drop(claim);
+        }
+        assert_eq!(pool.used(), 0);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub use index::space::{Pinned, Quota, Usage};
 pub use index::tail::{Lagged, Live, Tail, Taken};
 pub use index::topic::Removals;
 pub use index::{Log, Next};
-pub use read::cursor::{Begin, Cursor, Step, Yield};
+pub use read::cursor::{Begin, Cursor, MergeKey, Step, Yield};
 pub use read::export::{Checkpoint, Export};
 pub use read::feed::{Known, Watch};
 pub use read::history::{Rank, Revision};

@@ -34,7 +34,7 @@ pub(crate) const HEADERS: [(&str, &str); 3] = [
 ];
 
 /// The kind of client. It matters for heartbeats, and for blocks that only carry a position.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Audience {
     /// A library, which asks for `text/event-stream`. Some take a block without a name for an empty
     /// message, so each block that isn't a message has a name.
@@ -93,9 +93,6 @@ pub(super) fn heartbeat(parameter: Option<&str>) -> Result<Duration, Refusal> {
 }
 
 /// Returns the next chunk, or a heartbeat if that takes too long. `next` must be cancel safe.
-///
-/// After a chunk, hyper only polls a body again when the client has room for more. A future that
-/// outlived the heartbeat would keep its memory, or its turn in a pool's queue, for all that time.
 pub(super) async fn or_heartbeat(
     audience: Audience,
     period: Duration,

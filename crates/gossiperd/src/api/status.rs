@@ -109,11 +109,22 @@ pub(super) struct Reporter {
     is_written: bool,
 }
 
+impl Clone for Reporter {
+    fn clone(&self) -> Self {
+        Self { gossiper: self.gossiper.clone(), changes: self.gossiper.statuses(), ..*self }
+    }
+}
+
 impl Reporter {
     /// Call this before the stream begins to follow the log.
     pub(super) fn new(gossiper: &Gossiper) -> Self {
         let (changes, report) = (gossiper.statuses(), Report::of(gossiper));
         Self { gossiper: gossiper.clone(), changes, report, is_written: false }
+    }
+
+    /// The fields of the last event, if there was one.
+    pub(super) fn written(&self) -> Option<(&'static str, usize, usize)> {
+        self.is_written.then(|| (self.report.word(), self.report.members_up, self.report.members))
     }
 
     /// The report that the client lacks.

@@ -184,7 +184,7 @@ impl Exchange {
         request.extensions().get::<Arc<Self>>().expect("each request has an exchange").clone()
     }
 
-    pub(crate) fn server(&self) -> &Shared {
+    pub(crate) fn server(&self) -> &Arc<Shared> {
         &self.connection.shared
     }
 
@@ -192,7 +192,11 @@ impl Exchange {
         self.connection.peer
     }
 
-    fn account(&self) -> Account {
+    pub(crate) fn holder(&self) -> &Arc<Holder> {
+        &self.connection.holder
+    }
+
+    pub(crate) fn account(&self) -> Account {
         lock(&self.state).lease.account()
     }
 
@@ -251,11 +255,6 @@ impl Exchange {
             lock(&self.state).response = Some(lease);
         }
         result
-    }
-
-    /// Reserves memory for the next events of a stream, however long that takes.
-    pub(crate) async fn reserve_events(&self, bytes: usize) -> Lease {
-        self.server().memory.responses.take(self.account(), bytes).await
     }
 
     /// Returns bytes for the client, which keep their part of the lease until they are sent.

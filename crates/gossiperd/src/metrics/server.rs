@@ -40,6 +40,12 @@ impl Metrics {
         let help = "Stalled connections that were closed to free memory or file descriptors.";
         self.figure("counter", "gossiper_http_evictions_total", help, evictions.load(Relaxed));
 
+        let help = "Groups of event streams. A group reads and encodes once for all its streams.";
+        self.gauge("gossiper_http_stream_groups", help, counters.stream_groups.load(Relaxed));
+        let encoded = counters.encoded_bytes.load(Relaxed);
+        let help = "Bytes of events that these groups have encoded.";
+        self.figure("counter", "gossiper_http_encoded_bytes_total", help, encoded);
+
         let reloads = lock(&lifecycle.reloads).clone().into_iter();
         let reloads = reloads.map(|(file, is_loaded)| (file.into(), is_loaded.into()));
         let help = "0 if the last SIGHUP couldn't load the file.";

@@ -10,6 +10,7 @@ mod clusters;
 mod commands;
 mod current;
 mod disks;
+mod fan_out;
 mod headers;
 mod http;
 mod keys;

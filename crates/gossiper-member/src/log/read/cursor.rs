@@ -13,7 +13,7 @@ use super::notices::Forewarning;
 use super::scan::{Look, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
-use crate::log::index::journal::Ending;
+use crate::log::index::journal::{Ending, Serial};
 use crate::log::index::origins::Mark;
 use crate::log::{Found, Log, Next, Stored};
 use crate::model::numbers::Position;
@@ -86,6 +86,17 @@ pub enum Step {
     Wait(OwnedNotified),
     /// The node has shut down, and nothing is left.
     Closed,
+}
+
+/// Cursors of the same topics and prefix that have equal keys yield the same from now on. So a host can keep
+/// one of them for all their subscribers.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct MergeKey {
+    after: Position,
+    /// Of a watcher: how far it has read the journal.
+    serial: Option<Serial>,
+    covered: Vec<RumorId>,
+    short_lived: Vec<RumorId>,
 }
 
 /// One subscriber's way through the log.
@@ -323,6 +334,22 @@ impl Cursor {
     /// Whether the next step yields something without reading the log.
     pub fn has_ready(&self) -> bool {
         !self.ready.is_empty() || self.feed.as_ref().is_some_and(|feed| feed.has_ready())
+    }
+
+    /// `None` while it has items that are only for its own subscriber, such as the end of the history.
+    pub fn merge_key(&self) -> Option<MergeKey> {
+        let (after, serial) = match &self.feed {
+            Some(feed) => feed.merge_key().map(|(after, serial)| (after, Some(serial)))?,
+            None if self.history_end.is_none() => (self.after, None),
+            None => return None,
+        };
+        let is_through = self.ready.is_empty() && self.foreign.is_none();
+        (is_through && self.forewarning.is_passed(after)).then(|| MergeKey {
+            after,
+            serial,
+            covered: self.view.covered.ids().to_vec(),
+            short_lived: self.short_lived.ids().to_vec(),
+        })
     }
 
     /// Whether the last change that a watcher has got only takes effect together with the next one.

@@ -190,6 +190,13 @@ impl Feed {
         self.run.is_some()
     }
 
+    /// How far it has read the log and the journal, if nothing else decides what it yields next.
+    pub(super) fn merge_key(&self) -> Option<(Position, Serial)> {
+        let is_through = self.wanted.is_empty() && self.ready.is_empty() && self.owed.is_empty();
+        let is_live = matches!(self.phase, Phase::Live) && self.run.is_none();
+        (is_through && is_live).then_some((self.after, self.serial))
+    }
+
     /// Begins a run, or extends it to the present. The events before [`Yield::Live`] need none.
     fn extend_run(&mut self, index: &Index) {
         if matches!(self.phase, Phase::Live) {

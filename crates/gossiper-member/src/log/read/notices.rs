@@ -125,6 +125,11 @@ impl Forewarning {
         true
     }
 
+    /// Whether a subscriber at this position has passed all notices that it was warned of.
+    pub(super) fn is_passed(&self, after: Position) -> bool {
+        self.upto <= after
+    }
+
     /// Whether a notice says nothing that the last warning hasn't said.
     pub(super) fn has_told(&self, log: &Log, notice: Position) -> bool {
         notice <= self.upto && self.warned == Some(log.lock().topics.discards.revision)

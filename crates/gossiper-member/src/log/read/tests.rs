@@ -12,6 +12,7 @@ use crate::model::selection::Selection;
 
 mod costs;
 mod losses;
+mod merging;
 mod readers;
 
 fn id(origin: u64, sequence: u64) -> RumorId {
