@@ -2,11 +2,13 @@
 //!
 //! A request passes `transport.rs` (TCP, TLS, and the HTTP version), `socket.rs` (what hyper reads and
 //! writes), and `dispatch.rs`, which hands it to the current routes. `exchange.rs` accounts for what
-//! it holds meanwhile, and `intake.rs` limits the unread frames of HTTP/2.
+//! it holds meanwhile, and `intake.rs` limits the unread frames of HTTP/2. Small events take
+//! `shortcut.rs` past hyper.
 
 mod dispatch;
 mod exchange;
 mod intake;
+mod shortcut;
 mod socket;
 mod transport;
 
@@ -26,6 +28,7 @@ use tokio::time::{sleep, timeout};
 
 use self::exchange::Connection;
 pub(crate) use self::exchange::{Exchange, Leased, SMALL, WAIT_MAX};
+pub(crate) use self::shortcut::{Shortcut, Written};
 pub(crate) use self::transport::{HANDSHAKE, TLS_BYTES, TLS_UNSENT};
 use crate::memory::{self, Account, Lease, Memory, Pool, lock};
 use crate::starting::Starting;

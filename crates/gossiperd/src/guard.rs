@@ -170,6 +170,9 @@ impl Caller {
             return ([(CONNECTION, "close")], refusal).into_response();
         }
         request.extensions_mut().insert(self.rights.clone());
+        if self.token.is_some() {
+            request.extensions_mut().insert(self.clone());
+        }
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }

@@ -8,8 +8,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
-/// How many subscribers one turn wakes. Writing to them takes about half a millisecond.
-pub(crate) const WAKEUPS_PER_TURN: usize = 32;
+/// How many subscribers one turn serves. Writing to them takes about half a millisecond.
+pub(crate) const SUBSCRIBERS_PER_TURN: usize = 32;
 
 /// A fair queue that lets one task per thread pass at a time.
 ///

@@ -21,7 +21,7 @@ use gossiper_net::{Begin, Follower, Gossiper, Since, literal};
 use serde::Deserialize;
 
 use self::group::{Group, Groups};
-use self::mailbox::mailbox;
+use self::mailbox::{Direct, mailbox};
 use self::source::{Form, Source};
 use super::extract::{Caller, Metered, One, Params, Patterns, Topics, position};
 use super::outage::Outage;
@@ -29,6 +29,7 @@ use super::refusal::{Refusal, bad};
 use super::sse::Audience;
 use super::status::Reporter;
 use super::{blocking, readers, sse};
+use crate::guard;
 
 /// The state that all streams of a node share.
 #[derive(Clone)]
@@ -44,7 +45,8 @@ impl Streams {
 }
 
 /// The parts of a request that both routes pass on unchanged.
-type Context = (Method, HeaderMap, Caller, Metered, Extension<Streams>);
+type Context =
+    (Method, HeaderMap, Caller, Option<Extension<guard::Caller>>, Metered, Extension<Streams>);
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -155,7 +157,7 @@ async fn respond(
     patterns: Patterns,
     params: Beginning,
     is_plain: bool,
-    (method, headers, rights, exchange, Extension(Streams { outage, groups })): Context,
+    (method, headers, rights, caller, exchange, Extension(Streams { outage, groups })): Context,
 ) -> Result<Response, Refusal> {
     let heartbeat = sse::heartbeat(params.heartbeat.as_deref())?;
     // The first status must not be newer than the follower.
@@ -178,10 +180,12 @@ async fn respond(
         audience,
     };
     let source = Source::new(follower, form, reporter, outage, start);
-    let (sender, receiver) = mailbox(exchange.holder().clone());
+    let caller = caller.map(|Extension(caller)| caller);
+    let direct = exchange.shortcut().map(|shortcut| Direct { shortcut, caller });
+    let (sender, receiver) = mailbox(exchange.holder().clone(), direct);
     Group::spawn(source, vec![sender], groups, exchange.server().clone());
-    Ok(sse::response(stream::unfold(receiver, move |receiver| async move {
-        let chunk = sse::or_heartbeat(audience, heartbeat, receiver.next()).await?;
-        Some((chunk, receiver))
+    Ok(sse::response(stream::unfold(receiver, move |mut receiver| async move {
+        let next = receiver.next_within(heartbeat).await;
+        Some((next.unwrap_or_else(|_| Some(audience.heartbeat()))?, receiver))
     })))
 }

@@ -48,6 +48,13 @@ impl Audience {
         let asks = list(headers, &ACCEPT).iter().any(|it| it.starts_with("text/event-stream"));
         if asks { Self::Library } else { Self::Script }
     }
+
+    pub(super) fn heartbeat(self) -> Bytes {
+        match self {
+            Self::Library => "event: heartbeat\n\n".into(),
+            Self::Script => ":\n\n".into(),
+        }
+    }
 }
 
 pub(super) fn write(
@@ -98,11 +105,7 @@ pub(super) async fn or_heartbeat(
     period: Duration,
     next: impl Future<Output = Option<Bytes>>,
 ) -> Option<Bytes> {
-    let heartbeat = match audience {
-        Audience::Library => "event: heartbeat\n\n",
-        Audience::Script => ":\n\n",
-    };
-    timeout(period, next).await.unwrap_or_else(|_| Some(heartbeat.into()))
+    timeout(period, next).await.unwrap_or_else(|_| Some(audience.heartbeat()))
 }
 
 pub(super) fn response(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Response {

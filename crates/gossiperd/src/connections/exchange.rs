@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use tokio::time::timeout;
 
-use super::Shared;
+use super::{Shared, Shortcut};
 use crate::api::Refusal;
 use crate::memory::{Account, Holder, Lease, Pool, lock};
 
@@ -35,6 +35,7 @@ pub(super) struct Connection {
     pub(super) holder: Arc<Holder>,
     /// It has one of the last file descriptors, which are for probes.
     pub(super) is_in_reserve: bool,
+    pub(super) shortcut: Arc<Shortcut>,
     peer: SocketAddr,
     lease: Mutex<Lease>,
     /// Only while tokens compete for descriptors.
@@ -67,7 +68,17 @@ impl Connection {
         }
         shared.counters.connections.fetch_add(1, Ordering::Relaxed);
         let (lease, descriptor, activity) = (Mutex::new(lease), Mutex::default(), Mutex::default());
-        Arc::new(Self { shared, holder, is_in_reserve, peer, lease, descriptor, activity })
+        let shortcut = Arc::default();
+        Arc::new(Self {
+            shared,
+            holder,
+            is_in_reserve,
+            shortcut,
+            peer,
+            lease,
+            descriptor,
+            activity,
+        })
     }
 
     /// Accounts for buffers that last as long as the connection.
@@ -149,6 +160,8 @@ pub(crate) struct Exchange {
     connection: Arc<Connection>,
     /// An unread body holds up the whole connection; see `intake.rs`.
     pub(crate) is_http2: bool,
+    /// Only HTTP/1.1 sends a body of unknown length in chunks.
+    has_chunks: bool,
     state: Mutex<State>,
 }
 
@@ -177,7 +190,8 @@ impl Exchange {
         connection.change(|activity| activity.open += 1);
         let state = Mutex::new(State { lease, response: None, is_stream: false });
         let is_http2 = request.version() == Version::HTTP_2;
-        Ok(Arc::new(Self { connection: connection.clone(), is_http2, state }))
+        let has_chunks = request.version() == Version::HTTP_11;
+        Ok(Arc::new(Self { connection: connection.clone(), is_http2, has_chunks, state }))
     }
 
     pub(crate) fn of(request: &Request) -> Arc<Self> {
@@ -190,6 +204,12 @@ impl Exchange {
 
     pub(crate) fn peer(&self) -> SocketAddr {
         self.connection.peer
+    }
+
+    /// For the body of a response of unknown length.
+    pub(crate) fn shortcut(&self) -> Option<Arc<Shortcut>> {
+        let is_possible = self.has_chunks && self.server().settings.tls.is_none();
+        is_possible.then(|| self.connection.shortcut.clone())
     }
 
     pub(crate) fn holder(&self) -> &Arc<Holder> {

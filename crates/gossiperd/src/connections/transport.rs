@@ -10,8 +10,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, join};
 use tokio::net::TcpStream;
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
@@ -20,6 +21,7 @@ use super::SILENCE_MAX;
 use super::dispatch::dispatch;
 use super::exchange::Connection;
 use super::intake::Intake;
+use super::shortcut::Writer;
 use super::socket::{BUFFER_MAX, Socket};
 use crate::tls::{H2, Tls};
 
@@ -59,28 +61,34 @@ pub(super) async fn serve(
     // An event must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
     let served = async {
-        match &connection.shared.settings.tls {
-            // Plain connections shouldn't pay for the size of this future.
-            Some(tls) => Box::pin(serve_tls(&mut stream, tls, &connection, stopping)).await,
-            None => serve_http1(&mut stream, &connection, stopping).await,
-        }
+        let mut reader = match &connection.shared.settings.tls {
+            Some(tls) => {
+                // Plain connections shouldn't pay for the size of this future.
+                Box::pin(serve_tls(&mut stream, tls, &connection, stopping)).await;
+                stream.into_split().0
+            }
+            None => {
+                let (mut reader, writer) = stream.into_split();
+                let writer = Writer::new(connection.shortcut.clone(), writer);
+                serve_http1(join(&mut reader, writer), &connection, stopping).await;
+                reader
+            }
+        };
         let silence =
             if connection.is_in_reserve { RESERVE_SILENCE_MAX } else { LINGER_SILENCE_MAX };
-        _ = timeout(LINGER_MAX, linger(&mut stream, silence)).await;
+        _ = timeout(LINGER_MAX, linger(&mut reader, silence)).await;
     };
     tokio::select! {
         () = served => {}
         () = connection.holder.evicted.notified() => connection.note_eviction(),
     }
-    drop(stream);
     connection.holder.closed.notify_one();
 }
 
-/// Waits for the client to close its end. Closing a socket with unread bytes resets the connection,
-/// and a client that is still sending would get that error instead of its refusal (RFC 9112,
-/// section 9.6).
-async fn linger(stream: &mut TcpStream, silence_max: Duration) -> io::Result<()> {
-    stream.shutdown().await?;
+/// After the sending side has ended, waits for the client to close its end. Closing a socket with unread
+/// bytes resets the connection, and a client that is still sending would get that error instead of its
+/// refusal (RFC 9112, section 9.6).
+async fn linger(stream: &mut OwnedReadHalf, silence_max: Duration) -> io::Result<()> {
     let mut unread = vec![0; 16 << 10];
     while timeout(silence_max, stream.read(&mut unread)).await?? > 0 {}
     Ok(())

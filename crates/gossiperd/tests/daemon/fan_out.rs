@@ -1,13 +1,31 @@
 //! Streams that are about to get the same events share the work, and each still gets exactly its own.
 
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::iter;
+use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::support::{Api, Cluster, Events, TOKEN, wait_until};
+use crate::support::{Api, Cluster, Events, PATIENCE, TOKEN, wait_until};
 
 fn open(api: &Api, path: &str) -> Events {
     api.events_from(path, "").unwrap()
+}
+
+/// A stream over HTTP/1.1, whose small chunks can take the shortcut. Yields its chunks, and checks their framing.
+fn chunks(api: &Api, path: &str, token: &str) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(&api.0).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nAuthorization: Bearer {token}\r\n\r\n").unwrap();
+    let mut reader = BufReader::new(stream);
+    assert!((&mut reader).lines().any(|line| line.unwrap().is_empty()));
+    iter::from_fn(move || {
+        let size = (&mut reader).lines().next().unwrap().unwrap();
+        let mut chunk = vec![0; usize::from_str_radix(&size, 16).unwrap() + 2];
+        reader.read_exact(&mut chunk).unwrap();
+        let chunk = String::from_utf8(chunk).unwrap();
+        Some(chunk.strip_suffix("\r\n").unwrap().to_owned()).filter(|it| !it.is_empty())
+    })
 }
 
 fn wait_for_groups(api: &Api, count: usize) {
@@ -104,6 +122,35 @@ fn a_stalled_subscriber_holds_up_no_other_and_misses_nothing() {
 }
 
 #[test]
+fn small_chunks_stay_whole_and_in_order_while_a_socket_fills_up() {
+    let cluster = Cluster::new();
+    let node = cluster.node_in_memory("a", &[]);
+    let mut quick = chunks(&node.api, "/v1/topics/t/events", TOKEN);
+    let mut stalled = chunks(&node.api, "/v1/topics/t/events?heartbeat=1s", TOKEN);
+    wait_for_groups(&node.api, 1);
+    let (mut expected, mut rounds_alone) = (String::new(), 0);
+    while rounds_alone < 10 {
+        let id = node.api.publish("t", &"\u{1}".repeat(2_500));
+        let chunk = quick.find(|chunk| chunk.contains(&id)).unwrap();
+        expected.push_str(&chunk);
+        rounds_alone = match node.api.metric("gossiper_http_stream_groups") {
+            2.0 => rounds_alone + 1,
+            _ => 0,
+        };
+    }
+    let mut events = stalled.by_ref().skip(1).filter(|chunk| chunk != ":\n\n");
+    let mut got = String::new();
+    while got.len() < expected.len() {
+        got.push_str(&events.next().unwrap());
+    }
+    assert!(got == expected);
+
+    node.api.publish("t", "last");
+    assert!(events.next().unwrap().contains("last"));
+    assert_eq!(stalled.next().unwrap(), ":\n\n");
+}
+
+#[test]
 fn subscribers_that_come_and_go_during_publishing_get_each_message_once() {
     const ROUNDS: usize = 40;
     const BATCH: usize = 25;
@@ -130,16 +177,15 @@ fn a_revoked_token_ends_only_its_own_streams() {
     let own = format!("token {TOKEN}\nadmin >\n");
     cluster.write("token", &format!("{own}token other\nread t\n"));
     let node = cluster.node("a", &["--token-file", &cluster.path("token")]);
-    let request = "GET /v1/topics/t/events HTTP/1.0\r\nAuthorization: Bearer other\r\n\r\n";
-    let mut other = node.api.raw(request);
-    assert!(other.any(|line| line.starts_with("id: ")));
+    let mut other = chunks(&node.api, "/v1/topics/t/events", "other");
+    assert!(other.next().unwrap().starts_with("id: "));
     let mut kept = open(&node.api, "/v1/topics/t/events");
     // Each token pays for its own chunks.
     wait_for_groups(&node.api, 2);
     cluster.write("token", &own);
     node.reload();
-    wait_for_groups(&node.api, 1);
     node.api.publish("t", "secret");
     assert_eq!(kept.next().unwrap().payload(), "secret");
-    assert!(!other.any(|line| line.contains("secret")));
+    assert!(!other.any(|chunk| chunk.contains("secret")));
+    wait_for_groups(&node.api, 1);
 }

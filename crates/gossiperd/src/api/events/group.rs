@@ -12,7 +12,7 @@ use std::collections::btree_map::Entry;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
-use super::mailbox::Sender;
+use super::mailbox::{Chunk, Sender};
 use super::members::{Entrance, Members};
 use super::source::{CHUNK_MEMORY, Key, Source};
 use crate::connections::Shared;
@@ -116,7 +116,7 @@ impl Group {
         };
         if !chunk.is_empty() {
             self.server.counters.encoded_bytes.fetch_add(chunk.len() as u64, Relaxed);
-            self.members.send(chunk, lease, &self.server.turns).await;
+            self.members.send(Chunk::new(chunk, lease), &self.server.turns).await;
         }
     }
 }

@@ -4,11 +4,9 @@ use std::mem;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use axum::body::Bytes;
-
-use super::mailbox::{Bell, Sender};
-use crate::memory::{Lease, lock};
-use crate::turns::{Turns, WAKEUPS_PER_TURN};
+use super::mailbox::{Bell, Chunk, Sender};
+use crate::memory::lock;
+use crate::turns::{SUBSCRIBERS_PER_TURN, Turns};
 
 /// Where the members of other groups wait to be admitted.
 #[derive(Default)]
@@ -82,14 +80,12 @@ impl Members {
     }
 
     /// Gives a chunk to all. The caller has a turn, which serves the first ones.
-    pub(super) async fn send(&mut self, chunk: Bytes, mut lease: Lease, turns: &Turns) {
-        lease.settle(chunk.len());
-        let lease = Arc::new(lease);
-        for (number, senders) in self.senders.chunks(WAKEUPS_PER_TURN).enumerate() {
+    pub(super) async fn send(&mut self, chunk: Chunk, turns: &Turns) {
+        for (number, senders) in self.senders.chunks(SUBSCRIBERS_PER_TURN).enumerate() {
             if number > 0 {
                 turns.wait().await;
             }
-            senders.iter().for_each(|sender| sender.send(&chunk, &lease));
+            senders.iter().for_each(|sender| sender.send(&chunk));
         }
     }
 }
