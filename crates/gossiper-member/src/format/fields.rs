@@ -53,6 +53,13 @@ pub fn put_list(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u
     put_with(out, tag, |out| numbers.into_iter().for_each(|number| put_number(out, number)));
 }
 
+/// Like [`Reader::number`], for borrowed bytes.
+pub(crate) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    let len = 1 + bytes.iter().take(10).position(|&byte| byte < 0x80)?;
+    let digits = bytes.split_off(..len)?.iter().rev();
+    Some(digits.fold(0, |number, &byte| number << 7 | u64::from(byte & 0x7f)))
+}
+
 /// A field and its tag.
 #[derive(Debug)]
 pub enum Field {

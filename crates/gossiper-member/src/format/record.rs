@@ -4,7 +4,7 @@ use std::str;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
-use super::fields::{Field, Malformed, Reader, put_bytes, put_number, put_with};
+use super::fields::{Field, Malformed, Reader, put_bytes, put_number, put_with, take_number};
 use super::meaning::{MEANINGS, Meaning, tag};
 use crate::model::time::WallTime;
 
@@ -233,22 +233,22 @@ impl Record {
     }
 
     fn read_extras(&self, time: u64, mut extras: Extras) -> Result<Extras, Malformed> {
-        let mut reader = Reader(self.0.slice(extras.payload_start..));
+        // Nearly every method comes here, and a `Reader` would change the shared reference count.
+        let mut rest = &self.0[extras.payload_start..];
         if time & FOLLOWS != 0 {
-            let (incarnation, sequence) = (reader.array()?, reader.array()?);
-            extras.previous = Some(Previous {
-                incarnation: u64::from_le_bytes(incarnation),
-                sequence: u64::from_le_bytes(sequence),
-            });
+            let mut number = || rest.try_get_u64_le().map_err(|_| Malformed);
+            extras.previous = Some(Previous { incarnation: number()?, sequence: number()? });
         }
         if time & FIELDS != 0 {
-            extras.format = reader.number()?;
-            extras.fields_len = reader.bytes()?.len();
+            extras.format = take_number(&mut rest).ok_or(Malformed)?;
+            let len = take_number(&mut rest).and_then(|len| usize::try_from(len).ok());
+            extras.fields_len = len.ok_or(Malformed)?;
+            rest = rest.get(extras.fields_len..).ok_or(Malformed)?;
             if extras.format == 0 {
                 return Err(Malformed);
             }
         }
-        extras.payload_start = self.0.len() - reader.0.len();
+        extras.payload_start = self.0.len() - rest.len();
         Ok(extras)
     }
 

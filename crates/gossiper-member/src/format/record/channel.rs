@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes};
 
 use super::{AUTHOR_BYTES_MAX, FIELDS, FOLLOWS, Previous, Record, SKIPS_FIELDS, TIME_BYTES};
-use crate::format::fields::{Field, put, put_bytes, put_number};
+use crate::format::fields::{Field, put, put_bytes, put_number, take_number};
 use crate::format::meaning::tag::AUTHOR;
 
 /// The tags of the fields. They share their numbers with those of a [`Meaning`](crate::format::meaning::Meaning).
@@ -138,13 +138,6 @@ impl Record {
 /// How many bytes a number of variable length takes.
 fn number_len(number: usize) -> usize {
     1 + number.checked_ilog2().unwrap_or(0) as usize / 7
-}
-
-/// Like [`Reader::number`](crate::format::fields::Reader::number), for borrowed bytes.
-fn take_number(bytes: &mut &[u8]) -> Option<u64> {
-    let len = 1 + bytes.iter().take(10).position(|&byte| byte < 0x80)?;
-    let digits = bytes.split_off(..len)?.iter().rev();
-    Some(digits.fold(0, |number, &byte| number << 7 | u64::from(byte & 0x7f)))
 }
 
 #[cfg(test)]
