@@ -96,7 +96,9 @@ impl Cut {
             Self::Token => "its token was removed or changed",
             Self::Protocol => "it has sent something that isn't a command",
             Self::Foreign => "it speaks another protocol, such as HTTP, or TLS without --tls-cert",
-            Self::Timeout => "it hasn't sent a token, or the rest of a command, in time",
+            Self::Timeout => {
+                "it hasn't sent a token, finished a command, or taken its data in time"
+            }
         }
     }
 }
@@ -181,11 +183,13 @@ impl Server {
 
 impl Node {
     /// Subscribers can't learn that they miss messages, except by losing their connection.
+    ///
+    /// SUBSCRIBE succeeds meanwhile. Clients renew a subscription after a lost connection, but forget one
+    /// that was refused, and would stay deaf after the outage.
     async fn disconnect_at_outages(&self) {
         loop {
             self.outage.wait().await;
             self.subscriptions.cut_all(Cut::Outage);
-            // A subscription can slip in while the outage begins.
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
     }
@@ -199,9 +203,8 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
             if warning.is_due() {
                 tracing::warn!("{CROWDED}");
             }
-            // Clients know these words. A new socket always has room for them.
-            let error = format!("-ERR max number of clients reached: {CROWDED}\r\n");
-            _ = socket2::SockRef::from(&stream).send(error.as_bytes());
+            // Clients only retry after exactly these words. A new socket always has room for them.
+            _ = socket2::SockRef::from(&stream).send(b"-ERR max number of clients reached\r\n");
             continue;
         }
         let budget = Budget::open(shared.clone(), id, peer).await;

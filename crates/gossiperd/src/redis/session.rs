@@ -154,12 +154,6 @@ impl Session {
                 self.publisher.list(caller(), budget, kind, words).await?;
             }
             Action::Subscribe(kind) => {
-                // A client retries after a lost connection, but not after an error.
-                if let Some(failure) = self.node.outage.lasting_failure() {
-                    outlet.error(&format!("ERR {failure}"));
-                    outlet.client.note_cut(Cut::Outage);
-                    return Ok(ControlFlow::Break(()));
-                }
                 self.subscriber.subscribe(caller(), budget, kind, &words[1..]).await?;
             }
             Action::Unsubscribe(kind) => {
