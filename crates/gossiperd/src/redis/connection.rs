@@ -1,7 +1,7 @@
 //! The task of a connection: TLS, reading, timeouts, and the end.
 
 use std::future::pending;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::memory::Lease;
 use crate::starting::HOLD;
 use crate::tls::Tls;
 
-/// A subscriber whose machine is gone stops counting after about two minutes.
+/// A subscriber whose machine is gone stops counting within about two minutes.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10));
 /// How long a large command may take to arrive, as for the body of a request.
@@ -40,12 +40,27 @@ pub(super) async fn serve(stream: TcpStream, budget: Budget, mut stopping: watch
     // A message must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
     _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+    #[cfg(target_os = "linux")]
+    limit_send_buffer(&stream, client.shared.max_age);
     tokio::select! {
         biased;
         () = client.holder.evicted.notified() => client.shared.http.note_eviction(client.peer),
         () = open(stream, budget, &mut stopping) => {}
     }
     client.holder.closed.notify_one();
+}
+
+/// The kernel doesn't know the age of a message. By default, it takes megabytes for a slow client, and
+/// retransmits to an unreachable one for 15 minutes, during which it sends no keepalive probes.
+#[cfg(target_os = "linux")]
+fn limit_send_buffer(stream: &TcpStream, max_age: Duration) {
+    /// The rest waits in the outlet. Bytes that are on their way don't count.
+    const UNSENT_MAX: u32 = 64 << 10;
+    /// This also replaces the number of keepalive probes.
+    const STALL_MAX: Duration = Duration::from_secs(120);
+    let socket = SockRef::from(stream);
+    _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
+    _ = socket.set_tcp_user_timeout(Some(max_age.min(STALL_MAX)));
 }
 
 /// Closes the socket, also if the fan-out still has the outlet.
@@ -177,6 +192,9 @@ impl Reader {
                     () = self.session.publisher.reply_to_next() => {}
                     read = self.session.outlet.read(&mut self.parser.buffer) => match read {
                         Ok(1..) => break,
+                        Err(error) if error.kind() == ErrorKind::TimedOut => {
+                            return self.session.outlet.cut(Cut::Timeout);
+                        }
                         Ok(0) | Err(_) => return,
                     },
                 }

@@ -29,8 +29,9 @@ const BODY_OVERHEAD: usize = 32;
 const TURN_WORK: usize = 8_192;
 const STEP_WORK: usize = 8;
 const WRITE_WORK: usize = 64;
-/// A message that reaches this node just in time may wait this long for a subscriber's socket.
-const LAST_CHANCE: Duration = Duration::from_secs(1);
+/// A message needs this much time left, or a quarter of the maximum age. Otherwise, one that reaches the
+/// node just in time would become too old in the outlets, and disconnect healthy subscribers.
+const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
 /// Starts the fan-out with the node's next message. It ends when it finds no listeners.
 pub(super) fn start(
@@ -38,7 +39,7 @@ pub(super) fn start(
     gossiper: &Gossiper,
     subscriptions: Arc<Subscriptions>,
 ) -> Progress {
-    let tail = gossiper.tail(shared.max_age);
+    let tail = gossiper.tail(shared.max_age - DELIVERY_TIME.min(shared.max_age / 4));
     let (queued_in, queued) = watch::channel(tail.position());
     let progress = Progress { tail: tail.handle(), queued };
     let fan_out = FanOut { shared, subscriptions, unwritten: Unwritten::default() };
@@ -138,7 +139,7 @@ impl FanOut {
         let needed = Protocol::ALL.len() * (FRAME_BYTES + size);
         let room = room.filter(|room| room.bytes() >= needed).or_else(|| self.try_take(needed));
         let mut room = room.ok_or(NoRoom(needed))?;
-        let deadline = taken + self.shared.max_age.saturating_sub(age).max(LAST_CHANCE);
+        let deadline = taken + self.shared.max_age.saturating_sub(age);
         let mut encode = |head: &[u8]| {
             let mut bytes = BytesMut::with_capacity(size);
             for message in &messages[..count] {

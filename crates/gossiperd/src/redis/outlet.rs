@@ -291,7 +291,7 @@ impl State {
             let context = &mut Context::from_waker(&self.waker);
             let Some(first) = self.queue.front() else {
                 if self.needs_flush {
-                    ready!(stream.poll_flush(context)).map_err(|_| None)?;
+                    ready!(stream.poll_flush(context)).map_err(|error| reason(&error))?;
                     self.needs_flush = false;
                 }
                 return Poll::Ready(Ok(()));
@@ -313,7 +313,8 @@ impl State {
             match ready!(written) {
                 Ok(bytes @ 1..) => self.advance(bytes),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Ok(0) | Err(_) => return Poll::Ready(Err(None)),
+                Err(error) => return Poll::Ready(Err(reason(&error))),
+                Ok(0) => return Poll::Ready(Err(None)),
             }
             if self.backlog.is_some() {
                 client.holder.has_written();
@@ -352,4 +353,9 @@ impl State {
         lease.make_evictable(&client.holder);
         bytes == lease.bytes() || lease.try_grow(bytes - lease.bytes())
     }
+}
+
+/// After an error of the socket, either the kernel has given up on the client, or the client has left.
+fn reason(error: &io::Error) -> Option<Cut> {
+    (error.kind() == ErrorKind::TimedOut).then_some(Cut::Timeout)
 }
