@@ -9,7 +9,7 @@ use std::mem;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-pub use gossiper_member::format::census::Kind;
+pub use gossiper_member::format::census::{Kind, NAME_BYTES_MAX, NAMES_MAX};
 pub use gossiper_member::log::Lagged;
 use gossiper_member::log::{self, Log, Taken};
 use gossiper_member::model::selection::INTERNAL;

@@ -96,6 +96,10 @@ impl Budget {
         self.wait_for(&self.client.shared.http.memory.uploads, bytes, "uploads").await
     }
 
+    pub(super) async fn reserve_response(&self, bytes: usize) -> Result<Lease, String> {
+        self.wait_for(&self.client.shared.http.memory.responses, bytes, "responses").await
+    }
+
     pub(super) fn try_reserve_response(&self, bytes: usize) -> Option<Lease> {
         self.client.shared.http.memory.responses.try_take(self.lease.account(), bytes)
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use gossiper_net::channels::{Door, Kind, Pipeline, topic_of};
+use gossiper_net::channels::{Door, Kind, NAME_BYTES_MAX, NAMES_MAX, Pipeline, topic_of};
 use gossiper_net::{Author, Gossiper};
 use tokio::task::coop::consume_budget;
 
@@ -30,6 +30,8 @@ const OWED_MAX: usize = 1_024;
 /// The memory of one of them, and of each of its messages or names.
 const OWED_BYTES: usize = 1 << 10;
 const ITEM_BYTES: usize = 48;
+/// The longest list of names, and its reply.
+const LIST_BYTES: usize = 2 * NAME_BYTES_MAX + NAMES_MAX * ITEM_BYTES;
 
 /// The outcome of a batch or a question.
 enum Answer {
@@ -149,6 +151,7 @@ impl Publisher {
         };
         check_len(Kind::Pattern, pattern.unwrap_or_default())?;
         self.finish(budget).await;
+        let _lease = budget.reserve_response(LIST_BYTES).await?;
         let names = self.gossiper.list_subscribed(kind, pattern.map(Bytes::copy_from_slice)).await;
         let names = names.map_err(|error| format!("ERR {error}"))?;
         if kind == Kind::Pattern {
