@@ -1,5 +1,6 @@
 //! The backplane: pub/sub over the Redis protocol.
 
+mod age;
 mod client;
 mod comparison;
 mod guard;
@@ -73,6 +74,29 @@ fn a_pipeline_keeps_its_order_and_what_has_a_reply_survives_a_crash() {
     node.start();
     let even = (0..1_800).step_by(2).map(|it| it.to_string());
     assert_eq!(node.api.payloads("t0"), Vec::from_iter(even));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_pipeline_shares_its_syncs() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    // Each sync follows a write to a file, and Linux counts those.
+    let writes = || -> usize {
+        let io = std::fs::read_to_string(format!("/proc/{}/io", node.pid())).unwrap();
+        io.lines().find_map(|line| line.strip_prefix("syscw: ")?.parse().ok()).unwrap()
+    };
+    let (mut client, start) = (Client::of(&node), writes());
+    for _ in 0..20 {
+        client.expect("PUBLISH t alone", ":0");
+    }
+    let middle = writes();
+    assert!(middle - start >= 20);
+    client
+        .send(&Vec::from_iter((0..2_000).map(|it| format!("PUBLISH t{} x", it % 7))).join("\r\n"));
+    assert_eq!(client.take(2_000), [":0"; 2_000]);
+    let pipelined = writes() - middle;
+    assert!(pipelined < 200, "{pipelined} writes");
 }
 
 #[test]
@@ -269,13 +293,17 @@ fn a_node_that_cannot_store_says_so_and_sends_its_subscribers_away() {
     publisher.send("PUBLISH other 1\r\nPUBLISH other 2");
     assert!(publisher.take(2).iter().all(|it| it.starts_with("-ERR can't store the message")));
     assert!(subscriber.is_closed());
-    assert!(late.call("SUBSCRIBE t").contains("the node can't store messages") && late.is_closed());
-    assert_eq!(disconnects(&nodes[1], "outage"), 2.0);
+    // After an error, ioredis and node-redis wouldn't subscribe again.
+    late.send("SUBSCRIBE t");
+    assert!(iter::from_fn(|| late.value()).all(|reply| reply.text() == "[subscribe t :1]"));
+    wait_until("both are counted", || disconnects(&nodes[1], "outage") == 2.0);
 
     limit_files(&nodes[1], None);
     wait_until("the node stores again", || publisher.call("PUBLISH other 3") == ":0");
-    wait_until("it takes subscribers", || {
-        Client::of(&nodes[1]).call("SUBSCRIBE t").starts_with('[')
+    wait_until("it serves subscribers", || {
+        let mut client = Client::of(&nodes[1]);
+        client.send("SUBSCRIBE t");
+        client.value().is_some() && publisher.call("PUBLISH t x") == ":1" && !client.is_closed()
     });
 }
 

@@ -3,8 +3,11 @@
 use std::time::Duration;
 use std::{iter, thread};
 
+use rustix::process::Signal;
+
 use super::client::{Client, array};
-use super::{disconnects, node};
+use super::{REDIS, disconnects, node};
+use crate::commands::scripts::signal;
 use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
 
 const MIB: usize = 1 << 20;
@@ -21,14 +24,14 @@ fn wait_until_all_is_freed(node: &Node) {
     });
 }
 
-fn subscriber(node: &Node) -> Client {
+pub(super) fn subscriber(node: &Node) -> Client {
     let mut client = Client::of(node);
     client.expect("SUBSCRIBE t", "[subscribe t :1]");
     client
 }
 
 /// Publishes a MiB of this byte, and returns the reply.
-fn publish_large(publisher: &mut Client, byte: u8) -> String {
+pub(super) fn publish_large(publisher: &mut Client, byte: u8) -> String {
     publisher.write(&array(&[b"PUBLISH", &b"t"[..], &vec![byte; MIB]]));
     publisher.next()
 }
@@ -74,6 +77,24 @@ fn subscriptions_count_toward_the_memory_of_their_token() {
     assert!(held(&node, "connections") > 4_000_000);
     client.expect("RESET", "+RESET");
     wait_until_all_is_freed(&node);
+}
+
+#[test]
+fn lists_of_channels_take_turns_when_memory_is_short() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[REDIS, LEAST].concat());
+    let _subscriber = subscriber(&nodes[0]);
+    let mut askers = [(); 2].map(|()| Client::of(&nodes[0]));
+    // The first list waits until this member counts as down.
+    signal(&nodes[1], Signal::STOP);
+    askers.iter_mut().for_each(|asker| asker.send("PUBSUB CHANNELS"));
+    wait_until("a list has its memory", || held(&nodes[0], "responses") > 8 * MIB);
+    assert!(held(&nodes[0], "responses") < 16 * MIB);
+    nodes[1].kill();
+    let mut replies = askers.each_mut().map(Client::next);
+    replies.sort();
+    assert!(replies[0] == "[t]" || replies[0].starts_with("-OOM"), "{replies:?}");
+    assert_eq!(replies[1], "[t]");
 }
 
 #[test]
@@ -160,7 +181,8 @@ fn clients_leave_the_last_file_descriptors_to_the_node() {
             refusal => break refusal,
         }
     };
-    assert!(refusal.starts_with("-ERR max number of clients reached"), "{refusal}");
+    // go-redis and redis-py compare the whole text.
+    assert_eq!(refusal, "-ERR max number of clients reached");
     clients[0].expect("PUBLISH t x", ":0");
     node.api.expect(200, "GET /healthz", "");
 }

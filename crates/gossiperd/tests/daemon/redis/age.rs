@@ -1,0 +1,92 @@
+//! No subscriber gets a message that is too old, wherever that has waited.
+
+use std::time::{Duration, Instant};
+use std::{iter, thread};
+
+use rustix::process::Signal;
+
+use super::client::Client;
+use super::limits::subscriber;
+use super::{REDIS, disconnects, node};
+use crate::commands::scripts::signal;
+use crate::support::{Cluster, wait_until};
+
+#[test]
+fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(2, &[REDIS, &["--redis-max-age", "4s"]].concat());
+    let (mut publisher, mut subscriber) = (Client::of(&nodes[0]), subscriber(&nodes[1]));
+    // The first message tells its publisher's clock, which is then wrong by the time that this has taken.
+    let start = Instant::now();
+    publisher.expect("PUBLISH t first", ":0");
+    assert_eq!(subscriber.next(), "[message t first]");
+    let clock_error = start.elapsed();
+    signal(&nodes[1], Signal::STOP);
+    publisher.expect("PUBLISH t late", ":0");
+    thread::sleep(Duration::from_millis(3_200) + clock_error);
+    signal(&nodes[1], Signal::CONT);
+    publisher.expect("PUBLISH t fresh", ":0");
+    assert_eq!(subscriber.next(), "[message t fresh]");
+}
+
+#[test]
+fn a_node_that_falls_behind_disconnects_its_subscribers_and_goes_on() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--in-memory", "--redis-max-age", "2s"]);
+    let channel = |number: usize| ["a", "b"][number % 2];
+    let burst = Vec::from_iter((0..1_500).map(|it| format!("PUBLISH {} {it}", channel(it))));
+    wait_until("the node has frozen in the middle of a burst", || {
+        let mut subscribers = Vec::from_iter((0..100).map(|_| Client::of(&node)));
+        for subscriber in &mut subscribers {
+            subscriber.send("SUBSCRIBE a b");
+            subscriber.take(2);
+        }
+        let mut publisher = Client::of(&node);
+        publisher.send(&burst.join("\r\n"));
+        assert_eq!(subscribers[0].next(), "[message a 0]");
+        signal(&node, Signal::STOP);
+        thread::sleep(Duration::from_secs(2));
+        signal(&node, Signal::CONT);
+
+        // A subscriber has all messages, or the first ones and then the end of its connection.
+        let last = subscribers.last_mut().unwrap();
+        for (number, push) in iter::from_fn(|| last.value()).take(burst.len()).enumerate() {
+            assert_eq!(push.text(), format!("[message {} {number}]", channel(number)));
+        }
+        disconnects(&node, "lagged") > 0.0
+    });
+    wait_until("the node delivers again", || {
+        let mut client = Client::of(&node);
+        client.send("HELLO 3\r\nSUBSCRIBE t\r\nPUBLISH t again\r\nQUIT");
+        iter::from_fn(|| client.value()).any(|it| it.text() == ">[message t again]")
+    });
+}
+
+#[cfg(target_os = "linux")]
+mod kernel {
+    use super::super::limits::publish_large;
+    use super::*;
+
+    #[test]
+    fn a_subscriber_that_takes_nothing_is_disconnected_without_further_messages() {
+        let cluster = Cluster::new();
+        let node = node(&cluster, &["--in-memory", "--redis-max-age", "2s"]);
+        let (mut publisher, mut paused) = (Client::of(&node), subscriber(&node));
+        publish_large(&mut publisher, 1);
+        wait_until("it doesn't count", || publisher.call("PUBSUB NUMSUB t") == "[t :0]");
+        assert!(paused.is_closed());
+        assert_eq!(disconnects(&node, "timeout") + disconnects(&node, "slow"), 1.0);
+    }
+
+    #[test]
+    fn a_backlog_waits_in_the_node_and_not_in_the_send_buffer() {
+        let cluster = Cluster::new();
+        let mut node = node(&cluster, &["--in-memory", "--redis-max-age", "1h"]);
+        // The node writes to subscribers in the order of their connections.
+        let (mut paused, mut healthy) = (subscriber(&node), subscriber(&node));
+        publish_large(&mut Client::of(&node), 1);
+        assert!(healthy.value().is_some());
+        node.kill();
+        assert!(paused.is_closed());
+    }
+}
