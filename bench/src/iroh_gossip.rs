@@ -12,7 +12,7 @@ use iroh_gossip::{ALPN, Gossip, TopicId};
 use n0_future::StreamExt as _;
 
 use crate::ledger::Ledger;
-use crate::run::Library;
+use crate::run::{Library, Place};
 
 /// The default refuses more than 4 kB.
 const MESSAGE_MAX: usize = 64 << 10;
@@ -22,15 +22,16 @@ pub(crate) struct IrohGossip {
 }
 
 impl Library for IrohGossip {
-    async fn start(ledger: Arc<Ledger>) -> Self {
+    async fn start(ledger: Arc<Ledger>, places: &[Place]) -> Self {
         let book = MemoryLookup::new();
         let mut nodes: Vec<(Router, Gossip, GossipSender)> = Vec::new();
-        for node in 0..ledger.nodes {
+        for (node, place) in places.iter().enumerate() {
             // gossiper's endpoint has windows and limits that would slow it down.
             let builder = Endpoint::builder(presets::Minimal)
                 .clear_ip_transports()
                 .relay_mode(RelayMode::Disabled);
-            let builder = builder.bind_addr("127.0.0.1:0").expect("it is an address");
+            let builder =
+                builder.bind_addr(format!("{}:0", place.host).as_str()).expect("it is an address");
             let endpoint = builder.bind().await.expect("a port is free");
             endpoint.address_lookup().expect("the endpoint is open").add(book.clone());
             book.add_endpoint_info(

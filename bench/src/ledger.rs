@@ -1,5 +1,6 @@
 //! All published messages, and which nodes got them.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::sync::{Mutex, PoisonError};
@@ -78,7 +79,7 @@ impl Ledger {
 
     /// A node has got a message. Its publisher doesn't count.
     pub(crate) fn deliver(&self, node: usize, message: &[u8]) {
-        let number = |range: std::ops::Range<usize>| {
+        let number = |range: Range<usize>| {
             message[range].iter().rev().fold(0, |number, &byte| number << 8 | u64::from(byte))
         };
         let (publisher, sequence, sent) = (number(0..2) as usize, number(2..10), number(10..HEAD));
@@ -100,11 +101,20 @@ impl Ledger {
     }
 
     pub(crate) fn latency(&self) -> Histogram<u64> {
+        self.latency_at(0..self.nodes)
+    }
+
+    pub(crate) fn latency_at(&self, nodes: Range<usize>) -> Histogram<u64> {
         let mut sum = histogram();
-        for latency in &self.latency {
+        for latency in &self.latency[nodes] {
             sum += &*latency.lock().unwrap_or_else(PoisonError::into_inner);
         }
         sum
+    }
+
+    /// How many messages all publishers have published.
+    pub(crate) fn published(&self) -> u64 {
+        self.published.iter().map(|count| count.load(Relaxed)).sum()
     }
 
     /// How many deliveries are missing.

@@ -13,6 +13,7 @@ mod meter;
 mod network;
 mod run;
 mod servers;
+mod sites;
 
 use std::error::Error;
 use std::fmt;
@@ -73,6 +74,9 @@ struct Args {
     /// Internal: make one measurement in this process
     #[arg(long, hide = true)]
     one: bool,
+    /// Internal: give the nodes of `--only sites` zones
+    #[arg(long, hide = true)]
+    zones: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize)]
@@ -104,6 +108,10 @@ enum Part {
     Scale,
     /// The Redis protocol and HTTP: publishing beside JetStream, and fan-out beside Redis
     Backplane,
+    /// Two sites that are 80 ms apart, beside iroh-gossip
+    Sites,
+    /// Eight daemons, beside those of the release that `GOSSIPERD_EARLIER` names; not in --full
+    Releases,
 }
 
 impl Args {
@@ -125,7 +133,14 @@ impl Args {
             self.bytes.or(self.publishers).or(self.window).is_some() || self.mbit.is_some();
         match &self.only[..] {
             [] if self.json || picks_cases || !self.subject.is_empty() => &[Part::Rates],
-            [] if self.full => Part::value_variants(),
+            [] if self.full => &[
+                Part::Rates,
+                Part::Servers,
+                Part::Sizes,
+                Part::Scale,
+                Part::Backplane,
+                Part::Sites,
+            ],
             [] => &[Part::Rates, Part::Servers],
             only => only,
         }
@@ -143,6 +158,8 @@ fn main() -> ExitCode {
             Part::Servers => servers::run(&args, "servers"),
             Part::Scale => servers::run(&args, "scale"),
             Part::Backplane => servers::run(&args, "backplane"),
+            Part::Sites => sites::compare(&args),
+            Part::Releases => servers::run(&args, "releases"),
             Part::Sizes => libraries::sizes(&args),
         }),
     };
@@ -163,6 +180,12 @@ fn one(args: &Args) -> Result {
     }
     if args.only == [Part::Backplane] {
         return servers::backplane::measure(args);
+    }
+    if args.only == [Part::Sites] {
+        return sites::measure(args);
+    }
+    if args.only == [Part::Releases] {
+        return servers::releases::measure(args);
     }
     let Some(subject) = args.subject.first() else { return servers::measure(args) };
     let runtime = tokio::runtime::Runtime::new()?;

@@ -38,7 +38,7 @@ pub(crate) fn set_up(mbit: u32) -> Result {
     if tc.wait()?.success() { Ok(()) } else { Err("tc can't limit the bandwidth".into()) }
 }
 
-fn run(program: &str, args: &[&str]) -> Result {
+pub(crate) fn run(program: &str, args: &[&str]) -> Result {
     let status = Command::new(program).args(args).status();
     let status =
         status.map_err(|error| format!("{program}, from the package iproute2: {error}"))?;

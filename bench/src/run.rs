@@ -15,17 +15,26 @@ use crate::meter::{disk_bytes, peak_megabytes, stopwatch};
 use crate::{NODES, Result, network};
 
 /// For the first seconds after a node has joined, gossiper's nodes compare more often.
-const SETTLE: Duration = Duration::from_secs(6);
+pub(crate) const SETTLE: Duration = Duration::from_secs(6);
 /// How long the load runs before a measurement, as a part of its time.
 const WARM_UP: f64 = 0.4;
 /// How long the last messages may take. Messages that aren't there then are lost.
 const TAIL: Duration = Duration::from_secs(3);
 
+/// Where a node runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Place {
+    pub(crate) host: &'static str,
+    pub(crate) zone: Option<&'static str>,
+}
+
+const LOOPBACK: Place = Place { host: "127.0.0.1", zone: None };
+
 /// A library that broadcasts.
 pub(crate) trait Library: Sized + Send + Sync + 'static {
-    /// Starts the nodes on loopback, and returns when they are connected. Each message that a node
+    /// Starts a node at each place, and returns when they are connected. Each message that a node
     /// gets goes to the ledger.
-    fn start(ledger: Arc<Ledger>) -> impl Future<Output = Self> + Send;
+    fn start(ledger: Arc<Ledger>, places: &[Place]) -> impl Future<Output = Self> + Send;
 
     /// Publishes at a node. Returns when the library says so.
     fn publish(&self, node: usize, message: Bytes) -> impl Future<Output = ()> + Send;
@@ -49,7 +58,7 @@ pub(crate) struct Measured {
 /// Starts a cluster, and measures it for each line `[window, seconds]` on stdin.
 pub(crate) async fn on_request<L: Library>(bytes: usize, publishers: usize) -> Result {
     let ledger = Arc::new(Ledger::new(NODES, publishers));
-    let library = Arc::new(L::start(ledger.clone()).await);
+    let library = Arc::new(L::start(ledger.clone(), &[LOOPBACK; NODES]).await);
     sleep(SETTLE).await;
     for line in io::stdin().lines() {
         let (window, seconds) = serde_json::from_str(&line?)?;
@@ -63,7 +72,7 @@ pub(crate) async fn on_request<L: Library>(bytes: usize, publishers: usize) -> R
 pub(crate) async fn at_size<L: Library>(nodes: usize, seconds: f64) -> Result {
     let ledger = Arc::new(Ledger::new(nodes, 1));
     let (time, memory) = (stopwatch(), peak_megabytes()?);
-    let library = Arc::new(L::start(ledger.clone()).await);
+    let library = Arc::new(L::start(ledger.clone(), &vec![LOOPBACK; nodes]).await);
     let joined = time().0;
     sleep(SETTLE).await;
     let (time, wire) = (stopwatch(), network::wire_bytes());

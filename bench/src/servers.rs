@@ -5,6 +5,7 @@ pub(crate) mod backplane;
 mod daemons;
 mod jetstream;
 mod redis;
+pub(crate) mod releases;
 pub(crate) mod scale;
 
 use std::os::unix::fs::FileExt as _;

@@ -63,7 +63,11 @@ impl Daemons {
         Self::start_with(program, count, flags).await
     }
 
-    async fn start_with(program: &Path, count: u16, flags: impl Fn(u16) -> String) -> Result<Self> {
+    pub(super) async fn start_with(
+        program: &Path,
+        count: u16,
+        flags: impl Fn(u16) -> String,
+    ) -> Result<Self> {
         fs::write(env::temp_dir().join("secret"), "07".repeat(32))?;
         let mut servers = Servers::default();
         for number in 0..count {
