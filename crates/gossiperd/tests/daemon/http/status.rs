@@ -86,6 +86,10 @@ fn a_pointer_that_overtakes_its_target_is_marked() {
     let mut nodes = cluster.nodes(2, &[]);
     nodes[1].api.expect(404, "GET /v1/topics/t/keys/target", "");
     nodes[1].stop();
+    // Otherwise, the changes wait on the link, and arrive in their order.
+    wait_until("it is down", || {
+        nodes[0].api.get("/v1/members")["members"][1]["connected"] == false
+    });
     for (key, value) in [("target", "1"), ("pointer", "target"), ("target", "2")] {
         nodes[0].api.expect(200, &format!("PUT /v1/topics/t/keys/{key}"), value);
     }
