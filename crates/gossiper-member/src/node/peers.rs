@@ -1,6 +1,6 @@
 //! The members with which a node exchanges messages directly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use gossiper_core::NodeId;
@@ -104,6 +104,28 @@ impl Peers {
     /// The members that have a zone, including this node.
     pub(super) fn zones(&self) -> impl Iterator<Item = (NodeId, ZoneId)> {
         self.zones.iter().map(|(&number, &zone)| (number, zone))
+    }
+
+    /// Whether this is a full mesh, and any member has a zone.
+    pub(super) fn is_zoned_mesh(&self) -> bool {
+        !self.is_sparse && !self.zones.is_empty()
+    }
+
+    /// The first connected peer of each other zone. Members without a zone count as one more.
+    pub(super) fn entries(&self, me: NodeId) -> impl Iterator<Item = NodeId> {
+        let mut seen = BTreeSet::from([self.zone(me)]);
+        self.connected().map(|(peer, _)| peer).filter(move |&peer| seen.insert(self.zone(peer)))
+    }
+
+    /// Whether no member of some other zone is connected.
+    pub(super) fn misses_a_zone(&self, me: NodeId) -> bool {
+        let reached = self.entries(me).chain([me]).filter_map(|member| self.zone(member));
+        let reached = BTreeSet::from_iter(reached);
+        self.zones.values().any(|zone| !reached.contains(zone))
+    }
+
+    pub(super) fn zone(&self, member: NodeId) -> Option<ZoneId> {
+        self.zones.get(&member).copied()
     }
 
     pub(super) fn get(&self, number: NodeId) -> Option<Peer> {

@@ -17,6 +17,7 @@ mod channels;
 pub(super) mod cluster;
 mod recall;
 mod writes;
+mod zones;
 
 /// Its messages win ties against the node's.
 const PEER: NodeId = NodeId(u64::MAX - 1);

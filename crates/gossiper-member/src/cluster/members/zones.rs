@@ -11,7 +11,8 @@ use crate::model::random::hash;
 /// The most zones that shape the tree. Each zone's border node has a connection to all others.
 const ZONES_MAX: usize = 64;
 
-/// Whether zones shape the tree. All nodes derive this from the list, so they switch together.
+/// Whether zones shape the tree. Nodes agree on this if they agree on which members are up. Otherwise,
+/// anti-entropy brings what their different trees miss.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Zoning {
     /// No member has a zone.

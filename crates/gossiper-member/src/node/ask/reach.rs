@@ -63,6 +63,7 @@ impl Reach {
     fn send(&mut self, cx: &mut Context, relay: &Relay, query: u64, id: RumorId, asks_all: bool) {
         let question = Packet::Ask { query, id };
         if asks_all {
+            Relay::ask_around(cx, &question);
             cx.ask_members(question);
         } else {
             cx.ask_peers(&question);

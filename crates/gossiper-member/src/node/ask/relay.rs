@@ -2,6 +2,9 @@
 //!
 //! A query floods the cluster, and each node notes where it came from. Answers go back that way,
 //! and those that meet travel on together.
+//!
+//! A full mesh floods only the query for a message's holders, and only while a zone is out of direct reach.
+//! That flood enters each zone at one member, because all nodes would otherwise pass it to all.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -41,7 +44,32 @@ struct Route {
     since: Instant,
 }
 
+/// The peers that get a flood from this node. The list may include the one that has brought it.
+fn next_hops(cx: &Context, from: NodeId, question: &Packet) -> Vec<NodeId> {
+    let connected = cx.peers.connected().map(|(peer, _)| peer);
+    let is_mate = |&peer: &NodeId| cx.peers.zone(peer) == cx.peers.zone(cx.me);
+    if !cx.peers.is_zoned_mesh() || !matches!(question, Packet::Ask { .. }) {
+        connected.collect()
+    } else if is_mate(&from) {
+        Vec::new()
+    } else {
+        connected.filter(is_mate).chain(cx.peers.entries(cx.me)).collect()
+    }
+}
+
 impl Relay {
+    /// Takes a query to the zones that this node can only reach through others.
+    pub(super) fn ask_around(cx: &mut Context, question: &Packet) {
+        if !cx.peers.is_zoned_mesh() || !cx.peers.misses_a_zone(cx.me) {
+            return;
+        }
+        let (origin, number) = (cx.me, (cx.incarnation, cx.next_query()));
+        for to in cx.peers.entries(origin) {
+            let packet = Packet::Flood { origin, number, question: Box::new(question.clone()) };
+            cx.outputs.push(Output::Send { to, packet });
+        }
+    }
+
     /// Forwards a query that is new. Returns whether this node must answer it: the origin's own peers
     /// have got it directly.
     pub(in crate::node) fn on_flood(
@@ -61,7 +89,7 @@ impl Relay {
             return false;
         }
         self.routes.insert(origin, Route { incarnation, query, peer: from, since: cx.now.at });
-        for (to, _) in cx.peers.connected().filter(|&(to, _)| to != from) {
+        for to in next_hops(cx, from, question).into_iter().filter(|&to| to != from) {
             let packet = Packet::Flood { origin, number, question: Box::new(question.clone()) };
             cx.outputs.push(Output::Send { to, packet });
         }
