@@ -1,6 +1,7 @@
 //! iroh-gossip as its documentation shows it: each node has an endpoint, and all join one topic.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use iroh::address_lookup::memory::MemoryLookup;
@@ -8,6 +9,7 @@ use iroh::endpoint::presets;
 use iroh::protocol::Router;
 use iroh::{Endpoint, EndpointAddr, RelayMode};
 use iroh_gossip::api::{Event, GossipSender, JoinOptions};
+use iroh_gossip::proto::PlumtreeConfig;
 use iroh_gossip::{ALPN, Gossip, TopicId};
 use n0_future::StreamExt as _;
 
@@ -16,6 +18,19 @@ use crate::run::{Library, Place};
 
 /// The default refuses more than 4 kB.
 const MESSAGE_MAX: usize = 64 << 10;
+/// The round trip between two sites.
+const SITES_ROUND_TRIP: Duration = Duration::from_millis(160);
+
+/// The default timeouts are shorter than a round trip between sites, so nodes would ask for messages that
+/// are in flight. Its documentation says to fit them to the network.
+fn plumtree(places: &[Place]) -> PlumtreeConfig {
+    let mut config = PlumtreeConfig::default();
+    if places.iter().any(|place| place.host != places[0].host) {
+        config.graft_timeout_1 = 4 * SITES_ROUND_TRIP;
+        config.graft_timeout_2 = SITES_ROUND_TRIP;
+    }
+    config
+}
 
 pub(crate) struct IrohGossip {
     nodes: Vec<(Router, Gossip, GossipSender)>,
@@ -37,7 +52,8 @@ impl Library for IrohGossip {
             book.add_endpoint_info(
                 EndpointAddr::new(endpoint.id()).with_ip_addr(endpoint.bound_sockets()[0]),
             );
-            let gossip = Gossip::builder().max_message_size(MESSAGE_MAX).spawn(endpoint.clone());
+            let gossip = Gossip::builder().max_message_size(MESSAGE_MAX);
+            let gossip = gossip.broadcast_config(plumtree(places)).spawn(endpoint.clone());
             let router = Router::builder(endpoint).accept(ALPN, gossip.clone()).spawn();
             let first = nodes.first().map(|(router, ..)| router.endpoint().id());
             let mut options = JoinOptions::with_bootstrap(first);
