@@ -194,7 +194,6 @@ fn costs(channels: usize) -> Costs {
 fn assert_free(channels: usize) {
     let (few, many) = (costs(10_000), costs(channels));
     let both = format!("{few:?}, then {many:?}");
-    println!("{both}");
     assert!(many.memory < few.memory + 300_000, "{both}");
     assert!(many.memory_after_restart < few.memory_after_restart + 300_000, "{both}");
     assert!(many.disk <= 8 * u64::from(SEGMENT_BYTES), "{both}");

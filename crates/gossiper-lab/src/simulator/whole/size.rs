@@ -125,7 +125,7 @@ impl Cluster {
             // A node's number comes from the time of its first start.
             setup.wall_ms += place as u64;
             if zoning.is_some_and(|zoning| zoning.is_known) {
-                setup.zone = Some(sites[place]);
+                setup.zone = sites.get(place).copied();
             }
             let machine =
                 Machine::start(setup, &Faulty::new(0, 0), world.now()).expect("it needs no disk");
