@@ -156,6 +156,10 @@ impl Topics {
         self.by_name.get_key_value(name).map(|(name, it)| (name, &it.topic))
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.by_name.len()
+    }
+
     /// The topics from a name on, sorted by name.
     pub(crate) fn from<'a>(
         &'a self,

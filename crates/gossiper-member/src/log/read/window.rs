@@ -62,6 +62,9 @@ impl Index {
         for stem in selection.stems() {
             match stem {
                 Stem::Whole(name) => topics.extend(self.topics.get_key_value(&name)),
+                Stem::Prefix(prefix) if prefix.is_empty() && self.topics.count() > NAMED_MAX => {
+                    return None;
+                }
                 Stem::Prefix(prefix) => {
                     let room = (NAMED_MAX + 1).saturating_sub(topics.len());
                     let later = self.topics.from(Included(&prefix));

@@ -44,6 +44,15 @@ fn a_pattern_over_many_topics_costs_what_it_returns() {
 }
 
 #[test]
+fn a_pattern_for_all_topics_looks_for_none_by_name() {
+    let writer = filled(1, 1_000, 1_000);
+    let log = writer.log();
+    let [all, most] =
+        [">", "t.*"].map(|it| steps(log, || assert_eq!(read_all(log, it).len(), 1_000)));
+    assert!(all + 1_000 < most, "{all} and {most} steps");
+}
+
+#[test]
 fn a_pattern_over_few_topics_ignores_the_others() {
     let mut writer = filled(1, 8_000, 8_000);
     add(&mut writer, [(id(9, 1), "few.a"), (id(9, 2), "few.b")]);
