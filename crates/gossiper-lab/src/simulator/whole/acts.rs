@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const KEYS: usize = 4;
 /// How long a heartbeat lives.
 pub(super) const HEARTBEAT_MS: u64 = 5_000;
+/// How long a short-lived message lives.
+pub(super) const CHAT_MS: u64 = 8_000;
 /// How many bytes a change or a request may take besides its payload.
 const CHANGE_BYTES: u64 = 100;
 
@@ -57,6 +59,8 @@ pub enum Does {
     Heartbeats(usize),
     /// It publishes this many messages of this size with new idempotency keys.
     Orders(usize, usize),
+    /// It publishes short-lived messages: one in this topic, and others on new channels, this many in all.
+    Chat(usize, usize),
     /// This named reader reads at most this many items, and acknowledges them. Reader 0 follows all topics
     /// through a pattern, and each other one the topic before its number.
     Read(usize, usize),
@@ -102,6 +106,7 @@ impl Does {
             | Self::Fill(count, _)
             | Self::Sessions(count, _)
             | Self::Heartbeats(count)
+            | Self::Chat(_, count)
             | Self::Orders(count, _) => Some(count),
             _ => None,
         }

@@ -77,7 +77,9 @@ impl Scenario {
                 within("a lifetime", lifetime_ms.unwrap_or(0), 0..=60_000)?;
             }
             let topic = match act.does {
-                Does::Resume(topic, _) | Does::RemoveTopic(topic) => Some(topic),
+                Does::Resume(topic, _) | Does::RemoveTopic(topic) | Does::Chat(topic, _) => {
+                    Some(topic)
+                }
                 does => does.reader().and_then(topic_of),
             };
             within("a topic's number", topic.unwrap_or(0), 0..=self.topics.len() - 1)?;

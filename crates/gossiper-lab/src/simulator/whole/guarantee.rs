@@ -106,6 +106,12 @@ pub enum Guarantee {
     Conditional,
     /// A node that has the first attempt of a write ignores its retry.
     Retried,
+    /// A tail yields each short-lived message once and in order. When all faults are over, it gets each one.
+    Live,
+    /// It never yields one that has outlived its lifetime.
+    Fresh,
+    /// Every node forgets them.
+    Traceless,
 }
 
 /// A broken promise.

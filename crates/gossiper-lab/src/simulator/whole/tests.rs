@@ -45,7 +45,7 @@ fn with_acts() -> Scenario {
 fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
     let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
     assert_eq!(failures, []);
-    assert_eq!((tally.faults.0.len(), tally.checked.len()), (28, 49), "{tally:?}");
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (28, 52), "{tally:?}");
     for limit in
         ["2^32 messages", "full stream", "old streams", "member expires", "full volume", "given up"]
     {
@@ -180,6 +180,14 @@ fn a_sabotaged_machine_breaks_each_guarantee_for_members_and_disks() {
     damaged.incidents =
         small(&[(8_000, What::Restart), (12_000, What::BitFlip)]).incidents[..2].into();
     assert_only_sabotage_breaks(&damaged, &[Intact]);
+}
+
+#[test]
+fn a_sabotaged_machine_breaks_each_guarantee_for_channels() {
+    use Guarantee::*;
+    // The third machine joins when these messages have expired.
+    let chat = with_workloads(&[(1_000, 0, Does::Chat(0, 5)), (2_500, 0, Does::Chat(0, 5))]);
+    assert_only_sabotage_breaks(&chat, &[Live, Fresh, Traceless]);
 }
 
 #[test]

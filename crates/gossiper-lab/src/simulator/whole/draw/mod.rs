@@ -42,6 +42,7 @@ impl Scenario {
         if !is_workload {
             draw.scenario.draw_acts();
             draw.scenario.draw_usage();
+            draw.scenario.draw_chat();
         }
         draw.scenario.acts.sort_by_key(|act| act.at_ms);
         draw.scenario.draw_clock_rates();

@@ -50,6 +50,31 @@ impl Scenario {
             }
         }
     }
+
+    /// Adds short-lived messages to one scenario in eight.
+    pub(super) fn draw_chat(&mut self) {
+        let mut random = Stream::new(self.seed, "chat");
+        let is_unfit = self.has_incident(|what| what == What::Rollback) || self.machines.len() > 30;
+        if is_unfit || !random.chance(0.125) {
+            return;
+        }
+        let skips = self.has_incident(|what| matches!(what, What::Skip(_)));
+        let mut below = |end: usize| random.below(end as u64) as usize;
+        for _ in 0..=below(20) {
+            let at_ms = if skips {
+                self.publishes[below(self.publishes.len())].at_ms
+            } else {
+                below(self.calm_at_ms as usize) as u64
+            };
+            let does = Does::Chat(below(self.topics.len()), 1 + below(8));
+            self.acts.push(Act { at_ms, machine: below(self.machines.len()), does });
+        }
+    }
+
+    /// Whether any client publishes short-lived messages.
+    pub(crate) fn has_chat(&self) -> bool {
+        self.has_act(|does| matches!(does, Does::Chat(..)))
+    }
 }
 
 impl Draw {

@@ -48,6 +48,11 @@ impl Acting {
         }
     }
 
+    /// An act that returns with this answer.
+    pub(super) fn awaiting(number: usize, answer: Answer) -> Self {
+        Self { answers: [answer].into(), ..Self::new(number, "") }
+    }
+
     fn take_answers(&mut self) {
         while let Some(answer) = self.answers.front_mut() {
             match answer.try_recv() {
@@ -102,6 +107,7 @@ impl Process {
             Does::Sessions(count, lifetime_ms) => self.open_sessions(number, count, lifetime_ms),
             Does::Heartbeats(count) => self.beat(number, count),
             Does::Orders(count, bytes) => self.order(number, count, bytes),
+            Does::Chat(topic, count) => self.chat(number, topic, count),
             Does::Read(reader, _) => self.create_reader(number, reader),
             Does::RemoveReader(reader) => self.remove_reader(number, reader),
             Does::HandOver => return self.hand_over(number),
@@ -270,12 +276,13 @@ impl Process {
         (self.drain(&mut cursor, most), cursor)
     }
 
-    /// Takes at most `most` items from a subscription, without waiting.
+    /// Takes at most `most` items from a subscription, without waiting. Short-lived messages don't count.
     pub(super) fn drain(&self, cursor: &mut Cursor, most: usize) -> Vec<Yield> {
         let mut yields = Vec::new();
         while yields.len() < most {
             match cursor.step() {
                 Step::Yield(Yield::Live) => {}
+                Step::Yield(Yield::Message(_, stored)) if stored.record.lifetime().is_some() => {}
                 Step::Yield(next) => yields.push(next),
                 Step::Load(found) => match self.storage.log.load_all(found) {
                     Ok(Next::Repairing(_)) | Err(_) => break,

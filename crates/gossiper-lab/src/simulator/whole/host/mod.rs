@@ -4,6 +4,7 @@
 
 mod acts;
 mod bulk;
+mod chat;
 mod hand_over;
 mod machine;
 mod process;
@@ -175,6 +176,8 @@ pub(crate) enum Report {
     Reached { number: usize, holder: String },
     /// The members that are connected (`true`), and those that are down.
     Members(Vec<(String, bool)>),
+    /// The tail has yielded the message with this index in an act.
+    Live { act: usize, index: usize },
     /// The log has new entries.
     Stored,
     /// Messages were removed from the log, this many of them for lack of room.

@@ -10,6 +10,7 @@ use gossiper_member::cluster::links::{self, Failure, Links, Reason};
 use gossiper_member::cluster::members::{Fingerprint, Key, Member, Status};
 use gossiper_member::format::codec::Encoder;
 use gossiper_member::format::packet::Packet;
+use gossiper_member::log::Tail;
 use gossiper_member::log::write::commit::Task;
 use gossiper_member::model::numbers::Position;
 use gossiper_member::model::time::Now;
@@ -17,6 +18,7 @@ use gossiper_member::node::{self, Node, Output};
 use tokio::sync::{mpsc, oneshot};
 
 use super::acts::Acting;
+use super::chat::TAIL_AGE;
 use super::hand_over::Leaving;
 use super::sockets::{Change, Datagram, Sockets};
 use super::storage::{Done, Storage, record};
@@ -52,6 +54,8 @@ pub(crate) struct Process {
     pub(super) reports: Vec<Report>,
     pub(super) acting: Vec<Acting>,
     pub(super) leaving: Option<Leaving>,
+    /// Only in scenarios with short-lived messages.
+    pub(super) tail: Option<Tail>,
     /// For how many seconds the disk has failed, and when the last of them was counted.
     failing: Option<(u64, Instant)>,
     /// Since when some message has always waited for an earlier one.
@@ -113,6 +117,7 @@ impl Process {
         node.store_members(links.members());
         Ok(Self {
             disk: disk.clone(),
+            tail: setup.scenario.has_chat().then(|| storage.log.tail(TAIL_AGE)),
             node,
             links,
             storage,
@@ -192,6 +197,7 @@ impl Process {
             Input::Stop { leaves } => self.stop(leaves, traffic),
         }
         if self.storage.log.end().1 != newest {
+            self.read_tail();
             // Subscribers read now, so the judge must know already that the node has stopped waiting.
             let has_skipped = self.reports.iter().any(|it| matches!(it, Report::Skipped));
             let first = has_skipped.then_some(Report::Skipped).into_iter();

@@ -24,7 +24,8 @@ impl Process {
             match next {
                 Ok(Next::Messages(messages)) => {
                     after = messages.last().map_or(after, |(offset, _)| *offset);
-                    items.extend(messages.iter().map(|(at, stored)| self.item(*at, stored)));
+                    let lasting = messages.iter().filter(|(_, it)| it.record.lifetime().is_none());
+                    items.extend(lasting.map(|(at, stored)| self.item(*at, stored)));
                 }
                 Ok(Next::Removed(upto) | Next::Damaged(upto)) => {
                     after = upto;

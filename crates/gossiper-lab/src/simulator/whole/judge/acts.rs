@@ -97,6 +97,7 @@ impl Judge<'_> {
             (Does::Request(_), None) | (Does::Orders(..), _) => "requests",
             (Does::Request(_), Some(first)) if first.by == by => "requests repeated",
             (Does::Request(_), _) => "repeated elsewhere",
+            (Does::Chat(..), _) => "short-lived messages",
             (Does::HandOver, _) => "hand-overs",
             _ => "calls of readers",
         };

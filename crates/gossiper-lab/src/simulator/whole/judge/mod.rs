@@ -6,6 +6,7 @@
 mod acts;
 mod bookmarks;
 mod bulk;
+mod chat;
 mod costs;
 mod delivery;
 mod keys;
@@ -25,6 +26,7 @@ use gossiper_member::node::Status;
 use self::acts::Acted;
 use self::bookmarks::Roamer;
 use self::bulk::Watcher;
+use self::chat::Heard;
 use self::readers::Reader;
 use self::reads::Seen;
 use super::acts::KEYS;
@@ -166,6 +168,7 @@ pub(super) struct Node {
     questions: BTreeMap<usize, BTreeSet<usize>>,
     /// By topic.
     seen: Vec<Seen>,
+    heard: Heard,
 }
 
 impl Node {
@@ -363,6 +366,7 @@ impl<'a> Judge<'a> {
         let node = &mut self.nodes[machine];
         (node.is_up, node.unaware_until, node.ended_at) = (false, 0, self.now);
         node.absent.clear();
+        node.heard = Heard::default();
         (node.status, node.may_read, node.watched) = Default::default();
         self.watcher.on_end(machine);
         node.peers.clear();

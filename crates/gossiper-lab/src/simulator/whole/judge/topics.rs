@@ -109,7 +109,9 @@ impl Judge<'_> {
         let may_have_gone = |&number: &usize| {
             (0..self.nodes.len()).any(|at| self.expiry(at, number).or(self.shortage(at)).is_some())
         };
-        let holds = self.lossy.contains(&topic) || self.topics[topic].iter().any(may_have_gone);
+        let holds = self.lossy.contains(&topic)
+            || self.topics[topic].iter().any(may_have_gone)
+            || self.may_have_cut_chat(topic);
         self.check(Guarantee::Isolated, holds, || {
             format!("machine {machine} reports a loss in topic {topic}, which has lost nothing")
         });

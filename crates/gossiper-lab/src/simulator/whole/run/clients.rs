@@ -70,6 +70,10 @@ impl Run<'_> {
                 let is_on_disk = || disk.is_none_or(|disk| disk.has_synced(&marker(number)));
                 self.judge.on_reached(place, number, holder, is_on_disk);
             }
+            Report::Live { act, index } => {
+                self.tell(place, format_args!("the tail yields message {index} of act {act}"));
+                self.judge.on_live(place, act, index);
+            }
             Report::Stored => {
                 self.audit_new(place);
                 self.read(place);

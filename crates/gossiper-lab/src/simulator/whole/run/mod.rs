@@ -1,6 +1,7 @@
 //! Lets a scenario happen.
 
 mod acts;
+mod chat;
 mod clients;
 mod ending;
 mod incidents;
