@@ -97,6 +97,8 @@ pub(super) struct Values {
     withheld: BTreeMap<NodeId, Frame>,
     /// When the node last had an input.
     ran: Instant,
+    /// Whether it couldn't store when [`resume`](Self::resume) last ran. It reads no packets then.
+    was_failing: bool,
     /// When [`resume`](Self::resume) has work next. Most inputs don't concern this part.
     due: Option<Instant>,
 }
@@ -118,6 +120,7 @@ impl Values {
             delay: Delay::default(),
             withheld: BTreeMap::new(),
             ran: cx.now.at,
+            was_failing: false,
             due: Some(cx.now.at),
         }
     }
@@ -138,11 +141,16 @@ impl Values {
     /// Call this before each input. A node that was frozen knows as little as one that has just connected.
     pub(super) fn watch_stalls(&mut self, cx: &mut Context) {
         if cx.now.at - mem::replace(&mut self.ran, cx.now.at) >= STALL {
-            self.standing.doubt();
-            self.offers.ask_all(cx);
-            self.history = History::Wanted;
-            self.wake(cx);
+            self.compare_again(cx);
         }
+    }
+
+    /// The node hasn't listened to its peers for a while, so their offers are out of date.
+    fn compare_again(&mut self, cx: &mut Context) {
+        self.standing.doubt();
+        self.offers.ask_all(cx);
+        self.history = History::Wanted;
+        self.wake(cx);
     }
 
     pub(super) fn tick(&mut self, cx: &mut Context) {
@@ -294,6 +302,10 @@ impl Values {
         let now = cx.now.at;
         if self.due.is_none_or(|due| now < due) {
             return Vec::new();
+        }
+        let is_failing = cx.backlog.failure(now).is_some();
+        if mem::replace(&mut self.was_failing, is_failing) && !is_failing {
+            self.compare_again(cx);
         }
         self.offers.settle(cx);
         let listed = self.status().members.max(cx.peers.len() + 1);
