@@ -159,6 +159,12 @@ impl Record {
         }
     }
 
+    /// Copies it into the free part of a block, which it then shares with other messages.
+    pub(crate) fn move_to(&mut self, block: &mut BytesMut) {
+        block.extend_from_slice(&self.0);
+        self.0 = block.split().freeze();
+    }
+
     /// The name of its topic.
     pub fn topic(&self) -> &str {
         str::from_utf8(&self.0[1..self.topic_end()]).expect("checked on arrival")

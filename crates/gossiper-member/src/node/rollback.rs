@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use std::iter;
 use std::time::{Duration, Instant};
 
+use bytes::BytesMut;
 use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 
 use super::TICK;
@@ -29,6 +30,9 @@ use crate::model::time::TOLERANCE_MS;
 
 /// The most bytes of unconfirmed messages to keep.
 const UNCONFIRMED_BYTES_MAX: usize = 4 << 20;
+/// Unconfirmed messages up to this size share blocks of memory. A node without peers keeps very many.
+const PACKED_MAX: usize = 256;
+const BLOCK_BYTES: usize = 4 << 10;
 /// A new peer is asked for samples of about this many bytes together, within these bounds on their count.
 const SAMPLED_BYTES: usize = 64 << 10;
 const SAMPLES_MIN: usize = 16;
@@ -56,6 +60,8 @@ pub(super) struct Rollback {
     unconfirmed: Vec<Unconfirmed>,
     /// The sum of their sizes.
     unconfirmed_bytes: usize,
+    /// The free part of the block for the next small ones.
+    block: BytesMut,
     /// The incarnations that were disputed, each with the peer. A peer disputes a stream only once.
     disputed: BTreeSet<(u64, NodeId)>,
     dispute: Option<Dispute>,
@@ -104,11 +110,19 @@ impl Rollback {
     }
 
     /// Rule 2: keeps a message that this node has published.
-    pub(super) fn on_published(&mut self, id: RumorId, record: Record, now: Instant) {
-        if self.unconfirmed_bytes < UNCONFIRMED_BYTES_MAX {
-            self.unconfirmed_bytes += record.as_bytes().len();
-            self.unconfirmed.push(Unconfirmed { published: now, id, record });
+    pub(super) fn on_published(&mut self, id: RumorId, mut record: Record, now: Instant) {
+        if self.unconfirmed_bytes >= UNCONFIRMED_BYTES_MAX {
+            return;
         }
+        let len = record.as_bytes().len();
+        if len <= PACKED_MAX {
+            if self.block.capacity() < len {
+                self.block = BytesMut::with_capacity(BLOCK_BYTES);
+            }
+            record.move_to(&mut self.block);
+        }
+        self.unconfirmed_bytes += len;
+        self.unconfirmed.push(Unconfirmed { published: now, id, record });
     }
 
     /// Rules 2 and 3: a peer's frame confirms messages, or disputes them.
