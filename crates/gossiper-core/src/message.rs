@@ -80,6 +80,11 @@ pub struct Frame {
     pub summary: Summary,
     /// The neighbor through which the sender reaches the rest of the cluster; `None` if it reaches
     /// the others itself. The sender's own name means that it doesn't relay on a computed tree.
+    ///
+    /// With [`Zones`](crate::Zones), the root of a zone's tree has no uplink, and uses this field to
+    /// ask for relays, so it can differ between receivers. A node of another zone than the sender's
+    /// asks the receiver to relay the sender's values to that zone. The receiver's own name makes
+    /// the sender its child, even from another zone.
     pub uplink: Option<NodeId>,
     /// On a link, the receiver acknowledges at once. Without a link, it answers if it holds
     /// something else than the sender.
