@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 use std::{io, mem};
 
+use bytes::BytesMut;
 use futures_util::TryStreamExt as _;
 use gossiper_core::NodeId;
-use gossiper_member::cluster::links::{QUEUE_BYTES_MAX, QUEUE_MAX};
+use gossiper_member::cluster::links::{IDLE_TIMEOUT, QUEUE_BYTES_MAX, QUEUE_MAX};
 use gossiper_member::cluster::members::Member;
 use gossiper_member::format::codec::{Decoder, Encoder, PACKET_MAX};
 use gossiper_member::format::greeting::{GREETING_MAX, Greeting};
@@ -17,6 +18,7 @@ use gossiper_member::node::Input;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task;
+use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::Links;
@@ -48,6 +50,22 @@ pub(super) async fn read_greeting(stream: RecvStream) -> io::Result<(Greeting, P
     let bytes = packets.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
     packets.decoder_mut().set_max_frame_length(PACKET_MAX);
     Ok((Greeting::from_packet(bytes.freeze()).map_err(invalid)?, packets))
+}
+
+/// Waits for the next packet. It fails if this process was frozen for so long that the peer has given up the
+/// connection. The waiting packets would then tell clocks of long ago, and make old messages seem new.
+async fn next_packet(packets: &mut Packets) -> io::Result<Option<BytesMut>> {
+    let step = IDLE_TIMEOUT / 2;
+    loop {
+        let began = Instant::now();
+        let packet = timeout(step, packets.try_next()).await;
+        if began.elapsed() > step + IDLE_TIMEOUT {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "this node was frozen"));
+        }
+        if let Ok(packet) = packet {
+            return packet;
+        }
+    }
 }
 
 /// The connection to a peer, as the rest of the node sees it.
@@ -120,7 +138,7 @@ impl Links {
     pub(super) async fn read(&self, from: NodeId, mut packets: Packets) -> io::Result<()> {
         let inbox = Arc::new(Semaphore::new(INBOX_BYTES));
         let mut decoder = Decoder::default();
-        while let Some(bytes) = packets.try_next().await? {
+        while let Some(bytes) = next_packet(&mut packets).await? {
             let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
             match decoder.decode(bytes.freeze()).map_err(invalid)? {
                 Some(Packet::Members(members)) => self.learn(from, members),

@@ -16,7 +16,7 @@ fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
     let cluster = Cluster::new();
     let nodes = cluster.nodes(2, &[REDIS, &["--redis-max-age", "4s"]].concat());
     let (mut publisher, mut subscriber) = (Client::of(&nodes[0]), subscriber(&nodes[1]));
-    // The first message tells its publisher's clock, which is then wrong by the time that this has taken.
+    // The first message carries its publisher's clock, which is then wrong by the time that this has taken.
     let start = Instant::now();
     publisher.expect("PUBLISH t first", ":0");
     assert_eq!(subscriber.next(), "[message t first]");
@@ -26,6 +26,21 @@ fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
     thread::sleep(Duration::from_millis(3_200) + clock_error);
     signal(&nodes[1], Signal::CONT);
     publisher.expect("PUBLISH t fresh", ":0");
+    assert_eq!(subscriber.next(), "[message t fresh]");
+}
+
+#[test]
+fn the_first_message_of_a_publisher_ages_while_it_waits_for_a_frozen_node() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(2, &[REDIS, &["--redis-max-age", "4s"]].concat());
+    let mut subscriber = subscriber(&nodes[1]);
+    signal(&nodes[1], Signal::STOP);
+    Client::of(&nodes[0]).expect("PUBLISH t late", ":0");
+    nodes[0].api.expect(201, "POST /v1/topics/other/messages", "after it");
+    thread::sleep(Duration::from_secs(9));
+    signal(&nodes[1], Signal::CONT);
+    wait_until("both have arrived", || nodes[1].api.payloads("other") == ["after it"]);
+    Client::of(&nodes[1]).expect("PUBLISH t fresh", ":1");
     assert_eq!(subscriber.next(), "[message t fresh]");
 }
 

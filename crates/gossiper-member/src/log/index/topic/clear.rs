@@ -1,7 +1,7 @@
 //! How a removal empties a topic.
 //!
 //! A removal takes effect at once, while the log's lock is held. So it only takes what it covers out of the
-//! topic, in a few passes over each part, and leaves the freeing to the
+//! topic, with a few scans of each part, and leaves the freeing to the
 //! [garbage](crate::log::index::topics::garbage).
 
 use std::mem;
