@@ -168,7 +168,9 @@ impl Topic {
             _ => {}
         }
         let was_passed = position <= self.removed.all || position == self.removed.last;
-        if let Some(lifetime) = shown.lifetime.filter(|_| !is_covered) {
+        // A short-lived message outlasts later ones, but it must not come back in the place of a notice.
+        let is_notice = position == self.removed.all || position == self.removed.last;
+        if let Some(lifetime) = shown.lifetime.filter(|_| !is_covered && !is_notice) {
             self.push_short_lived(item, dated.exact + lifetime.ms(), fx);
         } else if is_covered || was_passed {
             self.pass(item, fx);
