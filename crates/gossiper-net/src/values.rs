@@ -15,8 +15,8 @@ use crate::storage::now;
 use crate::subscription::Message;
 use crate::topic::{PublishError, Sent, Topic, check_key};
 
-/// How many parts of a topic's removal may wait for the disk.
-const CHANGES_AT_ONCE: usize = 1_024;
+/// How many changes of one removal may wait for the disk. Other publishers wait behind them.
+const CHANGES_AT_ONCE: usize = 256;
 
 /// A node's view of a topic.
 #[derive(Clone, PartialEq, Eq, Debug)]
