@@ -136,7 +136,7 @@ impl Node {
 
     pub(super) fn on_member(&mut self, event: Event) {
         let cx = &mut self.cx;
-        self.values.wake(cx);
+        self.values.on_member_event(cx);
         match event {
             Event::Shape(shape) => {
                 cx.peers.is_sparse = shape.is_sparse();

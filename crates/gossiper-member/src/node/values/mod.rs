@@ -99,6 +99,8 @@ pub(super) struct Values {
     ran: Instant,
     /// Whether it couldn't store when [`resume`](Self::resume) last ran. It reads no packets then.
     was_failing: bool,
+    /// Whether the last input was an event about a member, so that a connection may be reported next.
+    is_amid_events: bool,
     /// When [`resume`](Self::resume) has work next. Most inputs don't concern this part.
     due: Option<Instant>,
 }
@@ -121,6 +123,7 @@ impl Values {
             withheld: BTreeMap::new(),
             ran: cx.now.at,
             was_failing: false,
+            is_amid_events: false,
             due: Some(cx.now.at),
         }
     }
@@ -168,6 +171,12 @@ impl Values {
         if self.standing.count(members) {
             self.wake(cx);
         }
+    }
+
+    /// One change of the connections comes as several events. The node doesn't become current between them.
+    pub(super) fn on_member_event(&mut self, cx: &Context) {
+        self.is_amid_events = true;
+        self.wake(cx);
     }
 
     pub(super) fn on_published(&mut self, cx: &mut Context) {
@@ -324,7 +333,8 @@ impl Values {
 
         let mut comparison = self.offers.comparison(now);
         comparison.is_behind |= is_storing;
-        comparison.is_open |= !self.history.is_complete();
+        let is_amid_events = mem::take(&mut self.is_amid_events);
+        comparison.is_open |= is_amid_events || !self.history.is_complete();
         self.standing.update(cx, comparison);
         self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
         if self.delay.applies(now) && !self.withheld.is_empty() {
@@ -339,6 +349,7 @@ impl Values {
         }
 
         let waits = is_storing
+            || is_amid_events
             || !self.history.is_complete()
             || awaits_own_zone
             || self.locality.expects_near_peers();
