@@ -97,6 +97,12 @@ impl Sources {
         self.known.get(&stream)?.previous
     }
 
+    /// Whether a stream that hasn't retired [follows](Self::previous) a message of this one.
+    pub fn is_followed(&self, stream: StreamId) -> bool {
+        let later = self.known.range(stream..=(stream.0, u64::MAX));
+        later.filter_map(|(_, source)| source.previous).any(|it| it.incarnation == stream.1)
+    }
+
     /// Up to which number the messages of a stream come no later than `last` at every node. A
     /// publisher that was restored from a backup goes on without waiting for what it has forgotten.
     pub fn precedes(&self, stream: StreamId, last: RumorId) -> u64 {

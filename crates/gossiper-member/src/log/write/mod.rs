@@ -141,7 +141,10 @@ impl Writer {
             Task::StoreHidden => self.store_hidden(),
             Task::Epoch(number) => self.begin_epoch(Epochs::clone(&self.log.end().0), number),
             Task::Drop(stream) => {
-                self.order.drop_stream(stream);
+                // Without the stream that another one follows, the order would have a gap that never closes.
+                if !self.log.sources().is_followed(stream) {
+                    self.order.drop_stream(stream);
+                }
                 self.log.uncover(stream);
                 self.log.lock().outline.drop_stream(stream);
             }

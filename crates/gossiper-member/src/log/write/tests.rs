@@ -691,3 +691,23 @@ fn the_index_of_expired_messages_counts_as_waste() {
     assert!((0..1_000).any(|_| !writer.compact().unwrap()));
     assert!(disk.used() < 500 * 15_230 + 5 * FILE_BYTES as usize, "{}", disk.used());
 }
+
+#[test]
+fn a_dropped_stream_leaves_no_gap_before_one_that_follows_it() {
+    let (mut writer, _) = open(&disk());
+    let (first, second) = ((NodeId(1), 7), (NodeId(1), 8));
+    let previous = Some(crate::format::record::Previous { incarnation: 7, sequence: 1 });
+    let source = Source { stream: second, name: "a".into(), clock_ms: None, previous };
+    writer.log().sources().learn(source, now().at);
+    writer.add(id(1, 1), record("a", 1), now().at);
+    writer.add(RumorId { incarnation: 8, ..id(1, 1) }, record("a", 2), now().at);
+    writer.commit().unwrap();
+
+    writer.carry_out(Task::Drop(first), now().at);
+    writer.note_gaps();
+    assert_eq!(writer.log().lock().gaps.all(), []);
+
+    writer.log().sources().remove(second);
+    writer.carry_out(Task::Drop(first), now().at);
+    assert_eq!(writer.held().len(), 1, "it goes when no stream follows it");
+}
