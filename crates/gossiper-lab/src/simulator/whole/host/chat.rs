@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use gossiper_member::format::record::{Lifetime, Record, ShortLived};
 use gossiper_member::log::{Begin, Cursor, Next, Step, Taken, Yield};
+use gossiper_member::model::numbers::Position;
 use gossiper_member::model::selection::Selection;
 use gossiper_member::node::Input;
 use tokio::sync::oneshot;
@@ -53,6 +54,11 @@ impl Process {
             let [act, index] = [act, index].map(|&bytes| u32::from_le_bytes(bytes) as usize);
             self.reports.push(Report::Live { act, index });
         }
+    }
+
+    /// Whether a message waits for an earlier one of its publisher.
+    pub(crate) fn holds_back(&self) -> bool {
+        self.storage.log.hides_any(Position::END)
     }
 
     /// A topic that still has a short-lived message.

@@ -10,6 +10,10 @@ impl Run<'_> {
         if !self.scenario.has_chat() {
             return Some(());
         }
+        // A publisher's messages wait a minute for a lost one, which is longer than these live. That must end.
+        if self.held_back().is_some() {
+            self.settle_with(|run| vec![(Guarantee::Live, run.held_back())])?;
+        }
         let since = self.judge.now;
         for place in self.running().into_iter().take(6) {
             self.act(place, Does::Chat(0, 3));
@@ -21,5 +25,13 @@ impl Run<'_> {
             });
             vec![(Guarantee::Live, run.judge.unheard(since)), (Guarantee::Traceless, kept)]
         })
+    }
+
+    /// A machine that still waits for a missing message.
+    fn held_back(&self) -> Option<String> {
+        let waits =
+            |&place: &usize| self.world.player(place).is_some_and(|it| it.process.holds_back());
+        let place = self.running().into_iter().find(waits)?;
+        Some(format!("machine {place} never stops waiting for a missing message"))
     }
 }
