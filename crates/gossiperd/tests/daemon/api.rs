@@ -210,7 +210,7 @@ fn a_refused_request_says_what_is_wrong() {
             "POST /v1/topics/t/messages?raech=2",
             "",
             400,
-            "raech: unknown field `raech`, expected one of `reach`",
+            "raech: unknown field `raech`, expected one of `reach`, `zones`, `timeout`",
         ),
         (
             "GET /v1/topics/t/messages?after=x",
