@@ -35,6 +35,7 @@ impl Run<'_> {
             self.probe(place);
         }
         self.settle()?;
+        self.check_zones();
         self.check_chat()?;
         self.resume_everywhere();
         self.check_work();

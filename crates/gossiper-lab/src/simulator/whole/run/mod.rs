@@ -120,9 +120,7 @@ impl<'a> Run<'a> {
     fn play(mut self) -> Outcome {
         let result = catch_unwind(AssertUnwindSafe(|| {
             self.wait(self.scenario.calm_at_ms)?;
-            self.finish()?;
-            self.check_zones();
-            Some(())
+            self.finish()
         }));
         let panic = result.err();
         self.judge.check(Guarantee::Runs, panic.is_none(), || {

@@ -101,7 +101,9 @@ mod tests {
     fn a_large_message_crosses_once_with_and_without_a_full_mesh() {
         for (nodes, sites) in [(8, Sites::Count(2)), (84, Sites::Count(3))] {
             let figures = joined(nodes, Latency::range(80, 80), sites).cross(sites, 10_000);
-            assert!(figures.to_all_ms.1 < 90 && figures.copies_per_zone < 1.3, "{figures:?}");
+            // A second crossing would take 160 ms.
+            assert!(figures.to_all_ms.0 < 90 && figures.to_all_ms.1 < 120, "{figures:?}");
+            assert!(figures.copies_per_zone < 1.3, "{figures:?}");
         }
     }
 }
