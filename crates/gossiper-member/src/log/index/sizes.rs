@@ -6,7 +6,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use super::age::Second;
-use super::topic::Topic;
+use super::topic::{Life, Topic};
 use crate::model::numbers::Position;
 
 /// How many topics have each size, except 0.
@@ -56,7 +56,14 @@ impl Histogram {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Measure {
     pinned: u64,
-    evictable: u64,
+    /// In the order of [`Life::ALL`].
+    evictable: [Evictable; 2],
+}
+
+/// The messages of one kind in a topic that aren't pinned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Evictable {
+    bytes: u64,
     /// The same without the message that eviction takes next, if the topic knows which that is.
     remainder: u64,
     /// The age of that message.
@@ -68,13 +75,15 @@ pub(super) type Age = (Second, Position);
 
 impl Measure {
     pub(super) fn of(topic: &Topic) -> Self {
-        let (evictable, victim) = (topic.evictable_bytes(), topic.known_victim());
-        Self {
-            pinned: topic.pinned().bytes(),
-            evictable,
-            remainder: evictable - victim.map_or(0, |item| item.bytes()),
-            age: victim.map(|item| item.age_order()).unwrap_or_default(),
-        }
+        let evictable = Life::ALL.map(|life| {
+            let (bytes, victim) = (topic.evictable_bytes_of(life), topic.known_victim(life));
+            Evictable {
+                bytes,
+                remainder: bytes - victim.map_or(0, |item| item.bytes()),
+                age: victim.map(|item| item.age_order()).unwrap_or_default(),
+            }
+        });
+        Self { pinned: topic.pinned().bytes(), evictable }
     }
 }
 
@@ -85,27 +94,63 @@ impl Measure {
 #[derive(Debug, Default)]
 pub(super) struct Sizes {
     pub(super) pinned: Histogram,
-    pub(super) evictable: Histogram,
-    /// Both have only the topics with evictable bytes.
-    by_size: BTreeSet<(u64, Age, Arc<str>)>,
-    by_remainder: BTreeSet<(Reverse<u64>, Arc<str>)>,
+    /// In the order of [`Life::ALL`].
+    evictable: [Ranking; 2],
 }
 
 impl Sizes {
     pub(super) fn add(&mut self, name: &Arc<str>, measure: Measure) {
         self.pinned.add(measure.pinned);
-        self.evictable.add(measure.evictable);
-        if measure.evictable > 0 {
-            self.by_size.insert((measure.evictable, measure.age, name.clone()));
-            self.by_remainder.insert((Reverse(measure.remainder), name.clone()));
+        for (ranking, part) in self.evictable.iter_mut().zip(measure.evictable) {
+            ranking.add(name, part);
         }
     }
 
     pub(super) fn remove(&mut self, name: &Arc<str>, measure: Measure) {
         self.pinned.remove(measure.pinned);
-        self.evictable.remove(measure.evictable);
-        self.by_size.remove(&(measure.evictable, measure.age, name.clone()));
-        self.by_remainder.remove(&(Reverse(measure.remainder), name.clone()));
+        for (ranking, part) in self.evictable.iter_mut().zip(measure.evictable) {
+            ranking.remove(name, part);
+        }
+    }
+
+    pub(super) fn of(&self, life: Life) -> &Ranking {
+        &self.evictable[life as usize]
+    }
+}
+
+/// The topics that have evictable messages of one kind, by the size of those.
+#[derive(Debug, Default)]
+pub(super) struct Ranking {
+    histogram: Histogram,
+    by_size: BTreeSet<(u64, Age, Arc<str>)>,
+    by_remainder: BTreeSet<(Reverse<u64>, Arc<str>)>,
+}
+
+impl Ranking {
+    fn add(&mut self, name: &Arc<str>, part: Evictable) {
+        if part.bytes > 0 {
+            self.histogram.add(part.bytes);
+            self.by_size.insert((part.bytes, part.age, name.clone()));
+            self.by_remainder.insert((Reverse(part.remainder), name.clone()));
+        }
+    }
+
+    fn remove(&mut self, name: &Arc<str>, part: Evictable) {
+        if part.bytes > 0 {
+            self.histogram.remove(part.bytes);
+            self.by_size.remove(&(part.bytes, part.age, name.clone()));
+            self.by_remainder.remove(&(Reverse(part.remainder), name.clone()));
+        }
+    }
+
+    /// The size of all those messages.
+    pub(super) fn bytes(&self) -> u64 {
+        self.histogram.total
+    }
+
+    /// See [`Histogram::fair_size`].
+    pub(super) fn fair_size(&self, max: u64) -> u64 {
+        self.histogram.fair_size(max)
     }
 
     /// The topics whose next victim may lie wholly above a size.
@@ -116,7 +161,7 @@ impl Sizes {
 
     /// The sizes above this one that any topic has.
     pub(super) fn sizes_above(&self, size: u64) -> impl Iterator<Item = u64> {
-        self.evictable.counts.range((Excluded(size), Unbounded)).map(|(&size, _)| size)
+        self.histogram.counts.range((Excluded(size), Unbounded)).map(|(&size, _)| size)
     }
 
     /// Among the topics of one size, the one whose next victim is the oldest.

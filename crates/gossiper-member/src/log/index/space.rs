@@ -2,6 +2,9 @@
 //!
 //! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
 //! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
+//!
+//! Short-lived messages are ranked apart, because very many small channels would otherwise push out the history
+//! of every larger topic. They get the space that other messages leave, and at least [a share](SHORT_LIVED_PARTS).
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,13 +12,18 @@ use std::iter::Sum;
 use std::mem;
 use std::ops::{AddAssign, SubAssign};
 
-use super::sizes::Sizes;
-use super::topic::Topic;
+use super::sizes::Ranking;
+use super::topic::{Life, Topic};
 use super::{Index, Log, Removed};
 use crate::format::meaning::Meaning;
 use crate::format::reader::ACKNOWLEDGED;
 use crate::format::record::Record;
 use crate::model::selection::INTERNAL;
+use crate::model::time::LogTime;
+
+/// Short-lived messages may take one in so many parts of a limit from other messages. Without a share, a node
+/// whose history fills the limit would evict each of them within a second, and none would cross a partition.
+const SHORT_LIVED_PARTS: u64 = 10;
 
 /// The bytes of the messages that no limit removes, because keys depend on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -154,37 +162,52 @@ impl Log {
     pub fn shrink(&self, max: u64) -> Removed {
         let now = self.sources().log_time();
         let mut index = self.lock();
-        let total = |index: &Index| index.topics.held().iter().map(|it| it.evictable).sum::<u64>();
-        if total(&index) <= max {
+        let total = index.topics.held().iter().map(|it| it.evictable).sum::<u64>();
+        if total <= max {
             return Removed::default();
         }
-        let fair = index.topics.sizes().evictable.fair_size(max);
+        let left = max.saturating_sub(index.topics.sizes().of(Life::Long).bytes());
+        let short_lived = index.shrink(Life::Short, left.max(max / SHORT_LIVED_PARTS), now);
+        index.shrink(Life::Long, max.saturating_sub(short_lived), now);
+        mem::take(&mut index.messages.removed)
+    }
+}
+
+impl Index {
+    fn ranking(&mut self, life: Life) -> &Ranking {
+        self.topics.sizes().of(life)
+    }
+
+    /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.
+    fn shrink(&mut self, life: Life, max: u64, now: LogTime) -> u64 {
+        let fair = self.ranking(life).fair_size(max);
         // First, each topic loses the messages that lie wholly above the fair size.
-        for name in index.topics.sizes().wholly_above(fair) {
-            index.count_steps(1);
-            index.change_topic(&name, now, |topic, fx| {
-                while topic.evictable_bytes() > fair
-                    && let Some(oldest) = topic.oldest_evictable(fx)
-                    && topic.evictable_bytes() - oldest.bytes() >= fair
+        for name in self.ranking(life).wholly_above(fair) {
+            self.count_steps(1);
+            self.change_topic(&name, now, |topic, fx| {
+                while topic.evictable_bytes_of(life) > fair
+                    && let Some(oldest) = topic.oldest_evictable(life, fx)
+                    && topic.evictable_bytes_of(life) - oldest.bytes() >= fair
                 {
-                    topic.evict_oldest(fx);
+                    topic.evict_oldest(life, fx);
                 }
             });
         }
         // The others are above it by a part of one message. Only the oldest of those must go.
-        let oldest_of = |sizes: &Sizes, size| Some(Reverse((sizes.oldest_of(size)?, size)));
-        let sizes = index.topics.sizes();
+        let oldest_of = |ranking: &Ranking, size| Some(Reverse((ranking.oldest_of(size)?, size)));
+        let ranking = self.ranking(life);
         let mut turns: BinaryHeap<_> =
-            sizes.sizes_above(fair).filter_map(|size| oldest_of(sizes, size)).collect();
-        while total(&index) > max
+            ranking.sizes_above(fair).filter_map(|size| oldest_of(ranking, size)).collect();
+        while self.ranking(life).bytes() > max
             && let Some(Reverse(((_, name), size))) = turns.pop()
         {
-            index.count_steps(1);
-            index.change_topic(&name, now, Topic::evict_oldest);
-            let next = oldest_of(index.topics.sizes(), size);
+            self.count_steps(1);
+            self.change_topic(&name, now, |topic, fx| topic.evict_oldest(life, fx));
+            let next = oldest_of(self.ranking(life), size);
             turns.extend(next.filter(|Reverse(((_, next), _))| *next != name));
         }
-        debug_assert!(total(&index) <= max, "no topic is above the fair size");
-        mem::take(&mut index.messages.removed)
+        let bytes = self.ranking(life).bytes();
+        debug_assert!(bytes <= max, "no topic is above the fair size");
+        bytes
     }
 }

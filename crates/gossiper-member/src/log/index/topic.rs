@@ -30,6 +30,7 @@ mod read;
 mod short_lived;
 
 pub use loss::Removals;
+pub(crate) use short_lived::Life;
 
 /// The messages of a topic, and what follows from them.
 ///
@@ -333,10 +334,10 @@ impl Topic {
         }
     }
 
-    /// The oldest message that isn't pinned. `None` also if retention must first pass one with a role.
-    fn first_victim(&self) -> Option<(Victim, Item)> {
-        if let Some(item) = self.short_lived().and_then(Timeline::oldest) {
-            return Some((Victim::ShortLived, item));
+    /// The oldest message of a kind that isn't pinned. `None` also if retention must first pass one with a role.
+    fn first_victim(&self, life: Life) -> Option<(Victim, Item)> {
+        if life == Life::Short {
+            return Some((Victim::ShortLived, self.short_lived()?.oldest()?));
         }
         if let Some(oldest) = self.timeline()?.oldest() {
             let ordinary = (oldest.role() == Role::Ordinary).then_some((Victim::Oldest, oldest));
@@ -348,29 +349,29 @@ impl Topic {
     }
 
     /// Finds the oldest message that isn't pinned. It passes those with a role in front of it, which stay.
-    fn next_victim(&mut self, fx: &mut Effects<'_>) -> Option<(Victim, Item)> {
+    fn next_victim(&mut self, life: Life, fx: &mut Effects<'_>) -> Option<(Victim, Item)> {
         loop {
-            if let Some(victim) = self.first_victim() {
+            if let Some(victim) = self.first_victim(life) {
                 return Some(victim);
             }
-            self.timeline()?.oldest()?;
+            self.timeline_of(life)?.oldest()?;
             self.remove(Victim::Oldest, fx);
         }
     }
 
     /// The result of [`oldest_evictable`](Self::oldest_evictable), if that has nothing to pass.
-    pub(crate) fn known_victim(&self) -> Option<Item> {
-        self.first_victim().map(|(_, item)| item)
+    pub(crate) fn known_victim(&self, life: Life) -> Option<Item> {
+        self.first_victim(life).map(|(_, item)| item)
     }
 
     /// The message that [`evict_oldest`](Self::evict_oldest) removes.
-    pub(crate) fn oldest_evictable(&mut self, fx: &mut Effects<'_>) -> Option<Item> {
-        self.next_victim(fx).map(|(_, item)| item)
+    pub(crate) fn oldest_evictable(&mut self, life: Life, fx: &mut Effects<'_>) -> Option<Item> {
+        self.next_victim(life, fx).map(|(_, item)| item)
     }
 
-    /// Removes the oldest message that isn't pinned.
-    pub(crate) fn evict_oldest(&mut self, fx: &mut Effects<'_>) {
-        let Some((victim, _)) = self.next_victim(fx) else { return };
+    /// Removes the oldest message of a kind that isn't pinned.
+    pub(crate) fn evict_oldest(&mut self, life: Life, fx: &mut Effects<'_>) {
+        let Some((victim, _)) = self.next_victim(life, fx) else { return };
         self.remove(victim, fx);
         self.settle(fx);
     }
@@ -383,6 +384,11 @@ impl Topic {
     /// The bytes of its other messages.
     pub(crate) fn evictable_bytes(&self) -> u64 {
         self.timelines().map(|timeline| timeline.sums().evictable_bytes).sum()
+    }
+
+    /// The part of these that messages of one kind have.
+    pub(crate) fn evictable_bytes_of(&self, life: Life) -> u64 {
+        self.timeline_of(life).map_or(0, |timeline| timeline.sums().evictable_bytes)
     }
 }
 

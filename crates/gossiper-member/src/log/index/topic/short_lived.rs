@@ -7,7 +7,7 @@
 //!    count and bytes apply to them separately.
 //! 2. The end of a life is no loss. No subscriber gets a notice, and no peer that has missed the message.
 //! 3. One that must leave earlier, for a limit or a removal of the topic, is [discarded](Topic::discard) like all
-//!    others. Eviction takes them before the topic's other messages.
+//!    others. Eviction gives them [a share](crate::log::index::space) of their own.
 
 use super::{Contents, Effects, Topic};
 use crate::log::index::age::Second;
@@ -15,7 +15,28 @@ use crate::log::index::timeline::{Item, Timeline};
 use crate::model::retention::Retention;
 use crate::model::time::LogTime;
 
+/// The two kinds of messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Life {
+    /// It has a lifetime of its own.
+    Short,
+    /// It stays for its topic's retention.
+    Long,
+}
+
+impl Life {
+    /// In the order of their numbers.
+    pub(crate) const ALL: [Self; 2] = [Self::Short, Self::Long];
+}
+
 impl Topic {
+    pub(super) fn timeline_of(&self, life: Life) -> Option<&Timeline> {
+        match life {
+            Life::Short => self.short_lived(),
+            Life::Long => self.timeline(),
+        }
+    }
+
     pub(super) fn short_lived(&self) -> Option<&Timeline> {
         self.contents.as_ref()?.short_lived.as_deref()
     }
