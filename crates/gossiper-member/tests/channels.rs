@@ -138,8 +138,11 @@ fn costs(channels: usize) -> Costs {
     let (disk, lifetime) = (Faulty::new(1, usize::MAX), Lifetime::new(Duration::from_secs(60)));
     let mut host = Host::start("a", &disk, now);
     let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
-    let mut publish = |records, now| {
-        host.pass(Input::PublishAll { records, publisher: oneshot::channel().0 }, now);
+    let mut publish = |records, now: Now| {
+        host.pass(
+            Input::PublishAll { records, received: now.at, publisher: oneshot::channel().0 },
+            now,
+        );
         host.pass(Input::Wakeup, now);
     };
     // This fills the node's memory of its unconfirmed messages, which has a fixed size.

@@ -10,14 +10,15 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 pub use gossiper_member::format::census::{Kind, NAME_BYTES_MAX, NAMES_MAX};
-pub use gossiper_member::log::Lagged;
 use gossiper_member::log::{self, Log, Taken};
+pub use gossiper_member::log::{Affected, Lagged};
 use gossiper_member::model::selection::INTERNAL;
 use gossiper_member::node::Input;
 pub use gossiper_member::node::Subscribers;
 use sha2::{Digest as _, Sha256};
 
 pub use self::census::CensusError;
+pub use crate::freezes::{Freeze, Freezes, Mark};
 use crate::record::{Lifetime, Record, SKIPS_FIELDS, ShortLived, TOPIC_BYTES_MAX};
 use crate::topic::{QUEUE_BYTES, QUEUED_BYTES};
 use crate::{Author, Gossiper, PublishError, Receipt};
@@ -66,6 +67,7 @@ impl Gossiper {
             lifetime: Lifetime::new(lifetime),
             author: author.cloned(),
             records: Vec::new(),
+            received: None,
             bytes: 0,
         }
     }
@@ -75,7 +77,14 @@ impl Gossiper {
     #[must_use]
     pub fn tail(&self, max_age: Duration) -> Tail {
         let log = self.0.log.clone();
-        Tail { handle: TailHandle { tail: log.tail(max_age), log }, position: 0 }
+        Tail { handle: TailHandle { tail: log.tail(max_age), log }, position: 0, held: Vec::new() }
+    }
+
+    /// The times in which this node didn't run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn freezes(&self) -> &Freezes {
+        self.0.links.freezes()
     }
 
     /// How many short-lived messages have reached this node after the end of their lifetime, since its start.
@@ -95,9 +104,18 @@ pub struct Pipeline {
     records: Vec<Record>,
     /// The size of these.
     bytes: usize,
+    /// See [`backdate`](Self::backdate).
+    received: Option<Instant>,
 }
 
 impl Pipeline {
+    /// The messages up to the next [`submit`](Self::submit) age from this time, and not from their first
+    /// [`push`](Self::push). Call it while the pipeline is empty.
+    pub fn backdate(&mut self, received: Instant) {
+        debug_assert!(self.is_empty(), "its messages have one time");
+        self.received = Some(received);
+    }
+
     /// Adds a message.
     ///
     /// # Errors
@@ -122,7 +140,9 @@ impl Pipeline {
         let time_ms = match self.records.first() {
             Some(first) => first.time_ms(),
             None => {
-                SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+                let waited = self.received.get_or_insert_with(Instant::now).elapsed();
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                now.saturating_sub(waited).as_millis() as u64
             }
         };
         let author = self.author.as_ref().map(Author::as_str);
@@ -167,7 +187,8 @@ impl Pipeline {
         let space = self.gossiper.0.queue.clone().acquire_many_owned(space).await;
         let records = mem::take(&mut self.records);
         self.bytes = 0;
-        let input = |publisher| Input::PublishAll { records, publisher };
+        let received = self.received.take().expect("the first message has set it");
+        let input = |publisher| Input::PublishAll { records, received, publisher };
         self.gossiper.request(SKIPS_FIELDS, input, space.ok())
     }
 }
@@ -180,6 +201,19 @@ impl Pipeline {
 pub struct Tail {
     handle: TailHandle,
     position: u64,
+    /// The messages that follow a [`Lagged`] of [`next`](Self::next).
+    held: Vec<Live>,
+}
+
+/// Everything since the last look at a [`Tail`]. The two notices come before the messages.
+#[derive(Debug, Default)]
+pub struct News {
+    /// Messages never reached this node, or became too old while they waited for an earlier one or for the disk.
+    pub lost: Affected,
+    /// The reader was too slow for messages.
+    pub lagged: Affected,
+    /// In the order of the log.
+    pub messages: Vec<Live>,
 }
 
 /// Tells other tasks how far a [`Tail`] goes. The tail collects messages until all handles are dropped.
@@ -190,27 +224,42 @@ pub struct TailHandle {
 }
 
 impl Tail {
-    /// Waits for messages, and returns all that there are, until the node shuts down. The list is empty if they
-    /// have just become too old. This method is cancel safe.
-    ///
-    /// After [`Lagged`], the tail goes on behind the messages that it has dropped.
-    pub async fn next(&mut self) -> Option<Result<Vec<Live>, Lagged>> {
+    /// Waits for messages or notices, and returns all that there are, until the node shuts down. There are none if
+    /// late messages have just become too old. This method is cancel safe.
+    pub async fn news(&mut self) -> Option<News> {
+        if !self.held.is_empty() {
+            return Some(News { messages: mem::take(&mut self.held), ..News::default() });
+        }
         loop {
             let taken;
             (taken, self.position) = self.handle.tail.take(Instant::now());
             match taken {
-                Taken::Messages(all) => return Some(Ok(all.into_iter().map(Live).collect())),
-                Taken::Lagged => return Some(Err(Lagged)),
+                Taken::News(log::News { lost, lagged, messages }) => {
+                    let messages = messages.into_iter().map(Live).collect();
+                    return Some(News { lost, lagged, messages });
+                }
                 Taken::Nothing(news) => news.await,
                 Taken::Closed => return None,
             }
         }
     }
 
+    /// Like [`news`](Self::news), but without the topics of notices, and without those of lost messages.
+    ///
+    /// After [`Lagged`], the tail goes on behind the messages that it has dropped.
+    pub async fn next(&mut self) -> Option<Result<Vec<Live>, Lagged>> {
+        let News { lagged, messages, .. } = self.news().await?;
+        if lagged.is_empty() {
+            return Some(Ok(messages));
+        }
+        self.held = messages;
+        Some(Err(Lagged))
+    }
+
     /// The messages before this serial were yielded or dropped.
     #[must_use]
     pub fn position(&self) -> u64 {
-        self.position
+        self.held.first().map_or(self.position, Live::serial)
     }
 
     /// See [`TailHandle::end`].

@@ -66,6 +66,7 @@ mod endpoint;
 mod export;
 mod folder;
 mod follow;
+mod freezes;
 mod gossiper;
 mod hand_over;
 mod history;

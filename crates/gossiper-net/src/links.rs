@@ -31,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::advertised;
 use self::peer::Wire;
 use crate::admission::{Address, Admission, UnknownKey, to_key};
+use crate::freezes::Freezes;
 use crate::members::MemberStatus;
 use crate::packet::Packet;
 use crate::stats::Counters;
@@ -75,6 +76,7 @@ struct Inner {
     /// There may be new events, or another time to wake up.
     has_changed: watch::Sender<()>,
     greetings: Semaphore,
+    freezes: Freezes,
     end: CancellationToken,
 }
 
@@ -113,15 +115,21 @@ impl Links {
             state: Mutex::new(State { links, wires: HashMap::new(), callers: HashSet::new() }),
             has_changed: watch::Sender::new(()),
             greetings: Semaphore::new(GREETINGS_MAX),
+            freezes: Freezes::new(Instant::now()),
             end: CancellationToken::new(),
         }));
         links.spawn(links.clone().announce());
         links.spawn(links.clone().wake_up());
+        links.spawn(links.freezes().clone().watch());
         links.spawn(links.clone().follow_endpoint(given));
         if !has_zone {
             links.spawn(links.clone().suggest_zones());
         }
         links
+    }
+
+    pub(crate) fn freezes(&self) -> &Freezes {
+        &self.0.freezes
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

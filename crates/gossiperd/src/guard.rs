@@ -64,6 +64,11 @@ impl Guard {
         self.0.is_some()
     }
 
+    /// Whether several tokens compete for the node.
+    pub(crate) fn has_rivals(&self) -> bool {
+        self.0.as_ref().is_some_and(|tokens| tokens.borrow().count() > 1)
+    }
+
     /// Reads the tokens again. After an error, the old ones stay.
     pub(crate) fn reload(&self, path: &Path) -> Result<(), Failure> {
         let Some(tokens) = &self.0 else { return Ok(()) };

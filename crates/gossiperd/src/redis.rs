@@ -10,9 +10,11 @@
 //! writes them to the subscribers' sockets itself. Tokens, TLS, memory, and file descriptors are shared
 //! with the HTTP server.
 
+mod arrival;
 mod budget;
 mod commands;
 mod connection;
+mod effort;
 mod fan_out;
 mod glob;
 mod outlet;
@@ -25,19 +27,28 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use gossiper_net::Gossiper;
+use gossiper_net::channels::{Freeze, Freezes};
 use tokio::net::TcpListener;
 use tokio::sync::{SetOnce, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use self::arrival::Arrival;
 use self::budget::Budget;
+use self::effort::Meter;
 use self::subscriptions::Subscriptions;
 use crate::api::Outage;
 use crate::connections::{self, CROWDED, GRACE, Warning};
 use crate::guard::Guard;
+
+/// A message needs this much time left, or a quarter of the maximum age. Otherwise, one that reaches the
+/// node just in time would become too old in the outlets, and disconnect healthy subscribers.
+const DELIVERY_TIME: Duration = Duration::from_secs(1);
+/// For this long after a freeze, the node works off what has piled up.
+const THAWED_FOR: Duration = Duration::from_secs(5);
 
 /// Figures for `/metrics` and `INFO`.
 #[derive(Default)]
@@ -63,10 +74,12 @@ pub(crate) enum Cut {
     Protocol,
     Foreign,
     Timeout,
+    Lost,
+    Costly,
 }
 
 impl Cut {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Slow,
         Self::Lagged,
         Self::Outage,
@@ -74,6 +87,8 @@ impl Cut {
         Self::Protocol,
         Self::Foreign,
         Self::Timeout,
+        Self::Lost,
+        Self::Costly,
     ];
 
     pub(crate) fn label(self) -> &'static str {
@@ -85,6 +100,8 @@ impl Cut {
             Self::Protocol => "protocol",
             Self::Foreign => "foreign",
             Self::Timeout => "timeout",
+            Self::Lost => "lost",
+            Self::Costly => "costly",
         }
     }
 
@@ -98,6 +115,14 @@ impl Cut {
             Self::Foreign => "it speaks another protocol, such as HTTP, or TLS without --tls-cert",
             Self::Timeout => {
                 "it hasn't sent a token, finished a command, or taken its data in time"
+            }
+            Self::Lost => {
+                "it may have missed messages, which never reached this node, or have become too old \
+                 while they waited for an earlier one or for the disk"
+            }
+            Self::Costly => {
+                "the patterns of its token take too much time: use fewer, or put the part that differs \
+                 before the first wildcard or after the last"
             }
         }
     }
@@ -119,6 +144,21 @@ struct Shared {
 impl Shared {
     fn counters(&self) -> &Counters {
         &self.http.counters.redis
+    }
+
+    /// A message that reaches the node at this age is dropped.
+    fn arrival_age_max(&self) -> Duration {
+        self.max_age - DELIVERY_TIME.min(self.max_age / 4)
+    }
+
+    /// `None` while the node starts.
+    fn freezes(&self) -> Option<&Freezes> {
+        Some(self.node.get()?.gossiper.freezes())
+    }
+
+    /// The freeze that is to blame if a message is too old now.
+    fn recent_freeze(&self) -> Option<Freeze> {
+        self.freezes()?.within(THAWED_FOR, Instant::now())
     }
 }
 
@@ -163,7 +203,7 @@ impl Server {
     }
 
     pub(crate) fn serve(&mut self, gossiper: Gossiper) {
-        let subscriptions = Arc::new(Subscriptions::default());
+        let subscriptions = Arc::new(Subscriptions::new(Meter::new(self.shared.guard.clone())));
         gossiper.set_subscribers(subscriptions.clone());
         let node =
             Arc::new(Node { outage: Outage::new(gossiper.clone()), gossiper, subscriptions });
@@ -196,9 +236,10 @@ impl Node {
 }
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sender<()>) {
-    let warning = Warning::default();
+    let (warning, mut arrival) = (Warning::default(), Arrival::default());
     for id in 1.. {
-        let (stream, peer) = connections::next_client(&listener, &shared.http, &warning).await;
+        let client = connections::next_client(&listener, &shared.http, &warning);
+        let (stream, peer) = arrival.watch(&shared, client).await;
         if connections::is_in_reserve(&stream) {
             if warning.is_due() {
                 tracing::warn!("{CROWDED}");
@@ -208,6 +249,6 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>, stopping: watch::Sen
             continue;
         }
         let budget = Budget::open(shared.clone(), id, peer).await;
-        tokio::spawn(connection::serve(stream, budget, stopping.subscribe()));
+        tokio::spawn(connection::serve(stream, arrival, budget, stopping.subscribe()));
     }
 }

@@ -19,7 +19,7 @@ pub use index::load::{Expiry, Loader};
 pub use index::messages::{Found, Removed, Stored};
 pub use index::sources::Sources;
 pub use index::space::{Pinned, Quota, Usage};
-pub use index::tail::{Lagged, Live, Tail, Taken};
+pub use index::tail::{Affected, Lagged, Live, News, Tail, Taken};
 pub use index::topic::Removals;
 pub use index::{Log, Next};
 pub use read::cursor::{Begin, Cursor, MergeKey, Step, Yield};

@@ -59,7 +59,9 @@ impl Node {
                 let record = self.admission.make_readable(cx, record);
                 self.publish(record, publisher);
             }
-            Input::PublishAll { records, publisher } => self.publish_all(records, publisher),
+            Input::PublishAll { records, received, publisher } => {
+                self.publish_all(records, received, publisher)
+            }
             Input::Change { record, meaning, publisher } => {
                 self.change(Change { record, meaning, condition: None, publisher });
             }
@@ -129,7 +131,7 @@ impl Node {
         self.censuses.tick();
         self.lags.answer_if_due(cx);
         for record in self.rollback.tick(cx, &mut self.stream) {
-            self.broadcast(record);
+            self.broadcast(record, self.cx.now.at);
         }
         self.search.resume(&mut self.cx);
     }
@@ -318,18 +320,23 @@ impl Node {
 
     /// Publishes a message of the application, which gets its answer when the message is stored.
     fn publish(&mut self, record: Record, publisher: Publisher) {
-        self.publish_all([record], publisher);
+        self.publish_all([record], self.cx.now.at, publisher);
     }
 
     /// The same for several messages. They join one batch, so the last one stands for all.
-    fn publish_all(&mut self, records: impl IntoIterator<Item = Record>, publisher: Publisher) {
+    fn publish_all(
+        &mut self,
+        records: impl IntoIterator<Item = Record>,
+        received: Instant,
+        publisher: Publisher,
+    ) {
         if let Some(error) = self.cx.backlog.failure(self.cx.now.at) {
             _ = publisher.send(Err(error));
             return;
         }
         let mut last = None;
         for record in records {
-            let Some(id) = self.broadcast(record) else { return };
+            let Some(id) = self.broadcast(record, received) else { return };
             last = Some(id);
         }
         if let Some(id) = last {
@@ -337,10 +344,12 @@ impl Node {
         }
     }
 
-    fn broadcast(&mut self, mut record: Record) -> Option<RumorId> {
+    /// The message ages from the time at which the host has `received` it.
+    fn broadcast(&mut self, mut record: Record, received: Instant) -> Option<RumorId> {
         let cx = &mut self.cx;
         // Peers work out a message's age from the clock of its stream, so the two must agree.
-        let time_ms = cx.now.wall().0;
+        let waited_ms = cx.now.at.saturating_duration_since(received).as_millis() as i64;
+        let time_ms = (cx.now.wall().0 - waited_ms).max(0);
         if (record.time_ms() as i64 - time_ms).abs() > TOLERANCE_MS {
             record = record.at(time_ms as u64);
         }

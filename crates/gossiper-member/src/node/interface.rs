@@ -69,6 +69,8 @@ pub enum Input {
     PublishAll {
         /// The messages. There is at least one.
         records: Vec<Record>,
+        /// When they reached the host. Their age counts from then.
+        received: Instant,
         /// Gets the id of the last one when all are stored.
         publisher: Publisher,
     },

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::{io, mem};
 
 use bytes::BytesMut;
@@ -31,6 +31,9 @@ const INBOX_BYTES: usize = 16 << 20;
 /// How much is written or read at once. Larger writes save little.
 const WRITE_BYTES: usize = 256 << 10;
 const READ_BYTES: usize = 64 << 10;
+
+/// After a thaw, the packets that have waited arrive within this time, including those that are sent again.
+const HELD_UP_ARRIVE_IN: Duration = Duration::from_secs(1);
 
 /// How many member records go into one packet.
 const MEMBERS_PART: usize = 1_000;
@@ -60,12 +63,16 @@ async fn next_packet(packets: &mut Packets) -> io::Result<Option<BytesMut>> {
         let began = Instant::now();
         let packet = timeout(step, packets.try_next()).await;
         if began.elapsed() > step + IDLE_TIMEOUT {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, "this node was frozen"));
+            return Err(frozen());
         }
         if let Ok(packet) = packet {
             return packet;
         }
     }
+}
+
+fn frozen() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "this node was frozen")
 }
 
 /// The connection to a peer, as the rest of the node sees it.
@@ -137,7 +144,7 @@ impl Links {
     /// Passes on a peer's packets until it ends the stream.
     pub(super) async fn read(&self, from: NodeId, mut packets: Packets) -> io::Result<()> {
         let inbox = Arc::new(Semaphore::new(INBOX_BYTES));
-        let mut decoder = Decoder::default();
+        let (mut decoder, opened) = (Decoder::default(), Instant::now());
         while let Some(bytes) = next_packet(&mut packets).await? {
             let room = inbox.clone().acquire_many_owned(bytes.len() as u32).await;
             match decoder.decode(bytes.freeze()).map_err(invalid)? {
@@ -160,6 +167,8 @@ impl Links {
                         wire.proofs = proofs;
                     }
                 }
+                // The node believes a single such reading of a clock. The next connection has a fresh one.
+                Some(Packet::Source(_)) if self.has_just_thawed(opened) => return Err(frozen()),
                 Some(packet) => {
                     let event = (Input::Received { from, packet }, room.ok());
                     self.0.events.send(event).await.map_err(io::Error::other)?;
@@ -168,6 +177,12 @@ impl Links {
             }
         }
         Ok(())
+    }
+
+    /// Whether a freeze may have held up the packet that has just come on a connection which is open since then.
+    fn has_just_thawed(&self, opened: Instant) -> bool {
+        let freeze = self.freezes().within(HELD_UP_ARRIVE_IN, Instant::now());
+        freeze.is_some_and(|freeze| opened < freeze.ended)
     }
 
     /// Adds the messages that the node has left to the log. Expired ones remain `None`, and so do

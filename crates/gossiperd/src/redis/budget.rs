@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use gossiper_net::channels::Freeze;
 use tokio::time::timeout;
 
 use super::{Cut, Shared};
@@ -29,10 +30,16 @@ impl Client {
     pub(super) fn note_cut(&self, cut: Cut) {
         self.shared.counters().cuts[cut as usize].fetch_add(1, Relaxed);
         if self.shared.cut_warnings[cut as usize].is_due() {
+            let why = match (cut, self.shared.recent_freeze()) {
+                (Cut::Lagged, Some(Freeze { length, .. })) => format!(
+                    "the node was frozen for {} s, and messages have become too old meanwhile",
+                    length.as_secs()
+                ),
+                _ => cut.explanation().into(),
+            };
             tracing::warn!(
-                "disconnecting the Redis client {}: {}; this is logged at most once a minute",
-                self.peer,
-                cut.explanation()
+                "disconnecting the Redis client {}: {why}; this is logged at most once a minute",
+                self.peer
             );
         }
     }

@@ -15,6 +15,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Cut;
+use super::arrival::Arrival;
 use super::budget::{BUFFER, Budget, Client};
 use super::outlet::{Outlet, Stream};
 use super::parse::{COMMAND_MAX, Invalid, Parsed, Parser};
@@ -35,7 +36,12 @@ const LINGER_SILENCE_MAX: Duration = Duration::from_millis(200);
 const PLAIN: &[u8] = b"-ERR this node needs TLS: begin its URL with rediss://\r\n";
 const STARTING: &str = "LOADING the node is starting";
 
-pub(super) async fn serve(stream: TcpStream, budget: Budget, mut stopping: watch::Receiver<()>) {
+pub(super) async fn serve(
+    stream: TcpStream,
+    arrival: Arrival,
+    budget: Budget,
+    mut stopping: watch::Receiver<()>,
+) {
     let client = budget.client.clone();
     // A message must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
@@ -45,7 +51,7 @@ pub(super) async fn serve(stream: TcpStream, budget: Budget, mut stopping: watch
     tokio::select! {
         biased;
         () = client.holder.evicted.notified() => client.shared.http.note_eviction(client.peer),
-        () = open(stream, budget, &mut stopping) => {}
+        () = open(stream, arrival, budget, &mut stopping) => {}
     }
     client.holder.closed.notify_one();
 }
@@ -72,8 +78,15 @@ impl Drop for Closer {
     }
 }
 
-async fn open(stream: TcpStream, mut budget: Budget, stopping: &mut watch::Receiver<()>) {
+async fn open(
+    stream: TcpStream,
+    arrival: Arrival,
+    mut budget: Budget,
+    stopping: &mut watch::Receiver<()>,
+) {
     let client = budget.client.clone();
+    // Until its first event, a socket seems empty, also if its input has waited through a freeze.
+    _ = stream.writable().await;
     let stream = match &client.shared.http.settings.tls {
         None => Box::new(stream),
         // Plain connections shouldn't pay for the size of this future.
@@ -92,7 +105,8 @@ async fn open(stream: TcpStream, mut budget: Budget, stopping: &mut watch::Recei
         outlet.error(STARTING);
         return close(outlet).await;
     };
-    let mut reader = Reader::new(Session::new(node.clone(), outlet.clone(), budget), &client);
+    let mut reader =
+        Reader::new(Session::new(node.clone(), outlet.clone(), budget, arrival), &client);
     let served = async {
         match reader.session.begin() {
             Ok(()) => reader.run(stopping).await,
@@ -185,15 +199,17 @@ impl Reader {
                 sleep_until(deadline).await;
             });
             loop {
+                let Session { outlet, arrival, publisher, .. } = &mut self.session;
+                let input = outlet.read(&mut self.parser.buffer);
                 tokio::select! {
                     biased;
                     _ = &mut stopped => return,
-                    () = &mut expired => return self.session.outlet.cut(Cut::Timeout),
-                    () = self.session.publisher.reply_to_next() => {}
-                    read = self.session.outlet.read(&mut self.parser.buffer) => match read {
+                    () = &mut expired => return outlet.cut(Cut::Timeout),
+                    () = publisher.reply_to_next() => {}
+                    read = arrival.watch(&outlet.client.shared, input) => match read {
                         Ok(1..) => break,
                         Err(error) if error.kind() == ErrorKind::TimedOut => {
-                            return self.session.outlet.cut(Cut::Timeout);
+                            return outlet.cut(Cut::Timeout);
                         }
                         Ok(0) | Err(_) => return,
                     },

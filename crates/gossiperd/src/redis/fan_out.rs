@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use gossiper_net::Gossiper;
-use gossiper_net::channels::{Live, Tail};
+use gossiper_net::channels::{Affected, Live, News, Tail};
 use tokio::sync::watch;
 use tokio::task::yield_now;
 
@@ -29,9 +29,6 @@ const BODY_OVERHEAD: usize = 32;
 const TURN_WORK: usize = 8_192;
 const STEP_WORK: usize = 8;
 const WRITE_WORK: usize = 64;
-/// A message needs this much time left, or a quarter of the maximum age. Otherwise, one that reaches the
-/// node just in time would become too old in the outlets, and disconnect healthy subscribers.
-const DELIVERY_TIME: Duration = Duration::from_secs(1);
 
 /// Starts the fan-out with the node's next message. It ends when it finds no listeners.
 pub(super) fn start(
@@ -39,7 +36,7 @@ pub(super) fn start(
     gossiper: &Gossiper,
     subscriptions: Arc<Subscriptions>,
 ) -> Progress {
-    let tail = gossiper.tail(shared.max_age - DELIVERY_TIME.min(shared.max_age / 4));
+    let tail = gossiper.tail(shared.arrival_age_max());
     let (queued_in, queued) = watch::channel(tail.position());
     let progress = Progress { tail: tail.handle(), queued };
     let fan_out = FanOut { shared, subscriptions, unwritten: Unwritten::default() };
@@ -71,11 +68,11 @@ struct NoRoom(usize);
 
 impl FanOut {
     async fn run(mut self, mut tail: Tail, queued: watch::Sender<u64>) {
-        while let Some(messages) = tail.next().await {
-            match messages {
-                Ok(messages) => self.deliver(&messages).await,
-                Err(_) => self.subscriptions.cut_all(Cut::Lagged),
-            }
+        while let Some(News { lost, lagged, messages }) = tail.news().await {
+            let taken = Instant::now();
+            self.disconnect(lost, Cut::Lost).await;
+            self.disconnect(lagged, Cut::Lagged).await;
+            self.deliver(&messages, taken).await;
             queued.send_replace(tail.position());
             self.flush().await;
             if self.retire() {
@@ -95,8 +92,20 @@ impl FanOut {
         table.progress.is_none()
     }
 
-    async fn deliver(&mut self, mut messages: &[Live]) {
-        let (taken, mut room) = (Instant::now(), None);
+    /// Subscribers can't learn that they have missed messages, except by losing their connection.
+    async fn disconnect(&mut self, affected: Affected, cut: Cut) {
+        let Affected::Topics(topics) = affected else { return self.subscriptions.cut_all(cut) };
+        for topic in topics {
+            let outlets = self.subscriptions.read().concerned(&self.subscriptions.meter, &topic);
+            for outlet in &outlets {
+                outlet.cut_if_reading(&topic, cut);
+            }
+            self.pace(STEP_WORK + outlets.len()).await;
+        }
+    }
+
+    async fn deliver(&mut self, mut messages: &[Live], taken: Instant) {
+        let mut room = None;
         while !messages.is_empty() {
             match self.step(messages, taken, room.take()) {
                 Ok(count) => messages = &messages[count..],
@@ -120,7 +129,8 @@ impl FanOut {
         let (first, table) = (&messages[0], self.subscriptions.read());
         let (topic, channel) = (first.topic(), first.channel());
         let mut audiences = Vec::new();
-        table.find(first.door(), topic, channel.as_deref(), |it| audiences.push(it));
+        let meter = &self.subscriptions.meter;
+        table.find(meter, first.door(), topic, channel.as_deref(), |it| audiences.push(it));
         let run = messages.iter().take_while(|it| it.door() == first.door() && it.topic() == topic);
         let Some(audience) = audiences.first() else { return Ok(run.count()) };
         let channel = channel.as_ref().unwrap_or(&audience.name);

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::ops::Bound;
 
-/// How many patterns may have the same [`Ends`]. A message is compared with each of them.
+use crate::memory::Account;
+
+/// How many patterns of one token may have the same [`Ends`]. A message is compared with each of them.
 pub(super) const ALIKE_MAX: usize = 1_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,16 +49,26 @@ fn class(pattern: &[u8], byte: u8) -> (bool, &[u8]) {
 }
 
 /// Takes time in proportion to the product of the lengths at worst, because only the last star is retried.
-pub(super) fn matches(mut pattern: &[u8], mut channel: &[u8]) -> bool {
+///
+/// It asks `spend` for each step, which is a byte of the pattern, and returns `None` if that refuses.
+pub(super) fn matches(
+    mut pattern: &[u8],
+    mut channel: &[u8],
+    mut spend: impl FnMut(usize) -> bool,
+) -> Option<bool> {
     // In Redis, not even a star matches the empty name.
     if channel.is_empty() {
-        return pattern.is_empty();
+        return Some(pattern.is_empty());
     }
     // The pattern after the last star, and the part of the channel that the star hasn't taken.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
-        match (split(pattern), channel) {
-            (None, []) | (Some((Part::Star, [])), _) => return true,
+        let next = split(pattern);
+        if !spend(next.map_or(1, |(_, rest)| pattern.len() - rest.len())) {
+            return None;
+        }
+        match (next, channel) {
+            (None, []) | (Some((Part::Star, [])), _) => return Some(true),
             (Some((Part::Star, rest)), _) => {
                 (pattern, retry) = (rest, Some((rest, channel)));
             }
@@ -64,7 +76,7 @@ pub(super) fn matches(mut pattern: &[u8], mut channel: &[u8]) -> bool {
                 (pattern, channel) = (rest, others);
             }
             _ => {
-                let Some((rest, [_, others @ ..])) = retry else { return false };
+                let Some((rest, [_, others @ ..])) = retry else { return Some(false) };
                 (pattern, channel, retry) = (rest, others, Some((rest, others)));
             }
         }
@@ -109,11 +121,14 @@ pub(super) fn prefix(pattern: &[u8]) -> Box<[u8]> {
 
 type ByBytes<T> = BTreeMap<Box<[u8]>, T>;
 
-/// A map from patterns to values. A channel is compared only with the patterns whose [`Ends`] it has, so
-/// the patterns of other applications, users, or rooms cost it nothing. None of the inner maps is empty.
+/// The patterns that have the same [`Ends`], by token.
+type Alike<T> = BTreeMap<Account, ByBytes<T>>;
+
+/// A map from the patterns of each token to values. A channel is compared only with the patterns whose [`Ends`]
+/// it has, so the patterns of other applications, users, or rooms cost it nothing. None of the inner maps is empty.
 pub(super) struct Globs<T> {
-    /// By prefix, by suffix, and by pattern.
-    patterns: ByBytes<ByBytes<ByBytes<T>>>,
+    /// By prefix, and by suffix.
+    patterns: ByBytes<ByBytes<Alike<T>>>,
 }
 
 impl<T> Default for Globs<T> {
@@ -123,32 +138,50 @@ impl<T> Default for Globs<T> {
 }
 
 impl<T> Globs<T> {
-    pub(super) fn get(&self, pattern: &[u8]) -> Option<&T> {
+    /// The values of a pattern, one for each token that has it.
+    pub(super) fn get(&self, pattern: &[u8]) -> impl Iterator<Item = &T> {
         let Ends { prefix, suffix } = Ends::of(pattern);
-        self.patterns.get(&prefix)?.get(&suffix)?.get(pattern)
+        let alike = self.patterns.get(&prefix).and_then(|by_suffix| by_suffix.get(&suffix));
+        alike.into_iter().flat_map(BTreeMap::values).filter_map(move |own| own.get(pattern))
     }
 
     pub(super) fn values(&self) -> impl Iterator<Item = &T> {
-        self.patterns.values().flat_map(BTreeMap::values).flat_map(BTreeMap::values)
+        let alike = self.patterns.values().flat_map(BTreeMap::values);
+        alike.flat_map(BTreeMap::values).flat_map(BTreeMap::values)
     }
 
-    /// Returns `None` if the pattern is new, and too many others are like it.
-    pub(super) fn get_or_insert(&mut self, pattern: &[u8], new: impl Fn() -> T) -> Option<&mut T> {
+    /// Returns `None` if the pattern is new, and too many others of the token are like it.
+    pub(super) fn get_or_insert(
+        &mut self,
+        account: Account,
+        pattern: &[u8],
+        new: impl Fn() -> T,
+    ) -> Option<&mut T> {
         let Ends { prefix, suffix } = Ends::of(pattern);
         let alike = self.patterns.entry(prefix).or_default().entry(suffix).or_default();
-        if alike.len() >= ALIKE_MAX && !alike.contains_key(pattern) {
+        let own = alike.entry(account).or_default();
+        if own.len() >= ALIKE_MAX && !own.contains_key(pattern) {
             return None;
         }
-        Some(alike.entry(pattern.into()).or_insert_with(new))
+        Some(own.entry(pattern.into()).or_insert_with(new))
     }
 
     /// Changes the value of a pattern, and removes the pattern if `change` returns true.
-    pub(super) fn remove_if(&mut self, pattern: &[u8], change: impl FnOnce(&mut T) -> bool) {
+    pub(super) fn remove_if(
+        &mut self,
+        account: Account,
+        pattern: &[u8],
+        change: impl FnOnce(&mut T) -> bool,
+    ) {
         let Ends { prefix, suffix } = Ends::of(pattern);
         let Some(by_suffix) = self.patterns.get_mut(&prefix) else { return };
         let Some(alike) = by_suffix.get_mut(&suffix) else { return };
-        if alike.get_mut(pattern).is_some_and(change) {
-            alike.remove(pattern);
+        let Some(own) = alike.get_mut(&account) else { return };
+        if own.get_mut(pattern).is_some_and(change) {
+            own.remove(pattern);
+        }
+        if own.is_empty() {
+            alike.remove(&account);
         }
         if alike.is_empty() {
             by_suffix.remove(&suffix);
@@ -158,22 +191,18 @@ impl<T> Globs<T> {
         }
     }
 
-    /// Calls `found` with the value of each pattern that matches.
-    pub(super) fn find<'a>(&'a self, channel: &[u8], mut found: impl FnMut(&'a T)) {
-        self.candidates(channel, |pattern, value| {
-            if matches(pattern, channel) {
-                found(value);
-            }
-        });
-    }
-
-    fn candidates<'a>(&'a self, channel: &[u8], mut found: impl FnMut(&[u8], &'a T)) {
+    /// Calls `found` with the patterns that may match a channel, in groups of one token.
+    pub(super) fn candidates<'a>(
+        &'a self,
+        channel: &[u8],
+        mut found: impl FnMut(Account, &'a ByBytes<T>),
+    ) {
         let mut backwards = None;
         for by_suffix in prefixes(&self.patterns, channel) {
             let backwards =
                 backwards.get_or_insert_with(|| Vec::from_iter(channel.iter().rev().copied()));
-            for (pattern, value) in prefixes(by_suffix, backwards).flatten() {
-                found(pattern, value);
+            for (&account, own) in prefixes(by_suffix, backwards).flatten() {
+                found(account, own);
             }
         }
     }
@@ -200,6 +229,12 @@ fn prefixes<'a, T>(map: &'a ByBytes<T>, text: &[u8]) -> impl Iterator<Item = &'a
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const TOKEN: Account = Account::Token([1; 8]);
+
+    fn matches(pattern: &[u8], channel: &[u8]) -> bool {
+        super::matches(pattern, channel, |_| true).unwrap()
+    }
 
     #[test]
     fn patterns_mean_what_they_do_in_redis() {
@@ -254,18 +289,20 @@ mod tests {
     fn the_index_finds_exactly_the_matching_patterns() {
         let (patterns, mut globs) = (texts(br"ab*?[]\", 3), Globs::default());
         for (number, pattern) in patterns.iter().enumerate() {
-            globs.get_or_insert(pattern, || number).unwrap();
+            globs.get_or_insert(TOKEN, pattern, || number).unwrap();
         }
         for channel in texts(b"ab*", 4).into_iter().skip(1) {
             let mut found = Vec::new();
-            globs.find(&channel, |&number| found.push(number));
+            globs.candidates(&channel, |_, own| {
+                found.extend(own.iter().filter(|it| matches(it.0, &channel)).map(|it| *it.1));
+            });
             found.sort_unstable();
             let expected =
                 (0..patterns.len()).filter(|&it| matches_by_definition(&patterns[it], &channel));
             assert_eq!(found, Vec::from_iter(expected), "{}", channel.escape_ascii());
         }
         for pattern in &patterns {
-            globs.remove_if(pattern, |_| true);
+            globs.remove_if(TOKEN, pattern, |_| true);
         }
         assert!(globs.patterns.is_empty());
     }
@@ -276,15 +313,15 @@ mod tests {
         for user in 0..2_000 {
             for pattern in [format!("user:{user}:*"), format!("*:{user}"), format!("user:*:{user}")]
             {
-                globs.get_or_insert(pattern.as_bytes(), || ()).unwrap();
+                globs.get_or_insert(TOKEN, pattern.as_bytes(), || ()).unwrap();
             }
         }
         let mut compared = 0;
-        globs.candidates(b"user:17:inbox:170", |_, ()| compared += 1);
+        globs.candidates(b"user:17:inbox:170", |_, own| compared += own.len());
         assert_eq!(compared, 3);
 
         let mut add =
-            |it: usize| globs.get_or_insert(format!("*{it}*").as_bytes(), || ()).is_some();
+            |it: usize| globs.get_or_insert(TOKEN, format!("*{it}*").as_bytes(), || ()).is_some();
         assert!((0..ALIKE_MAX).all(&mut add) && !add(ALIKE_MAX) && add(0));
     }
 }

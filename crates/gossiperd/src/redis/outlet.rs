@@ -195,6 +195,14 @@ impl Outlet {
         self.end(&mut lock(&self.state), Some(cut));
     }
 
+    /// The same, if the client may read a topic.
+    pub(super) fn cut_if_reading(&self, topic: &str, cut: Cut) {
+        let state = &mut *lock(&self.state);
+        if state.caller.as_ref().is_some_and(|caller| caller.may(Right::Read, topic)) {
+            self.end(state, Some(cut));
+        }
+    }
+
     /// Writes whenever there is something to write, until the connection has ended. The connection's task
     /// must poll this after each of its steps.
     pub(super) async fn drive(&self) {
@@ -299,7 +307,8 @@ impl State {
             let next = self.queue.iter().take(WRITE_FRAMES);
             let now = Instant::now();
             if next.clone().any(|frame| frame.is_overdue(now)) {
-                let cut = if self.backlog.is_some() { Cut::Slow } else { Cut::Lagged };
+                let is_slow = self.backlog.is_some() && client.shared.recent_freeze().is_none();
+                let cut = if is_slow { Cut::Slow } else { Cut::Lagged };
                 return Poll::Ready(Err(Some(cut)));
             }
             let first = &first.bytes()[self.sent..];

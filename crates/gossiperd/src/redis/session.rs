@@ -14,8 +14,9 @@ use std::sync::Arc;
 use gossiper_net::channels::{CHANNEL_BYTES_MAX, Kind};
 use tokio::task::JoinSet;
 
-use self::publish::Publisher;
+use self::publish::{Message, Publisher};
 use self::subscribe::Subscriber;
+use super::arrival::Arrival;
 use super::budget::Budget;
 use super::commands::{self, Action, Spec, TRANSACTIONS};
 use super::outlet::Outlet;
@@ -33,6 +34,7 @@ pub(super) struct Session {
     node: Arc<Node>,
     pub(super) outlet: Arc<Outlet>,
     pub(super) budget: Budget,
+    pub(super) arrival: Arrival,
     /// `None` until the client has shown a token.
     caller: Option<Caller>,
     /// Ends the connection when its token changes.
@@ -47,13 +49,19 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(node: Arc<Node>, outlet: Arc<Outlet>, budget: Budget) -> Self {
+    pub(super) fn new(
+        node: Arc<Node>,
+        outlet: Arc<Outlet>,
+        budget: Budget,
+        arrival: Arrival,
+    ) -> Self {
         Self {
             publisher: Publisher::new(node.gossiper.clone(), outlet.clone()),
             subscriber: Subscriber::new(node.clone(), outlet.clone()),
             node,
             outlet,
             budget,
+            arrival,
             caller: None,
             revoker: JoinSet::new(),
             name: None,
@@ -142,7 +150,8 @@ impl Session {
         match action {
             Action::Publish(door) => {
                 let subscriptions = &self.node.subscriptions;
-                self.publisher.publish(caller(), subscriptions, door, words[1], words[2])?;
+                let message = Message { door, channel: words[1], payload: words[2] };
+                self.publisher.publish(caller(), subscriptions, self.arrival, message)?;
                 if self.publisher.is_full() {
                     self.publisher.submit(budget).await;
                 }
@@ -151,7 +160,9 @@ impl Session {
                 self.publisher.count(caller(), budget, kind, &words[2..]).await?;
             }
             Action::ListSubscribed(kind) => {
-                self.publisher.list(caller(), budget, kind, words).await?;
+                self.publisher
+                    .list(caller(), budget, &self.node.subscriptions.meter, kind, words)
+                    .await?;
             }
             Action::Subscribe(kind) => {
                 self.subscriber.subscribe(caller(), budget, kind, &words[1..]).await?;

@@ -8,17 +8,21 @@ use gossiper_net::channels::{Door, Kind, Subscribers, TailHandle, topic_of};
 use tokio::sync::watch;
 
 use super::Cut;
+use super::effort::Meter;
 use super::glob::{self, Globs};
 use super::outlet::{Frame, Outlet};
 use super::reply::{Protocol, Reply};
+use crate::memory::Account;
 
 /// Each change takes effect together with its reply, and each delivery is queued under the same lock. So no
 /// message comes before the reply to SUBSCRIBE, or after the one to UNSUBSCRIBE.
 ///
 /// Publishers and the fan-out only read, so they don't wait for each other. No one writes to a socket
 /// while it holds the lock.
-#[derive(Default)]
-pub(super) struct Subscriptions(RwLock<Table>);
+pub(super) struct Subscriptions {
+    table: RwLock<Table>,
+    pub(super) meter: Meter,
+}
 
 #[derive(Default)]
 pub(super) struct Table {
@@ -34,7 +38,7 @@ pub(super) struct Table {
     pub(super) progress: Option<Progress>,
 }
 
-/// The subscribers of one channel or pattern. There is at least one.
+/// The subscribers of one channel, or those of a pattern that have the same token. There is at least one.
 pub(super) struct Audience {
     pub(super) name: Bytes,
     /// A push up to its channel, for each protocol.
@@ -50,12 +54,16 @@ pub(super) struct Progress {
 }
 
 impl Subscriptions {
+    pub(super) fn new(meter: Meter) -> Self {
+        Self { table: RwLock::default(), meter }
+    }
+
     pub(super) fn read(&self) -> RwLockReadGuard<'_, Table> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, Table> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Waits until the messages that the node has now are in their subscribers' outlets.
@@ -79,14 +87,20 @@ impl Subscriptions {
 }
 
 impl Table {
-    /// Returns false if the node has [too many patterns](glob::ALIKE_MAX) like this one.
+    /// Returns false if the token has [too many patterns](glob::ALIKE_MAX) like this one.
     #[must_use]
-    pub(super) fn add(&mut self, kind: Kind, name: &Bytes, outlet: &Arc<Outlet>) -> bool {
+    pub(super) fn add(
+        &mut self,
+        account: Account,
+        kind: Kind,
+        name: &Bytes,
+        outlet: &Arc<Outlet>,
+    ) -> bool {
         let new = || Audience::new(kind, name.clone());
         let audience = match kind {
             Kind::Channel => Some(self.channels.entry(topic_of(name).into()).or_insert_with(new)),
             Kind::Shard => Some(self.shards.entry(topic_of(name).into()).or_insert_with(new)),
-            Kind::Pattern => self.patterns.get_or_insert(name, new),
+            Kind::Pattern => self.patterns.get_or_insert(account, name, new),
         };
         let Some(audience) = audience else { return false };
         audience.outlets.insert(outlet.client.id, outlet.clone());
@@ -96,7 +110,14 @@ impl Table {
     }
 
     /// `is_last` says that the connection has no other subscription.
-    pub(super) fn remove(&mut self, kind: Kind, name: &[u8], id: u64, is_last: bool) {
+    pub(super) fn remove(
+        &mut self,
+        account: Account,
+        kind: Kind,
+        name: &[u8],
+        id: u64,
+        is_last: bool,
+    ) {
         if is_last {
             self.listeners.remove(&id);
         }
@@ -107,7 +128,7 @@ impl Table {
         let by_topic = match kind {
             Kind::Channel => &mut self.channels,
             Kind::Shard => &mut self.shards,
-            Kind::Pattern => return self.patterns.remove_if(name, leave),
+            Kind::Pattern => return self.patterns.remove_if(account, name, leave),
         };
         let topic = topic_of(name);
         if by_topic.get_mut(&*topic).is_some_and(leave) {
@@ -128,6 +149,7 @@ impl Table {
     /// Calls `found` with each audience of a message. Patterns need the name of its channel.
     pub(super) fn find<'a>(
         &'a self,
+        meter: &Meter,
         door: Door,
         topic: &str,
         channel: Option<&[u8]>,
@@ -138,7 +160,7 @@ impl Table {
                 found(audience);
             }
             if let Some(channel) = channel {
-                self.patterns.find(channel, &mut found);
+                self.find_patterns(meter, channel, &mut found);
             }
         }
         if door != Door::Channel
@@ -146,6 +168,39 @@ impl Table {
         {
             found(audience);
         }
+    }
+
+    /// If a token has no time left to compare a pattern, its subscribers are disconnected rather than skipped.
+    fn find_patterns<'a>(
+        &'a self,
+        meter: &Meter,
+        channel: &[u8],
+        mut found: impl FnMut(&'a Audience),
+    ) {
+        let mut efforts = BTreeMap::new();
+        self.patterns.candidates(channel, |account, patterns| {
+            let effort = efforts.entry(account).or_insert_with(|| meter.effort(account, channel));
+            for (pattern, audience) in patterns {
+                match glob::matches(pattern, channel, |steps| effort.spend(steps)) {
+                    Some(true) => found(audience),
+                    Some(false) => {}
+                    None => audience.outlets.values().for_each(|outlet| outlet.cut(Cut::Costly)),
+                }
+            }
+        });
+    }
+
+    /// The connections that could have got a message of a topic, if they may read it.
+    pub(super) fn concerned(&self, meter: &Meter, topic: &str) -> Vec<Arc<Outlet>> {
+        // A hashed topic doesn't tell its channel, so any pattern may match.
+        let channel = Some(topic.as_bytes()).filter(|name| topic_of(name) == topic);
+        let mut outlets = Vec::new();
+        let mut add = |audience: &Audience| outlets.extend(audience.outlets.values().cloned());
+        self.find(meter, Door::Topic, topic, channel, &mut add);
+        if channel.is_none() {
+            self.patterns.values().for_each(add);
+        }
+        outlets
     }
 }
 
@@ -168,15 +223,16 @@ impl Audience {
 impl Subscribers for Subscriptions {
     fn count(&self, kind: Kind, name: &[u8]) -> u64 {
         let (topic, table) = (topic_of(name), self.read());
-        let audience = match kind {
-            Kind::Channel => table.channels.get(&*topic),
-            Kind::Shard => table.shards.get(&*topic),
-            Kind::Pattern => table.patterns.get(name),
-        };
-        audience.map_or(0, |it| it.outlets.len() as u64)
+        let count = |audience: &Audience| audience.outlets.len() as u64;
+        match kind {
+            Kind::Channel => table.channels.get(&*topic).map_or(0, count),
+            Kind::Shard => table.shards.get(&*topic).map_or(0, count),
+            Kind::Pattern => table.patterns.get(name).map(count).sum(),
+        }
     }
 
-    /// This runs in the node's task, so it compares only the glob's prefix. The asker applies the rest.
+    /// This runs in the node's task, so it compares only the glob's prefix. The asker applies the rest,
+    /// and drops the names that come twice.
     fn names(&self, kind: Kind, glob: Option<&[u8]>, max: usize) -> Vec<Bytes> {
         let (prefix, table) = (glob::prefix(glob.unwrap_or_default()), self.read());
         let audiences: &mut dyn Iterator<Item = &Audience> = match kind {

@@ -5,6 +5,7 @@ mod client;
 mod comparison;
 mod guard;
 mod limits;
+mod losses;
 mod tools;
 
 use std::sync::atomic::AtomicUsize;

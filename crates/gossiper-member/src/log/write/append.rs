@@ -121,7 +121,7 @@ impl Writer {
     pub(super) fn next_entries(&mut self) -> io::Result<Vec<Entry>> {
         let (mut entries, mut read) = (Vec::with_capacity(self.staged.len().min(1_024)), 0);
         while read < GROUP_BYTES
-            && let Some(&Staged { offset, position, id, ref record }) =
+            && let Some(&Staged { offset, position, id, ref record, .. }) =
                 self.staged.get(entries.len())
         {
             let record = match record.clone().ok_or_else(|| self.log.stored(offset)) {
@@ -143,6 +143,12 @@ impl Writer {
             entries.push(Entry { offset, position, id, record });
         }
         Ok(entries)
+    }
+
+    /// Shows readers the [next entries](Self::next_entries), and the notices before `end`.
+    pub(super) fn unstage(&mut self, entries: &[Entry], end: Position) {
+        let visible = self.staged.drain(..entries.len()).filter(|it| it.position.is_some());
+        self.log.add(entries, visible.map(|it| it.arrived), end);
     }
 
     fn write(&mut self, must_sync: bool) -> io::Result<()> {
@@ -173,10 +179,9 @@ impl Writer {
         if !entries.is_empty() {
             self.volume.on_stored();
         }
-        self.staged.drain(..entries.len());
         // Subscribers who get the notice never look at what comes before it.
-        let next = self.staged.iter().find_map(|entry| entry.position);
-        self.log.add(&entries, next.unwrap_or(Position::END));
+        let next = self.staged.range(entries.len()..).find_map(|entry| entry.position);
+        self.unstage(&entries, next.unwrap_or(Position::END));
         self.on_changes(entries.iter().filter(|entry| entry.changes_keys()));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {

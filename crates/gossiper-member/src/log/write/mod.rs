@@ -76,6 +76,8 @@ struct Staged {
     position: Option<Position>,
     id: RumorId,
     record: Option<Record>,
+    /// When the message reached the node.
+    arrived: Instant,
 }
 
 /// The places in the core of messages that are removed.
@@ -152,7 +154,7 @@ impl Writer {
         }
     }
 
-    /// Adds a message.
+    /// Adds a message that has reached the node at this time.
     pub fn add(&mut self, id: RumorId, record: Record, since: Instant) {
         let offset = self.next_position().offset();
         self.log.arrive(offset, id, record.clone());
@@ -162,6 +164,7 @@ impl Writer {
                 position: Some(offset.position()),
                 id,
                 record: Some(record),
+                arrived: since,
             });
         }
         self.show_ready();
@@ -211,8 +214,8 @@ impl Writer {
 
     /// Adds the hidden messages to what is written next.
     pub fn store_hidden(&mut self) {
-        for Pending { id, offset, .. } in self.order.take_unstored() {
-            self.staged.push_back(Staged { offset, position: None, id, record: None });
+        for Pending { id, offset, arrived, .. } in self.order.take_unstored() {
+            self.staged.push_back(Staged { offset, position: None, id, record: None, arrived });
         }
     }
 
@@ -222,9 +225,9 @@ impl Writer {
     }
 
     fn show(&mut self, pending: Pending) {
-        let Pending { id, offset, .. } = pending;
+        let Pending { id, offset, arrived, .. } = pending;
         let position = Some(self.next_position());
-        self.stage(Staged { offset, position, id, record: None });
+        self.stage(Staged { offset, position, id, record: None, arrived });
     }
 
     /// Stages an entry that makes its message visible.

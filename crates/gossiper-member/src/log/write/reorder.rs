@@ -66,9 +66,11 @@ pub struct Pending {
     pub id: RumorId,
     /// Its offset in the log.
     pub offset: Offset,
+    /// When it arrived.
+    pub arrived: Instant,
     previous: Option<Previous>,
     bytes: usize,
-    /// When it arrived, or the last one of those that it waits for.
+    /// The same, or when the last one of those arrived that it waits for.
     since: Instant,
 }
 
@@ -77,7 +79,7 @@ impl Pending {
     pub fn new(id: RumorId, offset: Offset, record: &Record, since: Instant) -> Self {
         let is_valid = |it: &Previous| id.sequence == 1 && it.incarnation < id.incarnation;
         let (previous, bytes) = (record.previous().filter(is_valid), record.as_bytes().len());
-        Self { id, offset, previous, bytes, since }
+        Self { id, offset, arrived: since, previous, bytes, since }
     }
 }
 

@@ -168,8 +168,7 @@ impl Writer {
         self.give_up(now + PATIENCE);
         let mut entries = self.next_entries().ok()?;
         entries.truncate(1 + self.staged.iter().rposition(|entry| entry.record.is_none())?);
-        self.staged.drain(..entries.len());
-        self.log.add(&entries, entries.iter().filter_map(|entry| entry.position).max()?);
+        self.unstage(&entries, entries.iter().filter_map(|entry| entry.position).max()?);
         // Values of keys stay, and are written when there is room.
         self.unsynced.dropped.extend(entries);
         Some(())

@@ -13,8 +13,11 @@ use super::cluster::Cluster;
 use crate::format::attribution::ATTRIBUTED_TOPICS_MAX;
 use crate::format::census::{Census, Kind, NAMES_MAX, Tally, Wanted};
 use crate::format::meaning::Meaning;
+use crate::format::packet::Packet;
 use crate::format::record::{Lifetime, Record, ShortLived};
-use crate::log::{Begin, Tail, Taken};
+use crate::log::write::reorder::PATIENCE;
+use crate::log::{Affected, Begin, News, Tail, Taken};
+use crate::model::numbers::Position;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::selection::Selection;
 use crate::node::{Input, Subscribers};
@@ -39,7 +42,8 @@ impl Cluster {
     }
 
     fn publish_all(&mut self, at: usize, records: Vec<Record>) {
-        self.pass(at, Input::PublishAll { records, publisher: oneshot::channel().0 });
+        let (received, publisher) = (self.now.at, oneshot::channel().0);
+        self.pass(at, Input::PublishAll { records, received, publisher });
     }
 
     /// Publishes a short-lived message.
@@ -65,14 +69,36 @@ impl Cluster {
         topics.map(|topic| topic.name.to_string()).collect()
     }
 
+    /// Writes a notice as its cause and its topic, or `*` for all topics.
     fn take(&self, tail: &Tail) -> Vec<String> {
-        match tail.take(self.now.at).0 {
-            Taken::Messages(all) => {
-                all.iter().map(|it| String::from_utf8_lossy(&it.record.payload()).into()).collect()
+        let Taken::News(News { lost, lagged, messages }) = tail.take(self.now.at).0 else {
+            return Vec::new();
+        };
+        let mut all = Vec::new();
+        for (cause, affected) in [("lost", lost), ("lagged", lagged)] {
+            match affected {
+                Affected::Topics(topics) => {
+                    all.extend(topics.iter().map(|it| format!("{cause} {it}")))
+                }
+                Affected::All => all.push(format!("{cause} *")),
             }
-            Taken::Nothing(_) => Vec::new(),
-            other => vec![format!("{other:?}")],
         }
+        all.extend(messages.iter().map(|it| String::from_utf8_lossy(&it.record.payload()).into()));
+        all
+    }
+
+    /// Returns a pair whose second node misses the frames with the message `lost`, and a tail of that node.
+    fn losing_one() -> (Self, Tail) {
+        let mut cluster = Self::pair();
+        cluster.loses = Box::new(|packet| {
+            let Packet::Frame { records, .. } = packet else { return false };
+            records.iter().flatten().any(|record| record.payload() == "lost")
+        });
+        cluster.run_for(SECOND);
+        let tail = cluster.hosts[1].log.tail(LIFETIME);
+        cluster.write(0, "logs", "lost");
+        cluster.run_for(SECOND);
+        (cluster, tail)
     }
 }
 
@@ -135,8 +161,10 @@ fn a_peer_reports_what_a_limit_has_removed_before_the_end_of_its_life() {
         cluster.say(0, topic, text);
     }
     cluster.run_for(2 * SECOND);
+    let tail = cluster.hosts[1].log.tail(LIFETIME);
     cluster.connect(0, 1);
     cluster.run_until(|cluster| !cluster.history(1, "quiet").is_empty());
+    assert_eq!(cluster.take(&tail), ["lost busy", "b", "c", "d"]);
     assert_eq!(marked(cluster.history(1, "busy")), ["!", "b", "c"]);
     assert_eq!(cluster.history(1, "quiet"), ["d"]);
 
@@ -159,6 +187,21 @@ fn the_total_limit_evicts_short_lived_messages_first() {
     }
     cluster.run_for(2 * SECOND);
     assert_eq!(marked(cluster.history(0, "logs")), ["0", "!", "3"]);
+}
+
+#[test]
+fn many_channels_take_only_their_share_of_the_total_limit_from_a_topic() {
+    let retentions = Retentions { total: Some(102_000), ..Retentions::default() };
+    let mut cluster = Cluster::retaining(1, retentions);
+    cluster.publish(0, 0..10);
+    for number in 0..200 {
+        cluster.say(0, &format!("c.{number}"), &"x".repeat(1_000));
+    }
+    cluster.say(0, "quiet", "a");
+    cluster.run_for(2 * SECOND);
+    assert_eq!(marked(cluster.history(0, "logs"))[..2], ["!", "1"]);
+    assert_eq!(cluster.history(0, "quiet"), ["a"]);
+    assert_eq!(cluster.topics(0).len(), 2 + 10, "a tenth holds ten of the others");
 }
 
 #[test]
@@ -185,6 +228,7 @@ fn a_node_that_has_missed_many_channels_reports_no_loss_in_any_topic() {
     cluster.run_for(SECOND);
     cluster.disconnect(0, 1);
     let mut waiting = cluster.follow(1, everything(), Begin::Now);
+    let tail = cluster.hosts[1].log.tail(LIFETIME);
     for (number, text) in ["A", "B", "C"].into_iter().enumerate() {
         let each = ATTRIBUTED_TOPICS_MAX / 2;
         cluster.say_in_each(0, number * each..(number + 1) * each);
@@ -201,6 +245,7 @@ fn a_node_that_has_missed_many_channels_reports_no_loss_in_any_topic() {
         assert_eq!(cluster.topics(at), ["room"]);
     }
     assert_eq!(waiting.read(), ["A", "B", "C"]);
+    assert_eq!(cluster.take(&tail), NOTHING);
 }
 
 #[test]
@@ -238,7 +283,7 @@ fn a_tail_has_the_messages_of_all_topics_in_order_and_nothing_else() {
     cluster.connect(0, 1);
     cluster.run_for(3 * SECOND);
     assert_eq!(cluster.take(&tails[0]), ["order", "a", "B", "c"]);
-    assert_eq!(cluster.take(&tails[1]), ["order", "before", "a", "B", "c"]);
+    assert_eq!(cluster.take(&tails[1]), ["lost flags", "order", "before", "a", "B", "c"]);
     assert_eq!(tails.map(|tail| tail.end()), [4, 5]);
 }
 
@@ -288,12 +333,48 @@ fn a_slow_reader_of_a_tail_learns_that_it_has_missed_messages() {
     cluster.say(0, "room", "a");
     cluster.run_for(LIFETIME);
     cluster.say(0, "room", "b");
-    assert_eq!([cluster.take(&tail), cluster.take(&tail)], [["Lagged"], ["b"]]);
+    assert_eq!(cluster.take(&tail), ["lagged room", "b"]);
 
     cluster.publish(0, 0..150);
-    assert_eq!(cluster.take(&tail), ["Lagged"]);
     let rest = cluster.take(&tail);
-    assert!(rest.len() < 100 && rest[rest.len() - 1].starts_with("149"));
+    assert!(rest[0] == "lagged *" && rest.len() < 100 && rest[rest.len() - 1].starts_with("149"));
+}
+
+#[test]
+fn a_tail_reports_a_message_that_never_comes_before_the_later_ones() {
+    let (mut cluster, tail) = Cluster::losing_one();
+    cluster.say(0, "room", "a");
+    cluster.run_for(PATIENCE - 5 * SECOND);
+    cluster.say(0, "room", "b");
+    cluster.run_for(SECOND);
+    assert_eq!(cluster.take(&tail), NOTHING);
+    cluster.run_until(|cluster| !cluster.history(1, "logs").is_empty());
+    assert_eq!(cluster.take(&tail), ["lost *", "b"]);
+}
+
+#[test]
+fn a_tail_reports_the_topics_whose_messages_have_expired_behind_a_missing_one() {
+    let (mut cluster, tail) = Cluster::losing_one();
+    cluster.say(0, "room", "a");
+    cluster.run_for(LIFETIME + SECOND);
+    assert!(cluster.hosts[1].log.hides_any(Position::END));
+    cluster.say(0, "other", "b");
+    cluster.loses = Box::new(|_| false);
+    cluster.run_until(|cluster| !cluster.history(1, "other").is_empty());
+    assert_eq!(cluster.take(&tail), ["lost room", "b"]);
+}
+
+#[test]
+fn a_message_ages_from_the_time_at_which_its_host_has_received_it() {
+    let mut cluster = Cluster::pair();
+    let tails = [0, 1].map(|at| cluster.hosts[at].log.tail(LIFETIME));
+    let (received, publisher) = (cluster.now.at, oneshot::channel().0);
+    let records = vec![cluster.short_lived(0, "room", "old", 2 * LIFETIME)];
+    cluster.run_for(LIFETIME);
+    cluster.pass(0, Input::PublishAll { records, received, publisher });
+    cluster.say(0, "room", "new");
+    cluster.run_for(SECOND);
+    assert_eq!(tails.map(|tail| cluster.take(&tail)), [["new"], ["new"]]);
 }
 
 /// Each channel whose name is a number below this has one subscriber.

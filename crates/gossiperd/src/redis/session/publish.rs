@@ -4,6 +4,7 @@ use std::future::pending;
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -15,11 +16,13 @@ use tokio::task::coop::consume_budget;
 
 use super::{check_len, require};
 use crate::guard::Caller;
+use crate::redis::arrival::Arrival;
 use crate::redis::budget::Budget;
 use crate::redis::commands::quote;
+use crate::redis::effort::Meter;
 use crate::redis::glob;
 use crate::redis::outlet::Outlet;
-use crate::redis::subscriptions::Subscriptions;
+use crate::redis::subscriptions::{Audience, Subscriptions};
 use crate::tokens::Right;
 
 /// The node gets a connection's messages when its input is used up, or after this many.
@@ -32,6 +35,17 @@ const OWED_BYTES: usize = 1 << 10;
 const ITEM_BYTES: usize = 48;
 /// The longest list of names, and its reply.
 const LIST_BYTES: usize = 2 * NAME_BYTES_MAX + NAMES_MAX * ITEM_BYTES;
+
+const COSTLY: &str =
+    "ERR the patterns of this token take too much time: use a simpler one, or try again later";
+
+/// The arguments of PUBLISH or SPUBLISH.
+#[derive(Clone, Copy)]
+pub(super) struct Message<'a> {
+    pub(super) door: Door,
+    pub(super) channel: &'a [u8],
+    pub(super) payload: &'a [u8],
+}
 
 /// The outcome of a batch or a question.
 enum Answer {
@@ -70,18 +84,37 @@ impl Publisher {
         &mut self,
         caller: &Caller,
         subscriptions: &Subscriptions,
-        door: Door,
-        channel: &[u8],
-        payload: &[u8],
+        arrival: Arrival,
+        message: Message<'_>,
     ) -> Result<(), String> {
+        let Message { door, channel, payload } = message;
         check_len(Kind::Channel, channel)?;
         let topic = topic_of(channel);
         require(caller, Right::Write, &topic)?;
+        if self.batch.is_empty() {
+            self.date_batch(arrival)?;
+        }
         let pushed = self.batch.push(channel, payload, door == Door::Shard);
         pushed.map_err(|error| format!("ERR {error}"))?;
         let mut receivers = 0;
-        subscriptions.read().find(door, &topic, Some(channel), |it| receivers += it.outlets.len());
+        let count = |audience: &Audience| receivers += audience.outlets.len();
+        subscriptions.read().find(&subscriptions.meter, door, &topic, Some(channel), count);
         self.receivers.push(receivers);
+        Ok(())
+    }
+
+    /// A batch has the commands of one read, which have waited for the same freezes.
+    fn date_batch(&mut self, arrival: Arrival) -> Result<(), String> {
+        let (shared, now) = (&self.outlet.client.shared, Instant::now());
+        let delay = arrival.delay(shared, now);
+        if delay >= shared.arrival_age_max() {
+            return Err(format!(
+                "ERR not published: this node was frozen for {} s, so the message may be too old for \
+                 subscribers; publish it again if it still matters",
+                delay.as_secs()
+            ));
+        }
+        self.batch.backdate(now.checked_sub(delay).unwrap_or(now));
         Ok(())
     }
 
@@ -136,6 +169,7 @@ impl Publisher {
         &mut self,
         caller: &Caller,
         budget: &Budget,
+        meter: &Meter,
         kind: Kind,
         words: &[&[u8]],
     ) -> Result<(), String> {
@@ -160,7 +194,9 @@ impl Publisher {
         }
         let mut shown = Vec::new();
         for name in names {
-            let is_wanted = pattern.is_none_or(|pattern| glob::matches(pattern, &name));
+            let mut effort = meter.effort(caller.account(), &name);
+            let matches = |pattern| glob::matches(pattern, &name, |steps| effort.spend(steps));
+            let is_wanted = pattern.map_or(Some(true), matches).ok_or(COSTLY)?;
             if is_wanted && caller.may(Right::Monitor, &topic_of(&name)) {
                 shown.push(name);
             }

@@ -1,6 +1,6 @@
 //! SUBSCRIBE and UNSUBSCRIBE, for channels, patterns, and sharded channels.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,6 +10,7 @@ use tokio::task::coop::consume_budget;
 
 use super::{check_len, require};
 use crate::guard::Caller;
+use crate::memory::Account;
 use crate::redis::budget::Budget;
 use crate::redis::commands::quote;
 use crate::redis::glob::ALIKE_MAX;
@@ -24,10 +25,13 @@ const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 pub(super) struct Subscriber {
     node: Arc<Node>,
     outlet: Arc<Outlet>,
-    channels: BTreeSet<Bytes>,
-    patterns: BTreeSet<Bytes>,
-    shards: BTreeSet<Bytes>,
+    channels: Names,
+    patterns: Names,
+    shards: Names,
 }
+
+/// Each with the token that has subscribed to it. The connection may have another one by now.
+type Names = BTreeMap<Bytes, Account>;
 
 impl Subscriber {
     pub(super) fn new(node: Arc<Node>, outlet: Arc<Outlet>) -> Self {
@@ -57,7 +61,7 @@ impl Subscriber {
         }
         budget.try_grow(names.iter().map(|name| memory(kind, name)).sum())?;
         for name in names {
-            if !self.add(kind, name) {
+            if !self.add(caller.account(), kind, name) {
                 budget.shrink(memory(kind, name));
             }
             self.pause().await;
@@ -75,7 +79,7 @@ impl Subscriber {
             self.pause().await;
         }
         while names.is_empty()
-            && let Some(name) = self.names(kind).first().cloned()
+            && let Some(name) = self.names(kind).keys().next().cloned()
         {
             self.leave(budget, kind, &name);
             self.pause().await;
@@ -92,7 +96,7 @@ impl Subscriber {
         consume_budget().await;
     }
 
-    fn names(&mut self, kind: Kind) -> &mut BTreeSet<Bytes> {
+    fn names(&mut self, kind: Kind) -> &mut Names {
         match kind {
             Kind::Channel => &mut self.channels,
             Kind::Pattern => &mut self.patterns,
@@ -101,18 +105,19 @@ impl Subscriber {
     }
 
     /// Replies, and returns whether there is a new subscription.
-    fn add(&mut self, kind: Kind, name: &[u8]) -> bool {
+    fn add(&mut self, account: Account, kind: Kind, name: &[u8]) -> bool {
         let (node, shared) = (self.node.clone(), self.outlet.client.shared.clone());
         let (name, mut table) = (Bytes::copy_from_slice(name), node.subscriptions.write());
-        if !table.add(kind, &name, &self.outlet) {
+        let account = self.names(kind).get(&name).copied().unwrap_or(account);
+        if !table.add(account, kind, &name, &self.outlet) {
             self.outlet.error(&format!(
-                "ERR this node has {ALIKE_MAX} patterns that begin and end like '{}', which is the \
-                 most: put the part that differs before the first wildcard or after the last",
+                "ERR this token has {ALIKE_MAX} patterns at this node that begin and end like '{}', which is \
+                 the most: put the part that differs before the first wildcard or after the last",
                 quote(&name)
             ));
             return false;
         }
-        let is_new = self.names(kind).insert(name.clone());
+        let is_new = self.names(kind).insert(name.clone(), account).is_none();
         shared.counters().subscriptions.fetch_add(is_new.into(), Relaxed);
         if table.progress.is_none() {
             table.progress =
@@ -131,11 +136,9 @@ impl Subscriber {
 
     /// Returns the memory that this frees.
     fn remove(&mut self, table: &mut Table, kind: Kind, name: &[u8]) -> usize {
-        if !self.names(kind).remove(name) {
-            return 0;
-        }
+        let Some(account) = self.names(kind).remove(name) else { return 0 };
         let client = &self.outlet.client;
-        table.remove(kind, name, client.id, !self.is_subscribed());
+        table.remove(account, kind, name, client.id, !self.is_subscribed());
         client.shared.counters().subscriptions.fetch_sub(1, Relaxed);
         memory(kind, name)
     }
@@ -143,7 +146,7 @@ impl Subscriber {
     fn remove_all(&mut self) -> usize {
         let (subscriptions, mut freed) = (self.node.subscriptions.clone(), 0);
         for kind in KINDS {
-            while let Some(name) = self.names(kind).first().cloned() {
+            while let Some(name) = self.names(kind).keys().next().cloned() {
                 freed += self.remove(&mut subscriptions.write(), kind, &name);
             }
         }
@@ -170,11 +173,11 @@ impl Drop for Subscriber {
     }
 }
 
-/// The most that a subscription takes, as the only one of its audience. A pattern can have two maps of
+/// The most that a subscription takes, as the only one of its audience. A pattern can have three maps of
 /// its own in the index, and is in each of its heads.
 fn memory(kind: Kind, name: &[u8]) -> usize {
     match kind {
         Kind::Channel | Kind::Shard => 900 + 2 * name.len(),
-        Kind::Pattern => 2_600 + 8 * name.len(),
+        Kind::Pattern => 3_000 + 8 * name.len(),
     }
 }

@@ -3,13 +3,19 @@
 use std::time::{Duration, Instant};
 use std::{iter, thread};
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 
 use super::client::Client;
 use super::limits::subscriber;
 use super::{REDIS, disconnects, node};
 use crate::commands::scripts::signal;
-use crate::support::{Cluster, wait_until};
+use crate::support::{Cluster, Node, wait_until};
+
+/// Returns when all threads of the node have stopped.
+fn freeze(node: &Node) {
+    signal(node, Signal::STOP);
+    waitpid(Pid::from_raw(node.pid() as i32), WaitOptions::UNTRACED).unwrap();
+}
 
 #[test]
 fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
@@ -21,7 +27,7 @@ fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
     publisher.expect("PUBLISH t first", ":0");
     assert_eq!(subscriber.next(), "[message t first]");
     let clock_error = start.elapsed();
-    signal(&nodes[1], Signal::STOP);
+    freeze(&nodes[1]);
     publisher.expect("PUBLISH t late", ":0");
     thread::sleep(Duration::from_millis(3_200) + clock_error);
     signal(&nodes[1], Signal::CONT);
@@ -31,17 +37,68 @@ fn a_message_without_time_for_its_delivery_is_dropped_and_disconnects_no_one() {
 
 #[test]
 fn the_first_message_of_a_publisher_ages_while_it_waits_for_a_frozen_node() {
+    assert_first_message_expires(Duration::from_secs(9));
+}
+
+#[test]
+fn the_first_message_also_ages_in_a_freeze_that_its_connection_outlasts() {
+    assert_first_message_expires(Duration::from_millis(3_200));
+}
+
+fn assert_first_message_expires(frozen_for: Duration) {
     let cluster = Cluster::new();
     let nodes = cluster.nodes(2, &[REDIS, &["--redis-max-age", "4s"]].concat());
     let mut subscriber = subscriber(&nodes[1]);
-    signal(&nodes[1], Signal::STOP);
+    freeze(&nodes[1]);
     Client::of(&nodes[0]).expect("PUBLISH t late", ":0");
     nodes[0].api.expect(201, "POST /v1/topics/other/messages", "after it");
-    thread::sleep(Duration::from_secs(9));
+    thread::sleep(frozen_for);
     signal(&nodes[1], Signal::CONT);
     wait_until("both have arrived", || nodes[1].api.payloads("other") == ["after it"]);
-    Client::of(&nodes[1]).expect("PUBLISH t fresh", ":1");
+    Client::of(&nodes[0]).expect("PUBLISH t fresh", ":0");
     assert_eq!(subscriber.next(), "[message t fresh]");
+}
+
+#[test]
+fn commands_that_have_waited_for_a_frozen_node_for_too_long_are_refused() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--in-memory", "--redis-max-age", "4s"]);
+    let (mut publisher, mut subscriber) = (Client::of(&node), subscriber(&node));
+    let mut idle = Client::of(&node);
+    publisher.expect("PING", "+PONG");
+    freeze(&node);
+    // These take several reads.
+    let stale = vec![format!("PUBLISH t {}", "x".repeat(1_000)); 40];
+    let mut new = Client::of(&node);
+    for client in [&mut publisher, &mut new] {
+        client.send(&stale.join("\r\n"));
+    }
+    thread::sleep(Duration::from_secs(3));
+    signal(&node, Signal::CONT);
+    for reply in [publisher.take(stale.len()), new.take(stale.len())].concat() {
+        assert!(reply.starts_with("-ERR not published: this node was frozen for"), "{reply}");
+    }
+    for client in [&mut publisher, &mut new, &mut idle] {
+        wait_until("it may publish again", || client.call("PUBLISH t fresh") == ":1");
+        assert_eq!(subscriber.next(), "[message t fresh]");
+    }
+}
+
+#[test]
+fn a_command_ages_while_it_waits_for_a_frozen_node() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &["--in-memory", "--redis-max-age", "1h"]);
+    let mut publisher = Client::of(&node);
+    publisher.expect("PING", "+PONG");
+    freeze(&node);
+    publisher.send("PUBLISH t waited");
+    thread::sleep(Duration::from_secs(3));
+    signal(&node, Signal::CONT);
+    assert_eq!(publisher.next(), ":0");
+    node.api.publish("t", "new");
+    let page = node.api.get("/v1/topics/t/messages");
+    let [waited, new] = [0, 1].map(|at| page["messages"][at]["time_ms"].as_u64().unwrap());
+    assert!(new - waited > 2_900, "{page}");
 }
 
 #[test]
@@ -70,6 +127,7 @@ fn a_node_that_falls_behind_disconnects_its_subscribers_and_goes_on() {
         }
         disconnects(&node, "lagged") > 0.0
     });
+    assert!(node.logged().contains("the node was frozen for"));
     wait_until("the node delivers again", || {
         let mut client = Client::of(&node);
         client.send("HELLO 3\r\nSUBSCRIBE t\r\nPUBLISH t again\r\nQUIT");

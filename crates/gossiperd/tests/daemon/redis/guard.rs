@@ -67,6 +67,42 @@ fn a_token_only_reaches_its_channels() {
 }
 
 #[test]
+fn each_token_has_its_own_limit_of_alike_patterns() {
+    let cluster = Cluster::new();
+    let node = guarded(&cluster, SHOP, &[]);
+    let [mut admin, mut shop] = [TOKEN, "shop"].map(|it| logged_in(&node, it));
+    let patterns = Vec::from_iter((0..=1_000).map(|number| format!("*{number}*")));
+    shop.send(&format!("PSUBSCRIBE {}", patterns.join(" ")));
+    assert!(shop.take(1_001)[1_000].starts_with("-ERR this token has 1000 patterns"));
+    admin.expect("PSUBSCRIBE *1000*", "[psubscribe *1000* :1]");
+    admin.expect("PSUBSCRIBE *7*", "[psubscribe *7* :2]");
+
+    let mut publisher = logged_in(&node, TOKEN);
+    publisher.expect("PUBSUB NUMPAT", ":1001");
+    publisher.expect("PUBLISH orders.7 x", ":2");
+    assert_eq!([admin.next(), shop.next()], ["[pmessage *7* orders.7 x]"; 2]);
+}
+
+#[test]
+fn the_token_with_a_costly_pattern_gets_the_error() {
+    let cluster = Cluster::new();
+    let node = guarded(&cluster, SHOP, &[]);
+    let [mut publisher, mut modest, mut costly] =
+        [TOKEN, TOKEN, "shop"].map(|it| logged_in(&node, it));
+    let (pattern, channel) = (format!("*[{}]*", "b".repeat(1_000)), "a".repeat(60_000));
+    assert!(costly.call(&format!("PSUBSCRIBE {pattern}")).ends_with(":1]"));
+    modest.expect("PSUBSCRIBE *a*", "[psubscribe *a* :1]");
+    publisher.expect(&format!("PUBLISH {channel} x"), ":1");
+    assert!(costly.is_closed());
+    assert!(modest.next().ends_with("a x]"));
+    assert_eq!(disconnects(&node, "costly"), 1.0);
+
+    assert!(modest.call(&format!("SUBSCRIBE {channel}")).ends_with(":2]"));
+    let refusal = logged_in(&node, "shop").call(&format!("PUBSUB CHANNELS {pattern}"));
+    assert!(refusal.starts_with("-ERR the patterns of this token take too much time"), "{refusal}");
+}
+
+#[test]
 fn a_transaction_is_discarded_even_if_it_begins_without_a_token() {
     let cluster = Cluster::new();
     let node = guarded(&cluster, "", &[]);

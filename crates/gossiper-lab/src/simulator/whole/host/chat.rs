@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossiper_member::format::record::{Lifetime, Record, ShortLived};
-use gossiper_member::log::{Begin, Cursor, Next, Step, Taken, Yield};
+use gossiper_member::log::{Begin, Cursor, News, Next, Step, Taken, Yield};
 use gossiper_member::model::numbers::Position;
 use gossiper_member::model::selection::Selection;
 use gossiper_member::node::Input;
@@ -35,14 +35,14 @@ impl Process {
             Record::short_lived(&name, self.now.wall().0 as u64, payload.as_flattened(), fields)
         };
         let (records, (publisher, answer)) = ((0..count).map(record).collect(), oneshot::channel());
-        self.pass(Input::PublishAll { records, publisher });
+        self.pass(Input::PublishAll { records, received: self.now.at, publisher });
         Acting::awaiting(number, answer)
     }
 
     /// Reports the short-lived messages that have become visible.
     pub(super) fn read_tail(&mut self) {
         let Some(tail) = &self.tail else { return };
-        let Taken::Messages(mut all) = tail.take(self.now.at).0 else { return };
+        let Taken::News(News { messages: mut all, .. }) = tail.take(self.now.at).0 else { return };
         if self.setup.breaks(Guarantee::Live) {
             all.pop();
         }
