@@ -45,6 +45,9 @@ struct Sent {
     number: u64,
     at: Instant,
     values: Vec<ValueIx>,
+    /// The values that it carried until it timed out. They go out again, unless its acknowledgement
+    /// comes first. Otherwise, a round trip that exceeds the time-out would repeat them forever.
+    overdue: Vec<ValueIx>,
     /// How many bytes of payload the values have.
     bytes: usize,
     has_digest: bool,
@@ -337,7 +340,12 @@ impl Link {
         let out = &mut self.out;
         let arrived = out.in_flight.iter().filter(|sent| has_come(sent.number));
         let newest = arrived.clone().map(|sent| sent.at).max()?;
-        let held: BTreeSet<ValueIx> = arrived.flat_map(|sent| &sent.values).copied().collect();
+        let late = arrived.clone().flat_map(|sent| &sent.overdue);
+        for value in late.clone() {
+            out.owed.remove(value);
+        }
+        let held: BTreeSet<ValueIx> =
+            arrived.flat_map(|sent| &sent.values).chain(late).copied().collect();
         out.in_flight.retain_mut(|sent| {
             sent.values.retain(|value| !held.contains(value));
             let is_empty = sent.values.is_empty() && !sent.has_digest;
@@ -379,6 +387,9 @@ impl Link {
             return true;
         }
         self.health.struck = Some(now);
+        for sent in &mut self.out.in_flight {
+            sent.overdue.extend(&sent.values);
+        }
         let again = self.take_undelivered();
         self.out.owed.extend(again);
         false
@@ -490,8 +501,15 @@ impl Link {
             out.last_number += 1;
             out.awaited += values.len();
             out.flow.bytes += bytes;
-            let (number, values) = (out.last_number, values.clone());
-            out.in_flight.push_back(Sent { number, at: now, values, bytes, has_digest, asks });
+            out.in_flight.push_back(Sent {
+                number: out.last_number,
+                at: now,
+                values: values.clone(),
+                overdue: Vec::new(),
+                bytes,
+                has_digest,
+                asks,
+            });
         }
         let delay = now - inbound.arrived;
         let frame = Frame {

@@ -134,6 +134,41 @@ fn a_lost_frame_is_sent_again() {
     assert_eq!(to_one.collect::<Vec<_>>(), to_each([1], &["b"]));
 }
 
+/// Lets the frames to the uplink time out, although the uplink has sent something since.
+fn time_out(leaf: &mut Bench) -> Vec<(u64, Frame)> {
+    leaf.now = leaf.now + Duration::from_millis(1);
+    let frame = from_peer(leaf, 1, vec![]);
+    leaf.receive(0, framed(frame));
+    frames(leaf.wake().1)
+}
+
+#[test]
+fn a_late_acknowledgement_settles_the_copy_that_is_in_flight() {
+    let mut leaf = bench(3, 5);
+    let first = frames(leaf.broadcast("7")).remove(0).1;
+    assert_eq!(time_out(&mut leaf)[0].1.rumors, first.rumors);
+    assert_eq!(leaf.node.awaited().forwards, 1);
+    let frame = from_peer(&leaf, 1, vec![]);
+    leaf.receive(0, framed(Frame { acked: acked(first.number), ..frame }));
+    assert_eq!(leaf.node.awaited().forwards, 0);
+    assert_eq!(pushed(leaf.run_for(Duration::from_secs(60))), []);
+}
+
+#[test]
+fn a_late_acknowledgement_settles_the_copy_that_has_not_left_yet() {
+    let mut leaf = bench(3, 5);
+    let first = frames(leaf.broadcast("7")).remove(0).1;
+    leaf.now = leaf.now + Duration::from_millis(499);
+    // These use up the credit, so that the last ones wait for the pace.
+    (10..16).for_each(|value| drop(leaf.broadcast(&value.to_string())));
+    time_out(&mut leaf);
+    let frame = from_peer(&leaf, 1, vec![]);
+    leaf.receive(0, framed(Frame { acked: acked(first.number), ..frame }));
+    let later = pushed(leaf.run_for(Duration::from_secs(60)));
+    assert!(!later.is_empty(), "the others are still unacknowledged");
+    assert!(later.iter().all(|(_, values)| !values.contains(&"7".into())), "{later:?}");
+}
+
 #[test]
 fn the_successor_of_a_silent_uplink_gets_what_that_did_not_acknowledge() {
     let mut leaf = bench(3, 5);
