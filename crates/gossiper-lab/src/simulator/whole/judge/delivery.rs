@@ -3,7 +3,7 @@
 use super::{Folder, Guarantee, Judge, Node, OVERHEAD};
 
 /// How long a publisher's messages wait for a missing one.
-pub(super) const PATIENCE_MS: u64 = 60_000;
+pub(crate) const PATIENCE_MS: u64 = 60_000;
 /// How long it may take to fetch a message from a peer.
 const FETCH_MS: u64 = 20_000;
 /// How long a search for removed messages may take.

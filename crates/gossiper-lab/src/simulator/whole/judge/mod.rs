@@ -27,6 +27,7 @@ use self::acts::Acted;
 use self::bookmarks::Roamer;
 use self::bulk::Watcher;
 use self::chat::Heard;
+pub(super) use self::delivery::PATIENCE_MS;
 use self::readers::Reader;
 use self::reads::Seen;
 use super::acts::KEYS;

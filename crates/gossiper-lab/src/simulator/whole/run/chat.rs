@@ -3,6 +3,7 @@
 use super::Run;
 use crate::whole::acts::Does;
 use crate::whole::guarantee::Guarantee;
+use crate::whole::judge::PATIENCE_MS;
 
 impl Run<'_> {
     /// Whatever has happened to clocks and disks, each node must deliver new messages, and then forget all.
@@ -10,10 +11,8 @@ impl Run<'_> {
         if !self.scenario.has_chat() {
             return Some(());
         }
-        // A publisher's messages wait a minute for a lost one, which is longer than these live. That must end.
-        if self.held_back().is_some() {
-            self.settle_with(|run| vec![(Guarantee::Live, run.held_back())])?;
-        }
+        // A publisher's messages wait a minute for a lost one, which is longer than these live.
+        self.expect_within(PATIENCE_MS, Guarantee::Live, Self::held_back)?;
         let since = self.judge.now;
         for place in self.running().into_iter().take(6) {
             self.act(place, Does::Chat(0, 3));
@@ -32,6 +31,6 @@ impl Run<'_> {
         let waits =
             |&place: &usize| self.world.player(place).is_some_and(|it| it.process.holds_back());
         let place = self.running().into_iter().find(waits)?;
-        Some(format!("machine {place} never stops waiting for a missing message"))
+        Some(format!("machine {place} waits over a minute for a missing message"))
     }
 }

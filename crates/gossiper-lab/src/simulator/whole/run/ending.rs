@@ -15,6 +15,9 @@ const REUNION_MS: u64 = 240_000;
 const FORGET_MS: u64 = 60_000;
 /// How long a stream stays in digests after a peer has offered its expired messages again.
 const RECALLED_MS: u64 = 3_600_000;
+/// How long the idempotency keys of missed messages may lag behind all else. A node repeats its request
+/// after 5 s, and turns to another peer after 20 s.
+const RECALL_MS: u64 = 25_000;
 /// With this many other members, a node may keep only this many connections.
 const CROWD: (usize, usize) = (80, 50);
 /// How often the judge looks.
@@ -29,6 +32,7 @@ impl Run<'_> {
         self.settle()?;
         self.judge.outcome.reunited_ms = self.now() - self.scenario.calm_at_ms;
         self.check_catch_up();
+        self.expect_within(RECALL_MS, Guarantee::Remembered, Self::unknown_order)?;
         // New messages could hide that a cluster doesn't heal by itself, so they come only now.
         for place in self.running().into_iter().take(6) {
             self.read_history(place, Guarantee::Kept);
@@ -102,6 +106,24 @@ impl Run<'_> {
                 return is_settled.then_some(());
             }
         }
+    }
+
+    /// Waits until `open` gives no reason, which may take at most `limit_ms`.
+    pub(super) fn expect_within(
+        &mut self,
+        limit_ms: u64,
+        guarantee: Guarantee,
+        open: impl Fn(&Self) -> Option<String>,
+    ) -> Option<()> {
+        let deadline = self.now() + limit_ms;
+        while let Some(what) = open(self) {
+            if self.now() >= deadline {
+                self.judge.check(guarantee, false, || what);
+                return None;
+            }
+            self.wait(LOOK_MS)?;
+        }
+        Some(())
     }
 
     /// Two members that aren't connected.

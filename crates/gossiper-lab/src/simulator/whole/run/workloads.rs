@@ -25,9 +25,6 @@ impl Run<'_> {
                 self.judge.hoarded(place, counted, on_disk)
             });
             open.push((Guarantee::Bounded, hoarded));
-            if !self.remembered_orders().is_empty() {
-                open.push((Guarantee::Remembered, self.unknown_order()));
-            }
         }
         open
     }
@@ -54,7 +51,7 @@ impl Run<'_> {
     }
 
     /// An idempotency key that hasn't reached a machine.
-    fn unknown_order(&self) -> Option<String> {
+    pub(super) fn unknown_order(&self) -> Option<String> {
         self.remembered_orders().into_iter().find_map(|(number, count)| {
             let lacks_any = |&place: &usize| {
                 let machine = self.world.player(place);
