@@ -129,6 +129,12 @@ impl Transfer {
     }
 }
 
+/// Whether a digest has this sequence number.
+fn lists(digest: &StreamDigest, sequence: u64) -> bool {
+    let next = digest.beyond.partition_point(|&(_, last)| last < sequence);
+    sequence <= digest.upto || digest.beyond.get(next).is_some_and(|&(first, _)| first <= sequence)
+}
+
 impl Node {
     /// Answers a digest, if the host keeps the payloads. For `own`, see
     /// [`send_missing`](Self::send_missing).
@@ -136,8 +142,12 @@ impl Node {
         let (to, theirs) = (own.0, by_id(theirs));
         let has = |id: RumorId| {
             let their = theirs.get(&(id.origin, id.incarnation));
-            their.is_some_and(|it| it.ranges().any(|it| (it.0..=it.1).contains(&id.sequence)))
+            their.is_some_and(|their| lists(their, id.sequence))
         };
+        if let Some(link) = self.links.get_mut(&to) {
+            let id_of = |value| self.store.name(value).map(|name| self.streams.id_of(name));
+            link.on_digest(|value| id_of(value).is_some_and(has));
+        }
         let mut transfer = self.transfers.remove(&to).unwrap_or_else(Transfer::new);
         transfer.on_digest(has, self.now, self.config.ack_timeout);
         transfer.sent.insert(own, u64::MAX);

@@ -246,6 +246,11 @@ impl Link {
         self.out.owed.remove(&value);
     }
 
+    /// The neighbor has shown which values it holds. Those must not delay the ones that it lacks.
+    pub(crate) fn on_digest(&mut self, holds: impl Fn(ValueIx) -> bool) {
+        self.out.owed.retain(|&value| !holds(value));
+    }
+
     /// The two ends may hold different values, so the neighbor must get a digest.
     pub(crate) fn doubt(&mut self) {
         self.sync.owes_digest = true;

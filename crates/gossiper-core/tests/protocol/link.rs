@@ -134,39 +134,42 @@ fn a_lost_frame_is_sent_again() {
     assert_eq!(to_one.collect::<Vec<_>>(), to_each([1], &["b"]));
 }
 
-/// Lets the frames to the uplink time out, although the uplink has sent something since.
-fn time_out(leaf: &mut Bench) -> Vec<(u64, Frame)> {
+/// A leaf whose values have timed out, although its uplink is alive. Returns it with the numbers of
+/// their first frames, and with the values that it has sent again.
+fn timed_out(values: &[String]) -> (Bench, Vec<u64>, Vec<String>) {
+    let mut leaf = bench(3, 5);
+    let sent = values.iter().flat_map(|value| frames(leaf.broadcast(value)));
+    let numbers = sent.map(|(_, frame)| frame.number).collect();
     leaf.now = leaf.now + Duration::from_millis(1);
-    let frame = from_peer(leaf, 1, vec![]);
+    let frame = from_peer(&leaf, 1, vec![]);
     leaf.receive(0, framed(frame));
-    frames(leaf.wake().1)
+    let again = loop {
+        if let Some((_, values)) = pushed(leaf.wake().1).pop() {
+            break values;
+        }
+    };
+    (leaf, numbers, again)
 }
 
 #[test]
 fn a_late_acknowledgement_settles_the_copy_that_is_in_flight() {
-    let mut leaf = bench(3, 5);
-    let first = frames(leaf.broadcast("7")).remove(0).1;
-    assert_eq!(time_out(&mut leaf)[0].1.rumors, first.rumors);
-    assert_eq!(leaf.node.awaited().forwards, 1);
+    let (mut leaf, numbers, again) = timed_out(&["7".into()]);
+    assert_eq!((again, leaf.node.awaited().forwards), (vec!["7".into()], 1));
     let frame = from_peer(&leaf, 1, vec![]);
-    leaf.receive(0, framed(Frame { acked: acked(first.number), ..frame }));
+    leaf.receive(0, framed(Frame { acked: acked(numbers[0]), ..frame }));
     assert_eq!(leaf.node.awaited().forwards, 0);
     assert_eq!(pushed(leaf.run_for(Duration::from_secs(60))), []);
 }
 
 #[test]
 fn a_late_acknowledgement_settles_the_copy_that_has_not_left_yet() {
-    let mut leaf = bench(3, 5);
-    let first = frames(leaf.broadcast("7")).remove(0).1;
-    leaf.now = leaf.now + Duration::from_millis(499);
-    // These use up the credit, so that the last ones wait for the pace.
-    (10..16).for_each(|value| drop(leaf.broadcast(&value.to_string())));
-    time_out(&mut leaf);
+    // Only one of these fits into a frame.
+    let (mut leaf, numbers, again) = timed_out(&["a", "b"].map(|it| it.repeat(150_000)));
+    assert_eq!((numbers.len(), again.len()), (2, 1));
     let frame = from_peer(&leaf, 1, vec![]);
-    leaf.receive(0, framed(Frame { acked: acked(first.number), ..frame }));
-    let later = pushed(leaf.run_for(Duration::from_secs(60)));
-    assert!(!later.is_empty(), "the others are still unacknowledged");
-    assert!(later.iter().all(|(_, values)| !values.contains(&"7".into())), "{later:?}");
+    let mut outputs = leaf.receive(0, framed(Frame { acked: acked(numbers[1]), ..frame }));
+    outputs.extend(leaf.run_for(Duration::from_secs(60)));
+    assert_eq!(pushed(outputs).len(), 0);
 }
 
 #[test]

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
+use gossiper_core::{Acked, Config, Frame, Input, NodeId, Payload, StreamDigest};
+
 use crate::kept::{cluster, publish, start};
+use crate::support::bench::{Bench, framed, frames};
 use crate::support::{Cluster, Network, name_of};
 
 /// The history has 100 MB, which take ten seconds at the speed of the link.
@@ -44,4 +47,23 @@ fn new_rumors_take_about_twice_as_long_while_a_node_catches_up() {
         let (mean, most) = (waits.clone().sum::<f64>() / 80.0, waits.fold(0.0, f64::max));
         assert!(mean < 2.25 && most < 3.5, "{mean} times {latency_ms} ms, and at most {most}");
     }
+}
+
+#[test]
+fn a_busy_link_skips_the_rumors_that_a_digest_lists() {
+    let config = Config { only_frames: true, pace: Duration::ZERO, ..Config::default() };
+    let mut node = Bench::on_computed_tree(0, 2, config);
+    let outputs = (0..20).flat_map(|_| node.give(Input::Broadcast(Payload::kept(20_000))));
+    let sent = frames(outputs.collect());
+    assert_eq!(sent.len(), 4, "the others wait for an acknowledgement");
+
+    // The peer has got most of them from another node.
+    let (origin, beyond) = (NodeId(0), vec![(12, 14), (16, 20)]);
+    let streams = Some(vec![StreamDigest { origin, incarnation: 1, upto: 10, beyond }]);
+    let frame = Frame { incarnation: 9, ..Frame::default() };
+    let mut outputs = node.receive(1, framed(Frame { streams, ..frame.clone() }));
+    let acked = Some(Acked { incarnation: 1, upto: sent[3].1.number, ..Acked::default() });
+    outputs.extend(node.receive(1, framed(Frame { number: 1, floor: 2, acked, ..frame })));
+    let rumors = frames(outputs).into_iter().flat_map(|(_, frame)| frame.rumors);
+    assert_eq!(Vec::from_iter(rumors.map(|rumor| rumor.id.unwrap().sequence)), [11, 15]);
 }
