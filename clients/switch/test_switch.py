@@ -20,7 +20,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from cluster import Cluster, http
+from cluster import Cluster, http, partitioned
 
 HERE = Path(__file__).parent
 PROGRAMS = {
@@ -147,7 +147,7 @@ class Scene:
             seconds = time.monotonic() - self.began
             self.readers.wait(self.readers.pinned, "is_current", False)
             self.readers.wait(free, "is_current", True)
-            if fault in (frozen, partitioned):
+            if fault in (frozen, isolated):
                 # By then, a held key has expired unless it was renewed at another node.
                 time.sleep(max(0, self.began + TTL + 1 - time.monotonic()))
         self.settle()
@@ -168,17 +168,8 @@ def frozen(scene):
     scene.victim.process.send_signal(signal.SIGCONT)
 
 
-@contextmanager
-def partitioned(scene):
-    """Nodes talk over UDP, so clients still reach the victim."""
-    port = scene.victim.address.partition(":")[2]
-    rules = f"udp sport {port} drop; udp dport {port} drop;"
-    table = f"table inet cut {{ chain in {{ type filter hook input priority 0; {rules} }}; }}\n"
-    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
-    try:
-        yield
-    finally:
-        run("nft delete table inet cut")
+def isolated(scene):
+    return partitioned(scene.victim)
 
 
 @contextmanager
@@ -228,7 +219,7 @@ def scene(tmp_path, monkeypatch):
 
 def test_a_switch_is_never_missing_never_goes_back_and_arrives_in_time(scene):
     # The full volume comes before the history, which the node could evict to make space.
-    limits = {filled: 10, killed: 5, frozen: 5, partitioned: 10, emptied: 5}
+    limits = {filled: 10, killed: 5, frozen: 5, isolated: 10, emptied: 5}
     for fault, limit in limits.items():
         times = []
         while len(times) < ROUNDS and min(times, default=STUCK) > limit:
@@ -243,7 +234,7 @@ def test_a_switch_stays_if_the_only_node_left_is_behind_or_empty(scene):
     readers.checks_holds = False
     names = readers.open(*scene.others, scene.victim)
     scene.settle()
-    with partitioned(scene):
+    with isolated(scene):
         scene.writer.topic("flags").set("newer", "1")
         scene.flip()
         readers.wait(names, "switch", str(scene.value))

@@ -2,7 +2,6 @@
 
 import socket
 import subprocess
-from contextlib import contextmanager
 
 from chats import eventually
 
@@ -39,16 +38,3 @@ def wait_for_members(cluster, nodes, connected):
             f"{connected} connected members",
             pause=0.2,
         )
-
-
-@contextmanager
-def partitioned(node):
-    """Nodes talk over UDP, so applications still reach this one."""
-    port = node.address.partition(":")[2]
-    rules = f"udp sport {port} drop; udp dport {port} drop;"
-    table = f"table inet cut {{ chain in {{ type filter hook input priority 0; {rules} }}; }}\n"
-    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
-    try:
-        yield
-    finally:
-        subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True)

@@ -3,7 +3,8 @@
 import time
 
 from chats import SOCKET_IO, open_chats, probe
-from network import SHARED_URL, URLS, partitioned, start_nodes
+from cluster import partitioned
+from network import SHARED_URL, URLS, start_nodes
 
 MAX_AGE = 5
 

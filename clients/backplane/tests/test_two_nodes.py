@@ -5,8 +5,8 @@ import signal
 
 import pytest
 from chats import ALL, ROOM, SOCKET_IO, eventually, open_chats, probe
-from cluster import Cluster
-from network import URLS, partitioned, start_nodes, wait_for_members
+from cluster import Cluster, partitioned
+from network import URLS, start_nodes, wait_for_members
 
 ROOMS = {"wildcards": "a.*.>", "text": "grüße [1] #/?\n", "long": "long" * 100}
 

@@ -8,8 +8,8 @@ import ssl
 import subprocess
 import threading
 import time
-from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
@@ -74,6 +74,19 @@ class Server:
         with suppress(httpx.TransportError):
             return self._http.get(f"{self.url}/v1/members").status_code != 503
         return False
+
+
+@contextmanager
+def partitioned(node: Server) -> Iterator[None]:
+    """Drops a node's UDP packets, so only clients reach it. This needs a network namespace."""
+    port = node.address.partition(":")[2]
+    rules = f"udp sport {port} drop; udp dport {port} drop;"
+    table = f"table inet cut {{ chain in {{ type filter hook input priority 0; {rules} }}; }}\n"
+    subprocess.run(["nft", "-f", "-"], input=table, text=True, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["nft", "delete", "table", "inet", "cut"], check=True)
 
 
 class Cluster(ExitStack):
