@@ -186,7 +186,8 @@ impl Builder {
     /// they can take half as much again, 80 MB more, and 230 bytes each.
     ///
     /// [Pinned](crate::Usage) data counts, but takes at most half of the limit from messages. A node in memory
-    /// refuses more of it when it holds most of the limit and that is nearly reached.
+    /// refuses more of it when it holds most of the limit and that is nearly reached. The messages of the daemon's
+    /// channels take at most a tenth from other messages.
     ///
     /// Without this, a node removes messages early only when its volume is nearly full.
     #[must_use]

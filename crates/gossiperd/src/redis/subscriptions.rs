@@ -192,7 +192,7 @@ impl Table {
 
     /// The connections that could have got a message of a topic, if they may read it.
     pub(super) fn concerned(&self, meter: &Meter, topic: &str) -> Vec<Arc<Outlet>> {
-        // A hashed topic doesn't tell its channel, so any pattern may match.
+        // A hashed topic doesn't show its channel, so any pattern may match.
         let channel = Some(topic.as_bytes()).filter(|name| topic_of(name) == topic);
         let mut outlets = Vec::new();
         let mut add = |audience: &Audience| outlets.extend(audience.outlets.values().cloned());
