@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::meaning::Draft;
 use gossiper_member::format::record::AUTHOR_BYTES_MAX;
 use gossiper_member::node::{Condition, OneOf};
 use tokio::time::{sleep, timeout};
@@ -176,9 +176,9 @@ impl Edit {
         let key = check_key(&key)?;
         let meaning = match &request {
             Some(name) => {
-                Meaning::value_once(&topic.name, key, lifetime_ms, check_key(name)?, &payload)
+                Draft::value_once(&topic.name, key, lifetime_ms, check_key(name)?, &payload)
             }
-            None => Meaning::value(key, lifetime_ms),
+            None => Draft::value(key, lifetime_ms),
         };
         if condition.is_some() {
             topic.gossiper.wait_for_values().await?;

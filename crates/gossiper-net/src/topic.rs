@@ -8,7 +8,7 @@ use std::{io, iter};
 
 use bytes::Bytes;
 use gossiper_core::RumorId;
-use gossiper_member::format::meaning::{KEY_BYTES_MAX, MEANINGS, Meaning};
+use gossiper_member::format::meaning::{Draft, KEY_BYTES_MAX, MEANINGS};
 use gossiper_member::log::Found;
 use gossiper_member::log::write::commit::Publisher;
 use gossiper_member::model::numbers;
@@ -131,7 +131,7 @@ impl Topic {
         payload: impl Into<Bytes>,
     ) -> Result<Sent, PublishError> {
         let payload = payload.into();
-        self.submit(&payload, Some(Meaning::request(check_key(request)?, &payload))).await
+        self.submit(&payload, Some(Draft::request(check_key(request)?, &payload))).await
     }
 
     /// Combines [`send`](Self::send) and [`publish_once`](Self::publish_once).
@@ -145,13 +145,13 @@ impl Topic {
         payload: impl Into<Bytes>,
     ) -> Result<Receipt, PublishError> {
         let payload = payload.into();
-        self.enqueue_now(&payload, Some(Meaning::request(check_key(request)?, &payload)))
+        self.enqueue_now(&payload, Some(Draft::request(check_key(request)?, &payload)))
     }
 
     pub(crate) async fn submit(
         &self,
         payload: &[u8],
-        meaning: Option<Meaning>,
+        meaning: Option<Draft>,
     ) -> Result<Sent, PublishError> {
         let room = self.gossiper.0.queue.clone().acquire_many_owned(self.check(payload)?).await;
         self.enqueue(self.record(payload), meaning, room.ok())?.await
@@ -161,7 +161,7 @@ impl Topic {
     pub(crate) async fn submit_if(
         &self,
         payload: &[u8],
-        meaning: Meaning,
+        meaning: Draft,
         condition: Option<Condition>,
     ) -> Result<Sent, PublishError> {
         let Some(condition) = condition else { return self.submit(payload, Some(meaning)).await };
@@ -183,11 +183,7 @@ impl Topic {
         outcome(&self.gossiper, answer)
     }
 
-    fn enqueue_now(
-        &self,
-        payload: &[u8],
-        meaning: Option<Meaning>,
-    ) -> Result<Receipt, PublishError> {
+    fn enqueue_now(&self, payload: &[u8], meaning: Option<Draft>) -> Result<Receipt, PublishError> {
         let room = self.gossiper.0.queue.clone().try_acquire_many_owned(self.check(payload)?);
         self.enqueue(self.record(payload), meaning, Some(room.map_err(|_| PublishError::Busy)?))
     }
@@ -216,7 +212,7 @@ impl Topic {
     pub(crate) fn enqueue(
         &self,
         record: Record,
-        meaning: Option<Meaning>,
+        meaning: Option<Draft>,
         room: Option<OwnedSemaphorePermit>,
     ) -> Result<Receipt, PublishError> {
         let format = match record.format() {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{io, iter};
 
 use bytes::Bytes;
-use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::meaning::Draft;
 use gossiper_member::model::selection::{INTERNAL, Selection};
 use gossiper_member::store::is_damage;
 
@@ -121,7 +121,7 @@ impl Topic {
     /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or
     /// while members of version 0.2 or earlier are connected.
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
-        self.change(Meaning::value(check_key(key)?, None), value.into()).await
+        self.change(Draft::value(check_key(key)?, None), value.into()).await
     }
 
     /// Sets a value that ends after its `lifetime`, unless it is set again before.
@@ -136,7 +136,7 @@ impl Topic {
         lifetime: Duration,
     ) -> Result<Sent, PublishError> {
         let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX).max(1);
-        self.change(Meaning::value(check_key(key)?, Some(lifetime_ms)), value.into()).await
+        self.change(Draft::value(check_key(key)?, Some(lifetime_ms)), value.into()).await
     }
 
     /// Removes a key at every node. They remember that for a year.
@@ -145,7 +145,7 @@ impl Topic {
     ///
     /// Like [`set`](Self::set).
     pub async fn remove(&self, key: &str) -> Result<Sent, PublishError> {
-        self.change(Meaning::value(check_key(key)?, Some(0)), Bytes::new()).await
+        self.change(Draft::value(check_key(key)?, Some(0)), Bytes::new()).await
     }
 
     /// [Removes](Self::remove) each key with a prefix that has a value at this node. Returns how many.
@@ -161,7 +161,7 @@ impl Topic {
         // Another client could add keys faster than this removes them.
         let most = self.gossiper.0.log.key_count(&self.name);
         let mut tombstones =
-            self.keys(prefix, "").take(most).map(|key| Meaning::value(&key, Some(0)));
+            self.keys(prefix, "").take(most).map(|key| Draft::value(&key, Some(0)));
         let mut count = 0;
         loop {
             let some = Vec::from_iter(tombstones.by_ref().take(CHANGES_AT_ONCE));
@@ -192,9 +192,9 @@ impl Topic {
     }
 
     /// Publishes changes without a payload. They share their syncs.
-    async fn change_all(&self, changes: &[Meaning]) -> Result<(), PublishError> {
+    async fn change_all(&self, changes: &[Draft]) -> Result<(), PublishError> {
         for some in changes.chunks(CHANGES_AT_ONCE) {
-            let send = |part: &Meaning| self.enqueue(self.record(&[]), Some(part.clone()), None);
+            let send = |part: &Draft| self.enqueue(self.record(&[]), Some(part.clone()), None);
             for receipt in some.iter().map(send).collect::<Result<Vec<_>, _>>()? {
                 self.shown(receipt.await?).await;
             }
@@ -205,7 +205,7 @@ impl Topic {
     /// Publishes a change, and waits until it shows here.
     pub(crate) async fn change(
         &self,
-        meaning: Meaning,
+        meaning: Draft,
         payload: Bytes,
     ) -> Result<Sent, PublishError> {
         Ok(self.shown(self.submit(&payload, Some(meaning)).await?).await)

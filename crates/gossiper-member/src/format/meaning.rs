@@ -39,14 +39,16 @@ pub(super) mod tag {
 }
 
 /// The operation that a message performs on its topic.
+///
+/// `V` is the version of a value. A [`Draft`] has none yet, so it can't be encoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Meaning {
+pub enum Meaning<V = Version> {
     /// The payload is the value of a key.
     Value {
         /// The key.
         key: Arc<str>,
         /// The highest one wins. It is the time, but higher than any that the publisher has seen.
-        version: Version,
+        version: V,
         /// The TTL. With 0, the key is removed.
         lifetime_ms: Option<u64>,
         /// For how long older values could come back if nodes forgot this one.
@@ -68,6 +70,18 @@ pub enum Meaning {
         /// It covers values up to this version.
         version: Version,
     },
+}
+
+/// An operation that the application asks for. The node that publishes it chooses the version.
+pub type Draft = Meaning<Floor>;
+
+/// The lowest version that a write may get. It gets a higher one if it must beat a value that its node has seen.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Floor {
+    /// The node's clock, so that the later of two concurrent writes wins.
+    TimeOfDay,
+    /// This version, whenever the write happens.
+    Fixed(Version),
 }
 
 /// Facts about a change of a key that version 0.4 skips. They never decide which change wins.
@@ -116,54 +130,18 @@ impl Digest {
     }
 }
 
-impl Meaning {
+impl<V> Meaning<V> {
     /// Whether it sets or removes a key, or removes a topic.
     #[must_use]
     pub fn changes_keys(&self) -> bool {
         matches!(self, Self::Value { .. } | Self::Clear { .. })
     }
 
-    /// A value. The node that publishes it fills in the rest.
+    /// A value with this version.
     #[must_use]
-    pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {
-        Self::versioned(key, Version::UNASSIGNED, lifetime_ms)
-    }
-
-    /// A value that loses against every other one that the node hasn't seen.
-    #[must_use]
-    pub fn default_value(key: &str) -> Self {
-        Self::versioned(key, Version(1), None)
-    }
-
-    /// A value with at least this version.
-    #[must_use]
-    pub fn versioned(key: &str, version: Version, lifetime_ms: Option<u64>) -> Self {
+    pub fn versioned(key: &str, version: V, lifetime_ms: Option<u64>) -> Self {
         let extras = Extras::default();
         Self::Value { key: key.into(), version, lifetime_ms, guards_ms: 0, extras }
-    }
-
-    /// A [value](Self::value) with the idempotency key `name`.
-    #[must_use]
-    pub fn value_once(
-        topic: &str,
-        key: &str,
-        lifetime_ms: Option<u64>,
-        name: &str,
-        payload: &[u8],
-    ) -> Self {
-        let mut hasher = SipHasher13::new();
-        hasher.write(&[u8::from(lifetime_ms.is_some())]);
-        hasher.write(&lifetime_ms.unwrap_or(0).to_le_bytes());
-        hasher.write(payload);
-        let attempt = Attempt { key: Digest::of(&[topic, key, name]), hash: hasher.finish() };
-        let extras = Extras { attempt: Some(attempt), ..Extras::default() };
-        Self::Value {
-            key: key.into(),
-            version: Version::UNASSIGNED,
-            lifetime_ms,
-            guards_ms: 0,
-            extras,
-        }
     }
 
     /// A message with the idempotency key `name`.
@@ -183,7 +161,63 @@ impl Meaning {
             Self::Clear { .. } => None,
         }
     }
+}
 
+impl Draft {
+    /// A value. The node that publishes it fills in the rest.
+    #[must_use]
+    pub fn value(key: &str, lifetime_ms: Option<u64>) -> Self {
+        Self::versioned(key, Floor::TimeOfDay, lifetime_ms)
+    }
+
+    /// A value that loses against every other one that the node hasn't seen.
+    #[must_use]
+    pub fn default_value(key: &str) -> Self {
+        Self::versioned(key, Floor::Fixed(Version(1)), None)
+    }
+
+    /// A [value](Self::value) with the idempotency key `name`.
+    #[must_use]
+    pub fn value_once(
+        topic: &str,
+        key: &str,
+        lifetime_ms: Option<u64>,
+        name: &str,
+        payload: &[u8],
+    ) -> Self {
+        let mut hasher = SipHasher13::new();
+        hasher.write(&[u8::from(lifetime_ms.is_some())]);
+        hasher.write(&lifetime_ms.unwrap_or(0).to_le_bytes());
+        hasher.write(payload);
+        let attempt = Attempt { key: Digest::of(&[topic, key, name]), hash: hasher.finish() };
+        let extras = Extras { attempt: Some(attempt), ..Extras::default() };
+        Self::Value {
+            key: key.into(),
+            version: Floor::TimeOfDay,
+            lifetime_ms,
+            guards_ms: 0,
+            extras,
+        }
+    }
+
+    /// The operation with its lowest version, if `time` is the time of day.
+    #[must_use]
+    pub fn at(self, time: Version) -> Meaning {
+        match self {
+            Self::Value { key, version: floor, lifetime_ms, guards_ms, extras } => {
+                let version = match floor {
+                    Floor::TimeOfDay => time,
+                    Floor::Fixed(version) => version,
+                };
+                Meaning::Value { key, version, lifetime_ms, guards_ms, extras }
+            }
+            Self::Request { name, hash } => Meaning::Request { name, hash },
+            Self::Clear { upto, version } => Meaning::Clear { upto, version },
+        }
+    }
+}
+
+impl Meaning {
     /// How many bytes the fields of a value take, besides its key. Two values of the same size differ in that.
     #[must_use]
     pub fn number_bytes(&self) -> u32 {
@@ -319,7 +353,8 @@ mod tests {
     fn a_value_keeps_its_extras_and_knows_their_size() {
         let id = RumorId { origin: NodeId(u64::MAX), incarnation: 1 << 60, sequence: 300 };
         for replaces in [None, Some(Replaced::Nothing), Some(Replaced::Change(id))] {
-            let mut meaning = Meaning::value_once("t", "k", Some(5_000), "name", b"on");
+            let mut meaning =
+                Draft::value_once("t", "k", Some(5_000), "name", b"on").at(Version(7));
             let Meaning::Value { extras, .. } = &mut meaning else { unreachable!() };
             (extras.replaces, extras.generation) = (replaces, Some(200));
             let fields = meaning.encode();
@@ -330,9 +365,10 @@ mod tests {
 
     #[test]
     fn a_malformed_extra_does_not_hide_the_value() {
-        let mut fields = Meaning::value("k", None).encode();
+        let value = Meaning::versioned("k", Version(7), None);
+        let mut fields = value.encode();
         put_with(&mut fields, tag::REPLACES, |out| out.push(0x80));
         put_with(&mut fields, tag::ATTEMPT, |out| out.push(1));
-        assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(Meaning::value("k", None))));
+        assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(value)));
     }
 }

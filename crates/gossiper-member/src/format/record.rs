@@ -318,6 +318,7 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::numbers::Version;
 
     #[test]
     fn a_record_keeps_its_parts() {
@@ -354,7 +355,8 @@ mod tests {
 
     #[test]
     fn an_author_needs_no_later_format_than_the_rest_of_the_message() {
-        let (plain, meaning) = (Record::new("flags", 7, b"on"), Meaning::value("k", None));
+        let (plain, meaning) =
+            (Record::new("flags", 7, b"on"), Meaning::versioned("k", Version(1), None));
         for plain in [plain.clone(), plain.after(Previous { incarnation: 9, sequence: 7 })] {
             let message = plain.with_author("Zoë");
             assert_eq!((message.format(), message.meaning()), (SKIPS_FIELDS, None));

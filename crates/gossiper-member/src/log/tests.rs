@@ -9,7 +9,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::*;
 use crate::format::bookmark::Bookmark;
-use crate::format::meaning::{HOUR_MS, MEANINGS, Meaning, YEAR_MS};
+use crate::format::meaning::{Draft, HOUR_MS, MEANINGS, Meaning, YEAR_MS};
 use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::log::write::Writer;
@@ -236,7 +236,7 @@ fn idempotency_keys_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     for (ms, stay) in [(0, true), (HOUR_MS, true), (HOUR_MS + 62_000, false)] {
         drop(writer);
         writer = open(&disk, 0, 1, after(ms));
-        assert_eq!(writer.log().first_attempt("t", &Meaning::request("r", b"")).is_some(), stay);
+        assert_eq!(writer.log().first_attempt("t", &Draft::request("r", b"")).is_some(), stay);
         assert_eq!(writer.log().restored().count(), usize::from(stay));
     }
     // Now the request is a new message, although a start still finds the old one.
@@ -248,7 +248,7 @@ fn idempotency_keys_and_ended_values_stay_for_an_hour_beyond_the_retention() {
     );
     drop(writer);
     assert_eq!(
-        open(&disk, 1, 1, later).log().first_attempt("t", &Meaning::request("r", b"")).unwrap().0,
+        open(&disk, 1, 1, later).log().first_attempt("t", &Draft::request("r", b"")).unwrap().0,
         id(1, 3)
     );
 }
@@ -269,7 +269,7 @@ fn a_slow_subscriber_learns_of_a_removal_that_is_gone_with_its_topic() {
     let mut cursor = Cursor::new(writer.log().clone(), Selection::Topic("t".into()), Begin::Latest);
     change(&mut writer, id(1, 2), &value(1, 2, Some(0)));
     let clear = writer.log().clearing("t", now().wall()).remove(0);
-    change(&mut writer, id(1, 3), &clear);
+    change(&mut writer, id(1, 3), &clear.at(Version(TIME_MS)));
     writer.tick(now());
     assert!(matches!(cursor.clone().step(), Step::Yield(Yield::Ended { .. })));
     let mut other = Cursor::new(writer.log().clone(), Selection::Topic("u".into()), Begin::Latest);
@@ -323,10 +323,10 @@ fn a_removal_of_a_topic_covers_no_later_write_although_a_version_is_ahead() {
     let mut writer = open(&disk(), 10, 1, now());
     change(&mut writer, id(1, 1), &value(1, TIME_MS - 1, None));
     change(&mut writer, id(1, 2), &value(2, TIME_MS + 60_000, None));
-    assert_eq!(writer.log().removals_ahead("t", now().wall()), [Meaning::value("2", Some(0))]);
+    assert_eq!(writer.log().removals_ahead("t", now().wall()), [Draft::value("2", Some(0))]);
     change(&mut writer, id(1, 3), &value(2, TIME_MS + 60_001, Some(0)));
     let removal = writer.log().clearing("t", now().wall()).remove(0);
-    change(&mut writer, id(1, 4), &removal);
+    change(&mut writer, id(1, 4), &removal.at(Version(TIME_MS)));
     assert!(writer.log().next_topic(None, now().at).is_none(), "the tombstone doesn't show");
     change(&mut writer, id(3, 1), &value(2, TIME_MS + 59_000, None));
     assert_eq!(get(&writer, 2, now()), None);

@@ -57,9 +57,6 @@ impl Position {
 }
 
 impl Version {
-    /// Comes before the version of every change. A write has it until its node gives it the time of day.
-    pub const UNASSIGNED: Self = Self(0);
-
     /// The lowest version that beats this one, whatever the ids are.
     #[must_use]
     pub fn next(self) -> Self {

@@ -10,7 +10,7 @@ use gossiper_core::RumorId;
 
 use self::unstored::Unstored;
 use super::context::Context;
-use crate::format::meaning::{Digest, MEANINGS, Meaning, Replaced, YEAR_MS};
+use crate::format::meaning::{Digest, Draft, MEANINGS, Meaning, Replaced, YEAR_MS};
 use crate::format::record::Record;
 use crate::log::Seen;
 use crate::log::write::commit::Publisher;
@@ -40,7 +40,7 @@ pub struct OverQuota {
 /// A write of the application.
 pub(super) struct Change {
     pub(super) record: Record,
-    pub(super) meaning: Meaning,
+    pub(super) meaning: Draft,
     /// Only a change of a key can have one.
     pub(super) condition: Option<Condition>,
     pub(super) publisher: Publisher,
@@ -88,13 +88,14 @@ impl Changes {
 
     /// Takes a write. A change of a key waits until it is [due](Self::pop_due).
     pub(super) fn admit(&mut self, cx: &mut Context, change: Change) -> Option<Accepted> {
-        if matches!(change.meaning, Meaning::Value { .. }) {
+        if matches!(change.meaning, Draft::Value { .. }) {
             self.undecided.push_back(change);
             return None;
         }
         debug_assert!(change.condition.is_none());
         let Change { record, meaning, publisher, .. } = self.unless_retry(cx, change)?;
-        Some(Accepted { record: record.with_fields(MEANINGS, &meaning.encode()), publisher })
+        let fields = meaning.at(self.time_of_day(cx)).encode();
+        Some(Accepted { record: record.with_fields(MEANINGS, &fields), publisher })
     }
 
     /// Returns the next change that isn't held back beyond this time. Publish it before the next call.
@@ -129,7 +130,7 @@ impl Changes {
 
     /// Conditions and retries refer to ids, so they wait for the held-back changes of their key.
     fn must_wait(&self, change: &Change) -> bool {
-        let Meaning::Value { key, extras, .. } = &change.meaning else { return false };
+        let Draft::Value { key, extras, .. } = &change.meaning else { return false };
         if self.held_back.is_empty() || change.condition.is_none() && extras.attempt.is_none() {
             return false;
         }
@@ -155,7 +156,9 @@ impl Changes {
 
     /// Rules 2 and 3: refuses a change of a key, or gives it its version and holds it back.
     fn decide(&mut self, cx: &Context, change: Change) {
-        let Change { record, mut meaning, condition, publisher } = change;
+        let Change { record, meaning: draft, condition, publisher } = change;
+        let time = self.time_of_day(cx);
+        let mut meaning = draft.at(time);
         let Meaning::Value { key, version, lifetime_ms, guards_ms, extras } = &mut meaning else {
             unreachable!("only changes of keys wait");
         };
@@ -171,10 +174,8 @@ impl Changes {
                 seen
             }
         };
-        let wall = Version(cx.now.wall().0 as u64);
-        let time = *self.time.insert(self.time.map_or(wall, |time| time.max(wall)));
-        let least = if *version == Version::UNASSIGNED { time } else { *version };
-        *version = least.max(lowest_winner(cx, &seen));
+        self.time = Some(time);
+        *version = lowest_winner(cx, &seen).max(*version);
         let is_removal = *lifetime_ms == Some(0);
         *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
         let gains = *version > time.max(seen.version);
@@ -188,6 +189,12 @@ impl Changes {
             }
             Err(pinned_bytes) => refuse(publisher, OverQuota { pinned_bytes }),
         }
+    }
+
+    /// The clock as a version. It doesn't go back while changes are unstored.
+    fn time_of_day(&self, cx: &Context) -> Version {
+        let wall = Version(cx.now.wall().0 as u64);
+        self.time.map_or(wall, |time| time.max(wall))
     }
 
     /// The state that a key will have when all writes of this node are stored.

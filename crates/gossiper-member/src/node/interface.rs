@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Answer, Audited, Condition, Subscribers, Tallies, Waiter};
 use crate::cluster::links::Event;
 use crate::format::census::Census;
-use crate::format::meaning::Meaning;
+use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::survey::Question;
@@ -79,7 +79,7 @@ pub enum Input {
         /// The message.
         record: Record,
         /// Its operation.
-        meaning: Meaning,
+        meaning: Draft,
         /// Gets the id when the message is stored.
         publisher: Publisher,
     },
@@ -87,8 +87,8 @@ pub enum Input {
     ChangeIf {
         /// The message.
         record: Record,
-        /// A [`Meaning::Value`].
-        meaning: Meaning,
+        /// A change of a key.
+        meaning: Draft,
         /// The state that the key must have.
         condition: Condition,
         /// Gets the id when the message is stored, or an error with [`Unmet`](super::Unmet).

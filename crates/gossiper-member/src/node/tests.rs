@@ -4,7 +4,7 @@ use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::meaning::{Draft, MEANINGS, Meaning};
 use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::commit::Worker;
@@ -62,7 +62,7 @@ impl Host {
     fn set(&mut self) {
         let (publisher, mut answer) = oneshot::channel();
         let record = Record::new("t", self.now.wall().0 as u64, b"");
-        self.pass(Input::Change { record, meaning: Meaning::value("k", None), publisher });
+        self.pass(Input::Change { record, meaning: Draft::value("k", None), publisher });
         let id = loop {
             match answer.try_recv() {
                 Ok(id) => break id.unwrap(),

@@ -144,6 +144,7 @@ fn number_len(number: usize) -> usize {
 mod tests {
     use super::*;
     use crate::format::meaning::{MEANINGS, Meaning};
+    use crate::model::numbers::Version;
 
     #[test]
     fn a_short_lived_message_keeps_its_parts() {
@@ -172,7 +173,8 @@ mod tests {
     fn no_other_message_has_a_lifetime() {
         // This payload looks like the field.
         let plain = Record::new("room", 7, b"\x1c\x05");
-        let value = plain.with_fields(MEANINGS, &Meaning::value("k", Some(5)).encode());
+        let value =
+            plain.with_fields(MEANINGS, &Meaning::versioned("k", Version(1), Some(5)).encode());
         let others = [plain.with_author("a"), plain.with_fields(SKIPS_FIELDS, b""), value, plain];
         for record in others {
             for len in 0..=record.as_bytes().len() {

@@ -7,7 +7,7 @@ use gossiper_core::RumorId;
 use super::Log;
 use super::age::Second;
 use crate::format::attempts::{Aged, LISTED_MAX};
-use crate::format::meaning::{Attempt, Digest, HOUR_MS, Meaning};
+use crate::format::meaning::{Attempt, Digest, Draft, HOUR_MS};
 use crate::model::ranges::{Ranges, StreamId, stream_of};
 use crate::model::time::LogTime;
 use crate::store::Location;
@@ -305,11 +305,11 @@ fn half(key: Digest) -> u64 {
 
 impl Log {
     /// The id and the hash of the first write with the same idempotency key as this one.
-    pub fn first_attempt(&self, topic: &str, meaning: &Meaning) -> Option<(RumorId, u64)> {
+    pub fn first_attempt(&self, topic: &str, meaning: &Draft) -> Option<(RumorId, u64)> {
         let (key, now) = (meaning.attempt(topic)?.key, self.sources().log_time());
         let index = self.lock();
         let mut first = index.attempts.get(key, now);
-        if let (Meaning::Request { name, .. }, Some(topic)) = (meaning, index.topics.get(topic)) {
+        if let (Draft::Request { name, .. }, Some(topic)) = (meaning, index.topics.get(topic)) {
             if let Some(request) = topic.requests().and_then(|requests| requests.get(name)) {
                 return Some((request.ids[0], request.hash));
             }

@@ -26,7 +26,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::cursor::{Begin, Cursor};
 use crate::format::bookmark::Bookmark;
-use crate::format::meaning::{HOUR_MS, Meaning, hash};
+use crate::format::meaning::{Draft, Floor, HOUR_MS, Meaning, hash};
 use crate::format::reader::{ACKNOWLEDGED, Acknowledged, Definition, READERS};
 use crate::log::{Log, Stored};
 use crate::model::numbers::Version;
@@ -48,20 +48,20 @@ pub struct ReaderChange {
     /// One of the two internal topics.
     pub topic: &'static str,
     /// The key, and whether it is set or removed.
-    pub meaning: Meaning,
+    pub meaning: Draft,
     /// The value.
     pub payload: Bytes,
 }
 
 impl ReaderChange {
     fn removal(topic: &'static str, key: &str) -> Self {
-        Self { topic, meaning: Meaning::value(key, Some(0)), payload: Bytes::new() }
+        Self { topic, meaning: Draft::value(key, Some(0)), payload: Bytes::new() }
     }
 
     /// Removes an acknowledgement that is no longer needed. Its node may have stored a later one, so this has
     /// the lowest version that beats the one here.
     fn clean_up(key: &str) -> Self {
-        let meaning = Meaning::versioned(key, Version(1), Some(0));
+        let meaning = Draft::versioned(key, Floor::Fixed(Version(1)), Some(0));
         Self { topic: ACKNOWLEDGED, meaning, payload: Bytes::new() }
     }
 }
@@ -307,7 +307,7 @@ impl Reader {
             Some(incarnation) => Acknowledged::provisional_key(&self.name, me, incarnation),
             None => usual_key.clone(),
         };
-        let meaning = Meaning::value(&key, None);
+        let meaning = Draft::value(&key, None);
         // The first acknowledgement must beat each creation that has seen the same removal.
         let version = if self.keys.is_empty() { self.version.next().next() } else { self.version };
         let mut changes = vec![
@@ -327,8 +327,8 @@ impl Reader {
 
     /// It gets at least this version, and beats the definition that the node has.
     fn definition(&self, bookmark: Bookmark, version: Version) -> ReaderChange {
-        let mut meaning = Meaning::versioned(&self.name, version, None);
-        if let Meaning::Value { extras, .. } = &mut meaning {
+        let mut meaning = Draft::versioned(&self.name, Floor::Fixed(version), None);
+        if let Draft::Value { extras, .. } = &mut meaning {
             extras.generation = Some(self.generation);
         }
         let definition = Definition { patterns: self.patterns.clone(), bookmark };

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::RumorId;
 
 use super::feed::start_of;
-use crate::format::meaning::{CLEARED_MAX, Meaning, YEAR_MS};
+use crate::format::meaning::{CLEARED_MAX, Draft, YEAR_MS};
 use crate::log::index::Index;
 use crate::log::index::age::Needed;
 use crate::log::index::keys::{Key, Keys};
@@ -122,20 +122,20 @@ impl Log {
     }
 
     /// The tombstones that must come before the [removal](Self::clearing) of a topic.
-    pub fn removals_ahead(&self, name: &str, time: WallTime) -> Vec<Meaning> {
+    pub fn removals_ahead(&self, name: &str, time: WallTime) -> Vec<Draft> {
         let index = self.lock();
         let keys = index.keys(name).filter(|keys| is_ahead(keys.highest_version(), time));
         let values = keys.into_iter().flat_map(|keys| keys.values(Unbounded));
         let values = values.inspect(|_| index.count_steps(1));
         let ahead = values.filter(|(_, value)| is_ahead(value.change.version, time));
-        ahead.map(|(key, _)| Meaning::value(key, Some(0))).collect()
+        ahead.map(|(key, _)| Draft::value(key, Some(0))).collect()
     }
 
     /// The messages that remove all that a topic has now.
     ///
     /// A removal covers all values up to its version, also those that this node hasn't seen. So its version
     /// stays near `time`, the time of day, and keys with later ones need tombstones of their own.
-    pub fn clearing(&self, name: &str, time: WallTime) -> Vec<Meaning> {
+    pub fn clearing(&self, name: &str, time: WallTime) -> Vec<Draft> {
         let index = self.lock();
         let Some(topic) = index.topics.get(name).filter(|it| !it.is_empty()) else {
             return Vec::new();
@@ -151,7 +151,7 @@ impl Log {
                 upto = both;
             }
         }
-        let clear = |ids: &[RumorId]| Meaning::Clear { upto: ids.to_vec(), version };
+        let clear = |ids: &[RumorId]| Draft::Clear { upto: ids.to_vec(), version };
         if upto.is_empty() {
             // The topic has only previews.
             return vec![clear(&[])];

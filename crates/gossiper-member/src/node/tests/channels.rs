@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::cluster::Cluster;
 use crate::format::attribution::ATTRIBUTED_TOPICS_MAX;
 use crate::format::census::{Census, Kind, NAMES_MAX, Tally, Wanted};
-use crate::format::meaning::Meaning;
+use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::log::write::reorder::PATIENCE;
@@ -270,7 +270,7 @@ fn a_tail_has_the_messages_of_all_topics_in_order_and_nothing_else() {
     cluster.say(0, "room", "before");
     let tails = [0, 1].map(|at| cluster.hosts[at].log.tail(LIFETIME));
     for at in 0..2 {
-        cluster.change(at, "orders", Meaning::request("once", b"order"), "order");
+        cluster.change(at, "orders", Draft::request("once", b"order"), "order");
     }
     cluster.say(0, "room", "a");
     cluster.set(0, "key", "value");

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use crate::cluster::links::Event;
 use crate::cluster::members::Zoning;
 use crate::format::bookmark::Bookmark;
-use crate::format::meaning::Meaning;
+use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::source::Source;
@@ -255,7 +255,7 @@ impl Cluster {
         &mut self,
         at: usize,
         topic: &str,
-        meaning: Meaning,
+        meaning: Draft,
         payload: &str,
     ) {
         let record = Record::new(topic, self.now.wall().0 as u64, payload.as_bytes());
@@ -265,7 +265,7 @@ impl Cluster {
 
     /// Sets a key of the topic `flags`.
     pub(in crate::node) fn set(&mut self, at: usize, key: &str, value: &str) {
-        self.change(at, "flags", Meaning::value(key, None), value);
+        self.change(at, "flags", Draft::value(key, None), value);
     }
 
     /// Publishes messages of 10 kB in the topic `logs`, which begin with these numbers.

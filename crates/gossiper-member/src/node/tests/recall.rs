@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::cluster::Cluster;
 use crate::format::attempts::LISTED_MAX;
-use crate::format::meaning::Meaning;
+use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::model::retention::{Retention, Retentions};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn request(number: usize) -> Meaning {
-    Meaning::request(&number.to_string(), b"")
+fn request(number: usize) -> Draft {
+    Draft::request(&number.to_string(), b"")
 }
 
 /// The first node publishes this many messages, and keeps one.

@@ -3,7 +3,7 @@
 use std::io;
 
 use super::*;
-use crate::format::meaning::Replaced;
+use crate::format::meaning::{Draft, Replaced};
 use crate::model::random::Random;
 
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
@@ -21,7 +21,7 @@ fn is_present() -> Condition {
 
 impl Host {
     /// Gives the node a write, and the disk nothing.
-    fn begin(&mut self, meaning: Meaning, condition: Option<Condition>) -> Answer {
+    fn begin(&mut self, meaning: Draft, condition: Option<Condition>) -> Answer {
         let (publisher, answer) = oneshot::channel();
         let record = Record::new("t", self.now.wall().0 as u64, b"");
         let input = match condition {
@@ -72,7 +72,7 @@ fn conditions_hold_as_if_each_write_were_stored_at_once() {
                     _ => (Some(expects(None)), !has_value),
                 };
                 let sets = random.bits() % 3 > 0;
-                let meaning = Meaning::value("k", if sets { None } else { Some(0) });
+                let meaning = Draft::value("k", if sets { None } else { Some(0) });
                 writes.push((host.begin(meaning, condition), holds, sets));
                 if holds {
                     (has_value, is_stored) = (sets, false);
@@ -94,11 +94,11 @@ fn conditions_hold_as_if_each_write_were_stored_at_once() {
 #[test]
 fn a_conditional_write_names_the_change_that_it_replaces() {
     let mut host = Host::new();
-    let created = host.begin(Meaning::value("k", None), Some(expects(None)));
+    let created = host.begin(Draft::value("k", None), Some(expects(None)));
     let created = host.finish(created).unwrap();
     assert_eq!(host.value(), Some((created, Some(Replaced::Nothing))));
-    let removal = host.begin(Meaning::value("k", Some(0)), None);
-    let again = host.begin(Meaning::value("k", None), Some(expects(None)));
+    let removal = host.begin(Draft::value("k", Some(0)), None);
+    let again = host.begin(Draft::value("k", None), Some(expects(None)));
     let [removal, again] = [removal, again].map(|answer| host.finish(answer).unwrap());
     assert_eq!(host.value(), Some((again, Some(Replaced::Change(removal)))));
 }
@@ -110,7 +110,7 @@ fn a_condition_sees_a_removal_of_the_topic_that_is_not_stored() {
     let old = host.value().map(|(id, _)| id);
     let removal = host.node.cx.log.clearing("t", host.now.wall()).remove(0);
     host.begin(removal, None);
-    let answers = [old, None].map(|it| host.begin(Meaning::value("k", None), Some(expects(it))));
+    let answers = [old, None].map(|it| host.begin(Draft::value("k", None), Some(expects(it))));
     let [stale, created] = answers.map(|answer| host.finish(answer));
     assert_eq!(stale.unwrap_err().value, None);
     assert_eq!(host.value().map(|(id, _)| id), Some(created.unwrap()));
@@ -121,9 +121,9 @@ fn a_retry_finds_a_first_attempt_that_is_held_back_or_not_stored() {
     let mut host = Host::new();
     host.set();
     host.overwrite();
-    let write = || Meaning::value_once("t", "k", None, "name", b"");
+    let write = || Draft::value_once("t", "k", None, "name", b"");
     let first = host.begin(write(), None);
-    let later = host.begin(Meaning::value("k", None), None);
+    let later = host.begin(Draft::value("k", None), None);
     let retry = host.begin(write(), Some(expects(None)));
     let [first, later, retry] = [first, later, retry].map(|answer| host.finish(answer).unwrap());
     assert_eq!((retry, host.value()), (first, Some((later, None))));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::status::Currency::{CatchingUp, CaughtUp, Isolated};
 use crate::cluster::links::Event;
-use crate::format::meaning::Meaning;
+use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::values::Exchange;
 use crate::log::{Begin, Export};
@@ -78,7 +78,7 @@ fn a_node_that_was_away_gets_removals_first_and_no_replaced_values() {
     let mut cluster = Cluster::new(2);
     join(&mut cluster, 1, 0);
     cluster.set(0, "gone", "there");
-    cluster.change(0, "other", Meaning::value("k", None), "there");
+    cluster.change(0, "other", Draft::value("k", None), "there");
     cluster.run_until(|it| it.get(1, "other", "k").is_some());
     let mut watcher = cluster.subscribe(1, "flags", Begin::Latest);
     assert_eq!(watcher.read(), ["there"]);
@@ -86,7 +86,7 @@ fn a_node_that_was_away_gets_removals_first_and_no_replaced_values() {
     for number in numbers(0..30) {
         cluster.set(0, "kill", &number);
     }
-    cluster.change(0, "flags", Meaning::value("gone", Some(0)), "");
+    cluster.change(0, "flags", Draft::value("gone", Some(0)), "");
     for removal in cluster.hosts[0].log.clearing("other", cluster.now.wall()) {
         cluster.change(0, "other", removal, "");
     }
@@ -111,7 +111,7 @@ fn a_watcher_of_several_topics_gets_a_batch_in_its_publishers_order() {
     assert_eq!(watcher.read(), [""; 0]);
     let changes = numbers(0..6);
     for (key, topic) in changes.iter().zip(["blobs", "pointers"].iter().cycle()) {
-        cluster.change(0, topic, Meaning::value(key, None), key);
+        cluster.change(0, topic, Draft::value(key, None), key);
     }
     join(&mut cluster, 1, 0);
     cluster.run_until(|it| it.status(1).has_values);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::{io, mem};
 
 use gossiper_core::RumorId;
-use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::meaning::Draft;
 use gossiper_member::format::record::Record;
 use gossiper_member::log::{Begin, Cursor, Next, Step, Stored, Yield};
 use gossiper_member::model::selection::Selection;
@@ -96,7 +96,7 @@ impl Process {
                 let name = if forgets { number.to_string() } else { request.to_string() };
                 let (mut call, payload) =
                     (Acting::new(number, REQUEST_TOPIC), request.to_le_bytes());
-                self.write(&mut call, &payload, Meaning::request(&name, &payload));
+                self.write(&mut call, &payload, Draft::request(&name, &payload));
                 call
             }
             Does::SetIf(key) => self.set_if(number, key),
@@ -124,9 +124,9 @@ impl Process {
         let (key, lifetime_ms) = does.change().expect("it changes a key");
         let lifetime_ms = lifetime_ms.filter(|_| !self.setup.breaks(Guarantee::Ends));
         let meaning = if self.setup.breaks(Guarantee::Latest) && self.setup.place == 1 {
-            Meaning::default_value(&key.to_string())
+            Draft::default_value(&key.to_string())
         } else {
-            Meaning::value(&key.to_string(), lifetime_ms)
+            Draft::value(&key.to_string(), lifetime_ms)
         };
         let (mut call, payload) = (Acting::new(number, KEY_TOPIC), (number as u32).to_le_bytes());
         self.write(&mut call, &payload, meaning.clone());
@@ -152,7 +152,7 @@ impl Process {
         let record = self.record(KEY_TOPIC, &(number as u32).to_le_bytes());
         self.pass(Input::ChangeIf {
             record,
-            meaning: Meaning::value(&key, None),
+            meaning: Draft::value(&key, None),
             condition,
             publisher,
         });
@@ -163,7 +163,7 @@ impl Process {
     pub(super) fn set_once(&mut self, number: usize, first: usize, key: usize) -> Acting {
         let name = if self.setup.breaks(Guarantee::Retried) { number } else { first }.to_string();
         let (mut call, payload) = (Acting::new(number, KEY_TOPIC), (first as u32).to_le_bytes());
-        let meaning = Meaning::value_once(KEY_TOPIC, &key.to_string(), None, &name, &payload);
+        let meaning = Draft::value_once(KEY_TOPIC, &key.to_string(), None, &name, &payload);
         self.write(&mut call, &payload, meaning);
         call.must_show = number == first;
         call
@@ -183,13 +183,13 @@ impl Process {
     }
 
     /// Publishes a message as a part of an act.
-    pub(super) fn write(&mut self, call: &mut Acting, payload: &[u8], meaning: Meaning) {
-        call.must_show = !matches!(meaning, Meaning::Request { .. });
+    pub(super) fn write(&mut self, call: &mut Acting, payload: &[u8], meaning: Draft) {
+        call.must_show = !matches!(meaning, Draft::Request { .. });
         let answer = self.send_change(&call.topic, payload, meaning);
         call.answers.push_back(answer);
     }
 
-    fn send_change(&mut self, topic: &str, payload: &[u8], meaning: Meaning) -> Answer {
+    fn send_change(&mut self, topic: &str, payload: &[u8], meaning: Draft) -> Answer {
         let (publisher, answer) = oneshot::channel();
         let record = self.record(topic, payload);
         self.pass(Input::Change { record, meaning, publisher });
@@ -203,7 +203,7 @@ impl Process {
     }
 
     pub(super) fn refuses(&mut self, topic: &str, name: &str, payload: &[u8]) -> bool {
-        let mut answer = self.send_change(topic, payload, Meaning::request(name, payload));
+        let mut answer = self.send_change(topic, payload, Draft::request(name, payload));
         matches!(answer.try_recv(), Ok(Err(error)) if is::<Conflict>(&error))
     }
 

@@ -1,6 +1,6 @@
 //! Acts that write many keys or requests. Each name has the number of its act, so it is written only once.
 
-use gossiper_member::format::meaning::Meaning;
+use gossiper_member::format::meaning::Draft;
 use gossiper_member::store::{Disk as _, Read as _};
 
 use super::Faulty;
@@ -43,7 +43,7 @@ impl Process {
         let (mut call, mut value) = (Acting::new(number, FILL_TOPIC), FILL_MARKER.to_vec());
         value.resize(bytes, 0);
         for index in 0..count {
-            self.write(&mut call, &value, Meaning::value(&name(number, index), None));
+            self.write(&mut call, &value, Draft::value(&name(number, index), None));
         }
         call
     }
@@ -71,10 +71,10 @@ impl Process {
         let mut call = Acting::new(number, SESSION_TOPIC);
         for key in (0..count).map(|index| name(number, index)) {
             if lifetime_ms == 0 {
-                self.write(&mut call, b"open", Meaning::value(&key, None));
-                self.write(&mut call, &[], Meaning::value(&key, Some(0)));
+                self.write(&mut call, b"open", Draft::value(&key, None));
+                self.write(&mut call, &[], Draft::value(&key, Some(0)));
             } else {
-                self.write(&mut call, b"open", Meaning::value(&key, Some(lifetime_ms)));
+                self.write(&mut call, b"open", Draft::value(&key, Some(lifetime_ms)));
             }
         }
         call
@@ -84,7 +84,7 @@ impl Process {
         let mut call = Acting::new(number, SESSION_TOPIC);
         for index in 0..count {
             let key = format!("beat-{}-{index}", self.setup.place);
-            self.write(&mut call, b"here", Meaning::value(&key, Some(HEARTBEAT_MS)));
+            self.write(&mut call, b"here", Draft::value(&key, Some(HEARTBEAT_MS)));
         }
         call
     }
@@ -92,14 +92,14 @@ impl Process {
     pub(super) fn order(&mut self, number: usize, count: usize, bytes: usize) -> Acting {
         let (mut call, payload) = (Acting::new(number, ORDER_TOPIC), vec![0; bytes]);
         for index in 0..count {
-            self.write(&mut call, &payload, Meaning::request(&name(number, index), &payload));
+            self.write(&mut call, &payload, Draft::request(&name(number, index), &payload));
         }
         call
     }
 
     /// Whether the log has the idempotency key of an order.
     pub(crate) fn knows_order(&self, number: usize, index: usize) -> bool {
-        let request = Meaning::request(&name(number, index), &[]);
+        let request = Draft::request(&name(number, index), &[]);
         self.storage.log.first_attempt(ORDER_TOPIC, &request).is_some()
     }
 

@@ -107,9 +107,16 @@ impl Fixture {
     }
 
     pub(crate) fn remove_topic(&mut self) {
-        for part in self.log().clearing("t", self.now().wall()) {
+        for part in self.clearing() {
             self.add("t", &part, "");
         }
+    }
+
+    /// The messages that remove the topic as it is now.
+    pub(crate) fn clearing(&self) -> Vec<Meaning> {
+        let time = self.now().wall();
+        let drafts = self.log().clearing("t", time).into_iter();
+        drafts.map(|draft| draft.at(Version(time.0 as u64))).collect()
     }
 
     /// Lets time pass, and then ticks.

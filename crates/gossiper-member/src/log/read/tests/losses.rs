@@ -8,6 +8,7 @@ use crate::format::attribution::Attribution;
 use crate::format::meaning::MEANINGS;
 use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::tests::{FILE_BYTES, disk};
+use crate::model::numbers::Version;
 use crate::store::Store;
 use crate::store::faulty::Faulty;
 
@@ -151,7 +152,8 @@ fn a_removed_topic_needs_no_note_to_report_its_loss_after_a_restart() {
     let mut writer = open(&folder, 1);
     add(&mut writer, [(id(1, 1), "audit"), (id(2, 1), "audit")]);
     let bookmarks = [1, 2].map(|count| read(writer.log(), "audit", None, count).1);
-    let removal = writer.log().clearing("audit", now().wall()).remove(0).encode();
+    let removal =
+        writer.log().clearing("audit", now().wall()).remove(0).at(Version(TIME_MS)).encode();
     let record = Record::new("audit", TIME_MS, b"").with_fields(MEANINGS, &removal);
     writer.add(id(1, 2), record, now().at);
     add(&mut writer, (3..3_000).map(|it| (id(1, it), "filler")));

@@ -1,7 +1,7 @@
 //! Readers, on logs that exchange their changes by hand.
 
 use super::*;
-use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::meaning::{Draft, MEANINGS, Meaning};
 use crate::format::reader::{ACKNOWLEDGED, Definition, READERS};
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Reader, ReaderChange};
@@ -28,11 +28,11 @@ impl Host {
     }
 
     fn publish(&mut self, changes: Vec<ReaderChange>) {
-        for ReaderChange { topic, mut meaning, payload } in changes {
+        for ReaderChange { topic, meaning, payload } in changes {
+            let mut meaning = meaning.at(self.time);
             let Meaning::Value { key, version, .. } = &mut meaning else { panic!("{meaning:?}") };
-            let least = if *version == Version::UNASSIGNED { self.time } else { *version };
             let now_in_log = self.log().sources().log_time();
-            *version = least.max(self.log().seen(topic, key, now_in_log).version.next());
+            *version = self.log().seen(topic, key, now_in_log).version.next().max(*version);
             let record = Record::new(topic, TIME_MS, &payload);
             let record = record.with_fields(MEANINGS, &meaning.encode());
             let id = id(self.number, self.published.len() as u64 + 1);
@@ -152,7 +152,7 @@ fn a_reader_that_an_earlier_release_has_created_again_begins_again() {
     node.acknowledge(3);
     let payload = Definition { patterns: vec!["t".into()], bookmark }.encode();
     let change = |meaning| ReaderChange { topic: READERS, meaning, payload: payload.clone() };
-    node.publish(vec![change(Meaning::value("r", Some(0))), change(Meaning::default_value("r"))]);
+    node.publish(vec![change(Draft::value("r", Some(0))), change(Draft::default_value("r"))]);
     assert_eq!(node.unread().len(), 5);
     node.acknowledge(1);
     assert_eq!(node.unread().len(), 4);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossiper_core::{NodeId, RumorId};
 
-use crate::format::meaning::{HOUR_MS, MEANINGS, Meaning};
+use crate::format::meaning::{Draft, HOUR_MS, MEANINGS};
 use crate::format::record::Record;
 use crate::log::write::Writer;
 use crate::log::write::tests::{FILE_BYTES, disk, now};
@@ -40,16 +40,16 @@ fn id(origin: u64, sequence: u64) -> RumorId {
 }
 
 /// Even numbers are messages, and odd ones are changes of a key.
-fn write(number: u64) -> Meaning {
+fn write(number: u64) -> Draft {
     match number % 2 {
-        0 => Meaning::request(&number.to_string(), b""),
-        _ => Meaning::value_once("t", "k", None, &number.to_string(), b""),
+        0 => Draft::request(&number.to_string(), b""),
+        _ => Draft::value_once("t", "k", None, &number.to_string(), b""),
     }
 }
 
-fn add(writer: &mut Writer, id: RumorId, meaning: &Meaning, now: Now) {
+fn add(writer: &mut Writer, id: RumorId, draft: &Draft, now: Now) {
     let record = Record::new("t", now.wall().0 as u64, &[7; 1_000]);
-    writer.add(id, record.with_fields(MEANINGS, &meaning.encode()), now.at);
+    writer.add(id, record.with_fields(MEANINGS, &draft.clone().at(Version(0)).encode()), now.at);
     writer.commit().unwrap();
 }
 
@@ -100,7 +100,7 @@ fn a_duplicate_stays_hidden_after_the_first_message_is_gone() {
     let before = visible(&writer);
     add(&mut writer, id(2, 1), &write(2), now());
     assert_eq!((visible(&writer), first(&writer, 2)), (before, Some(id(1, 2))));
-    add(&mut writer, id(2, 2), &Meaning::request("2", b"another payload"), now());
+    add(&mut writer, id(2, 2), &Draft::request("2", b"another payload"), now());
     assert_eq!((visible(&writer), first(&writer, 2)), (before + 1, Some(id(1, 2))));
     writer.tick(now());
     let before = visible(&writer);
@@ -116,7 +116,7 @@ fn a_removal_of_the_topic_frees_the_keys_of_messages_but_not_of_changes() {
     add(
         &mut writer,
         id(2, 1),
-        &Meaning::Clear { upto: vec![id(1, MANY)], version: Version(1) },
+        &Draft::Clear { upto: vec![id(1, MANY)], version: Version(1) },
         now(),
     );
     add(&mut writer, id(2, 2), &write(2), now());

@@ -41,7 +41,7 @@ fn a_removal_hides_everything_at_once_and_spares_the_writes_that_raced_with_it()
         for restarts in [false, true] {
             let mut log = Fixture::new(Retention::default());
             fill(&mut log, "old", covered);
-            let removal = log.log().clearing("t", log.now().wall());
+            let removal = log.clearing();
             fill(&mut log, "new", racing);
             log.add("t", &removal[0], "");
 
