@@ -3,16 +3,16 @@
 use std::io;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use gossiper_member::log::write::commit::{Batch, GROUP_BYTES, Worker};
 use tokio::task;
 
 use crate::storage::now;
 
-/// How long the log may take each second to give back the room of expired messages. New ones wait
-/// meanwhile.
-const COMPACTS_FOR: Duration = Duration::from_millis(100);
+/// A step of compaction follows each group, and another for each of these in it. A step moves twice as many
+/// bytes, so compaction keeps pace with the writes.
+const BYTES_PER_STEP: usize = 256 << 10;
 
 pub(crate) enum Committer<P> {
     /// Waiting for the disk takes a thread of its own.
@@ -61,21 +61,24 @@ impl<P: Send + 'static> Committer<P> {
     }
 }
 
-/// Waits for a batch, and frees the contents of removed topics meanwhile.
+/// Waits for a batch, and frees the memory and the disk space of removed messages meanwhile.
 fn next_batch<P>(worker: &mut Worker<P>, batches: &mpsc::Receiver<Batch<P>>) -> Option<Batch<P>> {
     loop {
         match batches.try_recv() {
             Ok(batch) => return Some(batch),
-            Err(mpsc::TryRecvError::Empty) if worker.collect_garbage() => {}
+            Err(mpsc::TryRecvError::Empty)
+                if worker.collect_garbage() || worker.compact(Instant::now()) => {}
             Err(_) => return batches.recv().ok(),
         }
     }
 }
 
 fn carry_out<P>(worker: &mut Worker<P>, group: Vec<Batch<P>>) {
-    let start = Instant::now();
-    while worker.compact(start) && start.elapsed() < COMPACTS_FOR {}
+    let mut steps = 1 + group.iter().map(Batch::bytes).sum::<usize>() / BYTES_PER_STEP;
     worker.carry_out(group, now());
+    while steps > 0 && worker.compact(Instant::now()) {
+        steps -= 1;
+    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Compaction: frees the space of entries that are no longer needed.
 //!
 //! Most files expire as a whole. If only a few entries of a file are still needed, they move to the
-//! active segment.
+//! active segment. That happens in steps, so that new entries don't wait for all of it. Until the file is
+//! deleted, a start finds each moved entry twice, and the later one counts.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -9,16 +10,34 @@ use std::io;
 
 use bytes::Bytes;
 
-use super::entry::{FileHeader, Shape, read_exact};
-use super::scan::Scan;
-use super::{Active, Count, FILES, Location, Sealed, Store, is_note, numbers};
+use super::entry::{Shape, read_exact};
+use super::listing::Listing;
+use super::{Active, Count, FILES, Location, Sealed, Store, numbers};
 
 /// So many files are kept for new entries instead of removed.
 const SPARE_MAX: usize = 2;
 /// Room for a file's header and trailer, and for notes that have grown.
 const NOTES_GROW: u32 = 1 << 10;
+/// A step moves about this part of a segment's bytes. With the usual size, that takes a few milliseconds.
+const STEPS_PER_FILE: u32 = 32;
+/// Looking at an entry takes about as long as moving this many bytes, and reading it as long as the second.
+const LOOK_BYTES: u64 = 64;
+const READ_BYTES: u64 = 512;
+
+/// Says whether the entry with this location, kind, and head is still needed.
+type IsNeeded<'a> = &'a mut dyn FnMut(Location, u8, &[u8]) -> bool;
+/// Learns the old and the new location of an entry. A damaged one has no new location.
+type Moved<'a> = &'a mut dyn FnMut(Location, Option<Location>);
+
+/// An entry with its head and its body.
+type Whole = (Location, Shape, Bytes);
 
 impl Sealed {
+    /// Whether it can be deleted without moving any entry.
+    fn is_vacant(&self) -> bool {
+        self.live == 0 || self.moved_upto == self.end
+    }
+
     /// The room of the needed entries with their share of the index, which is nearly half for tiny ones.
     fn needed(&self) -> u64 {
         let index = u64::from(self.len.saturating_sub(self.end));
@@ -44,9 +63,13 @@ impl Store {
     /// volume, files with less garbage are.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
         let is_usable = |&(number, sealed): &(&u32, &Sealed)| {
-            sealed.live == 0 || !sealed.is_stuck && !self.kept.contains(number)
+            sealed.is_vacant() || !sealed.is_stuck && !self.kept.contains(number)
         };
         let usable = || self.sealed.iter().filter(is_usable);
+        // Its moved entries have taken the space that it must give back.
+        if let Some((&number, _)) = usable().find(|(_, sealed)| sealed.moved_upto > 0) {
+            return Some(number);
+        }
         // A small file counts for more than it has, so that many restarts don't leave many files.
         let cost = |sealed: &Sealed| u64::from(sealed.len.max(self.file_bytes / 4));
         let (&number, sealed) = match is_volume_full {
@@ -84,6 +107,32 @@ impl Store {
         rest.max(spare).saturating_sub(notes)
     }
 
+    /// Takes a step toward [`compact`](Self::compact), which then has less to move. Returns false, and does
+    /// nothing, if nothing is left to move. The arguments and the errors are the same.
+    pub fn move_some(
+        &mut self,
+        file: u32,
+        is_needed: IsNeeded<'_>,
+        moved: Moved<'_>,
+    ) -> io::Result<bool> {
+        if self.sealed.get(&file).is_none_or(Sealed::is_vacant) {
+            return Ok(false);
+        }
+        let bytes = (self.file_bytes / STEPS_PER_FILE).into();
+        let Some((entries, rest)) = self.read_needed(file, bytes, is_needed, moved)? else {
+            return self.sync().map(|()| true);
+        };
+        let moves = self.copy(entries, Self::sync)?;
+        for (old, new) in moves {
+            self.forget(old);
+            moved(old, Some(new));
+        }
+        let sealed = self.sealed.get_mut(&file).expect("only compaction removes segments");
+        sealed.moved_upto = rest.next_start().unwrap_or(sealed.end);
+        self.listing = Some(rest);
+        Ok(true)
+    }
+
     /// Frees the space of a segment. Entries that are still needed move to the active segment:
     /// `is_needed` says so for each entry, and `moved` learns the old and the new location when the new
     /// one lasts. If any of them is damaged, `moved` only learns of those, without a new location, and the
@@ -93,39 +142,21 @@ impl Store {
     pub fn compact(
         &mut self,
         file: u32,
-        is_needed: &mut dyn FnMut(Location, u8, &[u8]) -> bool,
-        moved: &mut dyn FnMut(Location, Option<Location>),
+        is_needed: IsNeeded<'_>,
+        moved: Moved<'_>,
     ) -> io::Result<()> {
         let Some(&sealed) = self.sealed.get(&file) else { return Ok(()) };
-        let needed = if sealed.live == 0 {
-            Ok(Vec::new())
+        let entries = if sealed.is_vacant() {
+            Vec::new()
+        } else if let Some((entries, _)) = self.read_needed(file, u64::MAX, is_needed, moved)? {
+            entries
         } else {
-            self.read_needed(file, sealed, is_needed)
-        };
-        let needed = needed.inspect_err(|_| {
-            // Otherwise, it would be the next one again, and the others would never get their turn.
-            self.sealed.entry(file).and_modify(|sealed| sealed.is_stuck = true);
-        })?;
-        let (mut whole, mut is_damaged) = (Vec::new(), false);
-        for (location, shape, entry) in needed {
-            match entry {
-                Some(entry) => whole.push((location, shape, entry)),
-                None => {
-                    is_damaged = true;
-                    moved(location, None);
-                }
-            }
-        }
-        if is_damaged {
-            self.kept.insert(file);
             return self.sync();
+        };
+        self.listing = None;
+        for (old, new) in self.copy(entries, |store| store.unlist(file, sealed))? {
+            moved(old, Some(new));
         }
-        let mut moves = Vec::new();
-        if let Err(error) = self.copy(whole, &mut moves).and_then(|()| self.unlist(file, sealed)) {
-            moves.into_iter().for_each(|(_, new)| self.forget(new));
-            return Err(error);
-        }
-        moves.into_iter().for_each(|(old, new)| moved(old, Some(new)));
         if sealed.len == 0 {
             // It was missing at the start.
             return Ok(());
@@ -165,46 +196,71 @@ impl Store {
         Ok(())
     }
 
-    /// Copies entries to the active segment, and notes their old and their new locations.
+    /// Copies entries to the active segment, where `sync` makes them last. Returns their old and their new
+    /// locations. After an error, the copies don't count.
     fn copy(
         &mut self,
-        entries: Vec<(Location, Shape, Bytes)>,
-        moves: &mut Vec<(Location, Location)>,
-    ) -> io::Result<()> {
-        for (location, shape, mut body) in entries {
+        entries: Vec<Whole>,
+        sync: impl FnOnce(&mut Self) -> io::Result<()>,
+    ) -> io::Result<Vec<(Location, Location)>> {
+        let mut moves = Vec::new();
+        let staged = entries.into_iter().try_for_each(|(location, shape, mut body)| {
             let head = body.split_to(shape.head.into());
             let shape = self.make_room(shape.kind, &head, &body)?;
             moves.push((location, self.stage(shape, &head, &body)));
+            Ok(())
+        });
+        if let Err(error) = staged.and_then(|()| sync(self)) {
+            for (_, new) in moves {
+                self.forget(new);
+            }
+            return Err(error);
         }
-        Ok(())
+        Ok(moves)
     }
 
-    /// Reads what is needed of a file. Damaged entries are `None`.
+    /// Reads the next needed entries of a sealed segment, about so many bytes of them. Also returns the rest
+    /// of the segment. If any are damaged, it tells `moved`, keeps the segment, and returns `None`.
     fn read_needed(
-        &self,
+        &mut self,
         file: u32,
-        sealed: Sealed,
-        is_needed: &mut dyn FnMut(Location, u8, &[u8]) -> bool,
-    ) -> io::Result<Vec<(Location, Shape, Option<Bytes>)>> {
-        let header = FileHeader::read(&*self.disk, file)?.ok_or(io::ErrorKind::InvalidData)?;
-        let mut needed = Vec::new();
-        let take = &mut |location, shape: Shape, head: &[u8]| {
-            if !is_note(shape.kind) && is_needed(location, shape.kind, head) {
-                needed.push((location, shape));
+        bytes: u64,
+        is_needed: IsNeeded<'_>,
+        moved: Moved<'_>,
+    ) -> io::Result<Option<(Vec<Whole>, Listing)>> {
+        let listing = self.listing.take().filter(|listing| listing.file == file);
+        let (disk, sealed) = (&*self.disk, self.sealed.get_mut(&file).expect("it is sealed"));
+        let (mut whole, mut damaged) = (Vec::new(), Vec::new());
+        let read = || {
+            let mut listing = listing.map_or_else(|| Listing::read(disk, file, *sealed), Ok)?;
+            let mut spent = 0;
+            while spent < bytes
+                && let Some((location, shape, head)) = listing.next()
+            {
+                spent += LOOK_BYTES;
+                if !is_needed(location, shape.kind, &head) {
+                    continue;
+                }
+                spent += READ_BYTES + u64::from(location.len);
+                match read_exact(disk, location) {
+                    Ok(entry) => whole.push((location, shape, entry)),
+                    Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                        damaged.push(location);
+                    }
+                    Err(error) => return Err(error),
+                }
             }
+            Ok(listing)
         };
-        let extent =
-            Scan { disk: &*self.disk, header, len: sealed.len, promised: Some(sealed.end), take }
-                .run()?;
-        if !extent.damage.is_empty() {
-            // Some entries behind the damage may still be whole.
-            return Err(io::ErrorKind::InvalidData.into());
+        // Otherwise, it would be the next one again, and the others would never get their turn.
+        let rest = read().inspect_err(|_| sealed.is_stuck = true)?;
+        if damaged.is_empty() {
+            return Ok(Some((whole, rest)));
         }
-        let read = |(location, shape)| match read_exact(&*self.disk, location) {
-            Ok(entry) => Ok((location, shape, Some(entry))),
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok((location, shape, None)),
-            Err(error) => Err(error),
-        };
-        needed.into_iter().map(read).collect()
+        for location in damaged {
+            moved(location, None);
+        }
+        self.kept.insert(file);
+        Ok(None)
     }
 }

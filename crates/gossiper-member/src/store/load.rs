@@ -68,7 +68,7 @@ impl Store {
                 // After `kill -9`, some of it may be in memory only.
                 self.disk.sync(number)?;
             }
-            self.sealed.insert(number, Sealed { end, len, live, count, is_stuck: false });
+            self.sealed.insert(number, Sealed { end, len, live, count, ..Sealed::default() });
             self.previous = (number, end);
         }
         self.load_notes(notes)?;

@@ -15,6 +15,7 @@ mod compaction;
 mod disk;
 mod entry;
 pub mod faulty;
+mod listing;
 mod load;
 mod scan;
 mod segment;
@@ -24,6 +25,7 @@ use entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, put_trailer,
 };
 pub use entry::{Span, read};
+use listing::Listing;
 pub use scan::{end_of, is_in_use};
 use segment::{Active, Count, Sealed};
 
@@ -109,6 +111,8 @@ pub struct Store {
     damage: Vec<String>,
     /// See [`keep_files`](Self::keep_files).
     kept: BTreeSet<u32>,
+    /// The rest of the segment whose entries are moving. Without it, the next step reads it again.
+    listing: Option<Listing>,
 }
 
 impl Store {
@@ -136,6 +140,7 @@ impl Store {
             failure: None,
             damage: Vec::new(),
             kept: BTreeSet::new(),
+            listing: None,
         };
         store.load(entry)?;
         Ok(store)
@@ -390,7 +395,7 @@ impl Store {
         let len = end + index.len() as u32;
         self.disk.cut(number, len)?;
         self.disk.sync(number)?;
-        self.add_sealed(number, Sealed { end, len, live, count, is_stuck: false });
+        self.add_sealed(number, Sealed { end, len, live, count, ..Sealed::default() });
         Ok(())
     }
 

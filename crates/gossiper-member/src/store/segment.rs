@@ -30,6 +30,8 @@ pub(super) struct Sealed {
     pub(super) count: Count,
     /// Whether moving its entries has failed. Then it stays until the next start, unless all expire.
     pub(super) is_stuck: bool,
+    /// Compaction has moved all needed entries that begin before this byte.
+    pub(super) moved_upto: u32,
 }
 
 /// The segment that takes new entries.

@@ -39,12 +39,25 @@ fn append(store: &mut Store, id: u64) -> io::Result<Location> {
     store.append(KIND, &id.to_le_bytes(), &body(id))
 }
 
-/// Gives back the room of one file.
+/// Frees the space of one file.
 fn compact(store: &mut Store, locations: &mut BTreeMap<u64, Location>) -> io::Result<bool> {
+    compact_in_steps(store, locations, false)
+}
+
+/// The same, or only the next step of it.
+fn compact_in_steps(
+    store: &mut Store,
+    locations: &mut BTreeMap<u64, Location>,
+    is_step: bool,
+) -> io::Result<bool> {
     let Some(file) = store.surplus(store.spare.is_empty()) else { return Ok(false) };
     let mut moves = BTreeMap::new();
     let needed = &mut |location, _, head: &[u8]| locations.get(&id(head)) == Some(&location);
-    let result = store.compact(file, needed, &mut |old, new| _ = moves.insert(old, new.unwrap()));
+    let moved = &mut |old, new: Option<Location>| _ = moves.insert(old, new.unwrap());
+    let result = match if is_step { store.move_some(file, needed, moved) } else { Ok(false) } {
+        Ok(false) => store.compact(file, needed, moved),
+        other => other.map(drop),
+    };
     locations
         .values_mut()
         .for_each(|location| *location = moves.remove(location).unwrap_or(*location));
@@ -163,8 +176,9 @@ fn play(seed: u64) {
                 break;
             }
             promises.expire(&mut store, &mut locations, &mut random);
-            for _ in 0..3 {
-                if !compact(&mut store, &mut locations).unwrap_or(false) {
+            for _ in 0..random.below(12) {
+                let is_step = !store.spare.is_empty() && !random.chance(10);
+                if !compact_in_steps(&mut store, &mut locations, is_step).unwrap_or(false) {
                     break;
                 }
             }
@@ -491,4 +505,42 @@ fn a_file_that_is_removed_at_the_second_attempt_is_not_missing() {
     assert!(compact(&mut store, &mut locations).unwrap());
     drop(store);
     assert_eq!(damage(&disk), (vec![], locations.len()));
+}
+
+#[test]
+fn a_step_of_compaction_moves_little_and_no_entry_moves_twice() {
+    let disk = Faulty::new(1, 10_000_000);
+    let (mut store, _) = open(&disk, 1);
+    let small = Bytes::from_static(&[7; 100]);
+    let all = Vec::from_iter(
+        (0..5_000_u64).map(|id| store.append(KIND, &id.to_le_bytes(), &small).unwrap()),
+    );
+    store.sync().unwrap();
+    let is_needed = |id: u64| id.is_multiple_of(4);
+    for (_, &location) in (0..).zip(&all).filter(|&(id, _)| !is_needed(id)) {
+        store.forget(location);
+    }
+    let file = store.surplus(false).unwrap();
+    let mut moves = Vec::new();
+    for step in 0.. {
+        assert_eq!(store.surplus(false), Some(file));
+        let before = moves.len();
+        // Like an entry of an unknown kind, a moved one still counts as needed.
+        let needed = &mut |_, _, head: &[u8]| is_needed(id(head));
+        if !store.move_some(file, needed, &mut |old, _| moves.push(old)).unwrap() {
+            break;
+        }
+        assert!(moves.len() - before <= 4);
+        append(&mut store, 5_000 + step).unwrap();
+        if step % 3 == 0 {
+            store.listing = None;
+        }
+    }
+    let expected = (0..).zip(all).filter(|&(id, location)| is_needed(id) && location.file == file);
+    assert_eq!(moves, Vec::from_iter(expected.map(|(_, location)| location)));
+    store.compact(file, &mut |_, _, _| unreachable!(), &mut |_, _| unreachable!()).unwrap();
+    assert!(disk.list().unwrap().iter().all(|&(number, _)| number != file));
+    drop(store);
+    let (_, locations) = open(&disk, 2);
+    assert!((0..5_000).filter(|&id| is_needed(id)).all(|id| locations.contains_key(&id)));
 }

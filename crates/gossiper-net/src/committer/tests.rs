@@ -4,7 +4,7 @@ use std::env;
 use std::path::Path;
 use std::process;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use gossiper_core::{Frame, NodeId, Payload, Rumor, RumorId};
 use gossiper_member::log::write::commit::{self, BACKLOG_BYTES};

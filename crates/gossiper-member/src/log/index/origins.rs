@@ -1,13 +1,15 @@
 //! How far each publisher has come in one topic, and which of its messages the topic has removed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
+use std::mem;
+use std::ops::Range;
 
 use gossiper_core::{NodeId, RumorId};
 
 use super::age::Second;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
-use crate::model::ranges::{StreamId, stream_of};
+use crate::model::ranges::stream_of;
 
 /// A checkpoint follows after this many messages, or after eight for each publisher if that is more.
 const CHECKPOINT_EVERY: usize = if cfg!(test) { 16 } else { 256 };
@@ -101,31 +103,53 @@ impl Live {
 #[must_use = "the origins are inconsistent until `finish`"]
 pub(crate) struct Removing<'a> {
     origins: &'a mut Origins,
-    /// The end and the number of the messages of each stream.
-    streams: BTreeMap<StreamId, (Mark, usize)>,
-    /// The checkpoint that the last message has led up to.
+    /// The end and the number of the messages of each stream, sorted by stream.
+    streams: Vec<(Mark, usize)>,
+    /// The stream of the last message, as an index into these.
+    stream: usize,
+    /// The checkpoint that the last messages lead up to, and the positions that do.
     checkpoint: usize,
+    positions: Range<Position>,
+    /// How many of these messages the checkpoint still counts.
+    count: usize,
 }
 
 impl Removing<'_> {
     pub(crate) fn add(&mut self, mark: Mark) {
-        let Some(live) = &mut self.origins.live else { return };
-        let is_before = |at| live.checkpoints.get(at).is_some_and(|it| it.position < mark.position);
-        if is_before(self.checkpoint) || self.checkpoint > 0 && !is_before(self.checkpoint - 1) {
-            self.checkpoint = live.checkpoints.partition_point(|it| it.position < mark.position);
+        if !self.positions.contains(&mark.position) {
+            self.move_to(mark.position);
         }
-        *live.count_mut(self.checkpoint) -= 1;
-        let (end, count) = self.streams.entry(stream_of(mark.id)).or_insert((mark, 0));
+        self.count += 1;
+        let stream = stream_of(mark.id);
+        if self.streams.get(self.stream).is_none_or(|(end, _)| stream_of(end.id) != stream) {
+            let found = self.streams.binary_search_by_key(&stream, |(end, _)| stream_of(end.id));
+            self.stream = found.unwrap_or_else(|at| {
+                self.streams.insert(at, (mark, 0));
+                at
+            });
+        }
+        let (end, count) = &mut self.streams[self.stream];
         (*end, *count) = (end.join(mark), *count + 1);
+    }
+
+    /// Updates the count of the last checkpoint, and finds the one for a position.
+    fn move_to(&mut self, position: Position) {
+        let Some(live) = &mut self.origins.live else { return };
+        *live.count_mut(self.checkpoint) -= mem::take(&mut self.count);
+        self.checkpoint = live.checkpoints.partition_point(|it| it.position < position);
+        let after = |at| live.checkpoints.get(at).map(|it| it.position.next());
+        let first = self.checkpoint.checked_sub(1).and_then(after).unwrap_or(Position::START);
+        self.positions = first..after(self.checkpoint).unwrap_or(Position::END);
     }
 
     pub(crate) fn finish(self) {
         if let Some(live) = &mut self.origins.live {
+            *live.count_mut(self.checkpoint) -= self.count;
             for checkpoint in (0..live.checkpoints.len()).rev() {
                 live.drop_if_needless(checkpoint);
             }
         }
-        for (end, count) in self.streams.into_values() {
+        for (end, count) in self.streams {
             self.origins.on_gone(end.id.origin, count);
             self.origins.restore(end);
         }
@@ -179,7 +203,15 @@ impl Origins {
     }
 
     pub(crate) fn remove_many(&mut self) -> Removing<'_> {
-        Removing { origins: self, streams: BTreeMap::new(), checkpoint: 0 }
+        let positions = Position::START..Position::START;
+        Removing {
+            origins: self,
+            streams: Vec::new(),
+            stream: 0,
+            checkpoint: 0,
+            positions,
+            count: 0,
+        }
     }
 
     /// So many messages of one publisher are gone. The checkpoints no longer count them.

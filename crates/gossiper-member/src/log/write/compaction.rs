@@ -8,8 +8,8 @@ use super::{Writer, attempts};
 use crate::log::Head;
 
 impl Writer {
-    /// Frees the space of a segment, if expired messages have left one mostly empty. Returns whether
-    /// there may be another one.
+    /// Takes a step in freeing the space of a segment, if expired messages have left one mostly empty. On a
+    /// full volume, the step frees all of it. Returns whether there may be more to do.
     pub fn compact(&mut self) -> io::Result<bool> {
         // Moving messages out of a file that stays would only take room.
         let is_full = self.volume.is_full() && !self.has_backup();
@@ -52,7 +52,11 @@ impl Writer {
                 }
             }
         };
-        let compacted = store.compact(file, is_needed, moved);
+        let stepped = if is_full { Ok(false) } else { store.move_some(file, is_needed, moved) };
+        let compacted = match stepped {
+            Ok(false) => store.compact(file, is_needed, moved),
+            other => other.map(drop),
+        };
         self.forget(lost_blocks);
         // Reading them begins their repair.
         damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));

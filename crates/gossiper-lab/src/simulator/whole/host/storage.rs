@@ -27,6 +27,12 @@ pub(super) const FILL_TOPIC: &str = "fill";
 pub(super) const SESSION_TOPIC: &str = "sessions";
 pub(super) const ORDER_TOPIC: &str = "orders";
 
+/// Between groups that are closer than this, compaction takes only a few steps.
+const IDLE_AFTER: Duration = Duration::from_millis(200);
+const BUSY_STEPS: u32 = 8;
+/// No scenario fills enough files for so many steps.
+const STEPS_MAX: u32 = 500_000;
+
 /// A start of the log, and an offset.
 pub(crate) type Position = (u32, u64);
 
@@ -64,6 +70,8 @@ pub(super) struct Storage {
     worker: Worker<Packet>,
     /// How many batches are being written, and until when.
     writing: Option<(usize, Instant)>,
+    /// When the last group was written, by the clock of [`Now`].
+    written: std::time::Instant,
     delay: Duration,
 }
 
@@ -108,7 +116,16 @@ impl Storage {
         });
         let batches = VecDeque::new();
         Ok((
-            Self { log, done, hangs: false, batches, worker, writing: None, delay },
+            Self {
+                log,
+                done,
+                hangs: false,
+                batches,
+                worker,
+                writing: None,
+                written: now.at,
+                delay,
+            },
             past,
             committer,
         ))
@@ -118,8 +135,8 @@ impl Storage {
     pub(super) fn write(&mut self, uptime: Instant, now: Now) {
         while !self.batches.is_empty() {
             if self.hangs {
-                // A call can't block here. This one tells the node that the disk is at work.
-                self.worker.compact(now.at);
+                // A call can't block here.
+                self.worker.begin_writing(now.at);
                 return;
             }
             let mut bytes = 0;
@@ -152,16 +169,16 @@ impl Storage {
         }
     }
 
+    /// The compaction since the last group. If that was recent, the next group interrupts it.
     fn compact(&mut self, now: Now) {
-        // The real host spreads this over time. No scenario fills so many files.
-        assert!(
-            (0..20_000).any(|_| !self.worker.compact(now.at)),
-            "the log is rewritten without end"
-        );
+        let is_busy = now.at.saturating_duration_since(self.written) < IDLE_AFTER;
+        let steps = if is_busy { BUSY_STEPS } else { STEPS_MAX };
+        let has_ended = (0..steps).any(|_| !self.worker.compact(now.at));
+        assert!(has_ended || is_busy, "the log is rewritten without end");
     }
 
     fn carry_out(&mut self, count: usize, now: Now) {
-        self.writing = None;
+        (self.writing, self.written) = (None, now.at);
         self.worker.carry_out(self.batches.drain(..count).collect(), now);
     }
 

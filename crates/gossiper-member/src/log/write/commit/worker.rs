@@ -30,6 +30,8 @@ pub struct Worker<P> {
     /// How many bytes of the backlog are in the writer.
     unwritten: usize,
     ticked: Instant,
+    /// Whether a segment may be worth compacting. Each tick says so, until a step finds none.
+    may_compact: bool,
     /// Why expired messages couldn't be deleted. If the next write fails, too, that says enough.
     uncompacted: Option<io::Error>,
     /// Whether some were deleted since the last write.
@@ -54,6 +56,7 @@ impl<P> Worker<P> {
             backlog: backlog.clone(),
             unwritten: 0,
             ticked: now,
+            may_compact: false,
             uncompacted: None,
             has_compacted: false,
             is_growing: false,
@@ -70,7 +73,7 @@ impl<P> Worker<P> {
         now.saturating_duration_since(self.ticked) >= TICK
     }
 
-    /// Carries out batches together. Before, the host calls [`compact`](Self::compact).
+    /// Carries out batches together. Between groups, the host calls [`compact`](Self::compact).
     pub fn carry_out(&mut self, group: Vec<Batch<P>>, now: Now) {
         let last = group.last().map_or(0, |batch| batch.number);
         self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
@@ -165,6 +168,7 @@ impl<P> Worker<P> {
 
     fn tick(&mut self, now: Now) {
         self.ticked = now.at;
+        self.may_compact = true;
         let gone = self.writer.tick(now);
         self.forget(gone);
     }
@@ -177,24 +181,30 @@ impl<P> Worker<P> {
 
     fn compact_some(&mut self) {
         for _ in 0..COMPACTED_MAX {
-            if !self.compact_segment() {
+            if !self.compact_step() {
                 break;
             }
         }
     }
 
-    /// Once a second, this compacts a segment with removed messages. New messages wait
-    /// meanwhile. Returns whether there may be another one.
+    /// Takes a step in freeing the space of removed messages, and returns whether there may be another. New
+    /// messages wait meanwhile. The host takes steps after each group, and more while no batch waits.
     pub fn compact(&mut self, now: Instant) -> bool {
-        if !self.is_due(now) {
-            return false;
+        if self.may_compact {
+            // The disk can hang here, too.
+            self.begin_writing(now);
+            self.may_compact = self.compact_step();
+            self.backlog.state().writing_since = None;
         }
-        // The disk can hang here, too.
-        self.backlog.state().writing_since.get_or_insert(now);
-        self.compact_segment()
+        self.may_compact
     }
 
-    fn compact_segment(&mut self) -> bool {
+    /// Starts the time after which the disk counts as failed, unless that runs already.
+    pub fn begin_writing(&self, now: Instant) {
+        self.backlog.state().writing_since.get_or_insert(now);
+    }
+
+    fn compact_step(&mut self) -> bool {
         let compacted = self.writer.compact();
         self.has_compacted |= matches!(compacted, Ok(true));
         compacted.unwrap_or_else(|error| {

@@ -147,14 +147,13 @@ fn expiring_worker(disk: &Faulty) -> Worker<u64> {
 }
 
 #[test]
-fn removed_messages_stay_on_disk_until_the_node_has_noted_them() {
+fn compaction_frees_the_space_of_removed_messages_between_groups() {
     let disk = disk();
     let mut worker = full_worker(&disk, Retentions { total: Some(1000), ..Retentions::default() });
     carry_out(&mut worker, vec![Batch::default()], after(1));
     let size = worker.writer.log().bytes();
     assert!(size <= 1000, "{size} bytes");
     assert_eq!(count(&disk.copy()), 4000);
-    // The next tick gives back their room.
     carry_out(&mut worker, vec![Batch::default()], after(2));
     drop(worker);
     let left = disk.list().unwrap().len();
