@@ -122,7 +122,10 @@ impl<T: DeserializeOwned> FromRequestParts<Gossiper> for Params<T> {
         }
         match Query::try_from_uri(&parts.uri) {
             Ok(Query(params)) => Ok(Self(params)),
-            Err(error) => Err(bad(error.source().unwrap_or(&error))),
+            Err(error) => {
+                let reason = error.source().unwrap_or(&error).to_string();
+                Err(bad(reason.replace("a nonzero usize", "1 or more")))
+            }
         }
     }
 }

@@ -95,7 +95,8 @@ fn a_write_waits_for_zones_and_nodes_without_one_do_not_count() {
     for (status, write) in writes {
         let answer = api.expect(status, &format!("{write}?zones=2&timeout=100s"), "x");
         assert_eq!(answer["zones"], json!(["eu", "us"]), "{write}");
-        api.expect(400, &format!("{write}?zones=0"), "x");
+        let refusal = api.expect(400, &format!("{write}?zones=0"), "x");
+        assert_eq!(refusal["error"], "zones: invalid value: integer `0`, expected 1 or more");
     }
     let both = api.expect(201, "POST /v1/topics/t/messages?zones=1&reach=4&timeout=100s", "");
     assert_eq!(both["lacking"], json!([]));
