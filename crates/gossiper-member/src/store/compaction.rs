@@ -25,9 +25,9 @@ const LOOK_BYTES: u64 = 64;
 const READ_BYTES: u64 = 512;
 
 /// Says whether the entry with this location, kind, and head is still needed.
-type IsNeeded<'a> = &'a mut dyn FnMut(Location, u8, &[u8]) -> bool;
+pub type IsNeeded<'a> = &'a mut dyn FnMut(Location, u8, &[u8]) -> bool;
 /// Learns the old and the new location of an entry. A damaged one has no new location.
-type Moved<'a> = &'a mut dyn FnMut(Location, Option<Location>);
+pub type Moved<'a> = &'a mut dyn FnMut(Location, Option<Location>);
 
 /// An entry with its head and its body.
 type Whole = (Location, Shape, Bytes);

@@ -20,6 +20,7 @@ mod load;
 mod scan;
 mod segment;
 
+pub use compaction::{IsNeeded, Moved};
 pub use disk::{Disk, Read};
 use entry::{
     ENTRY_HEADER, FILE_HEADER, FileHeader, INDEX_HEADER, Shape, TRAILER, checksum, put_trailer,

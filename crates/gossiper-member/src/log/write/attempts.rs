@@ -46,20 +46,30 @@ fn decode(mut entry: Bytes) -> Option<(LogTime, Vec<attempts::Aged>)> {
     Some((written, attempts::take(Reader(entry)).ok()?))
 }
 
+/// Which of the keys have an entry.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stored {
+    Some,
+    All,
+}
+
 impl Writer {
-    /// Stores all keys that have no entry. Call this only when all messages are synced, because a failure
-    /// here drops what isn't.
-    pub(super) fn store_attempts(&mut self) -> io::Result<()> {
-        let Some(store) = &mut self.store else { return Ok(()) };
+    /// Stores the keys that have no entry, up to so many blocks. Call this only when all messages are synced,
+    /// because a failure here drops what isn't.
+    pub(super) fn store_attempts(&mut self, blocks_max: usize) -> io::Result<Stored> {
+        let Some(store) = &mut self.store else { return Ok(Stored::All) };
         // Whole seconds keep the times exact, however often a block is written.
         let now = LogTime(self.log.sources().log_time().0 / 1_000 * 1_000);
-        let blocks = {
+        let (mut blocks, stored) = {
             let attempts = &mut self.log.lock().attempts;
-            attempts.has_learned = false;
-            attempts.seal()
+            let blocks = attempts.seal();
+            let stored = if blocks.len() > blocks_max { Stored::Some } else { Stored::All };
+            attempts.has_learned &= stored == Stored::Some;
+            (blocks, stored)
         };
+        blocks.truncate(blocks_max);
         if blocks.is_empty() {
-            return Ok(());
+            return Ok(stored);
         }
         let mut written = Vec::new();
         let appended = blocks.into_iter().try_for_each(|number| {
@@ -77,14 +87,14 @@ impl Writer {
                 store.forget(location);
             }
         }
-        appended.and(synced).inspect_err(|_| attempts.has_learned = true)
+        appended.and(synced).map(|()| stored).inspect_err(|_| attempts.has_learned = true)
     }
 
     /// Stores the keys that have come from peers. After a failure, the next call tries again.
     pub(super) fn store_learned_attempts(&mut self) {
         let has_learned = self.log.lock().attempts.has_learned;
         if has_learned {
-            _ = self.store_attempts();
+            _ = self.store_attempts(usize::MAX);
         }
     }
 

@@ -4,24 +4,49 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
 
-use super::{Writer, attempts};
+use super::Writer;
+use super::attempts::{self, Stored};
 use crate::log::Head;
+use crate::store::{IsNeeded, Moved, Store};
+
+/// How many blocks of idempotency keys one step stores. That takes a few milliseconds.
+const BLOCKS_PER_STEP: usize = if cfg!(test) { 4 } else { 32 };
 
 impl Writer {
-    /// Takes a step in freeing the space of a segment, if expired messages have left one mostly empty. On a
-    /// full volume, the step frees all of it. Returns whether there may be more to do.
+    /// Takes a step in freeing the space of a segment, if expired messages have left one mostly empty. Returns
+    /// whether there may be more to do.
+    ///
+    /// The first steps move the entries that are still needed, the next ones store the idempotency keys, and
+    /// the last one deletes the segment. On a full volume, one step does all that.
     pub fn compact(&mut self) -> io::Result<bool> {
         // Moving messages out of a file that stays would only take room.
-        let is_full = self.volume.is_full() && !self.has_backup();
+        let was_full = self.volume.is_full() && !self.has_backup();
         let Some(store) = &mut self.store else { return Ok(false) };
         store.keep_files(self.log.damaged_files());
-        let Some(file) = store.surplus(is_full) else { return Ok(false) };
+        let Some(file) = store.surplus(was_full) else { return Ok(false) };
         // The notes also count the hidden messages. If the volume is full, the file must go anyway.
         self.store_hidden();
-        match self.commit().and_then(|()| self.store_attempts()) {
-            Err(error) if error.kind() != io::ErrorKind::StorageFull => return Err(error),
-            _ => self.write_notes(),
+        let is_synced = unless_full(self.commit())?.is_some();
+        let is_step = is_synced && !was_full;
+        if is_step && self.follow_moves(file, Store::move_some)? {
+            return Ok(true);
         }
+        let blocks_max = if is_step { BLOCKS_PER_STEP } else { usize::MAX };
+        if is_synced && unless_full(self.store_attempts(blocks_max))? == Some(Stored::Some) {
+            return Ok(true);
+        }
+        self.write_notes();
+        self.follow_moves(file, |store, file, is_needed, moved| {
+            store.compact(file, is_needed, moved).map(|()| true)
+        })
+    }
+
+    /// Lets the store move entries out of a segment, and tells the index where they are now.
+    fn follow_moves(
+        &mut self,
+        file: u32,
+        work: impl FnOnce(&mut Store, u32, IsNeeded<'_>, Moved<'_>) -> io::Result<bool>,
+    ) -> io::Result<bool> {
         let Some(store) = &mut self.store else { return Ok(false) };
         let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
         let mut lost_blocks = Vec::new();
@@ -52,14 +77,18 @@ impl Writer {
                 }
             }
         };
-        let stepped = if is_full { Ok(false) } else { store.move_some(file, is_needed, moved) };
-        let compacted = match stepped {
-            Ok(false) => store.compact(file, is_needed, moved),
-            other => other.map(drop),
-        };
+        let result = work(store, file, is_needed, moved);
         self.forget(lost_blocks);
         // Reading them begins their repair.
         damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
-        compacted.map(|()| true).map_err(|error| self.explain(error))
+        result.map_err(|error| self.explain(error))
+    }
+}
+
+/// Turns the error of a full volume into `None`.
+fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(None),
+        other => other.map(Some),
     }
 }

@@ -13,6 +13,7 @@ use crate::model::numbers::Version;
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::retention::{Retention, Retentions};
 use crate::model::time::Now;
+use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
 /// So many messages fill several segments.
@@ -89,6 +90,24 @@ fn keys_stay_for_an_hour_after_their_segments_are_deleted() {
     assert_eq!(remembered(&writer), 5, "the retained messages keep their keys");
     drop(writer);
     assert_eq!(open(&disk, after(HOUR_MS + 62_000)).log().attempts_usage().count, 0);
+}
+
+#[test]
+fn keys_are_stored_in_steps_and_a_crash_after_any_step_loses_none() {
+    let disk = disk();
+    let mut writer = open(&disk, now());
+    add_many(&mut writer);
+    let stored = |writer: &Writer| {
+        let attempts = &writer.log().lock().attempts;
+        disk.list().unwrap().iter().map(|&(file, _)| attempts.stored_in(file).len()).sum::<usize>()
+    };
+    let mut before = 0;
+    while writer.compact().unwrap() {
+        assert!(stored(&writer) <= before + 4);
+        before = stored(&writer);
+        assert_eq!(remembered(&open(&disk.copy(), now())), MANY);
+    }
+    assert_eq!(before, MANY as usize / 8);
 }
 
 #[test]
