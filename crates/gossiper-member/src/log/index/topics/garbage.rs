@@ -6,8 +6,8 @@ use crate::log::Log;
 use crate::log::index::messages::{Messages, Removed};
 use crate::model::numbers::Position;
 
-/// How many messages, and how many entries of maps, one step frees. That takes a few milliseconds.
-const AT_ONCE: usize = if cfg!(test) { 4 } else { 4_096 };
+/// How many messages, and how many entries of maps, one step frees. That takes about a millisecond.
+const AT_ONCE: usize = if cfg!(test) { 4 } else { 2_048 };
 
 /// Frees large amounts in steps, so that the removal of a topic doesn't hold up the others.
 ///
@@ -68,11 +68,15 @@ impl Garbage {
 impl Log {
     /// Takes a step in freeing the contents of removed topics. `None` if nothing was left.
     pub(crate) fn collect_garbage(&self) -> Option<Removed> {
-        let index = &mut *self.lock();
-        if index.topics.garbage.is_empty() {
-            return None;
-        }
-        index.topics.garbage.step(&mut index.messages);
-        Some(mem::take(&mut index.messages.removed))
+        let removed = {
+            let index = &mut *self.lock();
+            if index.topics.garbage.is_empty() {
+                return None;
+            }
+            index.topics.garbage.step(&mut index.messages);
+            mem::take(&mut index.messages.removed)
+        };
+        self.let_others_in();
+        Some(removed)
     }
 }
