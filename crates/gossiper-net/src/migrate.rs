@@ -305,7 +305,7 @@ fn explain(folder: &Folder, error: io::Error) -> io::Error {
     let needed = growth + ROOM_BYTES.saturating_sub(journal) + copy;
     let lacking = needed.saturating_sub(folder.room()) / 1_000_000 + 1;
     let reason = format!(
-        "its volume has too little room to upgrade it: free {lacking} MB more, and start again. \
+        "its volume has too little space to upgrade it: free {lacking} MB more, and start again. \
          Nothing is lost"
     );
     io::Error::new(io::ErrorKind::StorageFull, reason)

@@ -86,11 +86,11 @@ pub(crate) enum Command {
     Watch(WatchArgs),
     /// Keep a folder equal to a topic's keys, and report what is applied
     ///
-    /// After each change, it runs a check and a reload. If the check fails, the previous files come back.
+    /// After each change, it runs a check and a reload. If the check fails, the files are rolled back.
     Sync(SyncArgs),
     /// Print the members of the cluster
     Members(MembersArgs),
-    /// Take a running node out of its cluster for good
+    /// Decommission a running node: take it out of its cluster permanently
     ///
     /// The process then idles until you stop it, so a service manager doesn't bring it back. To join
     /// again, remove the file `left` from its data folder, and restart it.
@@ -128,7 +128,7 @@ Run it as root or as the user that runs the node. Then move the backup to anothe
 keeps the disk space of messages that the node removes later. To restore it, give its path to
 `gossiperd serve --data`.")]
 pub(crate) struct BackupArgs {
-    /// The node's folder for messages
+    /// The node's data folder
     #[arg(long, value_name = "DIR")]
     pub(crate) data: PathBuf,
 
@@ -139,7 +139,7 @@ pub(crate) struct BackupArgs {
 /// How to reach a node.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Client {
-    /// A node's HTTP API; with several, repeated or with commas, the command changes nodes as needed
+    /// A node's HTTP API; with several, repeated or with commas, the command fails over between them
     #[arg(long = "url", value_name = "URL", default_value = "http://127.0.0.1:8080")]
     pub(crate) urls: Vec<String>,
 
@@ -151,7 +151,7 @@ pub(crate) struct Client {
     #[arg(long, value_name = "FILE")]
     pub(crate) ca_file: Option<PathBuf>,
 
-    /// How late the node's answer or heartbeat may be
+    /// How long to wait for the node's answer or heartbeat
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = timeout)]
     pub(crate) timeout: Duration,
 }
@@ -191,7 +191,7 @@ pub(crate) struct PublishArgs {
     /// Deduplicate: repeating the command with this key publishes the message only once
     ///
     /// With stdin, it names the whole input, and the command retries for 30 seconds if it loses its
-    /// node. After the first such key, the cluster can't go back to version 0.2.
+    /// node. After the first such key, the cluster can't roll back to version 0.2.
     #[arg(long, value_name = "KEY")]
     pub(crate) idempotency_key: Option<String>,
 

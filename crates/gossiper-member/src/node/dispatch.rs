@@ -405,7 +405,7 @@ impl Node {
                 core::Output::Send { .. } => unreachable!("all peers understand frames"),
                 core::Output::Missed { .. } => unreachable!("only a search gives up messages"),
                 core::Output::Undelivered { neighbor, direct, .. } => {
-                    tracing::debug!(%neighbor, direct, "a message had to take another way");
+                    tracing::debug!(%neighbor, direct, "a message has bypassed a neighbor");
                 }
             }
         }

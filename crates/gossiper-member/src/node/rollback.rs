@@ -231,7 +231,7 @@ impl Rollback {
         }
         let deadline = cx.now.at + PEER_CHECKS_IN;
         let dispute = self.dispute.get_or_insert_with(|| {
-            tracing::warn!("this machine was set back to a snapshot");
+            tracing::warn!("this machine was restored from a snapshot");
             Dispute { doubts: BTreeSet::new(), deadline }
         });
         dispute.deadline = deadline;

@@ -136,7 +136,7 @@ impl Store {
             }
             match value {
                 Some(value) => _ = self.notes.insert(name, value),
-                None => self.damage.push(format!("the note {name:?} is damaged")),
+                None => self.damage.push(format!("the metadata record {name:?} is damaged")),
             }
         }
         Ok(())

@@ -135,7 +135,7 @@ impl Links {
             let links = self.clone();
             self.spawn(async move {
                 let answer = links.attempt_with(caller.0, &[TransportAddr::Ip(from)].into()).await;
-                tracing::debug!(%from, ?answer, "answered a knock");
+                tracing::debug!(%from, ?answer, "answered a discovery probe");
                 links.state().callers.remove(&caller);
             });
         }

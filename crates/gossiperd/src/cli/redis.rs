@@ -14,7 +14,7 @@ pub(crate) struct RedisArgs {
     #[arg(long, value_name = "ADDR")]
     pub(crate) redis: Option<SocketAddr>,
 
-    /// How long a channel's messages live; Redis clients get no older message
+    /// The TTL of a channel's messages; Redis clients get no older message
     #[arg(long, value_name = "TIME", value_parser = max_age, default_value = "1m")]
     pub(crate) redis_max_age: Duration,
 }

@@ -31,7 +31,7 @@ pub(crate) struct ServeArgs {
     /// This node's site, such as a region or a data center: up to 64 letters, digits, `.`, `_` and `-`
     ///
     /// A message enters each zone once, and a node that catches up asks its own zone first. Wrong or
-    /// missing zones cost only time and traffic. A node can get another zone at any start.
+    /// missing zones cost only time and traffic. A node can get another zone at any restart.
     #[arg(long, value_name = "NAME")]
     pub(crate) zone: Option<Zone>,
 

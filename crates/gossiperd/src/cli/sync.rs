@@ -23,7 +23,7 @@ pub(crate) struct SyncArgs {
     /// The folder, which must exist
     pub(crate) folder: PathBuf,
 
-    /// A shell command that validates the new files; if it fails, the previous ones come back
+    /// A shell command that validates the new files; if it fails, they are rolled back
     #[arg(long, value_name = "COMMAND")]
     pub(crate) check: Option<String>,
 
@@ -35,7 +35,7 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = timeout)]
     pub(crate) hook_timeout: Duration,
 
-    /// Apply changes together unless there is a pause of this length between them
+    /// Batch changes until there is a pause of this length
     #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = timeout)]
     pub(crate) gather: Duration,
 

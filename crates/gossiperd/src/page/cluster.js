@@ -1,6 +1,6 @@
 // The cluster: its tree, its rates, and which members are down or behind.
 
-const STATES = { up: "up to date", behind: "behind", down: "down", silent: "no answer", too_old: "too old to say" };
+const STATES = { up: "up to date", behind: "lagging", down: "down", silent: "no answer", too_old: "too old to say" };
 const WORST_FIRST = ["behind", "down", "silent", "too_old", "up"];
 const CHANGES_MAX = 4;
 /** A node that was away takes the others for down until it has found them again. The log waits this long. */
@@ -24,7 +24,7 @@ const rootWord = () => (hasBorders ? "border" : "root");
 const isAway = (member) => ["down", "silent"].includes(member?.state);
 
 const clusterTree = new ZoneTrees($("cluster-tree"), "The tree. The table of nodes has the same facts.");
-const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Messages behind", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
+const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Lag in messages", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
   el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
   it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? `(${rootWord()})` : "–",
   it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
@@ -61,7 +61,7 @@ function showNoContact() {
   if (!contact) return;
   contact.isLost = true;
   say($("headline"), `No contact with ${contact.me}`);
-  say($("about"), `This is what it said at ${clock(contact.time)}. The other nodes may be fine, and each has this page.`);
+  say($("about"), `This is what it said at ${clock(contact.time)}. The other nodes may be fine, and each has this dashboard.`);
   document.title = `No contact with ${contact.me} · gossiper`;
 }
 
@@ -79,7 +79,7 @@ function showVerdict(me, members) {
     lostZones.length && (lostZones.length === 1 ? `Zone ${lostZones[0]} is down` : `${lostZones.length} zones are down`),
     otherDown.length && `${subject(otherDown, "is", "are")} down`,
     silent.length && `${subject(silent, "doesn't", "don't")} answer`,
-    behind.length && `${subject(behind, "is", "are")} behind`,
+    behind.length && `${subject(behind, "is", "are")} lagging`,
   ].filter(Boolean);
   const well = members.length === 1 ? `${me} is the only node` : `All ${num(members.length)} nodes are up${old.length ? "" : " to date"}`;
   // The oldest member is the root whenever it is up.
@@ -90,7 +90,7 @@ function showVerdict(me, members) {
     down.length && "Nodes catch up when they are back.",
     old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
     `You are connected to ${me}${cluster.get(me)?.zone ? ` in zone ${cluster.get(me).zone}` : ""}.`,
-    isAlone && "It reaches no other node, so it may be the one that is cut off, with old values.",
+    isAlone && "It reaches no other node, so it may be partitioned, with stale values.",
   ];
   $("verdict").className = `panel verdict ${down.length ? "trouble" : problems.length ? "behind" : "up"}`;
   say($("headline"), problems.join("; ") || well);

@@ -39,7 +39,7 @@ $("sign-in").onsubmit = (event) => {
 };
 
 function showProblem(problem) {
-  say($("offline"), problem && `${problem} This page is out of date, and keeps trying.`);
+  say($("offline"), problem && `${problem} The dashboard is out of date, and keeps trying.`);
   document.body.classList.toggle("offline", Boolean(problem));
   if (problem) showNoContact();
   if (problem) say($("status"), "");

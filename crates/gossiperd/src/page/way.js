@@ -1,10 +1,10 @@
 // The way of one message.
 
 const VIAS = {
-  tree: { name: "Tree", how: "through the tree", means: "the usual way, from neighbor to neighbor" },
+  tree: { name: "Tree", how: "through the tree", means: "the usual path, from neighbor to neighbor" },
   direct: { name: "Direct delivery", how: "by direct delivery", means: "the sender bypassed a node that didn't answer" },
-  gossip: { name: "Gossip", how: "by gossip", means: "two nodes compared their messages, and found it missing" },
-  catch_up: { name: "Catching up", how: "by catching up", means: "the node was away, and fetched what it had missed" },
+  gossip: { name: "Gossip", how: "by gossip", means: "anti-entropy between two nodes found it missing" },
+  catch_up: { name: "Catching up", how: "by catching up", means: "the node was offline, and fetched what it had missed" },
 };
 /** For members without a known way: a label, and the ends of sentences about one and about several. */
 const WITHOUT_WAY = {
@@ -25,7 +25,7 @@ let traced = null;
 const hasArrived = (member) => member.state === "arrived";
 const wayTone = (it) => (!hasArrived(it) ? it.state : it.from ? `by-${it.via}` : "published");
 
-const wayTree = new Tree($("way-tree"), "The message's way. The table of arrivals has the same facts.");
+const wayTree = new Tree($("way-tree"), "The delivery trace. The table of arrivals has the same facts.");
 const showArrivals = memberTable($("arrivals"), "Arrivals", ["Node", "How", "Hops", "After"], (it) => {
   const how = !hasArrived(it) ? WITHOUT_WAY[it.state][0] : it.from ? `${VIAS[it.via].name}, from ${it.from}` : "Published here";
   const meter = el("i", { class: `meter ${wayTone(it)}` });

@@ -114,7 +114,7 @@ impl Writer {
         let surplus = self.log.lock().attempts.surplus((bytes_max / KEY_BYTES) as usize);
         if !surplus.is_empty() && evicted_before == 0 {
             tracing::warn!(
-                "idempotency keys exceed their {bytes_max} bytes, so the oldest are forgotten before their \
+                "idempotency keys exceed their {bytes_max} bytes, so the oldest are evicted before their \
                  hour is over: give the node more space, or use fewer keys"
             );
         }

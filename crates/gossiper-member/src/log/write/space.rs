@@ -156,7 +156,7 @@ impl Writer {
         if !evicted.is_empty() {
             self.note_eviction();
             let count = evicted.len();
-            tracing::warn!("the volume is nearly full, so the {count} oldest messages are removed");
+            tracing::warn!("the volume is nearly full, so the {count} oldest messages are evicted");
         }
         Gone { evicted, ..Gone::default() }
     }
