@@ -133,9 +133,14 @@ impl Past {
         links.resume(&self.absences, self.is_sparse, self.required, now);
     }
 
-    /// Gives the core what is on disk.
+    /// Gives the core what is on disk. The log must not change meanwhile.
+    ///
+    /// Both must have each message at the same place, or peers would get one payload under the id of another.
     pub(crate) fn restore(&self, core: &mut gossiper_core::Node, log: &Log) {
+        // The first commit may have removed messages since the log was opened.
+        log.number();
         core.restore(log.restored(), &self.held);
+        debug_assert_eq!(core.payload_count(), log.arrived());
     }
 }
 
@@ -188,8 +193,49 @@ fn identify(
 mod tests {
     use std::time::Duration;
 
+    use gossiper_core::{Config, RumorId};
+
     use super::*;
+    use crate::format::meaning::{MEANINGS, Meaning};
+    use crate::format::record::Record;
+    use crate::log::write::previews::Step;
     use crate::log::write::tests::{disk, now, open_with};
+    use crate::model::numbers::Version;
+
+    #[test]
+    fn core_and_log_agree_on_places_although_the_start_has_removed_a_message() {
+        let id = |sequence| RumorId { origin: NodeId(1), incarnation: 7, sequence };
+        let set = |key, version| {
+            let fields = Meaning::versioned(key, Version(version), None).encode();
+            Record::new("t", now().wall().0 as u64, b"").with_fields(MEANINGS, &fields)
+        };
+        let disk = disk();
+        let mut writer = open_with(&disk, Default::default()).0;
+        writer.add(id(1), set("kept", 2), now().at);
+        writer.commit().unwrap();
+        let previewed = RumorId { origin: NodeId(2), ..id(1) };
+        writer.carry_out_preview(Step::Add(vec![(previewed, set("replaced", 1))]));
+        writer.commit().unwrap();
+        writer.carry_out_preview(Step::Commit(Vec::new()));
+        writer.commit().unwrap();
+        drop(writer);
+
+        // Like a hidden original that recovery has shown, this replaces the preview at the first commit.
+        let mut writer = open_with(&disk, Default::default()).0;
+        writer.add(previewed, set("replaced", 1), now().at);
+        writer.add(id(2), set("later", 3), now().at);
+        let past = Past::load(&mut writer, "a", 1, now().time).unwrap();
+        let (me, start) = (past.number, gossiper_core::Instant::START);
+        let mut core = gossiper_core::Node::new(me, &[me], Config::default(), 1, 1, start);
+        let log = writer.log().clone();
+        past.restore(&mut core, &log);
+
+        let in_log = log.find(&[0, 1, 2]).into_iter().map(|found| log.load(found?).unwrap());
+        let expected = [Some(id(1)), Some(previewed), Some(id(2))];
+        assert_eq!(Vec::from_iter(in_log.map(|stored| Some(stored?.id))), expected);
+        assert_eq!([0, 1, 2].map(|place| core.rumor_id(place)), expected);
+        assert!(writer.tick(now()).expired.is_empty(), "the core must forget none");
+    }
 
     #[test]
     fn incarnations_rise_even_if_the_clock_goes_back() {

@@ -171,8 +171,10 @@ impl Messages {
         messages
     }
 
-    /// Gives all messages their places.
+    /// Gives all messages consecutive places. Earlier places, also of removed messages, no longer count.
     pub(crate) fn number(&mut self) {
+        self.removed.places.clear();
+        self.recent.retain(Option::is_some);
         self.slots.retain(|slot| !slot.is_gone());
         self.slots.shrink_to_fit();
         self.gone = 0;

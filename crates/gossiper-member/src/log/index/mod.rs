@@ -166,7 +166,7 @@ impl Log {
         (Self(Arc::new(shared)), hidden)
     }
 
-    /// After a restart: gives all messages their places in the core.
+    /// After a restart, while no core has the messages: gives them consecutive places.
     pub fn number(&self) {
         self.lock().messages.number();
     }

@@ -39,8 +39,8 @@ impl Writer {
         writer.load_notes(&mut random)?;
         writer.load_previews(previews, committed);
         writer.expire();
-        writer.log.number();
         writer.load_hidden(hidden, now.at)?;
+        writer.log.number();
         writer.load_coverage();
         writer.note_gaps();
         writer.set_quota();
