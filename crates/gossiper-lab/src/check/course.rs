@@ -19,6 +19,17 @@ use crate::text;
 /// that doesn't know it can still pass the other tasks.
 const SHARED: [&str; 2] = ["topology", "gossip_sync"];
 
+/// The only request of a task that no sample sends. The outcome of this case is never reported.
+const CHECK_ACKS: &str = r#"[{
+    "task": "failure", "name": "The node knows check_acks", "strict": true,
+    "steps": [
+        {"send": {"src": "c0", "dest": "n1", "body": {"type": "init", "node_id": "n1", "node_ids": ["n1"], "msg_id": 1}}},
+        {"expect": {"src": "n1", "dest": "c0", "body": {"type": "init_ok", "in_reply_to": 1, "<more>": "<any>"}, "<more>": "<any>"}},
+        {"send": {"src": "c1", "dest": "n1", "body": {"type": "check_acks", "msg_id": 2}}},
+        {"expect": {"src": "n1", "dest": "c1", "body": {"type": "check_acks_ok", "timed_out": 0, "in_reply_to": 2, "<more>": "<any>"}, "<more>": "<any>"}}
+    ]
+}]"#;
+
 /// The heading of the rules.
 const RULES: &str = "The rules of the tasks";
 
@@ -99,17 +110,13 @@ fn play_samples(
         log.on_played(&outcome, options);
         outcomes.push((case, outcome));
     }
-    let shows_start = |(case, outcome): &(&Case, Outcome)| match outcome {
-        Outcome::Pass { .. } => sent_types(case).any(|kind| own.contains(&kind)),
-        _ => {
-            outcome.unknown_request().is_none()
-                && outcome.request().is_some_and(|it| own.contains(&it))
-        }
-    };
-    let is_started = outcomes.iter().any(shows_start);
     let mut unknown: Vec<String> =
         outcomes.iter().filter_map(|(_, it)| it.unknown_request()).collect();
     unknown.dedup();
+    let mut is_started = outcomes.iter().any(|(case, outcome)| shows_start(case, outcome, own));
+    if !is_started && !unknown.is_empty() && cases[0].task == Task::Failure.name() {
+        is_started = knows_check_acks(program, options)?;
+    }
     if !is_started && !own.is_empty() && !unknown.is_empty() && !log.needs_init() {
         let reason = format!("not started; {}", does_not_know(&unknown));
         log.skip_task(path, &cases[0].task, &reason, outcomes.len())?;
@@ -125,6 +132,25 @@ fn play_samples(
         log.add(path, &case.task, &case.name, &outcome)?;
     }
     Ok(has_passed)
+}
+
+/// Whether the outcome of a case shows that the node knows one of a task's `own` requests.
+fn shows_start(case: &Case, outcome: &Outcome, own: &BTreeSet<String>) -> bool {
+    match outcome {
+        Outcome::Pass { .. } => sent_types(case).any(|kind| own.contains(&kind)),
+        _ => {
+            outcome.unknown_request().is_none()
+                && outcome.request().is_some_and(|it| own.contains(&it))
+        }
+    }
+}
+
+fn knows_check_acks(program: &Program, options: &Options) -> Result<bool, HostError> {
+    let file = CaseFile::parse(Path::new(RULES), CHECK_ACKS).expect("the built-in case is valid");
+    let (case, own) = (&file.cases[0], BTreeSet::from(["check_acks".to_owned()]));
+    let options = Options { bytes: false, ..options.clone() };
+    let outcome = run::play(case, program, &options, &own)?;
+    Ok(shows_start(case, &outcome, &own))
 }
 
 fn watch(

@@ -121,6 +121,10 @@ fn failure() {
         "failure",
         &[
             (&[(r#"== "check_acks":"#, r#"== "check":"#)], "doesn't answer `check_acks`"),
+            (&[(r#"== "failure_stats":"#, r#"== "stats":"#)], "doesn't answer `failure_stats`"),
+            (&[("pending=awaited", "pending=len(pending)"), no_timer], "`pending` includes"),
+            (&[(r#"timed_out=new["failures"]"#, "timed_out=0")], "`timed_out` is always 0"),
+            (&[(r#"direct_sent=new["direct"]"#, "direct_sent=0")], "`direct_sent` is always 0"),
             (&[(r#"send(neighbor, {**push, "msg_id": msg_id})"#, "pass")], "to its neighbor n2"),
             (&[("if neighbor != source:", "if True:")], "where it came from"),
             (&[("tree.get(name, []):", "set(tree) - {name}:")], "which isn't its neighbor"),

@@ -48,7 +48,7 @@ fn every_choice_that_a_task_leaves_passes() {
     let round_on_news = r#"reply(message, new_count=(new := merge(body["messages"])))
             if new:
                 gossip_round()"#;
-    let variants: [(&str, Changes<'_>); 12] = [
+    let variants: [(&str, Changes<'_>); 13] = [
         ("rounds", &[(merge, pull), ("else 1.0", "else 0.1")]),
         ("rounds", &[(merge, round_on_news), ("else 1.0", "else 0.1")]),
         ("failure", &[slow]),
@@ -63,6 +63,14 @@ fn every_choice_that_a_task_leaves_passes() {
         ("rounds", &[("K = 2", "K = 1"), ("else 1.0", "else 0.01")]),
         ("rounds", &[("K = 2", "K = 3"), (push, &push_at_once), ("else 1.0", "else 0.3")]),
         ("failure", &[no_timer]),
+        // The receiver of a direct message doesn't forward it.
+        (
+            "failure",
+            &[(
+                "if neighbor != source:",
+                "if neighbor != source and source in [*tree[name], 'c1']:",
+            )],
+        ),
         (
             "failure",
             &[("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:")],

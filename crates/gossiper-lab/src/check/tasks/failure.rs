@@ -268,6 +268,7 @@ impl<'a> Outage<'a> {
             format!("only the forward to n2 has timed out, but `total_failures` is {failures}");
         let too_high = Violation::new(text, [&stats].into_iter().chain(sent(network, value)));
         expect_one_report(network)?;
+        expect_full_report(network)?;
         Ok((is_prompt && failures > to_dead).then_some(too_high))
     }
 }
@@ -322,6 +323,32 @@ fn expect_one_report(network: &mut Network<'_>) -> Checked {
     }
     let text = "every `check_acks` reports the same time-out again; handle and count it once";
     Err(Violation::new(text.into(), &answers[..3]))
+}
+
+/// Checks the root's answers to `check_acks`, after `failure_stats` has shown a bypass. They cover
+/// the whole time, so they must include it, even if a timer found the time-out.
+fn expect_full_report(network: &Network<'_>) -> Checked {
+    let answers = || network.log.iter().filter(|it| it.kind() == "check_acks_ok");
+    for answer in answers() {
+        let (pending, timed_out) = (answer.count("pending")?, answer.count("timed_out")?);
+        if pending < timed_out {
+            let text = format!(
+                "`pending` is {pending}, but `timed_out` is {timed_out}; `pending` includes the \
+                 forwards in `timed_out`, even if a timer found them"
+            );
+            return Err(Violation::new(text, [answer]));
+        }
+    }
+    for field in ["timed_out", "direct_sent"] {
+        if answers().all(|answer| answer.body[field] == 0) {
+            let text = format!(
+                "n1 has bypassed n2, but `{field}` is always 0; count everything since the last \
+                 `check_acks`, including a timer's work"
+            );
+            return Err(Violation::new(text, answers().next_back()));
+        }
+    }
+    Ok(())
 }
 
 /// Has three values in flight to one neighbor, which gets and acknowledges only the second.
