@@ -6,9 +6,11 @@ The other tasks are rounds, failure, and hybrid. docs/learn/check.md has their r
 """
 
 import json
+import os
 import sys
 import threading
 import time
+import traceback
 from itertools import count
 from typing import Any
 
@@ -63,7 +65,11 @@ def timer() -> None:
     while True:
         time.sleep(INTERVAL)
         with lock:
-            tick()
+            try:
+                tick()
+            except BaseException:  # It would end only this thread, so end the whole node.
+                traceback.print_exc()
+                os._exit(1)
 
 
 threading.Thread(target=timer, daemon=True).start()
