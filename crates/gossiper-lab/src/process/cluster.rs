@@ -51,6 +51,8 @@ struct Slot {
     node: Option<Node>,
     init: Option<u64>,
     topology: Option<u64>,
+    /// The last lines of stderr of the node that ran here before.
+    last_lines: String,
 }
 
 /// A message in flight.
@@ -166,6 +168,7 @@ impl Cluster {
 
     /// Kills a node without notice.
     pub fn kill(&mut self, place: usize) {
+        let last_lines = self.last_lines(place);
         if let Some(mut node) = self.slots[place].node.take() {
             let started = self.strays.of(node.id());
             node.close(self.poll.registry());
@@ -174,7 +177,7 @@ impl Cluster {
             self.guard.forget(node.id());
             self.network.kill(self.now(), place, &self.trouble);
         }
-        self.slots[place] = Slot::default();
+        self.slots[place] = Slot { last_lines, ..Slot::default() };
         self.open.retain(|(node, _), _| *node != place);
     }
 
@@ -217,6 +220,13 @@ impl Cluster {
     /// test`. A mistake that was reported before isn't repeated.
     pub fn take_mistakes(&mut self) -> Vec<String> {
         std::mem::take(&mut self.mistakes)
+    }
+
+    /// The last lines that a node has written to stderr since its last start, even if it is down.
+    pub fn last_lines(&mut self, place: usize) -> String {
+        drain(|| self.read_stderr(place));
+        let slot = &self.slots[place];
+        slot.node.as_ref().map_or_else(|| slot.last_lines.clone(), Node::last_lines)
     }
 
     /// Why a node seems silent, after "it". `None` if it has printed nothing that would explain it.
@@ -396,9 +406,8 @@ impl Cluster {
         let Some(node) = &mut self.slots[place].node else { return };
         let Some(status) = node.gone(now) else { return };
         node.kill();
-        drain(|| self.read_stderr(place));
         drain(|| self.read_stdout(place));
-        let last_lines = self.slots[place].node.as_ref().map(Node::last_lines).unwrap_or_default();
+        let last_lines = self.last_lines(place);
         self.kill(place);
         self.happened.push(Event::Ended { node: place, status, last_lines });
     }

@@ -15,6 +15,7 @@ const HELP: &str = "\
 n1 broadcast 42      give n1 a value: any JSON value or word
 n1 read              list the values that n1 has
 n1 TYPE FIELD=VALUE  send n1 another request, such as: n1 configure fanout=3
+stderr n1            show the last lines that n1 has logged
 kill n2, start n2    crash a node; start it again, empty
 cut n1 n2            cut the link between two nodes
 loss 20%             lose one in five messages between nodes
@@ -26,8 +27,8 @@ quit                 stop all nodes and leave, like Ctrl-D
 
 The Tab key completes words. PROTOCOL.md describes every request.";
 
-const COMMANDS: [&str; 10] =
-    ["kill", "start", "cut", "loss", "heal", "strategy", "wait", "sleep", "help", "quit"];
+const COMMANDS: [&str; 11] =
+    ["stderr", "kill", "start", "cut", "loss", "heal", "strategy", "wait", "sleep", "help", "quit"];
 
 /// The requests of the protocol, with their fields. Values without a name fill these in order.
 const REQUESTS: [(&str, &[&str]); 19] = [
@@ -67,6 +68,8 @@ pub(super) fn help(is_own: bool) -> String {
 pub(super) enum Command {
     /// Send a node a request with this type, and these fields as a JSON object.
     Ask(usize, String, String),
+    /// Show the last lines of a node's stderr.
+    Stderr(usize),
     Kill(usize),
     Start(usize),
     Cut(usize, usize),
@@ -101,6 +104,7 @@ impl Names {
         }
         let words: Vec<&str> = rest.split_whitespace().collect();
         Ok(Some(match (first, &words[..]) {
+            ("stderr", [node]) => Command::Stderr(self.node(node)?),
             ("kill", [node]) => Command::Kill(self.node(node)?),
             ("start", [node]) => Command::Start(self.node(node)?),
             ("cut", [one, other]) if one != other => {
@@ -157,18 +161,20 @@ impl Names {
             return Err(format!("say what {0} should do, such as: {0} read", self.nodes[node]));
         }
         let known = REQUESTS.iter().find(|(name, _)| *name == kind).map(|(_, fields)| *fields);
-        // Other programs may have further requests, and gossiper's node reports unknown ones
-        // itself.
-        if known.is_none()
-            && let Some(hint) = did_you_mean(kind, REQUESTS.iter().map(|(name, _)| *name))
+        // Another program may have further requests, so only its answer can confirm a typo.
+        if self.is_own
+            && let Some(typo) = typo(kind)
         {
-            return Err(format!("there is no request \"{kind}\". {hint}"));
+            return Err(typo);
         }
         let mut fields = BTreeMap::new();
         while !rest.is_empty() {
             let name = rest.split_once('=').map(|(name, _)| name).filter(|name| is_name(name));
+            let missing = known.unwrap_or_default().iter().find(|it| !fields.contains_key(**it));
+            // Another program may take further fields after those of the protocol.
+            let takes_any = known.is_none() || !self.is_own && missing.is_none();
             let name = match name {
-                Some(name) if known.is_some_and(|fields| !fields.contains(&name)) => {
+                Some(name) if !takes_any && !known.unwrap_or_default().contains(&name) => {
                     return Err(format!(
                         "{kind} has no field \"{name}\"; put text with = in quotes"
                     ));
@@ -177,12 +183,11 @@ impl Names {
                     rest = &rest[name.len() + 1..];
                     name
                 }
-                None => {
-                    let mut unnamed = known.unwrap_or_default().iter();
-                    unnamed.find(|name| !fields.contains_key(**name)).ok_or_else(|| {
+                None => missing.ok_or_else(|| {
+                    typo(kind).unwrap_or_else(|| {
                         format!("{kind} takes no further value; put text with spaces in quotes")
-                    })?
-                }
+                    })
+                })?,
             };
             let (value, after) = value(rest)?;
             fields.insert(name, format!(r#""{name}":{value}"#));
@@ -198,7 +203,7 @@ impl Names {
         let is_node = |word: &str| self.nodes.iter().any(|node| node == word);
         match before {
             [] => nodes().into_iter().chain(COMMANDS.map(String::from)).collect(),
-            ["kill" | "start" | "cut"] | ["cut", _] => nodes(),
+            ["stderr" | "kill" | "start" | "cut"] | ["cut", _] => nodes(),
             ["strategy"] => strategies(),
             [node] if is_node(node) => REQUESTS.iter().map(|(name, _)| (*name).into()).collect(),
             [node, kind, ..] if is_node(node) => {
@@ -214,6 +219,13 @@ impl Names {
 fn strategies() -> Vec<String> {
     let names = StrategyArg::value_variants().iter().filter_map(clap::ValueEnum::to_possible_value);
     names.map(|value| value.get_name().to_owned()).collect()
+}
+
+/// The error for a request that isn't in the protocol, but resembles one that is.
+pub(super) fn typo(kind: &str) -> Option<String> {
+    let mut names = REQUESTS.iter().map(|(name, _)| *name);
+    let hint = did_you_mean(kind, names.clone())?;
+    names.all(|name| name != kind).then(|| format!("there is no request \"{kind}\". {hint}"))
 }
 
 fn did_you_mean<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {

@@ -9,7 +9,7 @@ use gossiper_core::Instant;
 use gossiper_lab::process::{Cluster, Event, HostError};
 use serde_json::value::RawValue;
 
-use super::command::{Command, help};
+use super::command::{Command, help, typo};
 use super::story::Story;
 use super::{PlayArgs, node_command};
 use crate::exit;
@@ -22,6 +22,9 @@ const READY_MAX: Duration = Duration::from_secs(10);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The time between two checks of nodes that may have new values.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Maelstrom's error code for requests that a node doesn't support.
+const NOT_SUPPORTED: i64 = 10;
 
 /// A command as it was typed, and its meaning.
 pub(super) type Typed = (String, Command);
@@ -59,6 +62,9 @@ pub(super) struct Session<'a> {
     has_crash: bool,
     /// Whether links are cut, or lose messages.
     has_faults: bool,
+    /// The error for the current request if it looks misspelled. It applies unless the node knows
+    /// the request.
+    typo: Option<String>,
 }
 
 impl<'a> Session<'a> {
@@ -75,6 +81,7 @@ impl<'a> Session<'a> {
             is_script,
             has_crash: false,
             has_faults: false,
+            typo: None,
         };
         session.aim(Goal::Ready, READY_MAX);
         session
@@ -106,9 +113,20 @@ impl<'a> Session<'a> {
             if let Err(why) = done {
                 self.say(&why);
                 if self.is_script {
-                    return Ok(if self.has_crash { exit::CRASHED } else { exit::FAILED });
+                    return Ok(self.failure_code());
                 }
             }
+        }
+    }
+
+    /// The exit code of a script whose current command has failed.
+    fn failure_code(&self) -> u8 {
+        if self.has_crash {
+            exit::CRASHED
+        } else if self.typo.is_some() {
+            exit::BAD_ARGUMENTS
+        } else {
+            exit::FAILED
         }
     }
 
@@ -142,13 +160,19 @@ impl<'a> Session<'a> {
 
     /// Starts a command. Fails if it is impossible now.
     fn begin(&mut self, command: Command) -> Result<(), String> {
+        self.typo = None;
         let text = match command {
             Command::Ask(node, kind, fields) => {
                 self.require(node, true)?;
+                self.typo = typo(&kind);
                 let request = self.cluster.ask(node, &kind, &fields);
                 self.aim(Goal::Answer(node, request), ANSWER_MAX);
                 return Ok(());
             }
+            Command::Stderr(node) => match self.cluster.last_lines(node).as_str() {
+                "" => format!("{} has written nothing to stderr", self.name(node)),
+                lines => format!("the end of {}'s stderr:{}", self.name(node), indented(lines)),
+            },
             Command::Kill(node) => {
                 self.require(node, true)?;
                 self.cluster.kill(node);
@@ -263,7 +287,8 @@ impl<'a> Session<'a> {
             }
             Goal::Answer(..) => {
                 let cause = cause.map(|cause| format!(": it {cause}")).unwrap_or_default();
-                Some(format!("no answer from {names}{cause}"))
+                let typo = self.typo.as_ref().map(|typo| format!("; perhaps {typo}"));
+                Some(format!("no answer from {names}{cause}{}", typo.unwrap_or_default()))
             }
             Goal::Spread(value) => {
                 Some(format!("{names} still without {}", value.as_deref().unwrap_or("some values")))
@@ -326,6 +351,11 @@ impl<'a> Session<'a> {
                 }
                 if matches!(self.goal, Some((Goal::Answer(_, awaited), _)) if awaited == request) {
                     self.goal = None;
+                    if let Some(typo) = &self.typo
+                        && is_not_supported(&line)
+                    {
+                        return Err(typo.clone());
+                    }
                 }
             }
             // The cluster reports it as a mistake.
@@ -333,13 +363,23 @@ impl<'a> Session<'a> {
             Event::Ended { node, status, last_lines } => {
                 self.forget(node);
                 self.has_crash = true;
-                let last_lines: String =
-                    last_lines.lines().map(|line| format!("\n  {line}")).collect();
+                let last_lines = indented(&last_lines);
                 return Err(format!("{} ended by itself: {status}{last_lines}", self.name(node)));
             }
         }
         Ok(())
     }
+}
+
+/// Lines to append to a heading.
+fn indented(lines: &str) -> String {
+    lines.lines().map(|line| format!("\n  {line}")).collect()
+}
+
+/// Whether an answer says that the node doesn't know the request.
+fn is_not_supported(line: &[u8]) -> bool {
+    let answer: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    answer["body"]["type"] == "error" && answer["body"]["code"] == NOT_SUPPORTED
 }
 
 /// An answer in the notation of requests: its type, then its fields.

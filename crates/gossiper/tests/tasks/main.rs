@@ -9,6 +9,7 @@ mod page;
 #[path = "../skip/mod.rs"]
 mod skip;
 mod solutions;
+mod starter;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -73,6 +74,13 @@ impl Drop for Folder {
 
 /// Checks a variant of a program in the repository.
 fn check(python: &str, file: &str, changes: Changes<'_>, args: &[&str]) -> (Option<i32>, String) {
+    with_variant(python, file, changes, |program| {
+        gossiper(&[&["check", program], args].concat(), "")
+    })
+}
+
+/// Calls `run` with the command for a variant of a program in the repository.
+fn with_variant<T>(python: &str, file: &str, changes: Changes<'_>, run: impl Fn(&str) -> T) -> T {
     let mut text = fs::read_to_string(root().join(file)).unwrap();
     for (old, new) in changes {
         assert_eq!(text.matches(old).count(), 1, "{old} in {file}");
@@ -81,8 +89,7 @@ fn check(python: &str, file: &str, changes: Changes<'_>, args: &[&str]) -> (Opti
     let folder = Folder::new();
     let node = folder.0.join("node.py");
     fs::write(&node, text).unwrap();
-    let program = format!("'{python}' -S '{}'", node.display());
-    gossiper(&[&["check", &program], args].concat(), "")
+    run(&format!("'{python}' -S '{}'", node.display()))
 }
 
 /// Tests all items, four at a time.
