@@ -20,6 +20,7 @@ use crate::cluster::links::Event;
 use crate::cluster::members::Zoning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
+use crate::format::source::Source;
 use crate::log::write::Gone;
 use crate::log::write::commit::{Publisher, Task};
 use crate::model::time::TOLERANCE_MS;
@@ -196,6 +197,23 @@ impl Node {
         self.frames.forget_request(peer);
     }
 
+    /// Takes in a reading of a publisher's clock. If the last one was stale, peers get the correction before the
+    /// messages that follow. Otherwise, those could expire there on arrival.
+    fn on_clock(&mut self, from: NodeId, source: &Source) {
+        let cx = &mut self.cx;
+        let mut sources = cx.log.sources();
+        sources.follow_lead(from, source, cx.now.at);
+        let was_stale = sources.adjust(source, cx.now.at);
+        let corrected = if was_stale { sources.tell(source.stream, cx.now.at) } else { None };
+        drop(sources);
+        let Some(corrected) = corrected else { return };
+        let (publisher, _) = source.stream;
+        let peers = cx.peers.connected().map(|(peer, _)| peer);
+        for to in Vec::from_iter(peers.filter(|&peer| peer != from && peer != publisher)) {
+            cx.send(to, Packet::Source(corrected.clone()));
+        }
+    }
+
     fn on_packet(&mut self, from: NodeId, packet: Packet) {
         let cx = &mut self.cx;
         match packet {
@@ -205,11 +223,7 @@ impl Node {
                 sources.follow_lead(from, &source, cx.now.at);
                 sources.learn(source, cx.now.at);
             }
-            Packet::Clock(source) => {
-                let mut sources = cx.log.sources();
-                sources.follow_lead(from, &source, cx.now.at);
-                sources.adjust(&source, cx.now.at);
-            }
+            Packet::Clock(source) => self.on_clock(from, &source),
             Packet::Ask { query, id } => self.reach.on_query(cx, &self.relay, from, query, id),
             Packet::Has { query } => self.reach.on_answer(from, query),
             Packet::Search { query, rumors } => {

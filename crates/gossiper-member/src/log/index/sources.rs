@@ -176,7 +176,8 @@ impl Sources {
             Some(known) => {
                 let limit = known.clock_ms.unwrap_or(i64::MAX);
                 if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {
-                    return self.adjust(&source, at);
+                    self.adjust(&source, at);
+                    return;
                 }
                 *known = Source { previous: learned.previous.or(known.previous), ..learned };
             }
@@ -188,22 +189,28 @@ impl Sources {
 
     /// Follows a publisher's clock that runs slow. A packet that was held up shows a lag, too, so only as
     /// much counts as the previous reading has also shown, or as clocks can have drifted since.
-    pub fn adjust(&mut self, source: &Source, at: Instant) {
+    ///
+    /// Returns whether the clock had drifted by more than the tolerance since the previous reading. Peers may
+    /// have got the stale one from this node, and can't tell how old it was.
+    pub fn adjust(&mut self, source: &Source, at: Instant) -> bool {
         let known = self.known.get_mut(&source.stream).and_then(|it| it.clock_ms.as_mut());
-        let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return };
+        let (Some(ahead_ms), Some(told_ms)) = (known, source.clock_ms) else { return false };
         let at = self.clock.at(at);
         let mut lag_ms = (*ahead_ms - WallTime(told_ms).ahead_of(at)).max(0);
         let last = self.readings.entry(source.stream).or_insert(Reading { at, lag_ms });
         if at - last.at < READINGS_APART_MS {
             last.lag_ms = last.lag_ms.min(lag_ms);
-            return;
+            return false;
         }
+        let possible_ms = (at - last.at) / DRIFT_PARTS;
+        let was_stale = lag_ms.min(possible_ms) > TOLERANCE_MS;
         if lag_ms > LAG_MS {
-            let drift_ms = lag_ms.min(last.lag_ms + (at - last.at) / DRIFT_PARTS);
+            let drift_ms = lag_ms.min(last.lag_ms + possible_ms);
             (*ahead_ms, lag_ms) = (*ahead_ms - drift_ms, lag_ms - drift_ms);
             self.unstored.insert(source.stream);
         }
         *last = Reading { at, lag_ms };
+        was_stale
     }
 
     /// Follows a publisher's clock that runs fast, as far as clocks can have drifted since its stream began.
