@@ -19,7 +19,7 @@ use self::readers::Readers;
 use self::sites::Site;
 use super::acts::Act;
 use super::guarantee::{Guarantee, Outcome};
-use super::host::{Input, Machine, Network};
+use super::host::{Input, Machine, Network, Report};
 use super::judge::Judge;
 use super::scenario::{Incident, Publish, Scenario, What};
 use super::trace::{Logged, Trace};
@@ -194,7 +194,14 @@ impl<'a> Run<'a> {
         if let Some((trace, logged)) = &mut self.trace {
             logged.take().into_iter().for_each(|line| trace(self.judge.now, line));
         }
-        for (_, place, report) in self.world.reports().collect::<Vec<_>>() {
+        let reports = Vec::from_iter(self.world.reports());
+        for (_, place, report) in &reports {
+            // Every audit sees the log after the whole step, in which a fast disk has stored the removal.
+            if let &Report::Removing(act) = report {
+                self.judge.on_removing(*place, act);
+            }
+        }
+        for (_, place, report) in reports {
             self.tell(place, format_args!("{report:?}"));
             self.check_counted_zone(place, &report);
             self.on_report(place, report);
