@@ -17,6 +17,12 @@ const REACH_MAX = 1000;
 const NOT_REACHED = 202;
 
 /**
+ * Each client's holds whose last renewal found no node. An outage lasts while there are any.
+ * @type {WeakMap<Nodes, Set<Hold>>}
+ */
+const failingHolds = new WeakMap();
+
+/**
  * Renews a key until it is closed, and then removes it. It is no lock.
  *
  * A renewal that stays on one node is repeated at the next, because that node may be cut off.
@@ -27,6 +33,7 @@ export class Hold {
   #nodes;
   #active;
   #ttl;
+  #failing;
   /** @type {Request} */
   #renewal;
   /** @type {Request} */
@@ -53,6 +60,8 @@ export class Hold {
     this.#nodes = nodes;
     this.#active = active;
     this.#ttl = ttl;
+    this.#failing = failingHolds.get(nodes) ?? new Set();
+    failingHolds.set(nodes, this.#failing);
     this.#renewal = { method: "PUT", path, query: { lifetime, ...query }, body, timeout };
     this.#removal = { method: "DELETE", path, query, timeout: Math.max(timeout, REACH_MAX) };
   }
@@ -92,8 +101,13 @@ export class Hold {
       try {
         this.#renewedAt = await this.#write(this.#renewal);
         failures = 0;
+        this.#failing.delete(this);
       } catch (/** @type {any} */ error) {
-        if (failures++ === 0) this.#warn("can't renew", `${error.message}; retrying`);
+        const isOutage = error instanceof UnavailableError;
+        const isNews = isOutage ? this.#failing.size === 0 : failures++ === 0;
+        if (isOutage) this.#failing.add(this);
+        else this.#failing.delete(this);
+        if (isNews) this.#warn("can't renew", `${error.message}; retrying`);
       }
     }
   }
@@ -128,6 +142,7 @@ export class Hold {
     this.#alarm.ring();
     // A renewal that is under way must not overtake the removal.
     await this.#keeping;
+    this.#failing.delete(this);
     await this.#write(this.#removal).catch((error) => {
       this.#warn("can't remove", `${error.message}; it will expire`);
     });

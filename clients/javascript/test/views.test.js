@@ -192,6 +192,20 @@ test("a hold renews its key", async (cluster) => {
   await assert.rejects(topic.hold("w", "1"), /ttl must be/);
 });
 
+test("holds warn once of an outage", async (cluster) => {
+  const warnings = [];
+  const onWarning = (warning) => warnings.push(warning);
+  const node = await cluster.node();
+  const topic = cluster.client(node, { onWarning }).topic("t");
+  const holds = await Promise.all(
+    ["a", "b", "c"].map((key) => topic.hold(key, "1", { ttl: 1500 })),
+  );
+  await node.kill();
+  await waitUntil(() => warnings.length > 0 && holds.every((hold) => !hold.isHeld));
+  // A slow machine can cause earlier outages, in which the node doesn't answer in time.
+  assert.ok(warnings.filter((warning) => !warning.includes("no answer")).length <= 1);
+});
+
 test("a hold leaves a node that reaches no other", async (cluster) => {
   const [lonely, nodes] = [await cluster.node(), await cluster.nodes(2)];
   await cluster.client([lonely, nodes[0]]).topic("t").hold("w", "1", { ttl: 600_000 });

@@ -4,12 +4,14 @@ import asyncio
 import math
 import time
 from contextlib import suppress
+from dataclasses import replace
 from typing import Self
 
 from ._arguments import duration
 from ._errors import GossiperError, UnavailableError, log
 from ._nodes import Nodes, Request, is_untrusted, pause
 from ._pools import Pool
+from ._renewals import Lane
 
 # A renewal begins after a third of the TTL, and gives each node a sixth. So three nodes can fail.
 RENEW_AFTER, ATTEMPT = 1 / 3, 1 / 6
@@ -76,6 +78,8 @@ class Hold:
         return self
 
     async def _keep(self) -> None:
+        assert self._pool
+        failing = self._pool.renewals.failing
         failures, period = 0, RENEW_AFTER * self._ttl
         while True:
             due = self._renewed_at + period - time.monotonic()
@@ -86,8 +90,14 @@ class Hold:
             try:
                 await self._renew()
                 failures = 0
+                failing.discard(self)
+            except UnavailableError as error:
+                if not failing:
+                    log.warning("can't renew the key %r: %s; retrying", self.key, error)
+                failing.add(self)
             except GossiperError as error:
-                if failures == 0:
+                failing.discard(self)
+                if failures == 0 and not self._stop.is_set():
                     log.warning("can't renew the key %r: %s; retrying", self.key, error)
                 failures += 1
 
@@ -95,8 +105,32 @@ class Hold:
         self._renewed_at = await self._write(self._renewal)
 
     async def _write(self, request: Request) -> float:
-        """Tries each node at most once. Returns the start time of the last successful attempt."""
+        """Waits for a turn. Returns the start time of the last successful attempt."""
+        assert self._pool
+        lane = self._pool.renewals.lane(self._renewal.timeout)
+        must_wait = lane.turns.locked()
+        async with lane.turns:
+            if must_wait:
+                self._nodes.check_outage()
+            if lane.lonely and lane.searches:
+                # One search is enough. If all waited for a second node, the queue would stall.
+                query = {key: it for key, it in request.query.items() if key == "lifetime"}
+                began = time.monotonic()
+                try:
+                    await self._nodes.send(lane.lonely, replace(request, query=query))
+                    return began
+                except GossiperError:
+                    lane.lonely = None
+            lane.searches += 1
+            try:
+                return await self._search(request, lane)
+            finally:
+                lane.searches -= 1
+
+    async def _search(self, request: Request, lane: Lane) -> float:
+        """Tries each node at most once, until one reaches a second node."""
         stored_at: float | None = None
+        lonely: str | None = None
         failure: GossiperError = GossiperError("the hold is closed")
         for url in self._nodes.urls:
             if self._stop.is_set() and request is self._renewal:
@@ -108,11 +142,13 @@ class Hold:
                 failure = error
                 continue
             if response.status_code != NOT_REACHED:
+                lane.lonely = None
                 return began
-            stored_at = began
+            stored_at, lonely = began, url
             self._nodes.avoid(url)
         if stored_at is None:
             raise failure
+        lane.lonely = lonely
         return stored_at
 
     async def _close_once(self) -> None:
@@ -129,4 +165,5 @@ class Hold:
         except GossiperError as error:
             log.warning("can't remove the key %r, so it will expire: %s", self.key, error)
         finally:
+            self._pool.renewals.failing.discard(self)
             self._pool.residents.pop(id(self), None)

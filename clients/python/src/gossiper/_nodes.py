@@ -222,7 +222,7 @@ class Nodes:
             must_wait = turns.locked()
             async with turns:
                 if must_wait and time.monotonic() >= max(end, start + self.timeout):
-                    self._check_outage()
+                    self.check_outage()
                 url = self.current
                 try:
                     return await self.send(url, request)
@@ -242,7 +242,7 @@ class Nodes:
                     log.info("%s; retrying", error)
             await pause(failures)
 
-    def _check_outage(self) -> None:
+    def check_outage(self) -> None:
         """While all nodes hang, a long queue would otherwise take one timeout per turn."""
         failures = list(self._failures.values())
         if len(failures) == self.count:

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple, Protocol
 from weakref import WeakSet
 
 from ._errors import GossiperError, log
+from ._renewals import Renewals
 from ._routes import Routes
 
 
@@ -53,6 +54,7 @@ class Pool:
         self.turns = asyncio.Semaphore(max_requests)
         self.slow_turns = asyncio.Semaphore(max_requests)
         """For writes that wait for other nodes, so that they can't hold up the other requests."""
+        self.renewals = Renewals(max_requests)
         self.is_closed = False
         self._lifetime: AsyncGenerator[None, None] | None = None
 
