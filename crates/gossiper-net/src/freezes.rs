@@ -1,4 +1,5 @@
-//! Notices when this process didn't run, as after SIGSTOP or while its virtual machine was paused.
+//! Notices when this process didn't run while its kernel did, as after SIGSTOP or in a frozen cgroup. It misses
+//! a suspend, and most pauses of a virtual machine, because [`Instant`] stands still in those.
 //!
 //! The kernel goes on receiving meanwhile, and doesn't say how long the data in a socket has waited.
 

@@ -28,7 +28,7 @@ impl Metrics {
                 count.load(Relaxed),
             );
         }
-        let help = "Messages that have arrived too late for Redis clients.";
+        let help = "Messages that have become too old before the node could deliver them.";
         self.figure("counter", "gossiper_redis_too_old_total", help, too_old);
         let cuts =
             Cut::ALL.map(|cut| (cut.label().into(), counters.cuts[cut as usize].load(Relaxed)));
