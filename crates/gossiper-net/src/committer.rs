@@ -10,10 +10,6 @@ use tokio::task;
 
 use crate::storage::now;
 
-/// A step of compaction follows each group, and another for each of these in it. A step moves twice as many
-/// bytes, so compaction keeps pace with the writes.
-const BYTES_PER_STEP: usize = 256 << 10;
-
 pub(crate) enum Committer<P> {
     /// Waiting for the disk takes a thread of its own.
     Thread { batches: mpsc::Sender<Batch<P>>, thread: JoinHandle<()> },
@@ -74,7 +70,7 @@ fn next_batch<P>(worker: &mut Worker<P>, batches: &mpsc::Receiver<Batch<P>>) -> 
 }
 
 fn carry_out<P>(worker: &mut Worker<P>, group: Vec<Batch<P>>) {
-    let mut steps = 1 + group.iter().map(Batch::bytes).sum::<usize>() / BYTES_PER_STEP;
+    let mut steps = worker.steps_after(&group);
     worker.carry_out(group, now());
     while steps > 0 && worker.compact(Instant::now()) {
         steps -= 1;

@@ -59,6 +59,11 @@ impl Store {
         self.kept = files;
     }
 
+    /// This segment stays until the next start, unless all its entries are forgotten.
+    pub fn set_stuck(&mut self, file: u32) {
+        self.sealed.entry(file).and_modify(|sealed| sealed.is_stuck = true);
+    }
+
     /// The file of which [`compact`](Self::compact) should give back the room, if any is worth it. On a full
     /// volume, files with less garbage are.
     pub fn surplus(&self, is_volume_full: bool) -> Option<u32> {
@@ -107,6 +112,16 @@ impl Store {
         rest.max(spare).saturating_sub(notes)
     }
 
+    /// How many [steps](Self::move_some) keep pace with so many new entries and their bytes. A segment that is
+    /// worth compacting is at least a third garbage, so each new entry can make two others move.
+    pub fn steps_for(&self, entries: usize, bytes: usize) -> u64 {
+        2 * (entries as u64 * (LOOK_BYTES + READ_BYTES) + bytes as u64) / self.step_bytes()
+    }
+
+    fn step_bytes(&self) -> u64 {
+        self.file_bytes.div_ceil(STEPS_PER_FILE).into()
+    }
+
     /// Takes a step toward [`compact`](Self::compact), which then has less to move. Returns false, and does
     /// nothing, if nothing is left to move. The arguments and the errors are the same.
     pub fn move_some(
@@ -118,7 +133,7 @@ impl Store {
         if self.sealed.get(&file).is_none_or(Sealed::is_vacant) {
             return Ok(false);
         }
-        let bytes = (self.file_bytes / STEPS_PER_FILE).into();
+        let bytes = self.step_bytes();
         let Some((entries, rest)) = self.read_needed(file, bytes, is_needed, moved)? else {
             return self.sync().map(|()| true);
         };

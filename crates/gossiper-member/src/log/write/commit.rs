@@ -213,7 +213,8 @@ impl Backlog {
         let mut state = self.state();
         let hangs = |since| now.saturating_duration_since(since) >= HANGS;
         if state.writing_since.is_some_and(hangs) {
-            let error = io::Error::new(io::ErrorKind::TimedOut, "the disk doesn't answer");
+            let reason = "the disk doesn't answer, or the process was frozen during a write";
+            let error = io::Error::new(io::ErrorKind::TimedOut, reason);
             let failure = state.failure.clone().unwrap_or_else(|| Arc::new(error));
             state.set_failure(Some(failure.clone()));
             // Their messages are stored when the disk answers again.

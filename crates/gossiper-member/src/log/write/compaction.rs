@@ -6,7 +6,7 @@ use std::io;
 
 use super::Writer;
 use super::attempts::{self, Stored};
-use crate::log::Head;
+use crate::log::{Found, Head};
 use crate::store::{IsNeeded, Moved, Store};
 
 /// How many blocks of idempotency keys one step stores. That takes a few milliseconds.
@@ -41,6 +41,11 @@ impl Writer {
         })
     }
 
+    /// How many steps keep pace with so many new entries and their bytes.
+    pub fn compaction_steps(&self, entries: usize, bytes: usize) -> u64 {
+        self.store.as_ref().map_or(0, |store| store.steps_for(entries, bytes))
+    }
+
     /// Lets the store move entries out of a segment, and tells the index where they are now.
     fn follow_moves(
         &mut self,
@@ -49,7 +54,7 @@ impl Writer {
     ) -> io::Result<bool> {
         let Some(store) = &mut self.store else { return Ok(false) };
         let (needed, mut damaged) = (RefCell::new(BTreeMap::new()), Vec::new());
-        let mut lost_blocks = Vec::new();
+        let (mut lost_blocks, mut is_stuck) = (Vec::new(), false);
         let blocks = self.log.lock().attempts.stored_in(file);
         let is_needed = &mut |location, kind, head: &[u8]| {
             if kind == attempts::BLOCK {
@@ -66,21 +71,28 @@ impl Writer {
         // Readers must know the new locations before the file is gone.
         let moved = &mut |old, new| match (needed.borrow().get(&old), new) {
             (Some(&offset), Some(new)) => _ = self.log.locate([(offset, new)]),
-            (Some(&offset), None) => damaged.push(offset),
-            // A damaged block is written again from memory.
-            (None, new) => {
-                if let Some(&block) = blocks.get(&old) {
+            (Some(&offset), None) => damaged.push(Found::Disk { offset, location: old }),
+            (None, new) => match blocks.get(&old) {
+                // A damaged block is written again from memory.
+                Some(&block) => {
                     self.log.lock().attempts.locate(block, new);
                     if new.is_none() {
                         lost_blocks.push(old);
                     }
                 }
-            }
+                // Nothing repairs an entry of an unknown kind.
+                None => is_stuck |= new.is_none(),
+            },
         };
         let result = work(store, file, is_needed, moved);
+        if is_stuck {
+            store.set_stuck(file);
+        }
         self.forget(lost_blocks);
-        // Reading them begins their repair.
-        damaged.into_iter().for_each(|offset| _ = self.log.stored(offset));
+        for found in damaged {
+            // Reading it from the disk begins its repair, also if it is still in memory.
+            _ = self.log.load(found);
+        }
         result.map_err(|error| self.explain(error))
     }
 }

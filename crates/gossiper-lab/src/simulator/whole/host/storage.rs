@@ -27,11 +27,10 @@ pub(super) const FILL_TOPIC: &str = "fill";
 pub(super) const SESSION_TOPIC: &str = "sessions";
 pub(super) const ORDER_TOPIC: &str = "orders";
 
-/// Between groups that are closer than this, compaction takes only a few steps.
+/// Between groups that are closer than this, compaction takes only the steps that it must.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
-const BUSY_STEPS: u32 = 8;
 /// No scenario fills enough files for so many steps.
-const STEPS_MAX: u32 = 500_000;
+const STEPS_MAX: u64 = 500_000;
 
 /// A start of the log, and an offset.
 pub(crate) type Position = (u32, u64);
@@ -72,6 +71,8 @@ pub(super) struct Storage {
     writing: Option<(usize, Instant)>,
     /// When the last group was written, by the clock of [`Now`].
     written: std::time::Instant,
+    /// How many steps of compaction must follow it.
+    steps_due: u64,
     delay: Duration,
 }
 
@@ -124,6 +125,7 @@ impl Storage {
                 worker,
                 writing: None,
                 written: now.at,
+                steps_due: 0,
                 delay,
             },
             past,
@@ -172,14 +174,16 @@ impl Storage {
     /// The compaction since the last group. If that was recent, the next group interrupts it.
     fn compact(&mut self, now: Now) {
         let is_busy = now.at.saturating_duration_since(self.written) < IDLE_AFTER;
-        let steps = if is_busy { BUSY_STEPS } else { STEPS_MAX };
+        let steps = if is_busy { self.steps_due } else { STEPS_MAX };
         let has_ended = (0..steps).any(|_| !self.worker.compact(now.at));
         assert!(has_ended || is_busy, "the log is rewritten without end");
     }
 
     fn carry_out(&mut self, count: usize, now: Now) {
+        let group = Vec::from_iter(self.batches.drain(..count));
         (self.writing, self.written) = (None, now.at);
-        self.worker.carry_out(self.batches.drain(..count).collect(), now);
+        self.steps_due = self.worker.steps_after(&group);
+        self.worker.carry_out(group, now);
     }
 
     pub(super) fn next_wakeup(&self) -> Option<Instant> {

@@ -188,7 +188,8 @@ impl<P> Worker<P> {
     }
 
     /// Takes a step in freeing the space of removed messages, and returns whether there may be another. New
-    /// messages wait meanwhile. The host takes steps after each group, and more while no batch waits.
+    /// messages wait meanwhile. The host takes [some](Self::steps_after) after each group, and more while no
+    /// batch waits.
     pub fn compact(&mut self, now: Instant) -> bool {
         if self.may_compact {
             // The disk can hang here, too.
@@ -197,6 +198,12 @@ impl<P> Worker<P> {
             self.backlog.state().writing_since = None;
         }
         self.may_compact
+    }
+
+    /// How many steps of compaction must follow a group, so that it keeps pace with the writes.
+    pub fn steps_after(&self, group: &[Batch<P>]) -> u64 {
+        let tasks = group.iter().map(|batch| batch.tasks.len()).sum();
+        1 + self.writer.compaction_steps(tasks, group.iter().map(Batch::bytes).sum())
     }
 
     /// Starts the time after which the disk counts as failed, unless that runs already.

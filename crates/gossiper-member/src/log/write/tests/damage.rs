@@ -176,6 +176,30 @@ fn a_file_with_the_only_trace_of_a_message_stays_until_there_is_a_copy() {
 }
 
 #[test]
+fn compaction_repairs_a_damaged_message_that_is_still_in_memory() {
+    let disk = disk();
+    let topics = [("t".to_owned(), Retention { count: 0, ..Retention::default() })].into();
+    let (mut writer, _) = open_with(&disk, Retentions { topics, ..Retentions::default() });
+    writer.add(id(1, 1), record("rare", 1), now().at);
+    writer.commit().unwrap();
+    damage(&disk, 0);
+    // Removed messages leave the memory at once, so they never push it out.
+    for number in 2..=4000 {
+        let topic = if number > 1000 && number % 200 == 0 { "other" } else { "t" };
+        writer.add(id(1, number), record(topic, number), now().at);
+        writer.commit().unwrap();
+        writer.expire();
+    }
+    assert!(!writer.log().find(&[0]).remove(0).unwrap().is_on_disk());
+    assert!((0..1_000).any(|_| !writer.compact().unwrap()));
+    writer.commit().unwrap();
+    assert_eq!(writer.log().damage(), Damage { open: 0, repaired: 1 });
+    while writer.compact().unwrap() {}
+    assert_ne!(disk.list().unwrap()[0].0, 1);
+    assert_eq!(read_all(open(&disk.copy()).0.log(), "rare", 0), (vec![1], 0));
+}
+
+#[test]
 fn messages_that_were_held_back_are_repaired_in_their_order() {
     // The gap closes before the start, after it, or after the repair.
     for step in 0..3 {

@@ -161,6 +161,27 @@ fn compaction_frees_the_space_of_removed_messages_between_groups() {
 }
 
 #[test]
+fn compaction_keeps_pace_with_small_messages_that_never_pause() {
+    let disk = disk();
+    let topics = [("t".into(), Retention { count: 0, ..Retention::default() })].into();
+    let (mut committer, mut worker) = start(&disk, Retentions { topics, ..Retentions::default() });
+    for tick in 0..40 {
+        let mut batch = Batch::default();
+        for sequence in (1..=500).map(|it| u64::from(tick) * 500 + it) {
+            let id = RumorId { origin: NodeId(1), incarnation: 1, sequence };
+            batch.push(id, Record::new(if sequence % 5 == 0 { "rare" } else { "t" }, TIME_MS, b""));
+        }
+        let (now, group) = (after(tick + 1), vec![committer.submit(batch, now().at)]);
+        let mut steps = worker.steps_after(&group);
+        worker.carry_out(group, now);
+        while steps > 0 && worker.compact(now.at) {
+            steps -= 1;
+        }
+    }
+    assert!(!worker.compact(after(40).at), "it has a backlog");
+}
+
+#[test]
 fn the_log_says_once_that_nothing_can_be_deleted() {
     let disk = disk();
     let mut worker = expiring_worker(&disk);
