@@ -6,25 +6,35 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::sleep;
 
 /// How often the node shows that it runs. A freeze can seem longer by this much.
 const BEAT: Duration = Duration::from_millis(250);
 /// A pause of this length between two beats is a freeze.
 const FREEZE_MIN: Duration = Duration::from_secs(1);
-/// After a thaw, the runtime has this long to wake the tasks whose sockets have data.
-const WAKES_IN: Duration = Duration::from_millis(100);
+/// After a thaw, the runtime has this many turns to notice the sockets that have data. In each, tokio takes up to
+/// 1,024 events from the kernel, oldest first. Each sleep takes at least one turn.
+const TURNS: usize = 64;
+const TURN: Duration = Duration::from_millis(1);
 
 /// The freezes of a node. Clones share them.
 ///
-/// A reader takes a [`mark`](Self::mark) whenever it has had to wait for its socket. The data that it reads from
-/// then on has waited for at most the time [`since`](Self::since) that mark. The answers are right even if the
-/// reader is the first task to run after a thaw.
+/// A reader takes a [`mark`](Self::mark) before each read, and keeps it if the socket was empty. The data that it
+/// reads from then on has waited for at most the time [`since`](Self::since) that mark. While it waits, it tries
+/// again at each [`next_mark`](Self::next_mark). That holds however early or late it runs after a thaw.
 #[derive(Clone, Debug)]
-pub struct Freezes(Arc<Mutex<State>>);
+pub struct Freezes(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    state: Mutex<State>,
+    has_settled: Notify,
+}
 
 /// The length of all freezes up to some moment. The default is the node's start.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Mark(Duration);
 
 /// One time in which the node didn't run.
@@ -43,7 +53,7 @@ struct State {
     last: Option<Freeze>,
     /// The length of all freezes.
     total: Duration,
-    /// The same without those whose data may still wait in a socket that has woken no task.
+    /// The same without those whose data may still wait in a socket that the runtime takes for empty.
     settled: Mark,
 }
 
@@ -55,40 +65,51 @@ impl State {
             (self.last, self.total) = (Some(Freeze { ended: now, length }), self.total + length);
         }
     }
-
-    /// Returns the time until the next beat.
-    fn beat(&mut self, now: Instant) -> Duration {
-        self.observe(now);
-        if self.last.is_some_and(|last| now < last.ended + WAKES_IN) {
-            return WAKES_IN;
-        }
-        self.settled = Mark(self.total);
-        BEAT
-    }
 }
 
 impl Freezes {
     pub(crate) fn new(ran: Instant) -> Self {
         let state = State { ran, last: None, total: Duration::ZERO, settled: Mark::default() };
-        Self(Arc::new(Mutex::new(state)))
+        Self(Arc::new(Shared { state: Mutex::new(state), has_settled: Notify::new() }))
     }
 
     /// Must run for as long as the node does.
     pub(crate) async fn watch(self) {
         loop {
-            let pause = self.state().beat(Instant::now());
-            sleep(pause).await;
+            let all = self.beat();
+            if all == self.mark() {
+                sleep(BEAT).await;
+                continue;
+            }
+            for _ in 0..TURNS {
+                sleep(TURN).await;
+                self.beat();
+            }
+            self.state().settled = all;
+            self.0.has_settled.notify_waiters();
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Shows that the node runs. Returns a mark that covers all freezes.
+    fn beat(&self) -> Mark {
+        let mut state = self.state();
+        state.observe(Instant::now());
+        Mark(state.total)
     }
 
-    /// Covers the freezes that can't have held up data which has only just woken its reader.
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Covers the freezes whose data the runtime has noticed in all sockets.
     #[must_use]
     pub fn mark(&self) -> Mark {
         self.state().settled
+    }
+
+    /// Ends when the [`mark`](Self::mark) has moved since this call.
+    pub fn next_mark(&self) -> Notified<'_> {
+        self.0.has_settled.notified()
     }
 
     /// For how long the node was frozen after a mark.
@@ -112,20 +133,17 @@ impl Freezes {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_freeze_counts_until_its_reader_has_found_the_socket_empty_after_it() {
-        let start = Instant::now();
-        let freezes = Freezes::new(start);
-        freezes.state().beat(start + BEAT);
-        let (before, length) = (freezes.mark(), Duration::from_secs(70));
-        assert_eq!(freezes.since(before, start + BEAT), Duration::ZERO);
+    #[tokio::test]
+    async fn a_freeze_counts_until_its_reader_has_found_the_socket_empty_after_it() {
+        let length = Duration::from_secs(2);
+        let freezes = Freezes::new(Instant::now() - length);
+        let (before, settled) = (freezes.mark(), freezes.next_mark());
+        assert!(freezes.since(before, Instant::now()) >= length, "the reader runs before the beat");
+        assert_eq!(freezes.mark(), before, "its socket may only seem empty");
 
-        let thaw = start + BEAT + length;
-        assert_eq!(freezes.since(before, thaw), length, "the reader runs before the next beat");
-        let pause = freezes.state().beat(thaw);
-        assert_eq!(freezes.since(freezes.mark(), thaw), length, "its socket wakes it only now");
-        freezes.state().beat(thaw + pause);
-        assert_eq!(freezes.since(freezes.mark(), thaw + pause), Duration::ZERO);
-        assert_eq!(freezes.since(before, thaw + pause), length, "this reader was busy");
+        tokio::spawn(freezes.clone().watch());
+        settled.await;
+        assert!(freezes.mark().0 >= length);
+        assert!(freezes.since(before, Instant::now()) >= length, "this reader runs late");
     }
 }

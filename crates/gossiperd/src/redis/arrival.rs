@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use gossiper_net::channels::Mark;
+use gossiper_net::channels::{Freezes, Mark};
 use tokio::task::coop::has_budget_remaining;
 
 use super::Shared;
@@ -17,17 +17,30 @@ pub(super) struct Arrival(Mark);
 impl Arrival {
     /// Waits for the socket's next input. This method is as cancel safe as `input`.
     pub(super) async fn watch<T>(&mut self, shared: &Shared, input: impl Future<Output = T>) -> T {
-        let (mut input, mut was_empty) = (pin!(input), false);
-        poll_fn(|context| {
-            if was_empty && let Some(freezes) = shared.freezes() {
-                self.0 = freezes.mark();
-            }
+        let mut input = pin!(input);
+        let mut watched = poll_fn(|context| {
+            let mark = shared.freezes().map(Freezes::mark).unwrap_or_default();
             let polled = input.as_mut().poll(context);
             // Tokio also makes a task wait that has used up its turn.
-            was_empty = has_budget_remaining();
+            if polled.is_pending() && has_budget_remaining() {
+                self.0 = mark;
+            }
             polled
-        })
-        .await
+        });
+        loop {
+            let next_mark = shared.freezes().map(Freezes::next_mark);
+            let may_have_moved = async {
+                match next_mark {
+                    Some(next_mark) => next_mark.await,
+                    None => _ = shared.node.wait().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                input = &mut watched => return input,
+                () = may_have_moved => {}
+            }
+        }
     }
 
     /// For how long the input may have waited.
