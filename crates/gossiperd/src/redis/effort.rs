@@ -42,6 +42,10 @@ impl Meter {
         Self { guard, earned: Mutex::default() }
     }
 
+    pub(super) fn has_tokens(&self) -> bool {
+        self.guard.has_tokens()
+    }
+
     pub(super) fn effort(&self, account: Account, channel: &[u8]) -> Effort<'_> {
         let left = FREE_PER_BYTE * (channel.len() + NAME_OVERHEAD);
         Effort { meter: self, account, left, since: None }

@@ -97,8 +97,8 @@ impl FanOut {
         let Affected::Topics(topics) = affected else { return self.subscriptions.cut_all(cut) };
         for topic in topics {
             let outlets = self.subscriptions.read().concerned(&self.subscriptions.meter, &topic);
-            for outlet in &outlets {
-                outlet.cut_if_reading(&topic, cut);
+            for outlet in outlets.iter().filter(|outlet| outlet.may_read(&topic)) {
+                outlet.cut(cut);
             }
             self.pace(STEP_WORK + outlets.len()).await;
         }

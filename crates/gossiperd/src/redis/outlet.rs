@@ -195,12 +195,8 @@ impl Outlet {
         self.end(&mut lock(&self.state), Some(cut));
     }
 
-    /// The same, if the client may read a topic.
-    pub(super) fn cut_if_reading(&self, topic: &str, cut: Cut) {
-        let state = &mut *lock(&self.state);
-        if state.caller.as_ref().is_some_and(|caller| caller.may(Right::Read, topic)) {
-            self.end(state, Some(cut));
-        }
+    pub(super) fn may_read(&self, topic: &str) -> bool {
+        lock(&self.state).caller.as_ref().is_some_and(|caller| caller.may(Right::Read, topic))
     }
 
     /// Writes whenever there is something to write, until the connection has ended. The connection's task

@@ -160,7 +160,7 @@ impl Table {
                 found(audience);
             }
             if let Some(channel) = channel {
-                self.find_patterns(meter, channel, &mut found);
+                self.find_patterns(meter, topic, channel, &mut found);
             }
         }
         if door != Door::Channel
@@ -171,14 +171,20 @@ impl Table {
     }
 
     /// If a token has no time left to compare a pattern, its subscribers are disconnected rather than skipped.
+    /// It pays nothing for a topic that they may not read.
     fn find_patterns<'a>(
         &'a self,
         meter: &Meter,
+        topic: &str,
         channel: &[u8],
         mut found: impl FnMut(&'a Audience),
     ) {
         let mut efforts = BTreeMap::new();
         self.patterns.candidates(channel, |account, patterns| {
+            let mut outlets = patterns.values().flat_map(|audience| audience.outlets.values());
+            if meter.has_tokens() && !outlets.any(|outlet| outlet.may_read(topic)) {
+                return;
+            }
             let effort = efforts.entry(account).or_insert_with(|| meter.effort(account, channel));
             for (pattern, audience) in patterns {
                 match glob::matches(pattern, channel, |steps| effort.spend(steps)) {

@@ -51,9 +51,10 @@ fn a_token_only_reaches_its_channels() {
     // A glob's star also matches dots, so it selects more than the token may read.
     shop.expect("PSUBSCRIBE *", ">[psubscribe * :1]");
     let long = format!("orders.{}", "x".repeat(300));
-    for channel in ["secret", "orders.new.secret", &long, "orders.paid"] {
-        admin.expect(&format!("PUBLISH {channel} x"), ":1");
+    for channel in ["secret", "orders.new.secret", &long] {
+        admin.expect(&format!("PUBLISH {channel} x"), ":0");
     }
+    admin.expect("PUBLISH orders.paid x", ":1");
     assert_eq!(shop.next(), ">[pmessage * orders.paid x]");
     admin.send("SUBSCRIBE orders.new secret");
     admin.take(2);
@@ -61,7 +62,7 @@ fn a_token_only_reaches_its_channels() {
 
     // Subscriptions follow the connection's present token.
     shop.expect("AUTH writer", "+OK");
-    shop.expect("PUBLISH orders.paid x", ":1");
+    shop.expect("PUBLISH orders.paid x", ":0");
     shop.expect("RESET", "+RESET");
     shop.expect("PING", "-NOAUTH Authentication required.");
 }
@@ -86,14 +87,20 @@ fn each_token_has_its_own_limit_of_alike_patterns() {
 #[test]
 fn the_token_with_a_costly_pattern_gets_the_error() {
     let cluster = Cluster::new();
-    let node = guarded(&cluster, SHOP, &[]);
-    let [mut publisher, mut modest, mut costly] =
+    let node = guarded(&cluster, &format!("{SHOP}token hashes\nread sha256.*"), &[]);
+    let [mut publisher, mut modest, mut bystander] =
         [TOKEN, TOKEN, "shop"].map(|it| logged_in(&node, it));
     let (pattern, channel) = (format!("*[{}]*", "b".repeat(1_000)), "a".repeat(60_000));
-    assert!(costly.call(&format!("PSUBSCRIBE {pattern}")).ends_with(":1]"));
+    assert!(bystander.call(&format!("PSUBSCRIBE {pattern}")).ends_with(":1]"));
     modest.expect("PSUBSCRIBE *a*", "[psubscribe *a* :1]");
     publisher.expect(&format!("PUBLISH {channel} x"), ":1");
-    assert!(costly.is_closed());
+    assert!(modest.next().ends_with("a x]"));
+    // It pays only for the topics that it may read.
+    bystander.expect("PING", "[pong ]");
+    let mut owner = logged_in(&node, "hashes");
+    assert!(owner.call(&format!("PSUBSCRIBE {pattern}")).ends_with(":1]"));
+    publisher.expect(&format!("PUBLISH {channel} x"), ":1");
+    assert!(owner.is_closed());
     assert!(modest.next().ends_with("a x]"));
     assert_eq!(disconnects(&node, "costly"), 1.0);
 
