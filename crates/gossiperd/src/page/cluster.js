@@ -99,7 +99,7 @@ function showVerdict(me, members) {
   const figures = {
     "Nodes up": `${num(members.length - down.length - silent.length)} of ${num(members.length)}`,
     "Messages/s": num(cluster.get(me)?.delivered_per_s),
-    Behind: shortened(named(members.filter((it) => it.behind)), 16) || (members.every((it) => it.state === "up") ? "none" : "unknown"),
+    Lagging: shortened(named(members.filter((it) => it.behind)), 16) || (members.every((it) => it.state === "up") ? "none" : "unknown"),
   };
   update($("figures"), Object.entries(figures).map(([name, value]) => el("div", {}, el("dt", {}, name), el("dd", {}, value))));
 }
