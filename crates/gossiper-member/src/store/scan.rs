@@ -132,7 +132,8 @@ impl Scan<'_> {
         while let Some(rest) = bytes.get(start as usize..)
             && let Some((sum, content)) = rest.split_first_chunk()
             && let Some(shape) = Shape::decode(content)
-            && let Some(content) = content.get(..(INDEX_HEADER + shape.len) as usize)
+            && let Some(len) = INDEX_HEADER.checked_add(shape.len)
+            && let Some(content) = content.get(..len as usize)
             && u32::from_le_bytes(*sum) == checksum(header.salt, start, [content])
         {
             let location = Location { file: header.number, start, len: shape.size() };

@@ -544,3 +544,14 @@ fn a_step_of_compaction_moves_little_and_no_entry_moves_twice() {
     let (_, locations) = open(&disk, 2);
     assert!((0..5_000).filter(|&id| is_needed(id)).all(|id| locations.contains_key(&id)));
 }
+
+#[test]
+fn old_bytes_behind_the_last_entry_may_claim_any_length() {
+    let disk = Faulty::new(1, 10_000_000);
+    let (mut store, _) = open(&disk, 1);
+    let last = append(&mut store, 1).unwrap();
+    store.sync().unwrap();
+    let mut crashed = disk.copy();
+    crashed.write(last.file, last.start + last.len, &mut [IoSlice::new(&[0xff; 12])]).unwrap();
+    assert_eq!(damage(&crashed), (Vec::new(), 1));
+}
