@@ -276,6 +276,10 @@ impl Values {
         to: NodeId,
         mut frame: Frame,
     ) -> Option<Frame> {
+        if frame.streams.is_some() && !cx.peers.is_connected(to) {
+            // The host may have the next connection already, on which the peer has yet to make its offer.
+            return None;
+        }
         let is_far_request = frame.streams.is_some() && cx.peers.is_far(cx.me, to);
         if is_far_request {
             self.locality.on_far_request(cx);
