@@ -10,8 +10,6 @@ use crate::whole::host::Visit;
 const ORDERS_KEPT: u64 = 2;
 /// How many bytes an entry may take on disk besides its payload. An idempotency key is such an entry.
 const ENTRY_BYTES: u64 = 250;
-/// The active segment, two spare ones, and two of garbage that isn't worth a compaction.
-const IDLE_SEGMENTS: u64 = 5;
 
 /// A tombstone only knows the second in which it began, and the log reads its clock once per second.
 const ENDED_PRECISION_MS: u64 = 2_000;
@@ -67,13 +65,7 @@ impl Judge<'_> {
     }
 
     /// Whether a machine keeps more than the limit of the orders allows, by its own count or on its disk.
-    pub(crate) fn hoarded(
-        &self,
-        machine: usize,
-        counted: u64,
-        on_disk: u64,
-        note_bytes: impl FnOnce() -> u64,
-    ) -> Option<String> {
+    pub(crate) fn hoarded(&self, machine: usize, counted: u64, on_disk: u64) -> Option<String> {
         let sizes = self.acts.iter().filter_map(|act| match act.does {
             Does::Orders(_, bytes) => Some(bytes as u64),
             _ => None,
@@ -87,11 +79,8 @@ impl Judge<'_> {
         let live = most + messages + acts + ENTRY_BYTES * self.act_messages();
         // Compaction leaves some garbage, a segment to write to, and a spare one. Each start begins a segment.
         let segments = 8 + self.total("restarts").min(8);
-        let segment_bytes = self.scenario.segment_bytes() as u64;
-        let budget = 2 * live + segments * segment_bytes;
-        // A segment is at least five times as large as the notes that it begins with.
-        let growth = || (5 * note_bytes()).saturating_sub(segment_bytes);
-        (on_disk > budget && on_disk > budget + IDLE_SEGMENTS * growth())
+        let budget = 2 * live + segments * self.scenario.segment_bytes() as u64;
+        (on_disk > budget)
             .then(|| format!("machine {machine} has {on_disk} bytes on disk, but needs {live}"))
     }
 }

@@ -4,7 +4,7 @@ use super::Run;
 use super::ending::Open;
 use crate::whole::acts::Does;
 use crate::whole::guarantee::Guarantee;
-use crate::whole::host::{Filled, note_bytes};
+use crate::whole::host::Filled;
 
 impl Run<'_> {
     pub(super) fn open_workloads(&mut self) -> Open {
@@ -22,7 +22,7 @@ impl Run<'_> {
         if self.scenario.has_act(|does| matches!(does, Does::Orders(..))) {
             let hoarded = self.running().into_iter().find_map(|place| {
                 let (counted, on_disk) = self.world.player(place)?.process.order_and_disk_bytes();
-                self.judge.hoarded(place, counted, on_disk, || note_bytes(&self.sites[place].disk))
+                self.judge.hoarded(place, counted, on_disk)
             });
             open.push((Guarantee::Bounded, hoarded));
         }
