@@ -63,6 +63,9 @@ struct Link {
     /// Whether this node and the peer need it, as far as they have said.
     is_needed: bool,
     is_needed_there: bool,
+    /// The newest record from another member that [denies](Links::denied_link) this peer. It takes effect when
+    /// the connection ends, unless the peer has refuted it by then.
+    denial: Option<Member>,
 }
 
 impl Link {
@@ -265,6 +268,7 @@ impl Links {
             is_dialed_by_lower,
             is_needed: true,
             is_needed_there: true,
+            denial: None,
         };
         let mut links = self.links.iter();
         let is_same =
@@ -340,9 +344,16 @@ impl Links {
     }
 
     fn disconnect(&mut self, peer: NodeId, reason: Reason, now: Instant) {
-        if let Some(Link { connection, key, .. }) = self.links.remove(&peer) {
+        if let Some(Link { connection, key, denial, .. }) = self.links.remove(&peer) {
             self.outputs.push(Output::Close { connection, reason });
             self.members.set_connected(peer, false, now);
+            // The greeting of a new connection is newer than any denial.
+            if !matches!(reason, Reason::Replaced | Reason::SameName)
+                && let Some(denial) = denial
+                && let Learned::News(news) = self.members.learn(denial, now)
+            {
+                self.spread(vec![news], None, now);
+            }
             self.schedule(key, Duration::ZERO, now);
             self.reshape(now);
         }
@@ -353,6 +364,12 @@ impl Links {
     pub fn learn(&mut self, from: NodeId, records: Vec<Member>, now: Instant) -> usize {
         let (mut news, mut answers, mut refused) = (Vec::new(), Vec::new(), 0);
         for record in records {
+            if let Some((peer, link)) = self.denied_link(from, &record) {
+                link.denial = link.denial.take().max(Some(record.clone()));
+                // If it is wrong, the peer refutes it at once.
+                self.outputs.push(Output::Tell { to: peer, members: vec![record] });
+                continue;
+            }
             match self.members.learn(record, now) {
                 Learned::News(record) => news.push(record),
                 Learned::Less(record) => answers.push(record),
@@ -364,7 +381,7 @@ impl Links {
             self.outputs.push(Output::Tell { to: from, members: answers });
         }
         for member in news.iter().filter(|member| self.links.contains_key(&member.number)) {
-            // A stale record with an earlier number may have hidden the connection.
+            // A stale record with another number may have hidden the connection.
             self.members.set_connected(member.number, true, now);
             if member.has_left {
                 // A member that is still connected corrects that at once.
@@ -374,6 +391,22 @@ impl Links {
         }
         self.spread(news, Some(from), now);
         refused
+    }
+
+    /// The connection to a peer that another member's record would take off the list: the record says that the
+    /// peer has left, or gives its name to a number that doesn't succeed it.
+    ///
+    /// A connection counts for more than such hearsay. After a long partition, each side has removed the other,
+    /// and those records can have higher versions than the greetings.
+    fn denied_link(&mut self, from: NodeId, record: &Member) -> Option<(NodeId, &mut Link)> {
+        let known = self.members.get(&record.name).filter(|it| !it.has_left && *it < record)?;
+        let is_denial = if record.number == known.number {
+            record.has_left
+        } else {
+            !record.former.contains(&known.number)
+        };
+        let link = self.links.get_mut(&known.number)?;
+        (is_denial && from != known.number).then_some((known.number, link))
     }
 
     fn spread(&mut self, news: Vec<Member>, from: Option<NodeId>, now: Instant) {

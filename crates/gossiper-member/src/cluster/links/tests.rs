@@ -221,6 +221,50 @@ fn nodes_find_each_other_again_after_days() {
     assert_eq!([cluster.connected(a), cluster.connected(b)], [[2], [3]]);
 }
 
+/// Three nodes. `n2` tells `n0` this about `n1`, with a higher version than `n1` has.
+fn hearsay(record: Member) -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.grow(3);
+    cluster.nodes[0].events();
+    cluster.nodes[0].learn(NodeId(2), vec![Member { version: 9, ..record }], cluster.now);
+    cluster
+}
+
+#[test]
+fn hearsay_does_not_unlist_a_connected_member() {
+    let removal = Member { has_left: true, ..member("n1", 1) };
+    let earlier_number = member("n1", 7);
+    for stale in [removal, earlier_number] {
+        let mut cluster = hearsay(stale);
+        assert_eq!(cluster.nodes[0].events(), []);
+        cluster.run(SOON);
+        // The member has refuted it, so it stays listed without a connection, too.
+        cluster.kill(1);
+        assert_eq!(cluster.nodes[0].events(), [Event::Down(NodeId(1))]);
+    }
+}
+
+#[test]
+fn an_unrefuted_removal_takes_effect_when_the_connection_ends() {
+    let mut cluster = hearsay(Member { has_left: true, ..member("n1", 1) });
+    cluster.kill(1);
+    assert_eq!(cluster.nodes[0].events(), [Event::Down(NodeId(1)), Event::Left(NodeId(1))]);
+}
+
+#[test]
+fn a_new_connection_refutes_a_removal() {
+    let mut cluster = hearsay(Member { has_left: true, ..member("n1", 1) });
+    let restarted = cluster.start("n1", 1, 2, &[]);
+    cluster.connect(restarted, 0).unwrap();
+    assert_eq!(cluster.nodes[0].events(), [Event::Down(NodeId(1)), Event::Up(NodeId(1))]);
+}
+
+#[test]
+fn a_successor_replaces_a_connected_member_at_once() {
+    let cluster = hearsay(Member { former: vec![NodeId(1)], ..member("n1", 7) });
+    assert_eq!(cluster.nodes[0].members.get("n1").unwrap().number, NodeId(7));
+}
+
 #[test]
 fn nobody_dials_a_member_that_has_left() {
     let mut cluster = Cluster::new();
