@@ -39,7 +39,7 @@ impl Sealed {
     }
 
     /// The room of the needed entries with their share of the index, which is nearly half for tiny ones.
-    fn needed(&self) -> u64 {
+    pub(super) fn needed(&self) -> u64 {
         let index = u64::from(self.len.saturating_sub(self.end));
         let Count { all, forgotten, .. } = self.count;
         u64::from(self.live)
@@ -85,7 +85,7 @@ impl Store {
         let live: u64 = usable().map(|(_, sealed)| sealed.needed()).sum();
         let room: u64 = usable().map(|(_, sealed)| cost(sealed)).sum();
         let waste = room.saturating_sub(live + live / 2);
-        let is_wasteful = waste > 0 && waste > 2 * u64::from(self.new_len());
+        let is_wasteful = waste > 0 && waste > 2 * self.usual_len();
         // Its entries must fit into the spare file.
         let is_urgent =
             is_volume_full && sealed.needed() < u64::from(sealed.len.min(self.file_bytes) / 2);

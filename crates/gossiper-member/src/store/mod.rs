@@ -290,11 +290,22 @@ impl Store {
         too_short.into_iter().try_for_each(|(number, _)| self.disk.remove(number))
     }
 
-    /// The length of a new file. It begins with all notes, which take at most a fifth. Otherwise, it
-    /// would count as wasteful at once, and entries would move forever.
+    /// The length of a new file, which begins with all notes.
+    ///
+    /// Large notes make it longer. Otherwise, it would count as wasteful at once, and entries would move
+    /// forever. Either of two lengths prevents that, and the shorter one counts: the notes take only a fifth,
+    /// or all needed entries fit, even if each note is written once more.
     fn new_len(&self) -> u32 {
-        let notes = self.notes_len();
-        self.file_bytes.saturating_add(notes).max(notes.saturating_mul(5))
+        let notes = u64::from(self.notes_len());
+        let in_active = self.active.as_ref().map_or(0, |it| it.live as usize + it.index.len());
+        let needed = self.sealed.values().map(Sealed::needed).sum::<u64>() + in_active as u64;
+        let for_notes = (5 * notes).min(2 * notes + needed);
+        u32::try_from(self.usual_len().max(for_notes)).unwrap_or(u32::MAX)
+    }
+
+    /// The length of a file with all notes and the usual size of entries.
+    fn usual_len(&self) -> u64 {
+        u64::from(self.file_bytes) + u64::from(self.notes_len())
     }
 
     fn notes_len(&self) -> u32 {

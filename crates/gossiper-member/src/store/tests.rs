@@ -453,6 +453,38 @@ fn large_entries_are_not_moved_for_nothing() {
     assert!(!compact(&mut store, &mut locations).unwrap());
 }
 
+/// Adds entries to a store whose notes are four times a usual segment, keeps every `nth`, and compacts.
+fn with_large_notes(entries: u64, nth: u64) -> Store {
+    let (mut store, mut locations) = open(&Faulty::new(1, 100_000_000), 1);
+    store.set_note("large", vec![1; 4 * FILE_BYTES as usize].into());
+    for id in 1..=entries {
+        let location = append(&mut store, id).unwrap();
+        store.sync().unwrap();
+        if id.is_multiple_of(nth) {
+            locations.insert(id, location);
+        } else {
+            store.forget(location);
+        }
+        let has_ended = (0..20).any(|_| !compact(&mut store, &mut locations).unwrap());
+        assert!(has_ended, "entries move forever");
+    }
+    store
+}
+
+#[test]
+fn large_notes_take_little_space_beside_few_entries() {
+    let store = with_large_notes(10_000, 500);
+    // The active segment and two spare ones have room for the notes twice. The rest is garbage.
+    assert!(store.used_bytes() < 9 * u64::from(store.notes_len()), "{}", store.used_bytes());
+}
+
+#[test]
+fn compaction_ends_beside_large_notes_however_many_entries_stay() {
+    for nth in [1, 2, 5, 20] {
+        with_large_notes(6_000, nth);
+    }
+}
+
 #[test]
 fn a_missing_file_is_damage_until_the_start_is_noted() {
     let mut disk = Faulty::new(1, 10_000_000);
