@@ -68,7 +68,8 @@ impl Run<'_> {
     /// The same with other final conditions, which are only looked at when all the usual ones hold.
     pub(super) fn settle_with(&mut self, last: impl Fn(&mut Self) -> Open) -> Option<()> {
         let bytes: usize = self.scenario.publishes.iter().map(|it| it.count * it.bytes).sum();
-        let acts: u64 = self.scenario.acts.iter().map(|it| it.does.bytes(0)).sum();
+        let batches = self.scenario.acts.iter().filter(|it| it.does.messages() > 1);
+        let acts: u64 = batches.map(|it| it.does.bytes(0)).sum();
         let bits = 8 * (bytes as u64 + acts) * self.sites.len() as u64;
         let deadline =
             self.now() + REUNION_MS + self.scenario.bandwidth_kbit.map_or(0, |kbit| bits / kbit);
@@ -216,8 +217,10 @@ impl Run<'_> {
             self.start(last);
             self.settle()?;
             self.judge.check_digests(self.world.shared().traffic.digest_streams, budget);
-        } else if self.judge.has_old_streams() {
-            // A single node gets the same time to retire them.
+        } else if self.judge.has_old_streams()
+            && self.scenario.has_act(|does| matches!(does, Does::RemoveTopic(_)))
+        {
+            // A removal ends many streams at once, and a single node gets the same time to retire them.
             self.wait(FORGET_MS)?;
         }
         for place in running {
