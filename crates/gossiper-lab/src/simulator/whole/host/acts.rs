@@ -215,7 +215,8 @@ impl Process {
             let is_open = !call.answers.is_empty()
                 || call.must_show && call.ids.last().is_some_and(is_hidden);
             if !is_open && call.ending == Ending::Succeeded && mem::take(&mut call.removes_topic) {
-                self.reports.push(Report::Removing(call.number));
+                let stored = self.numbers(&call.topic);
+                self.reports.push(Report::Removing { act: call.number, stored });
                 for part in self.storage.log.clearing(&call.topic, self.now.wall()) {
                     self.write(&mut call, &[], part);
                 }

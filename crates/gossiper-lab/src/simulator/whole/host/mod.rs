@@ -162,8 +162,8 @@ pub(crate) enum Report {
     Published { number: usize, id: Option<RumorId> },
     /// The same for an act, with the ids of its messages.
     Acted { number: usize, ids: Vec<RumorId>, ending: Ending },
-    /// This act chooses the messages that the removal of its topic covers.
-    Removing(usize),
+    /// This act chooses the messages that the removal of its topic covers. The log has these at that moment.
+    Removing { act: usize, stored: Vec<usize> },
     /// The node's status has changed. It has this many addresses to join.
     Status { status: Status, joins: usize },
     /// A hand-over has ended, and allows the node to leave or not.

@@ -9,14 +9,27 @@ use super::storage::{self, Item, Message, topic_name};
 impl Process {
     /// Subscribes after a position, and reads all there is.
     pub(crate) fn read(&self, topic: usize, position: &mut Option<storage::Position>) -> Vec<Item> {
-        let (log, topic, mut items) = (&self.storage.log, topic_name(topic), Vec::new());
+        self.read_named(&topic_name(topic), position)
+    }
+
+    /// The numbers of the messages that a new subscriber of a topic would get now.
+    pub(super) fn numbers(&self, topic: &str) -> Vec<usize> {
+        let number = |item| match item {
+            Item::Message(message) => Some(message.number),
+            Item::Truncated | Item::UnknownPosition => None,
+        };
+        self.read_named(topic, &mut None).into_iter().filter_map(number).collect()
+    }
+
+    fn read_named(&self, topic: &str, position: &mut Option<storage::Position>) -> Vec<Item> {
+        let (log, mut items) = (&self.storage.log, Vec::new());
         let starts = log.end().0;
         if position.take_if(|(start, at)| !log.knows(*start, Position(*at))).is_some() {
             items.push(Item::UnknownPosition);
         }
         loop {
             let mut after = position.map_or(Position::START, |(_, offset)| Position(offset));
-            let next = match log.look(&topic, after) {
+            let next = match log.look(topic, after) {
                 Look::Found(found) => log.load_all(found),
                 Look::Removed(upto) => Ok(Next::Removed(upto)),
                 Look::Closed | Look::Nothing(_) => return items,

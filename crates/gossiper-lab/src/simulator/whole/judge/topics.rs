@@ -124,13 +124,14 @@ impl Judge<'_> {
     }
 
     /// A node writes the removal that an act has asked for. It covers the messages that the node has now.
-    pub(crate) fn on_removing(&mut self, machine: usize, act: usize) {
+    /// No audit has seen those of the `stored` ones that have arrived in the same step.
+    pub(crate) fn on_removing(&mut self, machine: usize, act: usize, stored: &[usize]) {
         let Does::RemoveTopic(topic) = self.acts[act].does else { return };
         let (folder, mut publishers) = (&self.nodes[machine].folder, BTreeSet::new());
         // The removal names the last message of each publisher, and covers all before it.
         for &number in self.topics[topic].iter().rev() {
             let message = &mut self.published[number];
-            if folder.has_had(number) {
+            if folder.has_had(number) || stored.contains(&number) {
                 publishers.insert(message.by);
             }
             message.is_covered |= publishers.contains(&message.by);

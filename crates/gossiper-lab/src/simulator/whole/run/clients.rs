@@ -46,7 +46,7 @@ impl Run<'_> {
                     self.plan(self.now() + 1, Call::Read { place, act: number });
                 }
             }
-            Report::Removing(act) => self.judge.on_removing(place, act),
+            Report::Removing { act, stored } => self.judge.on_removing(place, act, &stored),
             Report::HandedOver { number, may_leave } => {
                 self.on_handed_over(place, number, may_leave)
             }

@@ -197,8 +197,8 @@ impl<'a> Run<'a> {
         let reports = Vec::from_iter(self.world.reports());
         for (_, place, report) in &reports {
             // Every audit sees the log after the whole step, in which a fast disk has stored the removal.
-            if let &Report::Removing(act) = report {
-                self.judge.on_removing(*place, act);
+            if let Report::Removing { act, stored } = report {
+                self.judge.on_removing(*place, *act, stored);
             }
         }
         for (_, place, report) in reports {
