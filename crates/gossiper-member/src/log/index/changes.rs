@@ -330,7 +330,7 @@ impl Changes {
         fx: &mut Effects<'_>,
     ) -> Survivors {
         let covered = self.keys.split_off_upto(version);
-        if let Some(needed) = covered.iter().map(|(_, it)| it.change().needed).max() {
+        if let Some(needed) = covered.longest_need() {
             removal.extend(needed);
         }
         let covers = |at, messages: &Messages| messages.id(at).is_some_and(|id| removal.covers(id));
@@ -362,7 +362,8 @@ impl Changes {
         spent.sort_unstable();
         let survivors = Survivors { all, spent };
         let previews = self.previews.iter().map(|(&position, _)| position);
-        fx.garbage.add_messages(previews.filter(|&it| !survivors.has(it)).collect(), fx.messages);
+        let previews = Vec::from_iter(previews.filter(|&it| !survivors.has(it)));
+        fx.garbage.add_messages(previews.len(), previews, fx.messages);
         self.previews.retain(|&(position, _)| survivors.has(position));
         survivors
     }
@@ -388,6 +389,10 @@ pub(crate) struct Survivors {
 impl Survivors {
     pub(crate) fn has(&self, position: Position) -> bool {
         self.all.binary_search(&position).is_ok()
+    }
+
+    pub(crate) fn first(&self) -> Option<Position> {
+        self.all.first().copied()
     }
 
     /// Whether it is a tombstone whose message the removal covers. Subscribers no longer get that, and it

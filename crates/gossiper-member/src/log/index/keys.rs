@@ -157,6 +157,8 @@ pub(crate) struct Keys {
     forgotten: Version,
     /// The highest version that any key has had. It spares the removal of the topic a walk over all keys.
     highest: Version,
+    /// The longest that any key has been needed, for the same reason.
+    longest: Option<Needed>,
 }
 
 impl Keys {
@@ -184,6 +186,11 @@ impl Keys {
     /// No key has a higher version.
     pub(crate) fn highest_version(&self) -> Version {
         self.highest
+    }
+
+    /// No key is needed for longer.
+    pub(crate) fn longest_need(&self) -> Option<Needed> {
+        self.longest.filter(|_| !self.is_empty())
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Key> {
@@ -221,6 +228,7 @@ impl Keys {
     pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
         self.remove(key);
         self.highest = self.highest.max(state.change().version);
+        self.longest = self.longest.max(Some(state.change().needed));
         match state {
             Key::Value(value) => {
                 self.value_bytes += u64::from(value.change.bytes());
@@ -244,6 +252,7 @@ impl Keys {
         let value = self.values.get_mut(key).map(|it| &mut it.change);
         if let Some(change) = value.or_else(|| Some(&mut self.tombstones.get_mut(key)?.change)) {
             change.needed = change.needed.max(needed);
+            self.longest = self.longest.max(Some(needed));
         }
     }
 

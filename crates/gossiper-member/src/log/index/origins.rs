@@ -1,5 +1,6 @@
 //! How far each publisher has come in one topic, and which of its messages the topic has removed.
 
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::mem;
 use std::ops::Range;
@@ -55,14 +56,45 @@ struct Live {
     checkpoints: VecDeque<Checkpoint>,
     /// How many messages come after the last checkpoint.
     tail_count: usize,
+    /// Whether a message was [released](Origins::release). Then the marks here can stand for messages that are no loss.
+    has_released: bool,
 }
 
 #[derive(Debug)]
 struct Publisher {
     last: Mark,
+    /// The ends of its streams before that of `last`, sorted by id.
+    earlier: Box<[Mark]>,
     count: usize,
     /// The time of the message with its highest id.
     time: Second,
+}
+
+impl Publisher {
+    fn advance(&mut self, mark: Mark) {
+        match stream_of(mark.id).cmp(&stream_of(self.last.id)) {
+            Ordering::Less => join_stream(&mut self.earlier, mark),
+            Ordering::Equal => {}
+            Ordering::Greater => join_stream(&mut self.earlier, self.last),
+        }
+        self.last = self.last.join(mark);
+    }
+}
+
+/// Adds a mark to the ends of streams, which are sorted by id. A publisher's oldest ones share an end.
+fn join_stream(ends: &mut Box<[Mark]>, mark: Mark) {
+    match ends.binary_search_by_key(&stream_of(mark.id), |it| stream_of(it.id)) {
+        Ok(at) => ends[at] = ends[at].join(mark),
+        Err(at) => {
+            let mut all = [&ends[..at], &[mark], &ends[at..]].concat();
+            let first = all.partition_point(|it| it.id.origin < mark.id.origin);
+            if all.get(first + STREAMS_MAX).is_some_and(|it| it.id.origin == mark.id.origin) {
+                let oldest = all.remove(first);
+                all[first] = all[first].join(oldest);
+            }
+            *ends = all.into();
+        }
+    }
 }
 
 /// How far the publishers had come at a position. It spares a walk from the beginning of the topic.
@@ -163,13 +195,13 @@ impl Origins {
         let (mark, removed) = (Mark { position, id }, self.last_removed_of(id.origin));
         let live = self.live.get_or_insert_default();
         let at = live.find(id.origin).unwrap_or_else(|at| {
-            let last = removed.map_or(mark, |removed| removed.join(mark));
+            let (last, earlier) = (removed.unwrap_or(mark), Box::default());
             live.publishers.reserve_exact(1);
-            live.publishers.insert(at, Publisher { last, count: 0, time: Second::FIRST });
+            live.publishers.insert(at, Publisher { last, earlier, count: 0, time: Second::FIRST });
             at
         });
         let publisher = &mut live.publishers[at];
-        publisher.last = publisher.last.join(mark);
+        publisher.advance(mark);
         publisher.count += 1;
         live.tail_count += 1;
         if live.tail_count >= live.interval() {
@@ -185,13 +217,20 @@ impl Origins {
     /// Removes a message that was added.
     pub(crate) fn remove(&mut self, position: Position, id: RumorId) {
         if self.has_messages_of(id.origin) {
-            self.release(position, id);
+            self.take_out(position, id);
             self.restore(Mark { position, id });
         }
     }
 
     /// The same without remembering that the message is removed.
     pub(crate) fn release(&mut self, position: Position, id: RumorId) {
+        self.take_out(position, id);
+        if let Some(live) = &mut self.live {
+            live.has_released = true;
+        }
+    }
+
+    fn take_out(&mut self, position: Position, id: RumorId) {
         let Some(live) = self.live.as_mut().filter(|it| it.find(id.origin).is_ok()) else { return };
         let checkpoint = live.checkpoints.partition_point(|it| it.position < position);
         *live.count_mut(checkpoint) -= 1;
@@ -200,6 +239,38 @@ impl Origins {
             live.drop_if_needless(checkpoint - 1);
         }
         self.on_gone(id.origin, 1);
+    }
+
+    /// The last position up to a limit that [`remove_upto`](Self::remove_upto) takes.
+    pub(crate) fn cut_before(&self, limit: Position) -> Option<Position> {
+        let checkpoint = self.checkpoint_upto(limit)?;
+        self.live.as_ref().filter(|live| !live.has_released).map(|_| checkpoint.position)
+    }
+
+    /// Removes all messages up to a [cut](Self::cut_before) without a look at them. `later` has the ids of the others.
+    pub(crate) fn remove_upto(&mut self, cut: Position, later: impl Iterator<Item = RumorId>) {
+        let Some(live) = &mut self.live else { return };
+        let passed = live.checkpoints.partition_point(|it| it.position <= cut);
+        let checkpoint = live.checkpoints.drain(..passed).next_back().expect("a cut is at one");
+        debug_assert_eq!(checkpoint.position, cut);
+        let mut counts = Vec::from_iter(live.publishers.iter().map(|it| it.count));
+        for at in later.filter_map(|id| live.find(id.origin).ok()) {
+            counts[at] -= 1;
+        }
+        let (mut gone, mut ends) = (Vec::new(), Vec::new());
+        for &last in &checkpoint.lasts {
+            if let Some(at) = live.find(last.id.origin).ok().filter(|&at| counts[at] > 0) {
+                gone.push((last.id.origin, counts[at]));
+                ends.extend(live.publishers[at].earlier.iter().filter(|end| end.position <= cut));
+                ends.push(last);
+            }
+        }
+        for (publisher, count) in gone {
+            self.on_gone(publisher, count);
+        }
+        for end in ends {
+            self.restore(end);
+        }
     }
 
     pub(crate) fn remove_many(&mut self) -> Removing<'_> {
@@ -233,21 +304,9 @@ impl Origins {
         if let Some(live) = &mut self.live
             && let Ok(at) = live.find(mark.id.origin)
         {
-            live.publishers[at].last = live.publishers[at].last.join(mark);
+            live.publishers[at].advance(mark);
         }
-        match self.removed.binary_search_by_key(&stream_of(mark.id), |it| stream_of(it.id)) {
-            Ok(at) => self.removed[at] = self.removed[at].join(mark),
-            Err(at) => {
-                let mut removed = [&self.removed[..at], &[mark], &self.removed[at..]].concat();
-                let first = removed.partition_point(|it| it.id.origin < mark.id.origin);
-                if removed.get(first + STREAMS_MAX).is_some_and(|it| it.id.origin == mark.id.origin)
-                {
-                    let oldest = removed.remove(first);
-                    removed[first] = removed[first].join(oldest);
-                }
-                self.removed = removed.into();
-            }
-        }
+        join_stream(&mut self.removed, mark);
     }
 
     /// Forgets the publishers without messages beyond the most recent ones. Returns their last ids.
@@ -320,51 +379,4 @@ impl Origins {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::random::Random;
-
-    fn id(origin: u64, incarnation: u64, sequence: u64) -> RumorId {
-        RumorId { origin: NodeId(origin), incarnation, sequence }
-    }
-
-    #[test]
-    fn checkpoints_stay_few_and_near_whichever_messages_go() {
-        let (mut random, mut origins) = (Random(1), Origins::default());
-        let mut messages = Vec::new();
-        for number in 1..=5_000 {
-            let message = (Position(number), id(random.below(2).into(), 1, number));
-            origins.add(message.0, message.1);
-            messages.push(message);
-            if random.chance(2) || number > 4_000 && random.chance(2) {
-                let (position, id) = messages.remove(random.below(messages.len() as u32) as usize);
-                origins.remove(position, id);
-            }
-            let checkpoints = origins.live.as_ref().map_or(0, |live| live.checkpoints.len());
-            assert!(checkpoints <= 2 + 2 * messages.len() / CHECKPOINT_EVERY);
-        }
-        for read in (0..messages.len()).step_by(37) {
-            let progress = Progress::from_iter((0..2).map(|it| id(it, 1, messages[read].0.0)));
-            let upto = origins.covered_upto(&progress);
-            let skipped = messages.partition_point(|(position, _)| *position <= upto);
-            assert!((read.saturating_sub(CHECKPOINT_EVERY)..=read + 1).contains(&skipped));
-        }
-        for (position, id) in messages {
-            origins.remove(position, id);
-        }
-        assert!(origins.live.is_none());
-    }
-
-    #[test]
-    fn a_topic_remembers_only_the_last_publishers_and_streams_that_are_gone() {
-        let (mut origins, mut position) = (Origins::default(), Position::START);
-        for id in (1..=20).flat_map(|origin| (1..=12).map(move |it| id(origin, it, 1))) {
-            position = position.next();
-            origins.add(position, id);
-            origins.remove(position, id);
-        }
-        assert_eq!(origins.forget_spent(), [1, 2, 3, 4].map(|origin| id(origin, 12, 1)));
-        assert_eq!(origins.removed.len(), SPENT_MAX * STREAMS_MAX);
-        assert_eq!(origins.last_ids().max(), Some(id(20, 12, 1)));
-    }
-}
+mod tests;

@@ -219,6 +219,10 @@ impl<T: Keyed> PackedSet<T> {
     pub(crate) fn add(&mut self, value: T) {
         self.insert(&value.key().clone(), value);
     }
+
+    pub(crate) fn into_values(self) -> impl Iterator<Item = T> {
+        self.chunks.into_iter().flatten()
+    }
 }
 
 /// How much a full list of this length grows by, and how much spare capacity it may keep twice of.

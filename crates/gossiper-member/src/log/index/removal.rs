@@ -60,6 +60,11 @@ impl Removal {
         self.parts.iter().any(|part| part.upto.covers(id))
     }
 
+    /// The same for all messages at once.
+    pub(crate) fn upto(&self) -> Progress {
+        self.parts.iter().flat_map(|part| part.upto.ids()).copied().collect()
+    }
+
     /// It removes the values up to this version.
     pub(crate) fn version(&self) -> Option<Version> {
         self.parts.iter().map(|part| part.version).max()

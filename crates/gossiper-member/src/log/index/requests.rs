@@ -8,6 +8,7 @@ use gossiper_core::RumorId;
 
 use super::attempts::{Attempts, First};
 use super::removal::Removal;
+use super::timeline::Timeline;
 use super::topics::garbage::Garbage;
 use crate::format::meaning::HOUR_MS;
 use crate::model::numbers::Position;
@@ -94,9 +95,14 @@ impl Requests {
         self.by_name.get(self.names.get(&position)?)
     }
 
-    /// Keeps only the requests at these positions. It moves the staying ones or the others, whichever are fewer.
-    pub(crate) fn retain(&mut self, stays: impl Fn(Position) -> bool, garbage: &mut Garbage) {
-        let staying = Vec::from_iter(self.names.keys().copied().filter(|&it| stays(it)));
+    /// Keeps only the requests whose messages are in a timeline. It moves the staying ones or the others, whichever
+    /// are fewer.
+    pub(crate) fn retain(&mut self, timeline: &Timeline, garbage: &mut Garbage) {
+        let stays = |position| timeline.get(position).is_some();
+        let first =
+            timeline.after(Position::START).filter_map(|mut it| it.next()).map(|it| it.position);
+        let candidates = self.names.range(first.min().unwrap_or(Position::END)..);
+        let staying = Vec::from_iter(candidates.map(|(&it, _)| it).filter(|&it| stays(it)));
         if 2 * staying.len() > self.names.len() {
             for position in Vec::from_iter(self.names.keys().copied().filter(|&it| !stays(it))) {
                 self.remove(position);

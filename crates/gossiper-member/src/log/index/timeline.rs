@@ -1,6 +1,7 @@
 //! The visible messages of a topic, in the orders of position and of age.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::ops::Bound::Excluded;
 
 use super::age::Second;
@@ -162,6 +163,14 @@ impl Sums {
     }
 }
 
+/// The result of [`Timeline::take_upto`].
+pub(crate) struct Front {
+    pub(crate) count: usize,
+    /// The highest of the positions.
+    pub(crate) last: Option<Position>,
+    pub(crate) positions: Box<dyn Iterator<Item = Position> + Send>,
+}
+
 /// The visible messages of a topic.
 ///
 /// A message begins in a run. Retention *passes* the oldest message of all runs, which leaves the runs
@@ -283,6 +292,30 @@ impl Timeline {
             stays
         });
         taken
+    }
+
+    /// Takes out the messages up to a position, including passed ones. Only the others cost time.
+    pub(crate) fn take_upto(&mut self, end: Position) -> Front {
+        let Self { mut runs, passed, .. } = mem::take(self);
+        for run in &mut runs {
+            let later = run.split_off(run.partition_point(|item| item.position <= end));
+            for item in &later {
+                self.sums.add(item, Side::Run);
+            }
+            self.runs.push(later);
+        }
+        self.runs.retain(|run| !run.is_empty());
+        for (_, &item) in passed.from(Excluded(&end)) {
+            self.keep(item);
+        }
+        let count =
+            runs.iter().map(VecDeque::len).sum::<usize>() + passed.len() - self.passed.len();
+        let lasts =
+            runs.iter().filter_map(VecDeque::back).chain(passed.back_from(&end.next()).next());
+        let last = lasts.map(|item| item.position).max();
+        let passed = passed.into_values().take_while(move |item| item.position <= end);
+        let positions = Box::new(passed.chain(runs.into_iter().flatten()).map(|it| it.position));
+        Front { count, last, positions }
     }
 
     /// Removes the messages that fail a test, including passed ones.

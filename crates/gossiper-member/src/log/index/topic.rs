@@ -103,6 +103,8 @@ pub(crate) struct Effects<'a> {
     pub(super) has_lost: bool,
     /// The passed messages that have lost their roles. The topic discards them before it returns.
     pub(super) released: Vec<Item>,
+    /// See [`Log::steps`](crate::log::Log::steps).
+    pub(super) steps: usize,
 }
 
 impl Effects<'_> {

@@ -381,10 +381,11 @@ impl Index {
             has_expired: false,
             has_lost: false,
             released: Vec::new(),
+            steps: 0,
         };
         change(topic, &mut fx);
         debug_assert!(fx.released.is_empty(), "each operation discards what it has released");
-        let (after, has_expired) = (Figures::of(topic), fx.has_expired);
+        let (after, has_expired, steps) = (Figures::of(topic), fx.has_expired, fx.steps);
         if let (Some(sizes), Some(before)) = (&mut topics.sizes, measure)
             && let after = Measure::of(topic)
             && after != before
@@ -411,6 +412,7 @@ impl Index {
                 topics.woken.push(audience.news.clone());
             }
         }
+        self.count_steps(steps);
         has_expired
     }
 

@@ -1,10 +1,10 @@
 //! How a removal empties a topic.
 //!
 //! A removal takes effect at once, while the log's lock is held. So it only takes what it covers out of the
-//! topic, with a few scans of each part, and leaves the freeing to the
-//! [garbage](crate::log::index::topics::garbage).
+//! topic, and leaves the freeing to the [garbage](crate::log::index::topics::garbage). Only writes that have raced
+//! with it survive. So it cuts off the messages before the first of those in one piece, and looks at each of the rest.
 
-use std::mem;
+use std::{iter, mem};
 
 use super::{Contents, Effects, Shown, Topic};
 use crate::format::meaning::{Meaning, YEAR_MS};
@@ -13,7 +13,7 @@ use crate::log::index::changes::Survivors;
 use crate::log::index::origins::Mark;
 use crate::log::index::removal::Part;
 use crate::log::index::timeline::Item;
-use crate::model::numbers::Version;
+use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
 
 impl Topic {
@@ -47,14 +47,18 @@ impl Topic {
 
     /// Discards what the removal covers, now that it has a part with this version.
     fn clear(&mut self, version: Version, fx: &mut Effects<'_>) {
-        let Contents { timeline, short_lived, changes, requests, .. } =
-            &mut **self.contents.get_or_insert_default();
+        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
         let survivors = match changes {
             Some(changes) => changes.clear(version, &mut self.removal, timeline, fx),
             None => Survivors::default(),
         };
+        let last_cut = self.cut_off_front(&survivors, fx);
+
+        let Contents { timeline, short_lived, changes, requests, .. } =
+            &mut **self.contents.get_or_insert_default();
         let (mut discarded, mut origins) = (Vec::new(), self.origins.remove_many());
         let mut stays = |item: &Item| {
+            fx.steps += 1;
             let (position, id) = (item.position, fx.messages.id(item.position));
             let stays = if item.has(Item::IS_VALUE) {
                 survivors.has(position)
@@ -78,15 +82,35 @@ impl Topic {
             changes.on_cleared(timeline, fx);
         }
         if let Some(requests) = requests {
-            requests.retain(|position| timeline.get(position).is_some(), fx.garbage);
+            requests.retain(timeline, fx.garbage);
         }
         let spent = timeline.take_all(|item| survivors.is_spent(item.position));
+        self.record_positions(last_cut.as_slice());
         self.record_positions(&discarded);
-        fx.garbage.add_messages(discarded, fx.messages);
+        fx.garbage.add_messages(discarded.len(), discarded, fx.messages);
         for item in spent {
             self.pass(item, fx);
         }
         self.settle(fx);
+    }
+
+    /// Discards the messages up to the last checkpoint before any that survives. Returns their highest position.
+    fn cut_off_front(&mut self, survivors: &Survivors, fx: &mut Effects<'_>) -> Option<Position> {
+        let covered = self.origins.covered_upto(&self.removal.upto());
+        let limit = survivors.first().map_or(covered, |first| covered.min(first.previous()));
+        let cut = self.origins.cut_before(limit)?;
+        let Contents { timeline, short_lived, .. } = &mut **self.contents.get_or_insert_default();
+        let mut last = None;
+        for timeline in iter::once(timeline).chain(short_lived.as_deref_mut()) {
+            let front = timeline.take_upto(cut);
+            last = last.max(front.last);
+            fx.garbage.add_messages(front.count, front.positions, fx.messages);
+        }
+        let Contents { timeline, short_lived, .. } = &**self.contents.get_or_insert_default();
+        let timelines = iter::once(timeline).chain(short_lived.as_deref());
+        let later = timelines.flat_map(|timeline| timeline.after(cut).flatten());
+        self.origins.remove_upto(cut, later.filter_map(|item| fx.messages.id(item.position)));
+        last
     }
 }
 

@@ -1,5 +1,7 @@
 //! The contents of removed topics, until they are freed.
 
+use std::collections::VecDeque;
+use std::iter::Peekable;
 use std::{fmt, mem};
 
 use crate::log::Log;
@@ -15,7 +17,8 @@ const AT_ONCE: usize = if cfg!(test) { 4 } else { 2_048 };
 /// messages are still in the log, where peers can get them.
 #[derive(Default)]
 pub(crate) struct Garbage {
-    messages: Vec<Vec<Position>>,
+    /// The oldest come first, because removing is cheapest at the front of the log.
+    messages: VecDeque<Peekable<Box<dyn Iterator<Item = Position> + Send>>>,
     /// Each item that they yield frees one entry.
     entries: Vec<Box<dyn Iterator<Item = ()> + Send>>,
 }
@@ -27,14 +30,20 @@ impl fmt::Debug for Garbage {
 }
 
 impl Garbage {
-    /// Removes visible messages from the log, at once if they are few.
-    pub(crate) fn add_messages(&mut self, mut positions: Vec<Position>, messages: &mut Messages) {
-        if positions.len() <= AT_ONCE {
-            positions.into_iter().for_each(|position| messages.remove(position));
+    /// Removes so many visible messages from the log, at once if they are few.
+    pub(crate) fn add_messages(
+        &mut self,
+        count: usize,
+        positions: impl IntoIterator<Item = Position, IntoIter: Send + 'static>,
+        messages: &mut Messages,
+    ) {
+        if count <= AT_ONCE {
+            for position in positions {
+                messages.remove(position);
+            }
         } else {
-            // Steps take from the end, and removing is cheapest at the front of the log.
-            positions.reverse();
-            self.messages.push(positions);
+            let positions: Box<dyn Iterator<Item = _> + Send> = Box::new(positions.into_iter());
+            self.messages.push_back(positions.peekable());
         }
     }
 
@@ -55,11 +64,13 @@ impl Garbage {
 
     /// Frees some of it.
     pub(crate) fn step(&mut self, messages: &mut Messages) {
-        if let Some(positions) = self.messages.last_mut() {
-            for position in positions.drain(positions.len().saturating_sub(AT_ONCE)..).rev() {
+        if let Some(positions) = self.messages.front_mut() {
+            for position in positions.take(AT_ONCE) {
                 messages.remove(position);
             }
-            self.messages.pop_if(|positions| positions.is_empty());
+            if positions.peek().is_none() {
+                self.messages.pop_front();
+            }
         }
         self.entries.pop_if(|entries| entries.nth(AT_ONCE).is_none());
     }

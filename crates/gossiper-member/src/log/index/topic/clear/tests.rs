@@ -67,3 +67,23 @@ fn a_removal_hides_everything_at_once_and_spares_the_writes_that_raced_with_it()
         }
     }
 }
+
+#[test]
+fn a_removal_looks_only_at_the_last_messages() {
+    // With the limit, retention has passed most changes, and only their keys keep them.
+    for count in [usize::MAX, 100] {
+        let mut log = Fixture::new(Retention { count, ..Retention::default() });
+        fill(&mut log, "old", 200);
+        log.wait(1_000);
+        let removal = log.clearing();
+        fill(&mut log, "new", 2);
+
+        let before = log.log().steps();
+        log.add("t", &removal[0], "");
+        let cost = log.log().steps() - before;
+        assert!((8..40).contains(&cost), "{cost} steps");
+
+        while log.log().collect_garbage().is_some() {}
+        assert_eq!((counts(&log), stored(&log)), ([8, 2, 5, 2], 9));
+    }
+}
