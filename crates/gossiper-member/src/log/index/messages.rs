@@ -413,6 +413,10 @@ impl Messages {
             self.slots.retain(|slot| !slot.is_gone());
             self.gone = 0;
         }
+    }
+
+    /// Frees the memory of removed messages. That copies all slots, so a large removal shouldn't do it on its way.
+    pub(crate) fn shrink(&mut self) {
         if self.slots.capacity() > self.slots.len() + 2 * spare(self.slots.len()) {
             self.slots.shrink_to(self.slots.len() + spare(self.slots.len()));
         }

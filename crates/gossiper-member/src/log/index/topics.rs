@@ -463,6 +463,9 @@ impl Index {
         self.losses.forget(self.topics.forget_unused());
         self.outline.tick();
         self.sweep_outline();
+        if self.topics.garbage.is_empty() {
+            self.messages.shrink();
+        }
         has_expired
     }
 }
