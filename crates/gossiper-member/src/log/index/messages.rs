@@ -415,7 +415,7 @@ impl Messages {
         }
     }
 
-    /// Frees the memory of removed messages. That copies all slots, so a large removal shouldn't do it on its way.
+    /// Frees the memory of removed messages. That copies all slots, so it waits for a tick.
     pub(crate) fn shrink(&mut self) {
         if self.slots.capacity() > self.slots.len() + 2 * spare(self.slots.len()) {
             self.slots.shrink_to(self.slots.len() + spare(self.slots.len()));

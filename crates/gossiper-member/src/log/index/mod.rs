@@ -182,7 +182,8 @@ impl Log {
         !index.is_closed && index.first_hidden.is_some_and(|first| first.position() <= upto)
     }
 
-    /// How many topics and messages subscribers, readers, peers, and removals have made the log look at.
+    /// How many topics and messages subscribers, readers, and peers have made the log look at, and how many
+    /// messages removals of topics have tested one by one.
     ///
     /// Tests bound the cost of a request with this, because time would depend on the machine.
     pub fn steps(&self) -> u64 {

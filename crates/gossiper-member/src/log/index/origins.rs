@@ -1,6 +1,5 @@
 //! How far each publisher has come in one topic, and which of its messages the topic has removed.
 
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::mem;
 use std::ops::Range;
@@ -37,8 +36,9 @@ impl Mark {
 
 /// Translates between the positions of one topic and [`Progress`].
 ///
-/// The topic passes each message to [`add`](Self::add), in the order of positions, and once to
-/// [`remove`](Self::remove) or [`release`](Self::release). A topic without messages keeps only `removed`.
+/// The topic passes each message to [`add`](Self::add), in the order of positions, and takes it out once:
+/// with [`remove`](Self::remove), one of its forms for many messages, or [`release`](Self::release). A topic without
+/// messages keeps only `removed`.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     /// The end of the removed messages of each stream, sorted by id. Earlier streams matter because a
@@ -56,8 +56,9 @@ struct Live {
     checkpoints: VecDeque<Checkpoint>,
     /// How many messages come after the last checkpoint.
     tail_count: usize,
-    /// Whether a message was [released](Origins::release). Then the marks here can stand for messages that are no loss.
-    has_released: bool,
+    /// Whether the marks no longer say what the messages up to a checkpoint would leave as their loss. That is so
+    /// after a message was [released](Origins::release), or has come after one of its publisher's later streams.
+    is_irregular: bool,
 }
 
 #[derive(Debug)]
@@ -72,10 +73,8 @@ struct Publisher {
 
 impl Publisher {
     fn advance(&mut self, mark: Mark) {
-        match stream_of(mark.id).cmp(&stream_of(self.last.id)) {
-            Ordering::Less => join_stream(&mut self.earlier, mark),
-            Ordering::Equal => {}
-            Ordering::Greater => join_stream(&mut self.earlier, self.last),
+        if stream_of(mark.id) > stream_of(self.last.id) {
+            join_stream(&mut self.earlier, self.last);
         }
         self.last = self.last.join(mark);
     }
@@ -201,6 +200,7 @@ impl Origins {
             at
         });
         let publisher = &mut live.publishers[at];
+        live.is_irregular |= stream_of(id) < stream_of(publisher.last.id);
         publisher.advance(mark);
         publisher.count += 1;
         live.tail_count += 1;
@@ -226,7 +226,7 @@ impl Origins {
     pub(crate) fn release(&mut self, position: Position, id: RumorId) {
         self.take_out(position, id);
         if let Some(live) = &mut self.live {
-            live.has_released = true;
+            live.is_irregular = true;
         }
     }
 
@@ -241,10 +241,11 @@ impl Origins {
         self.on_gone(id.origin, 1);
     }
 
-    /// The last position up to a limit that [`remove_upto`](Self::remove_upto) takes.
+    /// The last checkpoint up to a limit, for [`remove_upto`](Self::remove_upto). `None` also if the topic
+    /// [is irregular](Live::is_irregular).
     pub(crate) fn cut_before(&self, limit: Position) -> Option<Position> {
         let checkpoint = self.checkpoint_upto(limit)?;
-        self.live.as_ref().filter(|live| !live.has_released).map(|_| checkpoint.position)
+        self.live.as_ref().filter(|live| !live.is_irregular).map(|_| checkpoint.position)
     }
 
     /// Removes all messages up to a [cut](Self::cut_before) without a look at them. `later` has the ids of the others.

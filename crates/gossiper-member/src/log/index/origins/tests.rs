@@ -93,3 +93,14 @@ fn a_topic_remembers_only_the_last_publishers_and_streams_that_are_gone() {
     assert_eq!(origins.removed.len(), SPENT_MAX * STREAMS_MAX);
     assert_eq!(origins.last_ids().max(), Some(id(20, 12, 1)));
 }
+
+#[test]
+fn no_cut_overlooks_a_stream_whose_last_message_came_late() {
+    let mut origins = Origins::default();
+    for number in 1..=100 {
+        origins.add(Position(number), id(1, if number <= 10 { 1 } else { 2 }, number));
+    }
+    assert!(origins.cut_before(Position::END).is_some());
+    origins.add(Position(101), id(1, 1, 11));
+    assert_eq!(origins.cut_before(Position::END), None);
+}

@@ -2,7 +2,10 @@
 //!
 //! A removal takes effect at once, while the log's lock is held. So it only takes what it covers out of the
 //! topic, and leaves the freeing to the [garbage](crate::log::index::topics::garbage). Only writes that have raced
-//! with it survive. So it cuts off the messages before the first of those in one piece, and looks at each of the rest.
+//! with it survive. So it cuts the timelines at the last checkpoint before those, and looks only at the rest.
+//!
+//! It looks at all messages if the topic has no [cut](crate::log::index::origins::Origins::cut_before), as after a
+//! short-lived message has expired. It looks at all keys if a write to one has raced with it.
 
 use std::{iter, mem};
 
@@ -94,7 +97,8 @@ impl Topic {
         self.settle(fx);
     }
 
-    /// Discards the messages up to the last checkpoint before any that survives. Returns their highest position.
+    /// Discards the messages up to the last checkpoint that the removal covers, and that no survivor precedes.
+    /// Returns their highest position, if there are any.
     fn cut_off_front(&mut self, survivors: &Survivors, fx: &mut Effects<'_>) -> Option<Position> {
         let covered = self.origins.covered_upto(&self.removal.upto());
         let limit = survivors.first().map_or(covered, |first| covered.min(first.previous()));

@@ -17,7 +17,7 @@ const AT_ONCE: usize = if cfg!(test) { 4 } else { 2_048 };
 /// messages are still in the log, where peers can get them.
 #[derive(Default)]
 pub(crate) struct Garbage {
-    /// The oldest come first, because removing is cheapest at the front of the log.
+    /// Steps take from the front, because removing is cheapest at the front of the log.
     messages: VecDeque<Peekable<Box<dyn Iterator<Item = Position> + Send>>>,
     /// Each item that they yield frees one entry.
     entries: Vec<Box<dyn Iterator<Item = ()> + Send>>,
@@ -30,7 +30,7 @@ impl fmt::Debug for Garbage {
 }
 
 impl Garbage {
-    /// Removes so many visible messages from the log, at once if they are few.
+    /// Removes visible messages from the log, at once if their `count` is small.
     pub(crate) fn add_messages(
         &mut self,
         count: usize,

@@ -69,7 +69,7 @@ fn a_removal_hides_everything_at_once_and_spares_the_writes_that_raced_with_it()
 }
 
 #[test]
-fn a_removal_looks_only_at_the_last_messages() {
+fn a_removal_tests_only_the_last_messages_one_by_one() {
     // With the limit, retention has passed most changes, and only their keys keep them.
     for count in [usize::MAX, 100] {
         let mut log = Fixture::new(Retention { count, ..Retention::default() });
