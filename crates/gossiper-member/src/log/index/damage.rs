@@ -27,6 +27,8 @@ const WANTED_MAX: usize = 512;
 const WANTED_BYTES: usize = 8 << 20;
 /// How many separate reads one step of the scrub may take.
 const SCRUB_READS: usize = 64;
+/// How many messages it may verify. That takes a millisecond or two, for which publishing waits.
+const SCRUB_MESSAGES: usize = 4_096;
 /// How many keys a log line names.
 const NAMED_MAX: usize = 10;
 
@@ -232,7 +234,7 @@ impl Log {
             let Some(place) = slot.on_disk() else { continue };
             let last = places.last().map(|&(_, last)| last);
             reads += usize::from(!last.is_some_and(|last| Location::is_just_before(last, place)));
-            if total >= bytes || reads > SCRUB_READS {
+            if total >= bytes || reads > SCRUB_READS || places.len() == SCRUB_MESSAGES {
                 break;
             }
             total += place.len as usize;
