@@ -8,8 +8,8 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
-/// How many subscribers one turn serves. Writing to them takes about half a millisecond.
-pub(crate) const SUBSCRIBERS_PER_TURN: usize = 32;
+/// How many subscribers one turn serves. Writing to them takes about a millisecond, and shorter turns cost CPU time.
+pub(crate) const SUBSCRIBERS_PER_TURN: usize = 128;
 
 /// A fair queue that lets one task per thread pass at a time.
 ///
