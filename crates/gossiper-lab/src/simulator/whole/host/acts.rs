@@ -71,6 +71,8 @@ impl Acting {
 pub(crate) struct Shown {
     /// For each key, the number of the act that `get` returns.
     pub(crate) values: [Option<usize>; KEYS],
+    /// For each key, the id of the change that decides it. That can be a tombstone whose message hasn't arrived.
+    pub(crate) deciding: [Option<RumorId>; KEYS],
     /// The changes that a new subscriber gets: the numbers of acts, and of requests.
     pub(crate) changes: Vec<(usize, RumorId)>,
     pub(crate) requests: Vec<(usize, RumorId)>,
@@ -240,7 +242,9 @@ impl Process {
             yields.into_iter().filter_map(numbered).collect()
         };
         let values = std::array::from_fn(|key| self.get(key));
-        Shown { values, changes: all(KEY_TOPIC), requests: all(REQUEST_TOPIC) }
+        let (log, now) = (&self.storage.log, self.storage.log.sources().log_time());
+        let deciding = std::array::from_fn(|key| log.seen(KEY_TOPIC, &key.to_string(), now).id);
+        Shown { values, deciding, changes: all(KEY_TOPIC), requests: all(REQUEST_TOPIC) }
     }
 
     fn get(&self, key: usize) -> Option<usize> {

@@ -169,6 +169,7 @@ impl Judge<'_> {
             }
         }
         let folder = &mut self.nodes[machine].folder;
+        folder.deciding.extend(shown.deciding.into_iter().flatten());
         for &(number, id) in &shown.changes {
             let act = &mut self.acts[number];
             let is_new = folder.change_messages.insert(number);

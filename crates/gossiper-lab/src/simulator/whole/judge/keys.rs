@@ -13,19 +13,26 @@ use crate::whole::acts::{Does, KEYS};
 const LATER_MS: u64 = 100;
 
 impl Judge<'_> {
-    /// Whether a change explains what `get` returns, and none of these rivals has seen it.
-    pub(super) fn is_explained(&self, key: usize, value: Option<usize>, rivals: &[&Acted]) -> bool {
+    /// Whether a change that a machine has explains what `get` returns, and none of these rivals has seen it.
+    pub(super) fn is_explained(
+        &self,
+        machine: usize,
+        key: usize,
+        value: Option<usize>,
+        rivals: &[&Acted],
+    ) -> bool {
         let is_beaten = |number: usize| rivals.iter().any(|rival| rival.seen.contains(&number));
         if let Some(number) = value {
             return self.acts[number].concerns(key) && !is_beaten(number);
         }
         let may_have_ended = |at| at <= self.now + TOLERANCE_MS || self.has_leapt();
-        // A tombstone can come before its message, and no subscriber sees a topic's removal. So the judge
-        // doesn't know which node has them.
-        let mut ends = self.acts.iter().enumerate().filter(|(_, act)| {
-            act.concerns(key)
-                && (act.is_shown || act.does == Does::RemoveKeys)
-                && act.ends_at().is_some_and(may_have_ended)
+        let folder = &self.nodes[machine].folder;
+        let mut ends = self.acts.iter().enumerate().filter(|&(number, act)| {
+            // No subscriber sees a topic's removal, so the judge doesn't know which node has it.
+            let is_there = folder.changes.contains_key(&number)
+                || act.id.is_some_and(|id| folder.deciding.contains(&id))
+                || act.does == Does::RemoveKeys;
+            act.concerns(key) && is_there && act.ends_at().is_some_and(may_have_ended)
         });
         rivals.is_empty() || ends.any(|(number, _)| !is_beaten(number))
     }
@@ -36,9 +43,9 @@ impl Judge<'_> {
         if known.is_empty() && value.is_none() {
             return;
         }
-        let wins = self.is_explained(key, value, &known);
+        let wins = self.is_explained(machine, key, value, &known);
         known.retain(|act| act.by == machine && act.is_acknowledged);
-        let is_current = self.is_explained(key, value, &known);
+        let is_current = self.is_explained(machine, key, value, &known);
         let what = || match value {
             Some(number) => {
                 format!("key {key} has the old value of act {number} on machine {machine}")

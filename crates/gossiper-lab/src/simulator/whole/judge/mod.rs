@@ -111,6 +111,8 @@ pub(super) struct Folder {
     requests: BTreeMap<usize, RumorId>,
     /// The changes whose messages it has shown, too.
     change_messages: BTreeSet<usize>,
+    /// The ids of the changes that have decided its keys.
+    deciding: BTreeSet<RumorId>,
     /// Since when it has had the values of its cluster, or founded one.
     informed_at: Option<u64>,
     /// Starts before which the clock was set forward, and by how much.

@@ -94,7 +94,7 @@ impl Judge<'_> {
         (0..KEYS).find(|&key| {
             let rivals = Vec::from_iter(changes.iter().copied().filter(|it| it.concerns(key)));
             let value = self.nodes[machine].shown.values[key];
-            !self.is_explained(key, value, &rivals)
+            !self.is_explained(machine, key, value, &rivals)
                 && !value.is_some_and(|number| self.has_forgotten_rival(number))
         })
     }
