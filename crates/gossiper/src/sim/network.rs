@@ -107,7 +107,7 @@ fn table(first: u64, hunt: &Hunt) -> String {
     let tally = &hunt.tally;
     let mut text = format!("{}: all kept every guarantee\n", numbered(first, tally.seeds));
     let mut row = |name: &str, told: String| {
-        let _ = write!(text, "\n{name:<24}{told}");
+        let _ = write!(text, "\n{name:<23} {told}");
     };
     row("with", list(&tally.features));
     row("faults", list(&tally.faults));
