@@ -13,7 +13,8 @@ use crate::whole::acts::{Does, KEYS};
 const LATER_MS: u64 = 100;
 
 impl Judge<'_> {
-    /// Whether a change that a machine has explains what `get` returns, and none of these rivals has seen it.
+    /// Whether a change that a machine has, or one of these rivals, explains what `get` returns, and no rival
+    /// has seen it.
     pub(super) fn is_explained(
         &self,
         machine: usize,
@@ -32,7 +33,9 @@ impl Judge<'_> {
             let is_there = folder.changes.contains_key(&number)
                 || act.id.is_some_and(|id| folder.deciding.contains(&id))
                 || act.does == Does::RemoveKeys;
-            act.concerns(key) && is_there && act.ends_at().is_some_and(may_have_ended)
+            // If the change that is owed has ended, no value is the right answer before it arrives, too.
+            let is_owed = rivals.iter().any(|&rival| std::ptr::eq(rival, act));
+            act.concerns(key) && (is_there || is_owed) && act.ends_at().is_some_and(may_have_ended)
         });
         rivals.is_empty() || ends.any(|(number, _)| !is_beaten(number))
     }
