@@ -6,6 +6,7 @@ use std::io::{self, IoSlice, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
 
 use gossiper_member::store::{Disk, Read, end_of, is_in_use};
 use rustix::fs::{FallocateFlags, fallocate};
@@ -16,6 +17,8 @@ use crate::folder::{self, create_new, create_part, sync, sync_file};
 
 /// At most this many files are open.
 const OPEN_MAX: usize = 64;
+/// With this much free space, the store doesn't depend on the room of a file that it has just removed.
+const AMPLE_BYTES: u64 = 1 << 30;
 
 /// A real folder. Clones share its open files.
 #[derive(Clone, Debug)]
@@ -26,6 +29,8 @@ pub(crate) struct Folder {
     open: Arc<Mutex<BTreeMap<u32, Arc<File>>>>,
     /// The files that this process writes or will write, as it has allocated them.
     allocated: BTreeMap<u32, Identity>,
+    /// Whether the volume has ever refused a new file. Its free space doesn't show a user's quota.
+    has_refused: bool,
     /// Keeps other processes out.
     _lock: Option<Arc<folder::Folder>>,
 }
@@ -39,6 +44,7 @@ impl Folder {
             original: Arc::new(File::open(path)?),
             open: Arc::default(),
             allocated: BTreeMap::new(),
+            has_refused: false,
             _lock: None,
         })
     }
@@ -108,6 +114,11 @@ impl Folder {
     /// The path of a file, or an error if the folder was replaced.
     fn own_path(&self, file: u32) -> io::Result<PathBuf> {
         if self.is_replaced() { Err(replaced(&self.path)) } else { Ok(self.path(file)) }
+    }
+
+    /// Whether the room of a removed file may come back a moment later.
+    fn has_ample_room(&self) -> bool {
+        !self.has_refused && self.free_bytes().is_some_and(|free| free >= AMPLE_BYTES)
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<u32, Arc<File>>> {
@@ -220,6 +231,7 @@ impl Disk for Folder {
         let created = create_new(&path).map_err(|error| self.explain(error))?;
         let allocated =
             allocate(&created, len).and_then(|()| identity(&path)).map_err(|error| {
+                self.has_refused = true;
                 // The volume is full, so what the system has already reserved must go.
                 _ = fs::remove_file(&path);
                 self.explain(error)
@@ -280,9 +292,15 @@ impl Disk for Folder {
 
     fn remove(&mut self, file: u32) -> io::Result<()> {
         self.allocated.remove(&file);
+        let opened = self.has_ample_room().then(|| self.file(file).ok()).flatten();
         fs::remove_file(self.own_path(file)?)?;
         // A reader could have opened it until now.
         self.open().remove(&file);
+        if let Some(opened) = opened {
+            // The system frees a file when it is closed, which takes 20 ms on a volume that discards its
+            // blocks. If no thread starts, it is closed here.
+            _ = thread::Builder::new().name("gossiper-free".into()).spawn(move || drop(opened));
+        }
         Ok(())
     }
 
@@ -319,6 +337,7 @@ impl Disk for Folder {
 mod tests {
     use std::env;
     use std::process::Command;
+    use std::time::{Duration, Instant};
 
     use gossiper_member::store::Store;
 
@@ -339,6 +358,38 @@ mod tests {
         assert!(!folder.open().is_empty());
         drop(store);
         assert!(folder.open().is_empty());
+    }
+
+    #[test]
+    fn a_removed_file_is_gone_at_once_and_does_not_stay_open() {
+        let path = tempfile::tempdir().unwrap();
+        let mut folder = Folder::new(path.path()).unwrap();
+        folder.create(1, 100).unwrap();
+        let opened = Arc::downgrade(&folder.file(1).unwrap());
+        folder.remove(1).unwrap();
+        assert_eq!(folder.list().unwrap(), []);
+        folder.read(1, 0, &mut [0; 100]).unwrap_err();
+        let began = Instant::now();
+        while opened.strong_count() > 0 {
+            assert!(began.elapsed() < Duration::from_secs(60), "the file stays open");
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    #[test]
+    fn a_small_volume_has_the_room_of_a_removed_file_at_once() {
+        with_volume("1m", "disk::tests::on_a_small_volume");
+    }
+
+    #[test]
+    #[ignore = "a part of a_small_volume_has_the_room_of_a_removed_file_at_once"]
+    fn on_a_small_volume() {
+        let Ok(volume) = env::var(VOLUME) else { return };
+        let mut folder = Folder::new(Path::new(&volume)).unwrap();
+        for file in 1..=100 {
+            folder.create(file, 700_000).unwrap();
+            folder.remove(file).unwrap();
+        }
     }
 
     #[test]
