@@ -29,7 +29,7 @@ pub(crate) struct Folder {
     open: Arc<Mutex<BTreeMap<u32, Arc<File>>>>,
     /// The files that this process writes or will write, as it has allocated them.
     allocated: BTreeMap<u32, Identity>,
-    /// Whether the volume has ever refused a new file. Its free space doesn't show a user's quota.
+    /// Whether the volume has ever refused a new file. Its free space shows neither a user's quota nor inodes.
     has_refused: bool,
     /// Keeps other processes out.
     _lock: Option<Arc<folder::Folder>>,
@@ -228,14 +228,13 @@ impl Disk for Folder {
 
     fn create(&mut self, file: u32, len: u32) -> io::Result<()> {
         let path = self.own_path(file)?;
-        let created = create_new(&path).map_err(|error| self.explain(error))?;
-        let allocated =
-            allocate(&created, len).and_then(|()| identity(&path)).map_err(|error| {
-                self.has_refused = true;
-                // The volume is full, so what the system has already reserved must go.
-                _ = fs::remove_file(&path);
-                self.explain(error)
-            })?;
+        let created = create_new(&path).and_then(|created| {
+            let allocated = allocate(&created, len).and_then(|()| identity(&path));
+            // The volume is full, so what the system has already reserved must go.
+            Ok((created, allocated.inspect_err(|_| _ = fs::remove_file(&path))?))
+        });
+        self.has_refused |= created.is_err();
+        let (created, allocated) = created.map_err(|error| self.explain(error))?;
         self.allocated.insert(file, allocated);
         remember(&mut self.open(), file, &Arc::new(created));
         Ok(())
@@ -374,6 +373,18 @@ mod tests {
             assert!(began.elapsed() < Duration::from_secs(60), "the file stays open");
             thread::sleep(Duration::from_millis(1));
         }
+    }
+
+    #[test]
+    fn after_a_refusal_a_removed_file_is_closed_at_once() {
+        let path = tempfile::tempdir().unwrap();
+        let mut folder = Folder::new(path.path()).unwrap();
+        folder.create(1, 100).unwrap();
+        folder.create(1, 100).unwrap_err();
+        assert!(!folder.has_ample_room());
+        let opened = Arc::downgrade(&folder.file(1).unwrap());
+        folder.remove(1).unwrap();
+        assert_eq!(opened.strong_count(), 0);
     }
 
     #[test]
