@@ -33,11 +33,22 @@ impl Judge<'_> {
             let is_there = folder.changes.contains_key(&number)
                 || act.id.is_some_and(|id| folder.deciding.contains(&id))
                 || act.does == Does::RemoveKeys;
-            // If the change that is owed has ended, no value is the right answer before it arrives, too.
-            let is_owed = rivals.iter().any(|&rival| std::ptr::eq(rival, act));
-            act.concerns(key) && (is_there || is_owed) && act.ends_at().is_some_and(may_have_ended)
+            act.concerns(key)
+                && act.ends_at().is_some_and(may_have_ended)
+                && (is_there || self.is_owed_winner(number, key, rivals))
         });
         rivals.is_empty() || ends.any(|(number, _)| !is_beaten(number))
+    }
+
+    /// Whether a change is among those that a machine is owed, and no node prefers another of them. If it has
+    /// ended, no value is the right answer even before it arrives.
+    fn is_owed_winner(&self, number: usize, key: usize, owed: &[&Acted]) -> bool {
+        let is_owed = |number: usize| owed.iter().any(|&it| std::ptr::eq(it, &self.acts[number]));
+        is_owed(number)
+            && !self.running().any(|(_, node)| {
+                node.folder.changes.contains_key(&number)
+                    && node.shown.values[key].is_some_and(|value| value != number && is_owed(value))
+            })
     }
 
     pub(super) fn check_value(&mut self, machine: usize, key: usize, value: Option<usize>) {
