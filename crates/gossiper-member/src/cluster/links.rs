@@ -25,6 +25,7 @@ pub use self::output::{
 use self::sparse::{MESH_UPTO, OLD_MESH_MAX, Sparse};
 use crate::cluster::members::{Absences, Key, Learned, Member, Members};
 use crate::format::greeting::Greeting;
+use crate::format::member::FORMER_MAX;
 use crate::format::record::{FORMAT, SPARSE, ZONES};
 use crate::model::random::Random;
 
@@ -160,6 +161,14 @@ impl Links {
         self.reshape(now);
         self.require(required, now);
         self.dial_original(now);
+    }
+
+    /// Takes in an earlier number of this node, so that its old name can leave the list.
+    pub(crate) fn add_former(&mut self, number: NodeId, now: Instant) {
+        let former = &self.members.me().former;
+        if !former.contains(&number) && former.len() < FORMER_MAX {
+            self.members.change_me(|me| me.former.push(number), now);
+        }
     }
 
     /// The member list.

@@ -38,6 +38,8 @@ pub struct Past {
     pub name: String,
     /// The node's number in the cluster.
     pub number: NodeId,
+    /// Its number before this start, if it has another name now.
+    renamed_from: Option<NodeId>,
     /// Identifies this start. It is higher than at all earlier ones.
     pub incarnation: u64,
     /// The last member list.
@@ -77,6 +79,7 @@ impl Past {
         if is_empty {
             writer.set_number(JOINING, 1);
         }
+        let old_number = writer.number(NUMBER)?.map(NodeId);
         let number = identify(writer, &mut members, identity.as_ref(), name, random, now)?;
         // A stream's source can get to the disk before the note.
         let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
@@ -92,6 +95,7 @@ impl Past {
         Ok(Self {
             name,
             number,
+            renamed_from: old_number.filter(|&old| old != number),
             incarnation,
             members,
             absences,
@@ -130,6 +134,10 @@ impl Past {
 
     /// Gives the links what they knew before the start.
     pub fn resume(&self, links: &mut Links, now: Instant) {
+        // The stored list says this, too, unless the node stopped before it could store one.
+        if let Some(number) = self.renamed_from {
+            links.add_former(number, now);
+        }
         links.resume(&self.absences, self.is_sparse, self.required, now);
     }
 
