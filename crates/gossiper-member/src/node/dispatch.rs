@@ -21,6 +21,7 @@ use crate::cluster::members::Zoning;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::format::source::Source;
+use crate::log::Sources;
 use crate::log::write::Gone;
 use crate::log::write::commit::{Publisher, Task};
 use crate::model::time::TOLERANCE_MS;
@@ -197,13 +198,18 @@ impl Node {
         self.frames.forget_request(peer);
     }
 
-    /// Takes in a reading of a publisher's clock. If the last one was stale, peers get the correction before the
-    /// messages that follow. Otherwise, those could expire there on arrival.
-    fn on_clock(&mut self, from: NodeId, source: &Source) {
+    /// Takes in a reading of a publisher's clock, with `take`. If the last one was stale, peers get the correction
+    /// before the messages that follow. Otherwise, those could expire there on arrival.
+    fn on_reading(
+        &mut self,
+        from: NodeId,
+        source: &Source,
+        take: impl FnOnce(&mut Sources, Instant) -> bool,
+    ) {
         let cx = &mut self.cx;
         let mut sources = cx.log.sources();
         sources.follow_lead(from, source, cx.now.at);
-        let was_stale = sources.adjust(source, cx.now.at);
+        let was_stale = take(&mut sources, cx.now.at);
         let corrected = if was_stale { sources.tell(source.stream, cx.now.at) } else { None };
         drop(sources);
         let Some(corrected) = corrected else { return };
@@ -219,11 +225,11 @@ impl Node {
         match packet {
             Packet::Frame { frame, records } => self.on_frame(from, frame, records),
             Packet::Source(source) => {
-                let mut sources = cx.log.sources();
-                sources.follow_lead(from, &source, cx.now.at);
-                sources.learn(source, cx.now.at);
+                self.on_reading(from, &source, |sources, at| sources.learn(source.clone(), at));
             }
-            Packet::Clock(source) => self.on_clock(from, &source),
+            Packet::Clock(source) => {
+                self.on_reading(from, &source, |sources, at| sources.adjust(&source, at));
+            }
             Packet::Ask { query, id } => self.reach.on_query(cx, &self.relay, from, query, id),
             Packet::Has { query } => self.reach.on_answer(from, query),
             Packet::Search { query, rumors } => {

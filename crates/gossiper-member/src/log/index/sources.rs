@@ -169,22 +169,29 @@ impl Sources {
 
     /// Takes in a source from a packet. If two nodes disagree about its clock, the one counts by
     /// which the messages are younger.
-    pub fn learn(&mut self, source: Source, at: Instant) {
+    ///
+    /// Returns whether this has corrected a stale reading, like [`adjust`](Self::adjust).
+    pub fn learn(&mut self, source: Source, at: Instant) -> bool {
         let learned = source.clone().shifted(-self.clock.at(at).0);
-        match self.known.get_mut(&source.stream) {
-            None => _ = self.known.insert(source.stream, learned),
+        let was_stale = match self.known.get_mut(&source.stream) {
+            None => {
+                self.known.insert(source.stream, learned);
+                false
+            }
             Some(known) => {
                 let limit = known.clock_ms.unwrap_or(i64::MAX);
                 if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {
-                    self.adjust(&source, at);
-                    return;
+                    return self.adjust(&source, at);
                 }
+                let had_clock = known.clock_ms.is_some();
                 *known = Source { previous: learned.previous.or(known.previous), ..learned };
+                had_clock
             }
-        }
+        };
         let reading = Reading { at: self.clock.at(at), lag_ms: 0 };
         self.readings.insert(source.stream, reading);
         self.unstored.insert(source.stream);
+        was_stale
     }
 
     /// Follows a publisher's clock that runs slow. A packet that was held up shows a lag, too, so only as
