@@ -180,6 +180,10 @@ impl Sources {
             }
             Some(known) => {
                 let limit = known.clock_ms.unwrap_or(i64::MAX);
+                if learned.clock_ms.is_some_and(|ms| ms + LAG_MS >= limit) {
+                    // This may be the echo of this node's own reading, so it doesn't make that any fresher.
+                    return false;
+                }
                 if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {
                     return self.adjust(&source, at);
                 }
