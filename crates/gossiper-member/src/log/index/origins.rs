@@ -230,6 +230,14 @@ impl Origins {
         }
     }
 
+    /// Makes it as if each removed message had been [released](Self::release).
+    pub(crate) fn forget_removed(&mut self) {
+        self.removed = Box::default();
+        if let Some(live) = &mut self.live {
+            live.is_irregular = true;
+        }
+    }
+
     fn take_out(&mut self, position: Position, id: RumorId) {
         let Some(live) = self.live.as_mut().filter(|it| it.find(id.origin).is_ok()) else { return };
         let checkpoint = live.checkpoints.partition_point(|it| it.position < position);

@@ -65,6 +65,8 @@ pub(crate) struct Topic {
 struct Contents {
     timeline: Timeline,
     short_lived: Option<Box<Timeline>>,
+    /// If the topic has discarded only short-lived messages: when the last of their lives has ended.
+    loss_ends: Option<LogTime>,
     changes: Option<Box<Changes>>,
     requests: Option<Box<Requests>>,
     /// When its newest message was published.
@@ -265,8 +267,9 @@ impl Topic {
         contents.changes.take_if(|changes| is_blank(changes.keys()));
         contents.requests.take_if(|requests| requests.is_empty());
         contents.short_lived.take_if(|timeline| timeline.is_empty());
-        let Contents { timeline, short_lived, changes, requests, .. } = &**contents;
-        if timeline.is_empty() && short_lived.is_none() && changes.is_none() && requests.is_none() {
+        let Contents { timeline, short_lived, loss_ends, changes, requests, .. } = &**contents;
+        let has_short_lived = short_lived.is_some() || loss_ends.is_some();
+        if timeline.is_empty() && !has_short_lived && changes.is_none() && requests.is_none() {
             self.contents = None;
         }
     }
@@ -302,6 +305,7 @@ impl Topic {
         let times = [
             self.timeline().and_then(Timeline::oldest).map(|it| Due::At(expiry(it, retention))),
             self.short_lived_due().map(Due::At),
+            self.loss_ends().map(Due::At),
             self.keys().and_then(Keys::next_due),
             self.removal.next_due().map(Due::At),
         ];

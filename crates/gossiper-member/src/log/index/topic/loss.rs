@@ -31,6 +31,9 @@ impl Topic {
 
     /// The part of that which needs no ids.
     pub(super) fn record_positions(&mut self, positions: &[Position]) {
+        if let Some(contents) = &mut self.contents {
+            contents.loss_ends = None;
+        }
         let first = self.first_unpassed();
         let Removals { all, last } = &mut self.removed;
         for &position in positions {

@@ -8,10 +8,12 @@
 //! 2. The end of a life is no loss. No subscriber gets a notice, and no peer that has missed the message.
 //! 3. One that must leave earlier, for a limit or a removal of the topic, is [discarded](Topic::discard) like all
 //!    others. Eviction gives them [a share](crate::log::index::space) of their own.
+//! 4. If limits have taken only such messages, the topic forgets that loss when their lives have ended.
 
-use super::{Contents, Effects, Topic};
+use super::{Contents, Effects, Removals, Topic};
 use crate::log::index::age::Second;
 use crate::log::index::timeline::{Item, Timeline};
+use crate::model::numbers::Position;
 use crate::model::retention::Retention;
 use crate::model::time::LogTime;
 
@@ -63,6 +65,18 @@ impl Topic {
             fx.has_expired = true;
             self.remove_short_lived(fx);
         }
+        if let Some(contents) = &mut self.contents
+            && contents.loss_ends.take_if(|end| *end <= fx.now).is_some()
+        {
+            self.removed = Removals::default();
+            self.origins.forget_removed();
+            fx.has_lost = true;
+        }
+    }
+
+    /// When the topic can forget what it has discarded, if ever.
+    pub(super) fn loss_ends(&self) -> Option<LogTime> {
+        self.contents.as_ref()?.loss_ends
     }
 
     /// When the life of the first one has certainly ended.
@@ -77,10 +91,13 @@ impl Topic {
             return;
         };
         if item.time.start() <= fx.now {
-            self.forget(item, fx);
-        } else {
-            self.discard(item, fx);
+            return self.forget(item, fx);
         }
+        let end = item.time.start() + 1000;
+        let is_first = self.removed.last == Position::START && self.removal.parts().is_empty();
+        let loss_ends = if is_first { Some(end) } else { self.loss_ends().map(|it| it.max(end)) };
+        self.discard(item, fx);
+        self.contents.get_or_insert_default().loss_ends = loss_ends;
     }
 
     /// A message leaves the topic without a trace.
