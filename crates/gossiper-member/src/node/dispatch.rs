@@ -225,7 +225,11 @@ impl Node {
         match packet {
             Packet::Frame { frame, records } => self.on_frame(from, frame, records),
             Packet::Source(source) => {
-                self.on_reading(from, &source, |sources, at| sources.learn(source.clone(), at));
+                // A delayed source looks like a correction, so those of other members could go in circles.
+                let is_first_hand = from == source.stream.0;
+                self.on_reading(from, &source, |sources, at| {
+                    sources.learn(source.clone(), at) && is_first_hand
+                });
             }
             Packet::Clock(source) => {
                 self.on_reading(from, &source, |sources, at| sources.adjust(&source, at));

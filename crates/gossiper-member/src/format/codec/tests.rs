@@ -365,7 +365,7 @@ fn seeming_ages(times: impl Iterator<Item = (u64, u64)>) -> Vec<i64> {
         encoder.introduce(&packet, |it| publisher.sources().tell(it, sent), sent, &mut out);
         let mut sources = receiver.sources();
         match out.get(3..).map(|bytes| decoder.decode(bytes.to_vec().into()).unwrap().unwrap()) {
-            Some(Packet::Source(source)) => sources.learn(source, arrives),
+            Some(Packet::Source(source)) => _ = sources.learn(source, arrives),
             Some(Packet::Clock(source)) => _ = sources.adjust(&source, arrives),
             other => assert_eq!(other, None),
         }

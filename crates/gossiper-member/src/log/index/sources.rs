@@ -182,6 +182,8 @@ impl Sources {
                 let limit = known.clock_ms.unwrap_or(i64::MAX);
                 if learned.clock_ms.is_some_and(|ms| ms + LAG_MS >= limit) {
                     // This may be the echo of this node's own reading, so it doesn't make that any fresher.
+                    let first = Reading { at: self.clock.at(at), lag_ms: 0 };
+                    self.readings.entry(source.stream).or_insert(first);
                     return false;
                 }
                 if learned.clock_ms.is_none_or(|ms| ms + TOLERANCE_MS >= limit) {

@@ -46,7 +46,7 @@ pub(super) fn notices(
                 missed.extend(positions);
             }
         }
-        let all_removed = window.topics.iter().map(|(_, topic)| topic.removed.all).min();
+        let all_removed = window.topics.iter().map(|(_, topic)| topic.lasting_notice()).min();
         let superseded = all_removed.filter(|_| window.end.is_none()).unwrap_or_default();
         missed.extend(index.losses.anywhere().positions().iter().filter(|&&it| it > superseded));
         notices.extend(missed.into_iter().filter(|&notice| notice <= shown));

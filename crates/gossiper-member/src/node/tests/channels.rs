@@ -205,6 +205,34 @@ fn many_channels_take_only_their_share_of_the_total_limit_from_a_topic() {
 }
 
 #[test]
+fn a_topic_forgets_evicted_messages_after_their_lives_unless_it_has_lost_others() {
+    let default = Retention { count: 1, ..Retention::default() };
+    let mut cluster = Cluster::retaining(1, Retentions { default, ..Retentions::default() });
+    // Small letters are short-lived.
+    let topics = [("only", "ab"), ("intact", "Abc"), ("before", "ABcd"), ("after", "abCD")];
+    for step in 0..4 {
+        for (topic, letters) in topics {
+            match letters.get(step..=step) {
+                Some(text) if text == text.to_lowercase() => cluster.say(0, topic, text),
+                Some(text) => cluster.write(0, topic, text),
+                None => {}
+            }
+        }
+        cluster.run_for(2 * SECOND);
+    }
+    assert_eq!(marked(cluster.history(0, "only")), ["!", "b"]);
+    cluster.run_for(GONE_AFTER);
+    for _ in 0..2 {
+        assert_eq!(cluster.history(0, "only"), NOTHING);
+        assert_eq!(cluster.history(0, "intact"), ["A"]);
+        for topic in ["before", "after"] {
+            assert!(marked(cluster.history(0, topic)).contains(&"!".into()), "{topic}");
+        }
+        cluster.crash(0);
+    }
+}
+
+#[test]
 fn a_removal_of_the_topic_covers_short_lived_messages() {
     let mut cluster = Cluster::pair();
     cluster.say(0, "room", "a");

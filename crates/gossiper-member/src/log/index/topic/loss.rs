@@ -54,6 +54,12 @@ impl Topic {
         marks.chain([self.removed.all, self.removed.last]).filter(|&it| it > Position::START)
     }
 
+    /// A notice that comes after all earlier messages, and that the topic won't [forget](super::short_lived). It can
+    /// stand for earlier notices.
+    pub(crate) fn lasting_notice(&self) -> Position {
+        if self.loss_ends().is_some() { Position::START } else { self.removed.all }
+    }
+
     /// Whether it has a message or a notice in a block.
     pub(crate) fn is_in(&self, block: BlockNumber) -> bool {
         self.last_before(block.end().next()).is_some_and(|item| item.position > block.start())
