@@ -80,7 +80,8 @@ impl Past {
             writer.set_number(JOINING, 1);
         }
         let old_number = writer.number(NUMBER)?.map(NodeId);
-        let number = identify(writer, &mut members, identity.as_ref(), name, random, now)?;
+        let number =
+            identify(writer, &mut members, identity.as_ref(), old_number, name, random, now);
         // A stream's source can get to the disk before the note.
         let last = writer.number(INCARNATION)?.max(writer.log().sources().last_of(number));
         let incarnation = next_incarnation(last.unwrap_or(0), now, random);
@@ -165,11 +166,11 @@ fn identify(
     writer: &mut Writer,
     members: &mut Vec<Member>,
     identity: Option<&Identity>,
+    old: Option<NodeId>,
     name: &str,
     random: u64,
     now: SystemTime,
-) -> io::Result<NodeId> {
-    let old = writer.number(NUMBER)?.map(NodeId);
+) -> NodeId {
     // The first release has its name only in the member list.
     let listed = members.iter().find(|member| Some(member.number) == old);
     let old_name = writer.note(NAME).map(|name| &name[..]).or(listed.map(|it| it.name.as_bytes()));
@@ -194,7 +195,7 @@ fn identify(
     };
     writer.set_number(NUMBER, number.0);
     writer.set_note(NAME, Bytes::copy_from_slice(name.as_bytes()));
-    Ok(number)
+    number
 }
 
 #[cfg(test)]

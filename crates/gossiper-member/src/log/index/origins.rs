@@ -56,8 +56,9 @@ struct Live {
     checkpoints: VecDeque<Checkpoint>,
     /// How many messages come after the last checkpoint.
     tail_count: usize,
-    /// Whether the marks no longer say what the messages up to a checkpoint would leave as their loss. That is so
-    /// after a message was [released](Origins::release), or has come after one of its publisher's later streams.
+    /// Invariant: unless this is set, a checkpoint and the publishers' `earlier` marks give the last message of
+    /// each stream up to that checkpoint. It is set once a message was [released](Origins::release), or has come
+    /// after one of its publisher's later streams.
     is_irregular: bool,
 }
 

@@ -163,7 +163,7 @@ impl Sums {
     }
 }
 
-/// The result of [`Timeline::take_upto`].
+/// The messages that [`Timeline::take_upto`] has taken out. `positions` yields `count` of them, in no order.
 pub(crate) struct Front {
     pub(crate) count: usize,
     /// The highest of the positions.

@@ -65,7 +65,9 @@ pub(crate) struct Topic {
 struct Contents {
     timeline: Timeline,
     short_lived: Option<Box<Timeline>>,
-    /// If the topic has discarded only short-lived messages: when the last of their lives has ended.
+    /// When the topic may forget its discarded messages, because the TTLs of all have ended.
+    ///
+    /// Invariant: it is set only while a limit has taken all of them, and all are short-lived.
     loss_ends: Option<LogTime>,
     changes: Option<Box<Changes>>,
     requests: Option<Box<Requests>>,

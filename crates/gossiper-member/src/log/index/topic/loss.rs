@@ -31,6 +31,7 @@ impl Topic {
 
     /// The part of that which needs no ids.
     pub(super) fn record_positions(&mut self, positions: &[Position]) {
+        // A loss is permanent, unless `remove_short_lived` then says otherwise.
         if let Some(contents) = &mut self.contents {
             contents.loss_ends = None;
         }
