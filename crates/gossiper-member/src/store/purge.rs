@@ -71,20 +71,20 @@ impl Store {
                 self.disk.sync_folder()?;
                 self.reserve(0)?;
             } else if self.is_active(file) {
-                self.end_active()?;
+                self.end_early()?;
             }
             self.purges.reused.remove(&file);
         }
         for file in overdue(&mut self.purges.segments, now) {
             if self.is_active(file) {
-                self.end_active()?;
+                self.end_early()?;
             }
             match self.sealed.get(&file) {
                 None => _ = self.purges.segments.remove(&file),
-                Some(sealed)
-                    if sealed.live == 0 || !sealed.is_stuck && !self.kept.contains(&file) =>
-                {
-                    return Ok(Some(file));
+                Some(sealed) if sealed.live == 0 => return Ok(Some(file)),
+                Some(sealed) if !sealed.is_stuck && !self.kept.contains(&file) => {
+                    // Its entries move into segments of their own, which takes room.
+                    return self.reserve(0).map(|()| Some(file));
                 }
                 Some(_) => {}
             }
@@ -107,7 +107,7 @@ impl Store {
             return self.move_some(file, is_needed, moved);
         }
         if self.active.as_ref().is_some_and(|it| self.purges.segments.contains_key(&it.number)) {
-            self.end_active()?;
+            self.end_early()?;
         }
         let mut has_moved = false;
         while !self.kept.contains(&file) && self.move_some(file, is_needed, moved)? {
@@ -116,10 +116,17 @@ impl Store {
                 break;
             }
         }
-        if self.active.is_some() {
+        if self.active.is_some() && self.reserve(0).is_ok() {
             self.end_active()?;
         }
         Ok(has_moved)
+    }
+
+    /// Seals the active segment before it is full, or fails if the volume has no room for a spare file. The rest of the
+    /// segment may then be the last room for the notes, without which no segment can be deleted.
+    fn end_early(&mut self) -> io::Result<()> {
+        self.reserve(0)?;
+        self.end_active()
     }
 
     fn is_active(&self, file: u32) -> bool {
