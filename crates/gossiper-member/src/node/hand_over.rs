@@ -63,6 +63,8 @@ pub struct HandOver {
     pass: Pass,
     /// The peers that have answered every question of this round.
     peers: Vec<NodeId>,
+    /// The peers that have let a question time out. Later rounds ask them last.
+    slow: Vec<NodeId>,
     /// Whether this pass has begun a round, and whether the present round leaves out any peers.
     has_begun: bool,
     is_partial: bool,
@@ -119,6 +121,7 @@ impl HandOver {
             log,
             pass: Pass::First,
             peers: Vec::new(),
+            slow: Vec::new(),
             has_begun: false,
             is_partial: false,
             asking: Asking::Nothing,
@@ -136,6 +139,7 @@ impl HandOver {
         if peers.is_empty() {
             return HandOverStep::Retry(PAUSE);
         }
+        peers.sort_by_key(|peer| self.slow.iter().rposition(|slow| slow == peer));
         self.is_partial = !mem::replace(&mut self.has_begun, true) && peers.len() > FIRST_PEERS;
         if self.is_partial {
             peers.truncate(FIRST_PEERS);
@@ -162,7 +166,7 @@ impl HandOver {
                 self.ask_messages(peer + 1, part, is_last)
             }
             (Asking::Messages { peer, part, is_last }, None) => {
-                self.peers.remove(peer);
+                self.slow.push(self.peers.remove(peer));
                 self.ask_messages(peer, part, is_last)
             }
             (Asking::Sizes { peer, mut part, rest }, answer) => {
@@ -172,8 +176,11 @@ impl HandOver {
                     // Equal limits explain a missing message only in a topic that has reached them.
                     let mut own = self.log.size(topic);
                     let is_full = self.log.is_full(topic) && !Bug::LeaveComparesOnlySizes.is_back();
+                    // A topic whose limits were lifted still has an edge, but nothing is about to remove it.
+                    let is_cut = self.log.is_full(topic)
+                        || own.capacity.is_none_or(|it| it.age_ms.min(it.total) < u64::MAX);
                     own.capacity = own.capacity.filter(|_| is_full);
-                    if sizes.next().is_some_and(|size| size.matches(own)) {
+                    if sizes.next().is_some_and(|size| size.matches(own)) && is_cut {
                         ids.retain(|&id| awaited.contains(id));
                     }
                     !ids.is_empty()
@@ -186,8 +193,8 @@ impl HandOver {
 
     /// Ends a pass. The host calls this itself if members that answer no audits have confirmed everything.
     pub fn confirm(&mut self) -> HandOverStep {
-        let pass = self.pass;
-        *self = Self { pass: Pass::Second, ..Self::new(self.log.clone()) };
+        let (pass, slow) = (self.pass, mem::take(&mut self.slow));
+        *self = Self { pass: Pass::Second, slow, ..Self::new(self.log.clone()) };
         match pass {
             Pass::First => HandOverStep::Recheck(SETTLES_IN),
             Pass::Second => HandOverStep::Done,

@@ -88,8 +88,13 @@ impl Store {
             sealed.is_vacant() || !sealed.is_stuck && !self.kept.contains(number)
         };
         let usable = || self.sealed.iter().filter(is_usable);
-        // Its moved entries have taken the space that it must give back.
-        if let Some((&number, _)) = usable().find(|(_, sealed)| sealed.moved_upto > 0) {
+        // A move that fails on a full volume wastes the room that deleting any file takes.
+        let free = if is_volume_full { self.room_for_moves() } else { u32::MAX };
+        let fits = |it: &Sealed| it.live + it.len.saturating_sub(it.end) <= free;
+        // The moved entries of a file have taken the space that it must give back.
+        let is_begun = |it: &Sealed| it.moved_upto > 0 && fits(it);
+        let vacant = usable().filter(|(_, it)| it.is_vacant()).max_by_key(|(_, it)| it.len);
+        if let Some((&number, _)) = vacant.or_else(|| usable().find(|(_, it)| is_begun(it))) {
             return Some(number);
         }
         // A small file counts for more than it has, so that many restarts don't leave many files.
@@ -106,15 +111,14 @@ impl Store {
         // Its entries must fit into the spare file.
         let is_urgent =
             is_volume_full && sealed.needed() < u64::from(sealed.len.min(self.file_bytes) / 2);
-        if sealed.live == 0 || is_wasteful || is_urgent {
+        if is_wasteful || is_urgent {
             return Some(number);
         }
         if !is_volume_full {
             return None;
         }
         // Values and small topics can fill most of each file. Then the garbage is spread over many.
-        let room = self.room_for_moves();
-        let movable = || usable().filter(|(_, it)| it.live + it.len.saturating_sub(it.end) <= room);
+        let movable = || usable().filter(|(_, it)| fits(it));
         let garbage: u64 = movable().map(|(_, sealed)| u64::from(sealed.count.garbage)).sum();
         let (&number, _) = movable().max_by_key(|(_, sealed)| sealed.count.garbage)?;
         (garbage >= u64::from(self.file_bytes / 2)).then_some(number)
@@ -240,10 +244,12 @@ impl Store {
         entries: Vec<Whole>,
         sync: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<Vec<(Location, Location)>> {
-        let mut moves = Vec::new();
+        let (mut moves, notes) = (Vec::new(), self.notes_len().saturating_add(NOTES_GROW));
         let staged = entries.into_iter().try_for_each(|(location, shape, mut body)| {
             let head = body.split_to(shape.head.into());
-            let shape = self.make_room(shape.kind, &head, &body)?;
+            // Deleting any file takes room for the notes. Without a spare file, this may be the last room.
+            let rest = if self.spare.is_empty() { notes } else { 0 };
+            let shape = self.make_room_leaving(rest, shape.kind, &head, &body)?;
             moves.push((location, self.stage(shape, &head, &body)));
             Ok(())
         });

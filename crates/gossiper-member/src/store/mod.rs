@@ -336,9 +336,20 @@ impl Store {
 
     /// Makes sure that the active segment has room for an entry and its part of the index.
     fn make_room(&mut self, kind: u8, head: &[u8], body: &[u8]) -> io::Result<Shape> {
+        self.make_room_leaving(0, kind, head, body)
+    }
+
+    /// The same, so that at least `rest` bytes of the segment are left after the entry.
+    fn make_room_leaving(
+        &mut self,
+        rest: u32,
+        kind: u8,
+        head: &[u8],
+        body: &[u8],
+    ) -> io::Result<Shape> {
         let shape = Shape::new(kind, head, body).ok_or(io::ErrorKind::FileTooLarge)?;
         let needed = [shape, Shape::SYNCED].map(|shape| shape.size() + shape.index_size());
-        let needed = needed.iter().sum::<u32>() + TRAILER;
+        let needed = (needed.iter().sum::<u32>() + TRAILER).saturating_add(rest);
         if self.active.as_ref().is_some_and(|active| active.rest() < needed) {
             self.end_active()?;
         }

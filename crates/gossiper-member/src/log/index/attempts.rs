@@ -137,8 +137,8 @@ pub(crate) struct Attempts {
     claims: PackedSet<Claim>,
     names: Names,
     blocks: Blocks,
-    /// Whether a key from a peer may be only in memory.
-    pub(crate) has_learned: bool,
+    /// Whether a key may be only in memory: it is from a peer, or a full volume had no room for it when its message left.
+    pub(crate) has_unstored: bool,
 }
 
 impl Attempts {

@@ -272,6 +272,9 @@ impl Changes {
         };
         self.keys.set(&offer.key, state);
         self.history.move_replacer(from, change.position);
+        // The stored list of previous values may name the preview.
+        let previous = self.history.previous(KeyHash::of(&offer.key));
+        fx.has_hit_limit |= previous.is_some_and(|it| timeline.is_passed(it.value.position));
         self.demote(from, timeline, fx);
         self.on_decided(state, fx)
     }

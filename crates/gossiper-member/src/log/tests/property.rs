@@ -45,6 +45,8 @@ const READER: &str = "r";
 const ME: NodeId = NodeId(9);
 const FILE_BYTES: u32 = 8 << 10;
 const SEEDS: u64 = 200;
+/// In this seed, the total limit takes an expired value, whose tombstone then exceeds the limit again.
+const REGRESSIONS: [u64; 1] = [1_798_379_791_785_973];
 const STEPS_MAX: u32 = 300;
 /// The test ends after so many seeds have failed.
 const FAILURES_MAX: usize = 20;
@@ -582,7 +584,7 @@ fn the_log_agrees_with_the_model() {
             let first = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros() as u64;
             Box::new((first..).take_while(move |_| start.elapsed().as_secs() < seconds))
         }
-        (None, None) => Box::new(0..SEEDS),
+        (None, None) => Box::new((0..SEEDS).chain(REGRESSIONS)),
     };
     let (mut count, mut failed) = (0, Vec::new());
     for seed in seeds {

@@ -65,7 +65,7 @@ impl Writer {
             let attempts = &mut self.log.lock().attempts;
             let blocks = attempts.seal();
             let stored = if blocks.len() > blocks_max { Stored::Some } else { Stored::All };
-            attempts.has_learned &= stored == Stored::Some;
+            attempts.has_unstored &= stored == Stored::Some;
             (blocks, stored)
         };
         blocks.truncate(blocks_max);
@@ -88,13 +88,13 @@ impl Writer {
                 store.forget(location);
             }
         }
-        appended.and(synced).map(|()| stored).inspect_err(|_| attempts.has_learned = true)
+        appended.and(synced).map(|()| stored).inspect_err(|_| attempts.has_unstored = true)
     }
 
-    /// Stores the keys that have come from peers. After a failure, the next call tries again.
-    pub(super) fn store_learned_attempts(&mut self) {
-        let has_learned = self.log.lock().attempts.has_learned;
-        if has_learned {
+    /// Stores the keys that are only in memory. After a failure, the next call tries again.
+    pub(super) fn store_endangered_attempts(&mut self) {
+        let has_unstored = self.log.lock().attempts.has_unstored;
+        if has_unstored {
             _ = self.store_attempts(usize::MAX);
         }
     }

@@ -62,7 +62,15 @@ impl Writer {
         self.set_quota();
         let Some(total) = self.retentions.total else { return Vec::new() };
         self.log.prepare_to_shrink();
-        self.shrink(total - self.log.pinned().bytes().min(total / 2))
+        let mut evicted = Vec::new();
+        // An expired value that loses its payload becomes pinned, which leaves less room for messages.
+        loop {
+            let pinned = self.log.pinned().bytes();
+            evicted.extend(self.shrink(total - pinned.min(total / 2)));
+            if self.log.pinned().bytes() <= pinned {
+                return evicted;
+            }
+        }
     }
 
     /// `None` if nothing limits the node, or its volume doesn't say how large it is.

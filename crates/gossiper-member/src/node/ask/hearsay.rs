@@ -47,8 +47,8 @@ struct Poll {
     first_asked: Instant,
     asked: Instant,
     query: u64,
-    /// The peers, and when each last connected or disconnected. Any change makes the answers stale.
-    peers: Vec<(NodeId, Instant)>,
+    /// The peers, whether each was asked, and when it last connected or disconnected. Any change makes the answers stale.
+    peers: Vec<(NodeId, bool, Instant)>,
     silent: BTreeSet<NodeId>,
     /// Whether a member has any of the messages or has had them. Anti-entropy then does the rest.
     is_found: bool,
@@ -144,6 +144,6 @@ impl Poll {
     }
 }
 
-fn connections(cx: &Context) -> impl Iterator<Item = (NodeId, Instant)> {
-    cx.peers.iter().map(|(number, peer)| (number, peer.since))
+fn connections(cx: &Context) -> impl Iterator<Item = (NodeId, bool, Instant)> {
+    cx.peers.iter().map(|(number, peer)| (number, peer.answers_queries(), peer.since))
 }

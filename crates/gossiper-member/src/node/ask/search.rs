@@ -331,8 +331,7 @@ impl Search {
         let attribution = if has_any || has_damaged {
             Attribution::default()
         } else {
-            let held = rumors.iter().filter(|rumors| cx.core.missing(rumors).is_none());
-            cx.log.attribute(held)
+            cx.log.attribute(rumors.iter().filter(|rumors| has_had(cx, rumors)))
         };
         let has_evicted = self.has_evicted(cx);
         let (firsts, sources) = (Extent::by_publisher(rumors), cx.log.sources());
@@ -373,6 +372,19 @@ impl Round {
             !peer.is_outdated() && (peer.is_up() || cx.now.at - peer.since < CONNECTS_IN)
         })
     }
+}
+
+/// Whether the node has held all these messages at some time.
+///
+/// The core misses nothing of its own stream. But a machine that was restored from a snapshot has published more of that
+/// stream than it knows.
+fn has_had(cx: &Context, rumors: &StreamDigest) -> bool {
+    let is_own = |it: &StreamDigest| (it.origin, it.incarnation) == (cx.me, cx.incarnation);
+    if !is_own(rumors) {
+        return cx.core.missing(rumors).is_none();
+    }
+    let last = |it: &StreamDigest| it.ranges().last().map(|range| range.1);
+    last(rumors) <= cx.core.held().iter().find(|it| is_own(it)).and_then(last)
 }
 
 fn has_any_of(ids: &BTreeSet<RumorId>, rumors: &StreamDigest) -> bool {

@@ -37,7 +37,10 @@ impl OwnWrite {
 /// One of this node's writes in the order of publishing.
 struct Queued {
     topic: Box<str>,
+    /// `None` for a removal of the topic.
+    key: Option<Box<str>>,
     target: Digest,
+    version: Version,
     id: RumorId,
 }
 
@@ -65,7 +68,7 @@ impl Unstored {
 
     /// This node has published a message.
     pub(super) fn add(&mut self, cx: &Context, id: RumorId, topic: &str, meaning: &Meaning) {
-        let (target, version, effect) = match meaning {
+        let (key, target, version, effect) = match meaning {
             Meaning::Value { key, version, lifetime_ms, .. } => {
                 let effect = match *lifetime_ms {
                     None => Effect::Sets,
@@ -74,22 +77,25 @@ impl Unstored {
                         cx.clock.at(cx.now.at) + i64::try_from(ms).unwrap_or(i64::MAX),
                     ),
                 };
-                (Digest::of(&[topic, key]), *version, effect)
+                (Some(key), Digest::of(&[topic, key]), *version, effect)
             }
-            Meaning::Clear { version, .. } => (Digest::of(&[topic]), *version, Effect::Removes),
+            Meaning::Clear { version, .. } => {
+                (None, Digest::of(&[topic]), *version, Effect::Removes)
+            }
             Meaning::Request { .. } => return,
         };
         self.forget_stored_writes(cx);
         if self.writes.get(&target).is_none_or(|earlier| earlier.version <= version) {
             self.writes.insert(target, OwnWrite { id, version, effect });
-            self.queue.push_back(Queued { topic: topic.into(), target, id });
+            let key = key.map(|key| Box::from(&**key));
+            self.queue.push_back(Queued { topic: topic.into(), key, target, version, id });
         }
     }
 
     /// The log shows this node's messages in their order.
     pub(super) fn forget_stored_writes(&mut self, cx: &Context) {
-        while let Some(Queued { topic, target, id }) = self.queue.front()
-            && is_settled(cx, topic, *id)
+        while let Some(queued @ Queued { target, id, .. }) = self.queue.front()
+            && is_settled(cx, queued)
         {
             if self.writes.get(target).is_some_and(|write| write.id == *id) {
                 self.writes.remove(target);
@@ -100,7 +106,14 @@ impl Unstored {
     }
 }
 
-/// Whether the log has shown a message, or has even removed it again.
-fn is_settled(cx: &Context, topic: &str, id: RumorId) -> bool {
-    cx.log.has_shown(topic, id) || !cx.core.holds(id)
+/// Whether the log has shown a write, or has even removed it again.
+///
+/// A higher id of this node doesn't prove that. If the node was restored from a backup with its clock set back, its peers
+/// send it messages of its own with higher ids than its new ones. So the key must also have reached the write's rank.
+fn is_settled(cx: &Context, Queued { topic, key, version, id, .. }: &Queued) -> bool {
+    let has_rank = || {
+        let seen = cx.log.seen(topic, key.as_deref().unwrap_or_default(), cx.clock.at(cx.now.at));
+        (seen.version, seen.id.unwrap_or(*id)) >= (*version, *id)
+    };
+    cx.log.has_shown(topic, *id) && has_rank() || !cx.core.holds(*id)
 }

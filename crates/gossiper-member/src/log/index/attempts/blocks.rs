@@ -165,7 +165,7 @@ impl Attempts {
         let is_twin = |claim: &Claim| claim.is_retained() && claim.hash == write.attempt.hash;
         if !self.of(write.attempt.key).any(is_twin) {
             let (claim, _) = self.claim_of(write);
-            self.has_learned |= claim.block.is_none();
+            self.has_unstored |= claim.block.is_none();
             let time = if claim.block.is_some() { claim.time } else { write.time };
             self.put_remembered(Claim { time, ..claim }, now);
         }
