@@ -89,6 +89,20 @@ fn saved_runs_keep_all_guarantees() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
+#[test]
+fn the_rare_effects_break_only_the_guarantees_that_their_list_names() {
+    let list = fs::read_to_string(format!("{CASES}/README.md")).unwrap();
+    for entry in fs::read_dir(format!("{CASES}/rare")).unwrap().map(Result::unwrap) {
+        let scenario = Scenario::from_json(&fs::read_to_string(entry.path()).unwrap()).unwrap();
+        let (name, breaches) = (entry.file_name().into_string().unwrap(), play(&scenario).breaches);
+        assert!(!breaches.is_empty(), "{name} passes now, so move it to the other files");
+        for breach in breaches {
+            let row = format!("| `{:?}` | `{name}` |", breach.guarantee);
+            assert!(list.contains(&row), "{name}: {breach}");
+        }
+    }
+}
+
 /// The bugs that need a cluster, each with the check that finds it, and a saved run that shows it. The log's model finds the others.
 const BUGS: [(Bug, Guarantee, &str); 5] = [
     (Bug::FullBufferGivesUp, Guarantee::InOrder, "full-reorder-buffer-breaks-the-order"),

@@ -26,7 +26,8 @@ pub(crate) struct Answers {
     pub(crate) topics: Vec<(String, Option<usize>, TopicAnswers)>,
     /// The history that each named reader gets next.
     pub(crate) readers: BTreeMap<String, History>,
-    /// Whether a message waits for an earlier one. A crash can lose it, and a reader may have acknowledged its duplicate.
+    /// Whether a message waits for an earlier one, or for the disk. A crash can lose it, and a reader
+    /// may have acknowledged its duplicate.
     pub(crate) holds_back: bool,
 }
 
@@ -127,7 +128,7 @@ impl Process {
             let reader = log.reader(&name, now).ok()??;
             Some((name.to_string(), History::of(log, reader.selection(), reader.cursor())))
         });
-        let holds_back = log.hides_any(Position::END);
+        let holds_back = log.hides_any(Position::END) || !self.storage.batches.is_empty();
         Answers { topics: topics.collect(), readers: readers.collect(), holds_back }
     }
 }

@@ -201,6 +201,7 @@ impl Process {
             // Subscribers read now, so the judge must know already that the node has stopped waiting.
             let is_miss = |it: &&Report| {
                 matches!(it, Report::Skipped | Report::GaveUp | Report::Notice | Report::Impatient)
+                    || matches!(it, Report::Limit("member expires"))
             };
             let first = Vec::from_iter(self.reports.iter().filter(is_miss).cloned());
             self.reports.splice(..0, first.into_iter().chain([Report::Stored]));

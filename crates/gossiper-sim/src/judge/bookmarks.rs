@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Guarantee, Judge};
 use crate::host::{Item, Page};
+use crate::scenario::What;
 
 /// The messages that the client of a topic has read.
 #[derive(Debug, Default)]
@@ -25,6 +26,14 @@ impl Judge<'_> {
         }
     }
 
+    /// Whether a restore from a backup may have taken changes or requests from their publisher.
+    fn has_forgotten_acts(&self, by: usize) -> bool {
+        let mut restores = self.scenario.incidents.iter().filter(|it| it.what == What::Restore);
+        restores.any(|it| {
+            it.machine == by && self.acts.iter().any(|act| act.by == by && act.at <= it.at_ms)
+        })
+    }
+
     pub(crate) fn on_resumed(&mut self, machine: usize, topic: usize, page: &Page) {
         let mut client = self.roamers.remove(&topic).unwrap_or_default();
         let has_moved = client.machine.replace(machine).is_some_and(|last| last != machine);
@@ -44,6 +53,7 @@ impl Judge<'_> {
                     let by = self.published[number].by;
                     let was_restored = || {
                         self.published[..=number].iter().any(|it| it.by == by && it.is_forgotten)
+                            || self.has_forgotten_acts(by)
                     };
                     let may_repeat = !is_new
                         && (client.has_met_gap

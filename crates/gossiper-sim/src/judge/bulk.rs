@@ -82,7 +82,9 @@ impl Judge<'_> {
             self.outcome.totals.add("watchers reconnected", 1);
             let is_old = |&at: &u64| at + ENDED_PRECISION_MS <= watcher.visited_at;
             let old = ended.iter().find(|key| watcher.ended.get(*key).is_some_and(is_old));
-            self.check(Guarantee::Watched, old.is_none(), || {
+            // A position can only vouch for the ends that the log's thread has got to.
+            let has_stalled = self.nodes[machine].stalled_until() >= watcher.visited_at;
+            self.check(Guarantee::Watched, old.is_none() || has_stalled, || {
                 format!("machine {machine} tells a watcher again that {old:?} has ended")
             });
             // The keys of a removed topic leave no tombstones. They just don't come again after `Restarted`.

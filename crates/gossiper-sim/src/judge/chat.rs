@@ -61,8 +61,11 @@ impl Judge<'_> {
             (0..count).map(move |index| (number, index))
         });
         said.find_map(|(act, index)| {
-            let (machine, _) =
-                self.running().find(|(_, it)| !it.heard.all.contains(&(act, index)))?;
+            let is_cut =
+                matches!(self.acts[act].does, Does::Chat(it, _) if self.may_have_cut_chat(it));
+            let (machine, _) = self.running().find(|(_, it)| {
+                !(it.heard.all.contains(&(act, index)) || is_cut && it.folder.has_gap)
+            })?;
             Some(format!("machine {machine} never delivered message {index} of act {act}"))
         })
     }

@@ -53,8 +53,11 @@ impl Judge<'_> {
                 Some(_) => was_cut,
                 None => {
                     let topic = self.published[number].topic;
-                    let is_gone =
-                        |it| folder.removed.contains_key(it) || folder.unseen.contains(it);
+                    let is_gone = |it| {
+                        folder.removed.contains_key(it)
+                            || folder.unseen.contains(it)
+                            || folder.given_up.contains(it)
+                    };
                     let is_full =
                         self.topics[topic].iter().any(is_gone) || self.may_have_cut_acts(topic);
                     let in_topic = folder.kept.keys().map(|&it| &self.published[it]);

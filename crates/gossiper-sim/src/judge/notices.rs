@@ -18,7 +18,9 @@ impl Judge<'_> {
             // A start can bring back a message that was removed for lack of room.
             let was_removed =
                 folder.removed.contains_key(&number) || folder.unseen.contains(&number);
-            let is_missed = message.is_removed() || folder.overtaken.contains(&number);
+            let is_missed = message.is_removed()
+                || folder.overtaken.contains(&number)
+                || self.nodes[machine].full_until > 0 && self.expiry(machine, number).is_some();
             was_removed
                 || message.is_covered
                 || message.is_forgotten

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use gossiper_core::RumorId;
+
 use super::acts::Acted;
 use super::membership::LIMITS_APPLY_MS;
 use super::retention::TOLERANCE_MS;
@@ -129,13 +131,22 @@ impl Judge<'_> {
         // In a topic that is at a limit, a value loses its payload at the tick after its TTL has ended.
         let is_stable =
             is_stable && !(self.is_any_ttl_ending() && after.history.truncated.is_some());
-        if is_stable && before.revisions != after.revisions {
-            return Some("the history of a key changes".into());
+        // So does a preview in any topic. Previews are the changes that subscribers don't get.
+        let counts = |id: &&RumorId| {
+            !self.is_any_ttl_ending() || before.history.messages.values().any(|it| it == *id)
+        };
+        let differ = |(one, other): &(&Vec<_>, &Vec<_>)| {
+            !one.iter().filter(counts).eq(other.iter().filter(counts))
+        };
+        let mut revisions = before.revisions.iter().zip(&after.revisions);
+        if is_stable && let Some((before, after)) = revisions.find(differ) {
+            return Some(format!("the history of a key changes from {before:?} to {after:?}"));
         }
         let has_other_notice =
             before.history.truncated.is_some() != after.history.truncated.is_some();
         if is_stable && has_other_notice && !topic.is_some_and(|it| self.has_removed_chat(it)) {
-            return Some("a notice appears or vanishes".into());
+            let change = if after.history.truncated.is_some() { "appears" } else { "vanishes" };
+            return Some(format!("a notice {change}"));
         }
         history_difference(&before.history, &after.history, is_stable)
             .filter(|_| !self.may_split_duplicates())

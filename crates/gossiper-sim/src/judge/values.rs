@@ -96,6 +96,7 @@ impl Judge<'_> {
             let value = self.nodes[machine].shown.values[key];
             !self.is_explained(machine, key, value, &rivals)
                 && !value.is_some_and(|number| self.has_forgotten_rival(number))
+                && !(value.is_none() && self.has_forgotten_rivals())
         })
     }
 
