@@ -63,7 +63,7 @@ pub struct HandOver {
     pass: Pass,
     /// The peers that have answered every question of this round.
     peers: Vec<NodeId>,
-    /// The peers that have let a question time out. Later rounds ask them last.
+    /// The peers that have let a question about messages time out. Later rounds ask them last.
     slow: Vec<NodeId>,
     /// Whether this pass has begun a round, and whether the present round leaves out any peers.
     has_begun: bool,
@@ -176,11 +176,12 @@ impl HandOver {
                     // Equal limits explain a missing message only in a topic that has reached them.
                     let mut own = self.log.size(topic);
                     let is_full = self.log.is_full(topic) && !Bug::LeaveComparesOnlySizes.is_back();
-                    // A topic whose limits were lifted still has an edge, but nothing is about to remove it.
-                    let is_cut = self.log.is_full(topic)
-                        || own.capacity.is_none_or(|it| it.age_ms.min(it.total) < u64::MAX);
+                    // A topic whose limits were lifted still has an edge, but only a full volume could cut it.
+                    let is_limited = self.log.is_full(topic)
+                        || own.capacity.is_some_and(|it| it.age_ms.min(it.total) < u64::MAX);
                     own.capacity = own.capacity.filter(|_| is_full);
-                    if sizes.next().is_some_and(|size| size.matches(own)) && is_cut {
+                    let size = sizes.next().filter(|it| is_limited || it.capacity.is_none());
+                    if size.is_some_and(|size| size.matches(own)) {
                         ids.retain(|&id| awaited.contains(id));
                     }
                     !ids.is_empty()

@@ -88,7 +88,6 @@ impl Store {
             sealed.is_vacant() || !sealed.is_stuck && !self.kept.contains(number)
         };
         let usable = || self.sealed.iter().filter(is_usable);
-        // A move that fails on a full volume wastes the room that deleting any file takes.
         let free = if is_volume_full { self.room_for_moves() } else { u32::MAX };
         let fits = |it: &Sealed| it.live + it.len.saturating_sub(it.end) <= free;
         // The moved entries of a file have taken the space that it must give back.

@@ -351,6 +351,10 @@ impl Store {
         let needed = [shape, Shape::SYNCED].map(|shape| shape.size() + shape.index_size());
         let needed = (needed.iter().sum::<u32>() + TRAILER).saturating_add(rest);
         if self.active.as_ref().is_some_and(|active| active.rest() < needed) {
+            if rest > 0 {
+                // Sealing gives the rest back to the volume, where another program can take it.
+                self.reserve(self.len_for(needed))?;
+            }
             self.end_active()?;
         }
         if self.active.is_none() {
@@ -401,12 +405,16 @@ impl Store {
         Location { file: active.number, start, len: shape.size() }
     }
 
+    /// The length of the shortest file that takes all notes and so many more bytes.
+    fn len_for(&self, needed: u32) -> u32 {
+        (FILE_HEADER + ENTRY_HEADER + INDEX_HEADER + needed).saturating_add(self.notes_len())
+    }
+
     /// Begins the next file with all notes, so notes never keep an old file alive.
     fn begin(&mut self, needed: u32) -> io::Result<()> {
         self.notes.insert(FILES.into(), numbers(self.sealed.keys()));
         self.notes.retain(|_, value| !value.is_empty());
-        let end = ENTRY_HEADER + INDEX_HEADER;
-        self.reserve((FILE_HEADER + end + needed).saturating_add(self.notes_len()))?;
+        self.reserve(self.len_for(needed))?;
         let (number, len) = self.spare.pop_front().expect("it was reserved");
         let salt = crc32fast::hash(&[self.seed.to_le_bytes(), number.to_le_bytes()].concat());
         FileHeader { number, salt, previous: self.previous }.encode(&mut self.pending.bytes);

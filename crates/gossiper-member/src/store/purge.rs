@@ -95,7 +95,7 @@ impl Store {
     /// Like [`move_some`](Self::move_some), for an [overdue](Self::overdue) segment.
     ///
     /// Among new transient entries, the moved ones would be purged again and again. So a quarter of a segment moves at
-    /// once, into a segment of its own. Compaction leaves segments of that size alone.
+    /// once, into a segment of its own if the volume has room. Compaction leaves segments of that size alone.
     pub fn move_apart(
         &mut self,
         file: u32,

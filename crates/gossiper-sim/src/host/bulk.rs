@@ -10,7 +10,7 @@ use gossiper_member::store::{Disk as _, Read as _};
 use super::Faulty;
 use super::acts::Acting;
 use super::process::Process;
-use super::storage::{FILL_TOPIC, KEY_TOPIC, ORDER_TOPIC, SESSION_TOPIC};
+use super::storage::{FILL_TOPIC, KEY_TOPIC, ORDER_TOPIC, SESSION_TOPIC, note_bytes};
 use crate::acts::HEARTBEAT_MS;
 use crate::guarantee::Guarantee;
 
@@ -123,10 +123,12 @@ impl Process {
         self.refuses(self.setup.topic(ORDER_TOPIC), &name(number, index), b"another payload")
     }
 
-    /// How many bytes the orders' topic has that aren't pinned, and how many the log's files have in all.
+    /// How many bytes the orders' topic has that aren't pinned, and how many the log's files have beyond what their notes explain.
+    /// With large notes, the active segment and a spare file each have five times their size.
     pub(crate) fn order_and_disk_bytes(&self) -> (u64, u64) {
         let orders = self.summary(self.setup.topic(ORDER_TOPIC));
-        (orders.map_or(0, |it| it.bytes - it.pinned_bytes), self.disk.used() as u64)
+        let on_disk = (self.disk.used() as u64).saturating_sub(10 * note_bytes(&self.disk));
+        (orders.map_or(0, |it| it.bytes - it.pinned_bytes), on_disk)
     }
 
     /// How many bytes the topics with TTLs have pinned besides their values.

@@ -121,7 +121,7 @@ pub(crate) struct Effects<'a> {
     /// Whether the topic's [list of previous values](Topic::list_previous) may have changed.
     pub(super) has_changed_keys: bool,
     /// Whether a message was passed for the topic's count or size, or evicted. A start can work out which messages are too
-    /// old, but needs a note for these.
+    /// old, but needs a note for these. It is also set when a passed previous value gets another replacer.
     pub(super) has_hit_limit: bool,
     /// The passed messages that have lost their roles. The topic discards them before it returns.
     pub(super) released: Vec<Item>,

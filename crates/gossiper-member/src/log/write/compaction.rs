@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
+use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 
 use super::Writer;
 use super::attempts::{self, Stored};
@@ -117,7 +118,7 @@ impl Writer {
 /// Turns the error of a full volume into `None`.
 fn unless_full<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
-        Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(None),
+        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => Ok(None),
         other => other.map(Some),
     }
 }
