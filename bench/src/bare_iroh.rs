@@ -15,7 +15,7 @@ const BYTES: usize = 10_000;
 /// How many messages each stream carries.
 const COUNT: usize = 6_000;
 
-async fn endpoints(count: u16) -> Result<Vec<Endpoint>> {
+pub(crate) async fn endpoints(count: u16) -> Result<Vec<Endpoint>> {
     let mut endpoints = Vec::new();
     for host in (0..count).map(host) {
         let endpoint = gossiper_net::endpoint(secret().key_for(&host), host.parse()?).await?;
@@ -26,7 +26,7 @@ async fn endpoints(count: u16) -> Result<Vec<Endpoint>> {
 }
 
 /// Returns both ends of a new connection.
-async fn connect(from: &Endpoint, to: &Endpoint) -> Result<(Connection, Connection)> {
+pub(crate) async fn connect(from: &Endpoint, to: &Endpoint) -> Result<(Connection, Connection)> {
     let address = EndpointAddr::new(to.id()).with_ip_addr(to.bound_sockets()[0]);
     let accept = async { to.accept().await.expect("it is open").await };
     let (dialed, accepted) = tokio::join!(from.connect(address, ALPN), accept);

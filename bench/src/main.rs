@@ -4,6 +4,7 @@
 //! bandwidth can be limited. The subjects take turns, because a machine's speed varies.
 
 mod bare_iroh;
+mod bare_trees;
 mod gossiper;
 mod iroh_gossip;
 mod ledger;
@@ -77,6 +78,9 @@ struct Args {
     /// Internal: give the nodes of `--only sites` zones
     #[arg(long, hide = true)]
     zones: bool,
+    /// Internal: be the server of the floor that has this number
+    #[arg(long, hide = true)]
+    floor: Option<u16>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize)]
@@ -88,6 +92,8 @@ enum Subject {
     GossiperDurable,
     /// gossiper, in memory
     GossiperMemory,
+    /// Bare iroh streams along gossiper's trees for large messages; only if it is named
+    BareTrees,
 }
 
 impl fmt::Display for Subject {
@@ -114,6 +120,8 @@ enum Part {
     Sites,
     /// Eight daemons, beside those of the release that `GOSSIPERD_EARLIER` names; not in --full
     Releases,
+    /// Three daemons and three servers that do only the unavoidable, beside JetStream; not in --full
+    Floor,
 }
 
 impl Args {
@@ -127,7 +135,10 @@ impl Args {
 
     fn subjects(&self) -> impl Iterator<Item = Subject> {
         let all = Subject::value_variants().iter().copied();
-        all.filter(|subject| self.subject.is_empty() || self.subject.contains(subject))
+        all.filter(|subject| match self.subject.is_empty() {
+            true => *subject != Subject::BareTrees,
+            false => self.subject.contains(subject),
+        })
     }
 
     fn parts(&self) -> &[Part] {
@@ -151,23 +162,7 @@ impl Args {
 }
 
 fn main() -> ExitCode {
-    let args = Args::parse();
-    let result = match (&args.life, args.one) {
-        (Some(tasks), true) => tasks.iter().try_for_each(|&task| life::one(task)),
-        (Some(tasks), false) => life::all(tasks),
-        (None, true) => one(&args),
-        (None, false) => args.parts().iter().try_for_each(|part| match part {
-            Part::Rates => libraries::rates(&args),
-            Part::Servers => servers::run(&args, "servers"),
-            Part::Scale => servers::run(&args, "scale"),
-            Part::Backplane => servers::run(&args, "backplane"),
-            Part::Disks => servers::run(&args, "disks"),
-            Part::Sites => sites::compare(&args),
-            Part::Releases => servers::run(&args, "releases"),
-            Part::Sizes => libraries::sizes(&args),
-        }),
-    };
-    match result {
+    match run(&Args::parse()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error}");
@@ -176,9 +171,34 @@ fn main() -> ExitCode {
     }
 }
 
+fn run(args: &Args) -> Result {
+    if let Some(number) = args.floor {
+        return servers::floor::serve(number);
+    }
+    match (&args.life, args.one) {
+        (Some(tasks), true) => tasks.iter().try_for_each(|&task| life::one(task)),
+        (Some(tasks), false) => life::all(tasks),
+        (None, true) => one(args),
+        (None, false) => args.parts().iter().try_for_each(|part| match part {
+            Part::Rates => libraries::rates(args),
+            Part::Servers => servers::run(args, "servers"),
+            Part::Scale => servers::run(args, "scale"),
+            Part::Backplane => servers::run(args, "backplane"),
+            Part::Disks => servers::run(args, "disks"),
+            Part::Sites => sites::compare(args),
+            Part::Releases => servers::run(args, "releases"),
+            Part::Floor => servers::run(args, "floor"),
+            Part::Sizes => libraries::sizes(args),
+        }),
+    }
+}
+
 /// Measures inside the network namespace.
 fn one(args: &Args) -> Result {
     network::set_up(args.mbit.unwrap_or(0))?;
+    if args.only == [Part::Floor] {
+        return servers::limits::measure(args);
+    }
     if args.only == [Part::Scale] {
         return servers::scale::measure();
     }
@@ -200,6 +220,7 @@ fn one(args: &Args) -> Result {
         Subject::IrohGossip => runtime.block_on(one_library::<iroh_gossip::IrohGossip>(args)),
         Subject::GossiperDurable => runtime.block_on(one_library::<gossiper::Durable>(args)),
         Subject::GossiperMemory => runtime.block_on(one_library::<gossiper::InMemory>(args)),
+        Subject::BareTrees => runtime.block_on(one_library::<bare_trees::BareTrees>(args)),
     }?;
     // Shutting all nodes down in order would take seconds, and nothing depends on it.
     std::process::exit(0)

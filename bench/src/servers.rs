@@ -4,7 +4,9 @@ mod audience;
 pub(crate) mod backplane;
 mod daemons;
 pub(crate) mod disks;
+pub(crate) mod floor;
 mod jetstream;
+pub(crate) mod limits;
 mod redis;
 pub(crate) mod releases;
 pub(crate) mod scale;
@@ -182,6 +184,7 @@ fn print<T>(name: &str, own: &[T], other: &[T], figure: impl Fn(&T) -> f64) {
     println!();
 }
 
+#[derive(Clone, Copy)]
 struct Load {
     rate: f64,
     cpu_us: f64,

@@ -123,18 +123,17 @@ impl Cluster for Daemons {
         got: mpsc::UnboundedSender<()>,
     ) -> Result<impl Future<Output = ()> + Send + use<>> {
         let mut client = Client::connect(server).await?;
-        let mut events =
-            client.ask(Method::GET, "/v1/topics/t/events?from=now", Bytes::new()).await?;
-        Ok(async move {
-            while let Some(Ok(frame)) = events.frame().await {
-                if frame
-                    .data_ref()
-                    .is_some_and(|data| data.windows(100).any(|it| it == [b'x'; 100]))
-                {
-                    _ = got.send(());
-                }
-            }
-        })
+        let events = client.ask(Method::GET, "/v1/topics/t/events?from=now", Bytes::new()).await?;
+        Ok(report_events(events, got))
+    }
+}
+
+/// Reports each chunk of an event stream that has a message.
+pub(super) async fn report_events(mut events: Incoming, got: mpsc::UnboundedSender<()>) {
+    while let Some(Ok(frame)) = events.frame().await {
+        if frame.data_ref().is_some_and(|data| data.windows(100).any(|it| it == [b'x'; 100])) {
+            _ = got.send(());
+        }
     }
 }
 
@@ -142,7 +141,11 @@ pub(super) struct Client(SendRequest<Full<Bytes>>);
 
 impl Client {
     pub(super) async fn connect(server: u16) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", PORT + server)).await?;
+        Self::connect_to(PORT + server).await
+    }
+
+    pub(super) async fn connect_to(port: u16) -> Result<Self> {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
