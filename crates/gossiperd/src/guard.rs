@@ -1,7 +1,7 @@
 //! Keeps strangers out of the HTTP API and the backplane.
 
 use std::future::pending;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, LazyLock};
@@ -12,8 +12,8 @@ use axum::http::header::{AUTHORIZATION, CONNECTION, HOST, ORIGIN, WWW_AUTHENTICA
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
-use futures_util::StreamExt as _;
 use futures_util::future::poll_immediate;
+use futures_util::{FutureExt as _, StreamExt as _};
 use gossiper_net::Author;
 use tokio::sync::watch;
 
@@ -195,12 +195,15 @@ impl Caller {
                 }
                 Err(refusal) => refusal.into_response(),
             };
-            if let Some(upload) = &upload {
-                upload.drain_before(response.status()).await;
+            if let Some(upload) = upload.as_ref().filter(|_| !response.status().is_success()) {
+                Box::pin(upload.drain_before(response.status())).await;
             }
             response
         };
-        let mut changed = Box::pin(self.changed());
+        let mut changed = match self.token {
+            Some(_) => Box::pin(self.changed()).left_future(),
+            None => pending().right_future(),
+        };
         let response = tokio::select! {
             biased;
             is_removed = &mut changed => {
@@ -271,6 +274,9 @@ fn is_foreign_page(headers: &HeaderMap) -> bool {
 pub(crate) fn is_local(host: &str) -> bool {
     if let Ok(address) = host.parse::<SocketAddr>() {
         return address.ip().is_loopback();
+    }
+    if let Ok(address) = host.parse::<Ipv4Addr>() {
+        return address.is_loopback();
     }
     let uri: Option<Uri> = format!("http://{host}/").parse().ok();
     let name = uri.as_ref().and_then(Uri::host).unwrap_or_default();

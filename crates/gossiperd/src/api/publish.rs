@@ -1,5 +1,6 @@
 //! Publishes a message, and waits for other nodes to store it.
 
+use std::fmt::Write as _;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
@@ -104,7 +105,7 @@ async fn publish_to(
     }
     let wait = params.wait()?;
     let sent = match key {
-        Some(key) => topic.publish_once(&key, payload).await?,
+        Some(key) => Box::pin(topic.publish_once(&key, payload)).await?,
         None => topic.publish(payload).await?,
     };
     Ok(answer(gossiper, sent.id(), wait, StatusCode::CREATED).await)
@@ -118,8 +119,15 @@ pub(super) async fn answer(
     success: StatusCode,
 ) -> Response {
     let Some(wait) = wait else {
-        let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-        return (success, kind, Body::from(format!(r#"{{"id":"{id}"}}"#))).into_response();
+        let mut body = String::with_capacity(64);
+        _ = write!(body, r#"{{"id":"{id}"}}"#);
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = success;
+        let headers = response.headers_mut();
+        // The status and the headers of every response follow.
+        headers.reserve(8);
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        return response;
     };
     // Requests that don't wait shouldn't pay for the size of this future.
     let reach = Box::pin(gossiper.reach_zones(id, wait.count, wait.zones, wait.time)).await;

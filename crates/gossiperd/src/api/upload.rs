@@ -112,6 +112,10 @@ impl Chunks {
 
     async fn next(&mut self) -> Result<Option<Bytes>, Refusal> {
         self.awaits_continue = false;
+        // hyper would report the end only in its next turn, and waiting for that takes a timer.
+        if self.stream.is_end_stream() {
+            return Ok(None);
+        }
         let deadline = self.deadline.min(Instant::now() + SILENCE_MAX);
         let chunk = timeout_at(deadline, self.stream.next()).await.map_err(|_| {
             Refusal(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time".into())

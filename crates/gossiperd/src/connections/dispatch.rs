@@ -9,7 +9,7 @@ use axum::extract::Request;
 use axum::http::header::{
     CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, HOST, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{HeaderValue, Method, StatusCode, Version};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse as _, Response};
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
@@ -86,7 +86,7 @@ async fn respond(
     }
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if is_api {
-        headers.insert("gossiper-features", FEATURES);
+        headers.insert(const { HeaderName::from_static("gossiper-features") }, FEATURES);
     }
     if status == StatusCode::SERVICE_UNAVAILABLE {
         headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -101,12 +101,13 @@ async fn respond(
     Ok(response)
 }
 
-/// While the node starts, a request first waits a moment for it.
+/// While the node starts, a request first waits a moment for it. The boxes keep the future of a publish small.
 async fn route(shared: &Shared, request: Request) -> Response {
     // No route takes CONNECT, and hyper would keep its frames meanwhile, unseen by the intake.
     if shared.routes.borrow().is_none() && request.method() != Method::CONNECT {
         let mut routes = shared.routes.subscribe();
-        _ = timeout(starting::hold(request.uri().path()), routes.wait_for(Option::is_some)).await;
+        let hold = starting::hold(request.uri().path());
+        _ = Box::pin(timeout(hold, routes.wait_for(Option::is_some))).await;
     }
     let routes = shared.routes.borrow().clone();
     if let Some(express) = routes.as_ref().and_then(|routes| routes.express.as_ref())
@@ -115,6 +116,6 @@ async fn route(shared: &Shared, request: Request) -> Response {
         return express.publish(topic, request).await;
     }
     let router = routes.map_or_else(|| shared.starting.routes(), |routes| routes.router.clone());
-    let Ok(response) = TowerToHyperService::new(router).call(request).await;
+    let Ok(response) = Box::pin(TowerToHyperService::new(router).call(request)).await;
     response
 }
