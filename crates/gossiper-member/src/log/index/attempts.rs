@@ -137,7 +137,7 @@ pub(crate) struct Attempts {
     claims: PackedSet<Claim>,
     names: Names,
     blocks: Blocks,
-    /// Whether a key may be only in memory: it is from a peer, or a full volume had no room for it when its message left.
+    /// Whether a key may be only in memory: it is from a peer, or its message may have left while writes failed.
     pub(crate) has_unstored: bool,
 }
 

@@ -99,6 +99,9 @@ impl Writer {
             let (count_max, bytes_max) = self.log.hidden_limits();
             let is_full = self.order.is_full(count_max, bytes_max);
             self.log.set_overflow(is_full.then(|| self.order.awaited()));
+        } else {
+            // A message can now leave the log or the disk before its idempotency key is stored.
+            self.log.lock().attempts.has_unstored = true;
         }
         let result = result.map_err(|error| self.explain(error));
         self.volume.on_commit(&result);

@@ -41,8 +41,6 @@ impl Writer {
         if is_synced && unless_full(self.store_attempts(blocks_max))? == Some(Stored::Some) {
             return Ok(true);
         }
-        // The keys that found no room are stored as soon as there is some.
-        self.log.lock().attempts.has_unstored |= !is_synced;
         self.write_notes();
         self.follow_moves(file, |store, file, is_needed, moved| {
             store.compact(file, is_needed, moved).map(|()| true)
