@@ -95,8 +95,8 @@ impl Judge<'_> {
             let rivals = Vec::from_iter(changes.iter().copied().filter(|it| it.concerns(key)));
             let value = self.nodes[machine].shown.values[key];
             !self.is_explained(machine, key, value, &rivals)
-                && !value.is_some_and(|number| self.has_forgotten_rival(number))
-                && !(value.is_none() && self.has_forgotten_rivals())
+                && !value
+                    .map_or_else(|| self.has_forgotten_rivals(), |it| self.has_forgotten_rival(it))
         })
     }
 
