@@ -94,9 +94,12 @@ fn a_released_cluster_is_upgraded_node_by_node_and_loses_nothing() {
     });
 
     kept.iter().for_each(|kept| kept.check(&nodes));
+    // A member that is slow to answer counts as lacking the message.
     for id in &ids {
-        let answer = nodes[0].api.get(&format!("/v1/messages/{id}"));
-        assert_eq!(answer["lacking"].as_array().unwrap().len(), 0, "{answer}");
+        wait_until("all members confirm the message", || {
+            let answer = nodes[0].api.get(&format!("/v1/messages/{id}"));
+            answer["lacking"].as_array().unwrap().is_empty()
+        });
     }
 }
 
