@@ -88,7 +88,7 @@ impl Writer {
             result = self.write_previews();
         }
         if result.is_ok() && must_sync {
-            self.store_endangered_attempts();
+            self.store_pending_attempts();
         }
         if result.is_ok() {
             let first_hidden = self.order.first_offset();

@@ -92,7 +92,7 @@ impl Writer {
     }
 
     /// Stores the keys that are only in memory. After a failure, the next call tries again.
-    pub(super) fn store_endangered_attempts(&mut self) {
+    pub(super) fn store_pending_attempts(&mut self) {
         let has_unstored = self.log.lock().attempts.has_unstored;
         if has_unstored {
             _ = self.store_attempts(usize::MAX);
