@@ -392,8 +392,12 @@ impl Cursor {
     pub fn behind(&self, effort: usize) -> usize {
         let mut after = self.after;
         let has_more = self.log.seek(&self.view, &mut after);
-        self.ready.len()
-            + if has_more { self.log.count_after(&self.view, after, effort) } else { 0 }
+        let mut count = if has_more { self.log.count_after(&self.view, after, effort) } else { 0 };
+        // Another node can have the publishers in another order, so messages that were read there can be among these.
+        if count <= effort && !self.view.covered.is_empty() {
+            count = self.log.count_wanted(&self.view, after, count);
+        }
+        self.ready.len() + count
     }
 
     /// The number of the epoch that a position belongs to.

@@ -212,6 +212,23 @@ impl Log {
         }
     }
 
+    /// Counts the wanted messages after a position one by one, until it has found `max`.
+    pub(super) fn count_wanted(&self, view: &View, mut after: Position, max: usize) -> usize {
+        let mut count = 0;
+        while count < max {
+            match self.with_scan(view, |scan| scan.next(&mut after, READ_BYTES)) {
+                Stretch::Found(found) => {
+                    count += found.len();
+                    after = found.last().map_or(after.next(), |&(position, _)| position);
+                }
+                Stretch::Notice(position) => after = position.max(after.next()),
+                Stretch::Passed => self.let_others_in(),
+                Stretch::End => break,
+            }
+        }
+        count
+    }
+
     /// Notices without a message between them become one, at the position of the last.
     fn join_notices(&self, view: &View, mut notice: Position) -> Position {
         let mut next = Some(notice);

@@ -126,6 +126,21 @@ fn a_bookmark_of_another_node_skips_the_history_in_a_few_steps() {
 }
 
 #[test]
+fn the_lag_leaves_out_what_was_read_in_another_order() {
+    let (mut here, mut there) = (in_memory(1), in_memory(2));
+    let message = |origin, sequence| (id(origin, sequence), "t.0".to_owned());
+    add(&mut there, (1..=6).flat_map(|it| [message(1, it), message(2, it)]));
+    add(
+        &mut here,
+        [1, 2].into_iter().flat_map(|origin| (1..=6).map(move |it| message(origin, it))),
+    );
+    for pattern in ["t.0", "t.*"] {
+        let (_, bookmark) = read(there.log(), pattern, None, 10);
+        assert_eq!(cursor(here.log(), pattern, Begin::After(bookmark)).behind(1_000), 2);
+    }
+}
+
+#[test]
 fn the_lag_in_many_topics_is_exact_or_sampled() {
     let mut writer = in_memory(1);
     let topic = |it: u64| format!("{}.{it}", ["t", "other"][it as usize % 2]);
