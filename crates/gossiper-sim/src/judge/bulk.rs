@@ -22,6 +22,7 @@ const ENDED_PRECISION_MS: u64 = 2_000;
 pub(super) struct Watcher {
     /// The machine that it last visited, while that node runs.
     machine: Option<usize>,
+    /// When it last visited a node that wasn't stalled.
     visited_at: u64,
     /// The keys that it got there: those that still have values, and those that had ended at some time.
     alive: BTreeSet<String>,
@@ -82,9 +83,7 @@ impl Judge<'_> {
             self.outcome.totals.add("watchers reconnected", 1);
             let is_old = |&at: &u64| at + ENDED_PRECISION_MS <= watcher.visited_at;
             let old = ended.iter().find(|key| watcher.ended.get(*key).is_some_and(is_old));
-            // A position can only vouch for the ends that the log's thread has got to.
-            let has_stalled = self.nodes[machine].stalled_until() >= watcher.visited_at;
-            self.check(Guarantee::Watched, old.is_none() || has_stalled, || {
+            self.check(Guarantee::Watched, old.is_none(), || {
                 format!("machine {machine} tells a watcher again that {old:?} has ended")
             });
             // The keys of a removed topic leave no tombstones. They just don't come again after `Restarted`.
@@ -104,7 +103,10 @@ impl Judge<'_> {
         for key in ended {
             watcher.ended.entry(key).or_insert(self.now);
         }
-        watcher.visited_at = self.now;
+        // A position can only vouch for the ends that the log's thread has got to.
+        if self.nodes[machine].stalled_until() < self.now {
+            watcher.visited_at = self.now;
+        }
         self.watcher = watcher;
     }
 

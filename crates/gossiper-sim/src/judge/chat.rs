@@ -44,7 +44,22 @@ impl Judge<'_> {
     /// Whether a limit may have removed a short-lived message of a topic before the end of its life.
     pub(super) fn may_have_cut_chat(&self, topic: usize) -> bool {
         let is_chat = |act: &&Acted| matches!(act.does, Does::Chat(it, _) if it == topic);
-        let count = self.acts.iter().filter(is_chat).count();
+        self.may_cut_chat(topic, self.acts.iter().filter(is_chat).count())
+    }
+
+    /// The same for the messages of one act. Only messages that live at the same time can displace them.
+    fn may_be_displaced(&self, act: &Acted) -> bool {
+        let Does::Chat(topic, _) = act.does else { return false };
+        let rivals = self.acts.iter().filter(|it| it.at.abs_diff(act.at) <= CHAT_MS + TOLERANCE_MS);
+        let count = rivals.map(|rival| match rival.does {
+            Does::Chat(it, count) if it == topic => count,
+            _ => 0,
+        });
+        self.may_cut_chat(topic, count.sum()) && self.may_have_cut_chat(topic)
+    }
+
+    /// Whether a topic may be unable to keep this many short-lived messages.
+    fn may_cut_chat(&self, topic: usize, count: usize) -> bool {
         let is_beyond = match self.scenario.topics[topic] {
             Keep::Count(most) => count > most,
             Keep::Bytes(most) => count as u64 * OVERHEAD > most,
@@ -61,8 +76,7 @@ impl Judge<'_> {
             (0..count).map(move |index| (number, index))
         });
         said.find_map(|(act, index)| {
-            let is_cut =
-                matches!(self.acts[act].does, Does::Chat(it, _) if self.may_have_cut_chat(it));
+            let is_cut = self.may_be_displaced(&self.acts[act]);
             let (machine, _) = self.running().find(|(_, it)| {
                 !(it.heard.all.contains(&(act, index)) || is_cut && it.folder.has_gap)
             })?;

@@ -107,6 +107,12 @@ impl Judge<'_> {
         })
     }
 
+    /// The same for any change of a key.
+    pub(super) fn has_forgotten_rival_of_key(&self, key: usize) -> bool {
+        let mut changes = self.acts.iter().enumerate().filter(|it| it.1.key() == Some(key));
+        changes.any(|(number, _)| self.has_forgotten_rival(number))
+    }
+
     /// The same for any change.
     pub(super) fn has_forgotten_rivals(&self) -> bool {
         (0..self.acts.len()).any(|number| self.has_forgotten_rival(number))

@@ -95,8 +95,10 @@ impl Judge<'_> {
             let rivals = Vec::from_iter(changes.iter().copied().filter(|it| it.concerns(key)));
             let value = self.nodes[machine].shown.values[key];
             !self.is_explained(machine, key, value, &rivals)
-                && !value
-                    .map_or_else(|| self.has_forgotten_rivals(), |it| self.has_forgotten_rival(it))
+                && !value.map_or_else(
+                    || self.has_forgotten_rival_of_key(key),
+                    |it| self.has_forgotten_rival(it),
+                )
         })
     }
 
