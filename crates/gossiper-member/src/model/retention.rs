@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use crate::model::selection::{INTERNAL, Selection};
 
+/// The size of the largest payload. A full topic or node can have this much room, because it has just cut such a message.
+pub(crate) const LARGE_MESSAGE: u64 = 1 << 20;
+
 /// How long the messages of a topic are kept. When any limit is exceeded, the oldest messages
 /// expire first. The newest value of a key never does.
 ///

@@ -52,8 +52,8 @@ pub enum HandOverStep {
 ///
 /// A peer's preview is a copy only of a preview, because subscribers never get previews.
 ///
-/// Nodes cut a full topic at slightly different messages. So a message at the [edge](Log::edge) of a topic needs no
-/// copy if a peer has had that message, and keeps as much of the topic.
+/// Nodes cut a full topic at slightly different messages. So a message that a limit of this node is
+/// [about to remove](Log::edge) needs no copy if a peer has had that message, and keeps as much of the topic.
 ///
 /// Invariant: each message of the log up to `audited` was confirmed in this pass, or is in `open`, in
 /// `earlier`, or in the current question.
@@ -174,14 +174,11 @@ impl HandOver {
                 let awaited = self.awaited.entry(self.peers[peer]).or_default();
                 part.retain_mut(|Edge { topic, ids }| {
                     // Equal limits explain a missing message only in a topic that has reached them.
+                    let is_at_limit =
+                        self.log.is_at_limit(topic) && !Bug::LeaveComparesOnlySizes.is_back();
                     let mut own = self.log.size(topic);
-                    let is_full = self.log.is_full(topic) && !Bug::LeaveComparesOnlySizes.is_back();
-                    // A topic whose limits were lifted still has an edge, but only a full volume could cut it.
-                    let is_limited = self.log.is_full(topic)
-                        || own.capacity.is_some_and(|it| it.age_ms.min(it.total) < u64::MAX);
-                    own.capacity = own.capacity.filter(|_| is_full);
-                    let size = sizes.next().filter(|it| is_limited || it.capacity.is_none());
-                    if size.is_some_and(|size| size.matches(own)) {
+                    own.capacity = own.capacity.filter(|_| is_at_limit);
+                    if sizes.next().is_some_and(|size| size.matches(own)) {
                         ids.retain(|&id| awaited.contains(id));
                     }
                     !ids.is_empty()

@@ -274,7 +274,7 @@ impl Changes {
         self.history.move_replacer(from, change.position);
         // The stored list of previous values may name the preview.
         let previous = self.history.previous(KeyHash::of(&offer.key));
-        fx.has_hit_limit |= previous.is_some_and(|it| timeline.is_passed(it.value.position));
+        fx.is_note_due |= previous.is_some_and(|it| timeline.is_passed(it.value.position));
         self.demote(from, timeline, fx);
         self.on_decided(state, fx)
     }

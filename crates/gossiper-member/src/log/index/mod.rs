@@ -13,7 +13,7 @@ use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
-use crate::model::time::Now;
+use crate::model::time::{LogTime, Now};
 use crate::store::{Location, Read};
 
 pub(super) mod age;
@@ -114,8 +114,12 @@ pub(crate) struct Index {
     pub(crate) journal: Journal,
     tails: Tails,
     pub(crate) quota: Quota,
+    /// See [`Log::set_nearly_full`].
+    pub(crate) is_nearly_full: bool,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
+    /// When retention last ran.
+    pub(crate) retained_at: LogTime,
     /// Wakes the subscribers that wait for a damaged message.
     pub(crate) repairs: Arc<Notify>,
     /// How many damaged messages have got a copy.

@@ -124,6 +124,11 @@ impl Log {
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
     }
 
+    /// Notes whether the node will soon evict messages, because its volume or its total limit is nearly used up.
+    pub fn set_nearly_full(&self, is_nearly_full: bool) {
+        self.lock().is_nearly_full = is_nearly_full;
+    }
+
     /// Checks whether the quota allows this change of a key.
     ///
     /// # Errors

@@ -80,6 +80,8 @@ struct Contents {
     loss_ends: Option<LogTime>,
     changes: Option<Box<Changes>>,
     requests: Option<Box<Requests>>,
+    /// The latest time of a message that retention has passed since the start.
+    cut: Option<Second>,
     /// When its newest message was published.
     newest: LogTime,
     /// See [`Times::date`].
@@ -120,9 +122,10 @@ pub(crate) struct Effects<'a> {
     pub(super) has_lost: bool,
     /// Whether the topic's [list of previous values](Topic::list_previous) may have changed.
     pub(super) has_changed_keys: bool,
-    /// Whether a message was passed for the topic's count or size, or evicted. A start can work out which messages are too
-    /// old, but needs a note for these. It is also set when a passed previous value gets another replacer.
-    pub(super) has_hit_limit: bool,
+    /// Whether the next tick must store the topic's note, because a start couldn't work out what has changed. A start sees
+    /// which messages are too old. It can't see which were passed for the topic's count or size, or evicted, or that a
+    /// passed previous value has got another replacer.
+    pub(super) is_note_due: bool,
     /// The passed messages that have lost their roles. The topic discards them before it returns.
     pub(super) released: Vec<Item>,
     /// A [covered value](Topic::covered_value) that a change has replaced. The topic passes it when it has placed that change.
@@ -343,7 +346,7 @@ impl Topic {
             && let is_old = expiry(oldest, retention) <= fx.now
             && (is_old || limited.count > retention.count || limited.bytes > retention.bytes)
         {
-            fx.has_hit_limit |= !is_old;
+            fx.is_note_due |= !is_old;
             self.remove(Victim::Oldest, fx);
         }
         let covered = self.covered_values_that_end(fx);
@@ -398,13 +401,14 @@ impl Topic {
     }
 
     fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
-        let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();
+        let Contents { timeline, changes, cut, .. } = &mut **self.contents.get_or_insert_default();
         match (victim, changes) {
             (Victim::ShortLived, _) => self.remove_short_lived(fx),
             (Victim::Previous(key), Some(changes)) => changes.release_previous(key, timeline, fx),
             (Victim::Previous(_), None) => unreachable!("a previous value belongs to a key"),
             (Victim::Oldest, _) => {
                 let item = timeline.take_oldest().expect("the caller has seen it");
+                *cut = Some(item.time).max(*cut);
                 self.pass(item, fx);
             }
         }
@@ -452,7 +456,7 @@ impl Topic {
     /// Removes the oldest message of a kind that isn't pinned.
     pub(crate) fn evict_oldest(&mut self, life: Life, fx: &mut Effects<'_>) {
         let Some((victim, _)) = self.next_victim(life, fx) else { return };
-        fx.has_hit_limit |= life != Life::Short;
+        fx.is_note_due |= life != Life::Short;
         self.remove(victim, fx);
         self.settle(fx);
     }

@@ -133,8 +133,7 @@ pub(crate) struct Topics {
     sizes: Option<Sizes>,
     /// Those whose notes are out of date. `None` if the log is only in memory.
     unnoted: Option<BTreeSet<Arc<str>>>,
-    /// The topics that have [hit a limit](Effects::has_hit_limit) since the last tick's notes. A log without a folder
-    /// lists none.
+    /// The topics whose notes are [due](Effects::is_note_due) at the next tick. A log without a folder lists none.
     limited: BTreeSet<Arc<str>>,
     /// The values that the replay must not discard. A start has them only until it has
     /// [restored](super::Log::restore_previous_values) them.
@@ -400,7 +399,7 @@ impl Index {
             has_lost: false,
             has_changed_keys: false,
             replaced_covered: None,
-            has_hit_limit: false,
+            is_note_due: false,
             released: Vec::new(),
             steps: 0,
         };
@@ -416,7 +415,7 @@ impl Index {
         }
         topics.discards.revision += u64::from(fx.has_lost);
         topics.discards.last = topics.discards.last.max(topic.removed.last);
-        if fx.has_hit_limit && topics.unnoted.is_some() {
+        if fx.is_note_due && topics.unnoted.is_some() {
             topics.limited.insert(name.clone());
         }
         let is_outdated = fx.has_lost || fx.has_changed_keys && *has_note;
@@ -456,6 +455,7 @@ impl Index {
 
     /// Removes what has expired in the topics that are due. Returns whether a TTL has ended.
     pub(super) fn expire(&mut self, retentions: &Retentions, now: LogTime) -> bool {
+        self.retained_at = now;
         while let Some((serial, entry)) = self.journal.drop_next(now) {
             if let Some(audience) = self.topics.audiences.get_mut(&entry.topic) {
                 audience.dropped = Some(serial);

@@ -7,13 +7,10 @@ use gossiper_core::RumorId;
 
 use crate::format::packet::{Capacity, Size};
 use crate::log::Log;
-use crate::log::index::Index;
 use crate::log::index::timeline::{Sums, Timeline};
 use crate::log::index::topic::Topic;
 use crate::model::numbers::Offset;
-
-/// The size of the largest payload. A full topic can have this much room, because it has just cut such a message.
-const LARGE_MESSAGE: u64 = 1 << 20;
+use crate::model::retention::{LARGE_MESSAGE, Retention};
 
 impl Log {
     /// The next `max` messages after an offset, including hidden ones and previews, with their offsets.
@@ -37,13 +34,16 @@ impl Log {
         Size { count: count as u64, bytes, capacity: Some(capacity) }
     }
 
-    /// Whether one more message can make a topic exceed its own limit on count or size. A change counts twice,
-    /// because the value that it replaces can count again.
-    pub fn is_full(&self, topic: &str) -> bool {
-        is_full(&self.lock(), topic)
+    /// Whether a topic's own limit on age, count, or size is about to remove a message.
+    pub fn is_at_limit(&self, name: &str) -> bool {
+        let index = self.lock();
+        let retention = index.retentions.of(name);
+        index.topics.get(name).is_some_and(|topic| {
+            is_full(topic, &retention) || topic.is_expiring(&retention, index.retained_at)
+        })
     }
 
-    /// The messages at the edge of the retention, each with its topic.
+    /// The messages that a limit of this node is about to remove, each with its topic.
     ///
     /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
     pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
@@ -51,8 +51,10 @@ impl Log {
         self.walk_topics(|index, (name, topic)| {
             let missed =
                 index.losses.topics().get(name).and_then(|it| it.notices.positions().last());
+            let retention = index.retentions.of(name);
+            let is_full = index.is_nearly_full || is_full(topic, &retention);
             let ids = topic
-                .edge(missed.copied())
+                .edge(&retention, index.retained_at, is_full, missed.copied())
                 .into_iter()
                 .filter_map(|position| index.messages.id(position));
             edge.extend(ids.map(|id| (id, name.clone())));
@@ -70,9 +72,10 @@ impl Log {
     }
 }
 
-fn is_full(index: &Index, topic: &str) -> bool {
-    let (retention, topic) = (index.retentions.of(topic), index.topics.get(topic));
-    topic.and_then(Topic::timeline).map(Timeline::sums).is_some_and(|Sums { limited, .. }| {
+/// Whether one more message can make a topic exceed its limit on count or size. A change counts twice, because the value
+/// that it replaces can count again.
+fn is_full(topic: &Topic, retention: &Retention) -> bool {
+    topic.timeline().map(Timeline::sums).is_some_and(|Sums { limited, .. }| {
         limited.count + 1 >= retention.count || limited.bytes + LARGE_MESSAGE > retention.bytes
     })
 }

@@ -9,6 +9,7 @@ use std::io;
 use super::{Gone, Writer};
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Entry, Freed, Pinned};
+use crate::model::retention::LARGE_MESSAGE;
 use crate::store::Store;
 
 /// How many files' worth of messages are removed on a full volume while no new one fits.
@@ -94,6 +95,10 @@ impl Writer {
     pub(super) fn set_quota(&mut self) {
         let pinned = self.log.pinned();
         let space = self.space(pinned);
+        // A node that has just evicted a large message has that much room.
+        let used = pinned.bytes() + self.log.bytes() + LARGE_MESSAGE;
+        let is_at_total = self.retentions.total.is_some_and(|total| used >= total - total / 20);
+        self.log.set_nearly_full(is_at_total || space.as_ref().is_some_and(|it| it.is_nearly_full));
         let half = space.as_ref().map(|space| space.half);
         let limit = space.as_ref().filter(|it| it.is_nearly_full && pinned.bytes() > it.half);
         let share = half.into_iter().chain(self.retentions.total.map(|total| total / 2)).min();

@@ -5,13 +5,14 @@ use std::iter::{self, Peekable};
 
 use gossiper_core::RumorId;
 
-use super::Topic;
+use super::{Topic, expiry};
 use crate::log::index::changes::Changes;
 use crate::log::index::keys::Keys;
 use crate::log::index::messages::Messages;
 use crate::log::index::removal::TopicRemoval;
 use crate::log::index::timeline::{Item, Role, Timeline};
 use crate::model::numbers::Position;
+use crate::model::retention::Retention;
 use crate::model::time::{LogTime, TOLERANCE_MS};
 
 /// Two nodes can disagree on the order of messages whose ages differ by less than this. Each dates the other's messages by a
@@ -114,7 +115,7 @@ impl Topic {
     }
 
     /// Each run, and how many of its messages another node with the same retention may have removed.
-    /// `missed` is the position of the topic's last notice about messages that never arrived, if the topic is full.
+    /// `missed` is the position of the topic's last notice about messages that never arrived.
     fn edge_of_runs(
         &self,
         missed: Option<Position>,
@@ -123,15 +124,33 @@ impl Topic {
         let oldest = self.timeline().and_then(Timeline::oldest);
         let has_passed = self.timeline().is_some_and(Timeline::has_passed);
         let oldest = oldest.filter(|_| has_passed || self.removed.last > Position::START);
-        let end = oldest.map(|item| item.time.start() + EDGE_MS);
+        // A small message that arrives late can be older than the last one that was cut.
+        let cut = self.contents.as_ref().and_then(|contents| contents.cut);
+        let end = oldest.map(|item| item.time.max(cut.unwrap_or(item.time)).start() + EDGE_MS);
         // The other nodes have removed messages that came after those in front of such a notice.
         let is_at_edge = move |it: &Item| Some(it.time.start()) < end || Some(it.position) < missed;
         runs.iter().map(move |run| (run, run.partition_point(is_at_edge)))
     }
 
-    /// The positions of the messages that another node with the same retention may have removed.
-    pub(crate) fn edge(&self, missed: Option<Position>) -> Vec<Position> {
-        let edge = self.edge_of_runs(missed).flat_map(|(run, len)| run.range(..len));
+    /// Whether the oldest message is about to exceed the maximum age.
+    pub(crate) fn is_expiring(&self, retention: &Retention, now: LogTime) -> bool {
+        let oldest = self.timeline().and_then(Timeline::oldest);
+        oldest.is_some_and(|item| expires_soon(item, retention, now))
+    }
+
+    /// The positions of the messages that a limit is about to remove, so another node with the same retention may have
+    /// removed them already. `is_full` says whether the topic, or the whole node, has reached a limit on count or size.
+    pub(crate) fn edge(
+        &self,
+        retention: &Retention,
+        now: LogTime,
+        is_full: bool,
+        missed: Option<Position>,
+    ) -> Vec<Position> {
+        let edge = self.edge_of_runs(missed).flat_map(|(run, oldest)| {
+            let expiring = run.partition_point(|&item| expires_soon(item, retention, now));
+            run.range(..if is_full { oldest.max(expiring) } else { expiring })
+        });
         let edge = edge.filter(|item| item.role() != Role::Deciding).map(|item| item.position);
         // Nodes before version 0.5 don't keep these.
         let previous = self.changes().into_iter().flat_map(|it| it.history().all_previous());
@@ -145,4 +164,8 @@ impl Topic {
         let firsts = self.edge_of_runs(None).map(|(run, len)| run[len.min(run.len() / 10)]);
         firsts.min_by_key(Item::age_order).map(|item| item.position)
     }
+}
+
+fn expires_soon(item: Item, retention: &Retention, now: LogTime) -> bool {
+    expiry(item, retention) <= now + EDGE_MS
 }
