@@ -15,9 +15,16 @@ fn main() {
     };
     let is_plain = cargo.contains("cargo test")
         && !cargo.split(' ').filter(|it| !it.starts_with("--all-")).any(selects);
-    if is_plain && Path::new("../gossiperd").exists() {
+    if !Path::new("../gossiperd").exists() {
+        return;
+    }
+    if is_plain {
         let note =
             "SKIPPED the crates gossiper-net and gossiperd: `cargo test --workspace` includes them";
-        _ = writeln!(stderr(), "{note}\n");
+        _ = writeln!(stderr(), "{note}");
     }
+    _ = writeln!(
+        stderr(),
+        "`.ci/slow` runs the slow tests, with browsers and clusters of daemons\n"
+    );
 }
