@@ -282,7 +282,7 @@ impl HandOver {
 mod tests {
     use super::*;
     use crate::format::packet::Size;
-    use crate::format::record::Record;
+    use crate::format::record::{Lifetime, Record, ShortLived};
     use crate::log::write::Writer;
     use crate::log::write::tests::{TIME_MS, now};
     use crate::model::retention::{Retention, Retentions};
@@ -355,6 +355,41 @@ mod tests {
                     hand_over.on_answer(Some(Audited { sizes: vec![empty], ..Audited::default() }));
             }
             assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), is_full);
+        }
+    }
+
+    fn add(writer: &mut Writer, records: impl IntoIterator<Item = Record>) {
+        for (sequence, record) in (1..).zip(records) {
+            writer.add(id(sequence), record, now().at);
+        }
+        writer.commit().unwrap();
+        writer.tick(now());
+        writer.tick(now());
+    }
+
+    #[test]
+    fn a_total_limit_is_only_about_to_take_from_the_largest_topics() {
+        let default = Retention { age: Duration::from_secs(60), ..Retention::default() };
+        let retentions = Retentions { default, total: Some(4 << 20), ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        let audit = [100_000, 0].map(|age_ms| Record::new("audit", TIME_MS - age_ms, b"m"));
+        let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
+        add(&mut writer, audit.into_iter().chain(bulk));
+        let log = writer.log();
+        assert!(log.is_at_limit("bulk") && log.edge().contains_key(&id(20)));
+        assert!(!log.is_at_limit("audit") && !log.edge().contains_key(&id(2)));
+    }
+
+    #[test]
+    fn short_lived_messages_have_an_edge_in_a_full_topic() {
+        let lifetime = Lifetime::new(Duration::from_secs(60));
+        let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+        for (count, at_edge) in [(3, 3), (100, 0)] {
+            let default = Retention { count, ..Retention::default() };
+            let mut writer =
+                Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+            add(&mut writer, (0..5).map(|_| Record::short_lived("t", TIME_MS, b"m", fields)));
+            assert_eq!(writer.log().edge().len(), at_edge);
         }
     }
 

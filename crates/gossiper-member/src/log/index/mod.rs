@@ -114,8 +114,9 @@ pub(crate) struct Index {
     pub(crate) journal: Journal,
     tails: Tails,
     pub(crate) quota: Quota,
-    /// See [`Log::set_nearly_full`].
-    pub(crate) is_nearly_full: bool,
+    /// While the node is [nearly full](Log::set_nearly_full): from which size on a topic is about to lose messages, for each
+    /// kind of message.
+    pub(crate) evicts_from: Option<[u64; 2]>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
     /// When retention last ran.

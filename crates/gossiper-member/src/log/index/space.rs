@@ -126,7 +126,12 @@ impl Log {
 
     /// Notes whether the node will soon evict messages, because its volume or its total limit is nearly used up.
     pub fn set_nearly_full(&self, is_nearly_full: bool) {
-        self.lock().is_nearly_full = is_nearly_full;
+        let mut index = self.lock();
+        let fair_size = |life| {
+            let ranking = index.ranking(life);
+            ranking.fair_size(ranking.bytes() - ranking.bytes() / 20)
+        };
+        index.evicts_from = is_nearly_full.then(|| Life::ALL.map(fair_size));
     }
 
     /// Checks whether the quota allows this change of a key.

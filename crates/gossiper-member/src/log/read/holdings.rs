@@ -7,8 +7,9 @@ use gossiper_core::RumorId;
 
 use crate::format::packet::{Capacity, Size};
 use crate::log::Log;
+use crate::log::index::Index;
 use crate::log::index::timeline::{Sums, Timeline};
-use crate::log::index::topic::Topic;
+use crate::log::index::topic::{Life, Topic};
 use crate::model::numbers::Offset;
 use crate::model::retention::{LARGE_MESSAGE, Retention};
 
@@ -34,12 +35,13 @@ impl Log {
         Size { count: count as u64, bytes, capacity: Some(capacity) }
     }
 
-    /// Whether a topic's own limit on age, count, or size is about to remove a message.
+    /// Whether any limit is about to remove a message of a topic.
     pub fn is_at_limit(&self, name: &str) -> bool {
         let index = self.lock();
         let retention = index.retentions.of(name);
         index.topics.get(name).is_some_and(|topic| {
-            is_full(topic, &retention) || topic.is_expiring(&retention, index.retained_at)
+            Life::ALL.into_iter().any(|life| is_full(&index, topic, &retention, life))
+                || topic.is_expiring(&retention, index.retained_at)
         })
     }
 
@@ -52,11 +54,13 @@ impl Log {
             let missed =
                 index.losses.topics().get(name).and_then(|it| it.notices.positions().last());
             let retention = index.retentions.of(name);
-            let is_full = index.is_nearly_full || is_full(topic, &retention);
-            let ids = topic
-                .edge(&retention, index.retained_at, is_full, missed.copied())
-                .into_iter()
-                .filter_map(|position| index.messages.id(position));
+            let is_full = |life| is_full(index, topic, &retention, life);
+            let mut positions =
+                topic.edge(&retention, index.retained_at, is_full(Life::Long), missed.copied());
+            if is_full(Life::Short) {
+                positions.extend(topic.short_lived_edge());
+            }
+            let ids = positions.into_iter().filter_map(|position| index.messages.id(position));
             edge.extend(ids.map(|id| (id, name.clone())));
         });
         edge
@@ -72,10 +76,16 @@ impl Log {
     }
 }
 
-/// Whether one more message can make a topic exceed its limit on count or size. A change counts twice, because the value
-/// that it replaces can count again.
-fn is_full(topic: &Topic, retention: &Retention) -> bool {
-    topic.timeline().map(Timeline::sums).is_some_and(|Sums { limited, .. }| {
-        limited.count + 1 >= retention.count || limited.bytes + LARGE_MESSAGE > retention.bytes
-    })
+/// Whether one more message of a kind can make a topic lose one, for its own limits or for the node's space. A change counts
+/// twice, because the value that it replaces can count again.
+fn is_full(index: &Index, topic: &Topic, retention: &Retention, life: Life) -> bool {
+    let Some(Sums { limited, evictable_bytes, .. }) = topic.timeline_of(life).map(Timeline::sums)
+    else {
+        return false;
+    };
+    limited.count + 1 >= retention.count
+        || limited.bytes + LARGE_MESSAGE > retention.bytes
+        || index
+            .evicts_from
+            .is_some_and(|sizes| evictable_bytes + LARGE_MESSAGE > sizes[life as usize])
 }

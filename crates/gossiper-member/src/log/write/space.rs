@@ -96,8 +96,9 @@ impl Writer {
         let pinned = self.log.pinned();
         let space = self.space(pinned);
         // A node that has just evicted a large message has that much room.
-        let used = pinned.bytes() + self.log.bytes() + LARGE_MESSAGE;
-        let is_at_total = self.retentions.total.is_some_and(|total| used >= total - total / 20);
+        let is_at_total = self.retentions.total.is_some_and(|total| {
+            pinned.bytes().min(total / 2) + self.log.bytes() + LARGE_MESSAGE >= total - total / 20
+        });
         self.log.set_nearly_full(is_at_total || space.as_ref().is_some_and(|it| it.is_nearly_full));
         let half = space.as_ref().map(|space| space.half);
         let limit = space.as_ref().filter(|it| it.is_nearly_full && pinned.bytes() > it.half);

@@ -159,6 +159,15 @@ impl Topic {
         edge.chain(previous.map(|it| it.value.position).filter(is_passed)).collect()
     }
 
+    /// The positions of the short-lived messages that a full topic removes first.
+    pub(crate) fn short_lived_edge(&self) -> impl Iterator<Item = Position> {
+        let end = self.short_lived().and_then(Timeline::oldest).map(|it| it.time.start() + EDGE_MS);
+        let runs = self.short_lived().into_iter().flat_map(Timeline::runs);
+        let edge =
+            runs.flat_map(move |run| run.iter().take_while(move |it| Some(it.time.start()) < end));
+        edge.map(|item| item.position)
+    }
+
     /// The position of the oldest message behind the edge, but within the oldest tenth.
     pub(crate) fn sample(&self) -> Option<Position> {
         let firsts = self.edge_of_runs(None).map(|(run, len)| run[len.min(run.len() / 10)]);

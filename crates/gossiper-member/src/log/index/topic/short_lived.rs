@@ -32,7 +32,7 @@ impl Life {
 }
 
 impl Topic {
-    pub(super) fn timeline_of(&self, life: Life) -> Option<&Timeline> {
+    pub(crate) fn timeline_of(&self, life: Life) -> Option<&Timeline> {
         match life {
             Life::Short => self.short_lived(),
             Life::Long => self.timeline(),
