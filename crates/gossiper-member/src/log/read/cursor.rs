@@ -394,8 +394,8 @@ impl Cursor {
         let has_more = self.log.seek(&self.view, &mut after);
         let mut count = if has_more { self.log.count_after(&self.view, after, effort) } else { 0 };
         // Another node can have the publishers in another order, so messages that were read there can be among these.
-        if count <= effort && !self.view.covered.is_empty() {
-            count = self.log.count_wanted(&self.view, after, count);
+        if (1..=effort).contains(&count) && !self.view.covered.is_empty() {
+            count = self.log.count_wanted(&self.view, after, effort).unwrap_or(count);
         }
         self.ready.len() + count
     }

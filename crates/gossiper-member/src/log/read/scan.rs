@@ -11,6 +11,7 @@ use super::elsewhere::ReadElsewhere;
 use super::notices::notices;
 use super::window::{Named, Window, merged};
 use crate::log::index::Index;
+use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::log::index::timeline::Item;
 use crate::log::{Found, Log};
 use crate::model::numbers::Position;
@@ -212,21 +213,27 @@ impl Log {
         }
     }
 
-    /// Counts the wanted messages after a position one by one, until it has found `max`.
-    pub(super) fn count_wanted(&self, view: &View, mut after: Position, max: usize) -> usize {
+    /// Counts the wanted messages after a position one by one, unless that takes more than about `effort` steps.
+    pub(super) fn count_wanted(
+        &self,
+        view: &View,
+        mut after: Position,
+        effort: usize,
+    ) -> Option<usize> {
         let mut count = 0;
-        while count < max {
-            match self.with_scan(view, |scan| scan.next(&mut after, READ_BYTES)) {
+        for _ in 0..effort / BLOCK_POSITIONS as usize + 2 {
+            self.let_others_in();
+            match self.with_scan(view, |scan| scan.next(&mut after, usize::MAX)) {
                 Stretch::Found(found) => {
                     count += found.len();
                     after = found.last().map_or(after.next(), |&(position, _)| position);
                 }
                 Stretch::Notice(position) => after = position.max(after.next()),
-                Stretch::Passed => self.let_others_in(),
-                Stretch::End => break,
+                Stretch::Passed => {}
+                Stretch::End => return Some(count),
             }
         }
-        count
+        None
     }
 
     /// Notices without a message between them become one, at the position of the last.

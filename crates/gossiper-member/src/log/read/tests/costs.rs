@@ -141,6 +141,20 @@ fn the_lag_leaves_out_what_was_read_in_another_order() {
 }
 
 #[test]
+fn a_small_lag_among_many_other_topics_keeps_to_its_effort() {
+    let topic = |it: u64| format!("{it}.{}", if it % 50 == 1 { "alerts" } else { "other" });
+    let [here, there] = [1, 2].map(|seed| {
+        let mut writer = in_memory(seed);
+        add(&mut writer, (1..=8_000).map(|it| (id(1, it), topic(it))));
+        writer
+    });
+    let (_, bookmark) = read(there.log(), "*.alerts", None, 1);
+    let cursor = cursor(here.log(), "*.alerts", Begin::After(bookmark));
+    let cost = steps(here.log(), || assert!((50..500).contains(&cursor.behind(500))));
+    assert!(cost < 3_000, "{cost} steps");
+}
+
+#[test]
 fn the_lag_in_many_topics_is_exact_or_sampled() {
     let mut writer = in_memory(1);
     let topic = |it: u64| format!("{}.{it}", ["t", "other"][it as usize % 2]);
