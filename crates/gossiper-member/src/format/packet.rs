@@ -236,13 +236,19 @@ impl Size {
     /// Equal settings can lead to different sizes: a large message displaces many small ones, and a value stays
     /// beyond the limits. So the settings count, too.
     pub fn matches(self, other: Self) -> bool {
-        let allows_as_much = self.capacity.zip(other.capacity).is_some_and(|(own, other)| {
+        self.allows_as_much_as(other) == Some(true)
+            || self.count >= other.count
+            || self.bytes >= other.bytes - other.bytes / 100
+    }
+
+    /// Whether none of its limits is lower than that of the other node, if both have named their limits.
+    pub fn allows_as_much_as(self, other: Self) -> Option<bool> {
+        self.capacity.zip(other.capacity).map(|(own, other)| {
             own.age_ms >= other.age_ms
                 && own.count >= other.count
                 && own.bytes >= other.bytes
                 && own.total >= other.total
-        });
-        allows_as_much || self.count >= other.count || self.bytes >= other.bytes - other.bytes / 100
+        })
     }
 
     /// Appends its numbers.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use gossiper_core::{NodeId, RumorId};
 
 use super::{AUDITED_MAX, Audited};
+use crate::format::packet::Size;
 use crate::log::Log;
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
@@ -173,12 +174,7 @@ impl HandOver {
                 let mut sizes = answer.into_iter().flat_map(|answer| answer.sizes);
                 let awaited = self.awaited.entry(self.peers[peer]).or_default();
                 part.retain_mut(|Edge { topic, ids }| {
-                    // Equal limits explain a missing message only in a topic that has reached them.
-                    let is_at_limit =
-                        self.log.is_at_limit(topic) && !Bug::LeaveComparesOnlySizes.is_back();
-                    let mut own = self.log.size(topic);
-                    own.capacity = own.capacity.filter(|_| is_at_limit);
-                    if sizes.next().is_some_and(|size| size.matches(own)) {
+                    if sizes.next().is_some_and(|size| has_cut_alike(&self.log, topic, size)) {
                         ids.retain(|&id| awaited.contains(id));
                     }
                     !ids.is_empty()
@@ -278,10 +274,21 @@ impl HandOver {
     }
 }
 
+/// Whether a peer with this size has dropped the edge of a topic only for limits that this node has, too.
+fn has_cut_alike(log: &Log, topic: &str, peer: Size) -> bool {
+    let mut own = log.size(topic);
+    if peer.allows_as_much_as(own) == Some(false) && !log.is_close_to_limit(topic) {
+        return false;
+    }
+    // Equal limits explain a missing message only in a topic that has reached them.
+    let is_at_limit = log.is_at_limit(topic) && !Bug::LeaveComparesOnlySizes.is_back();
+    own.capacity = own.capacity.filter(|_| is_at_limit);
+    peer.matches(own)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::packet::Size;
     use crate::format::record::{Lifetime, Record, ShortLived};
     use crate::log::write::Writer;
     use crate::log::write::tests::{TIME_MS, now};
@@ -378,6 +385,55 @@ mod tests {
         let log = writer.log();
         assert!(log.is_at_limit("bulk") && log.edge().contains_key(&id(20)));
         assert!(!log.is_at_limit("audit") && !log.edge().contains_key(&id(2)));
+    }
+
+    #[test]
+    fn a_peer_with_lower_limits_excuses_nothing_in_a_half_empty_topic() {
+        for (bytes, is_excused) in [(1_000_000, false), (150_000, true)] {
+            let default = Retention { bytes, ..Retention::default() };
+            let mut writer =
+                Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+            add(&mut writer, (0..200).map(|_| Record::new("t", TIME_MS, &[0; 1_000])));
+            let mut peer = writer.log().size("t");
+            (peer.count, peer.bytes) = (peer.count - 1, peer.bytes - 1_000);
+            peer.capacity.as_mut().unwrap().total = 500_000;
+            assert_eq!(has_cut_alike(writer.log(), "t", peer), is_excused);
+        }
+    }
+
+    #[test]
+    fn equal_total_limits_excuse_what_any_order_of_arrival_has_evicted() {
+        let writers = [1, 7, 99].map(|stride| {
+            let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
+            let mut writer = Writer::in_memory(retentions, 1, now());
+            for number in (0..100).map(|it| it * stride % 100) {
+                let record = Record::new(&format!("t{number:02}"), TIME_MS, &[0; 1_000]);
+                writer.add(RumorId { origin: NodeId(number), ..id(1) }, record, now().at);
+            }
+            add(&mut writer, []);
+            writer
+        });
+        let held = |log: &Log| log.ids_after(Offset(0), 100).into_iter().map(|(_, id)| id);
+        for (leaver, peer) in [(0, 1), (1, 2), (2, 0)] {
+            let (log, peer) = (writers[leaver].log(), writers[peer].log());
+            let lacking = Vec::from_iter(held(log).filter(|&id| held(peer).all(|it| it != id)));
+            assert!(!lacking.is_empty());
+            for id in lacking {
+                let topic = &log.edge()[&id];
+                assert!(has_cut_alike(log, topic, peer.size(topic)));
+            }
+        }
+    }
+
+    #[test]
+    fn a_node_full_of_history_is_not_about_to_evict_a_few_short_lived_messages() {
+        let retentions = Retentions { total: Some(4 << 20), ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        let lifetime = Lifetime::new(Duration::from_secs(60));
+        let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+        let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
+        add(&mut writer, bulk.chain([Record::short_lived("chat", TIME_MS, b"m", fields)]));
+        assert!(writer.log().is_at_limit("bulk") && !writer.log().is_at_limit("chat"));
     }
 
     #[test]

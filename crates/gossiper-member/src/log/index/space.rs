@@ -127,11 +127,13 @@ impl Log {
     /// Notes whether the node will soon evict messages, because its volume or its total limit is nearly used up.
     pub fn set_nearly_full(&self, is_nearly_full: bool) {
         let mut index = self.lock();
-        let fair_size = |life| {
-            let ranking = index.ranking(life);
-            ranking.fair_size(ranking.bytes() - ranking.bytes() / 20)
-        };
-        index.evicts_from = is_nearly_full.then(|| Life::ALL.map(fair_size));
+        index.evicts_from = is_nearly_full.then(|| {
+            let [long, short] = [Life::Long, Life::Short].map(|life| index.ranking(life).bytes());
+            let max = long + short - (long + short) / 20;
+            let short = short.min(short_lived_max(max, long));
+            let share = |life| if life == Life::Short { short } else { max - short };
+            Life::ALL.map(|life| index.ranking(life).fair_size(share(life)))
+        });
     }
 
     /// Checks whether the quota allows this change of a key.
@@ -176,11 +178,16 @@ impl Log {
         if total <= max {
             return Freed::default();
         }
-        let left = max.saturating_sub(index.topics.sizes().of(Life::Long).bytes());
-        let short_lived = index.shrink(Life::Short, left.max(max / SHORT_LIVED_PARTS), now);
+        let long = index.ranking(Life::Long).bytes();
+        let short_lived = index.shrink(Life::Short, short_lived_max(max, long), now);
         index.shrink(Life::Long, max.saturating_sub(short_lived), now);
         mem::take(&mut index.messages.removed)
     }
+}
+
+/// How many of `max` bytes the short-lived messages may take, if the other messages have `long` bytes.
+fn short_lived_max(max: u64, long: u64) -> u64 {
+    max.saturating_sub(long).max(max / SHORT_LIVED_PARTS)
 }
 
 impl Index {

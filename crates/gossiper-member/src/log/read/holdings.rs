@@ -37,10 +37,19 @@ impl Log {
 
     /// Whether any limit is about to remove a message of a topic.
     pub fn is_at_limit(&self, name: &str) -> bool {
+        self.is_within(name, Margin::Message)
+    }
+
+    /// Like [`is_at_limit`](Self::is_at_limit), but a small limit on size counts only if the topic has nearly used it up.
+    pub fn is_close_to_limit(&self, name: &str) -> bool {
+        self.is_within(name, Margin::Twentieth)
+    }
+
+    fn is_within(&self, name: &str, margin: Margin) -> bool {
         let index = self.lock();
         let retention = index.retentions.of(name);
         index.topics.get(name).is_some_and(|topic| {
-            Life::ALL.into_iter().any(|life| is_full(&index, topic, &retention, life))
+            Life::ALL.into_iter().any(|life| is_full(&index, topic, &retention, life, margin))
                 || topic.is_expiring(&retention, index.retained_at)
         })
     }
@@ -54,9 +63,18 @@ impl Log {
             let missed =
                 index.losses.topics().get(name).and_then(|it| it.notices.positions().last());
             let retention = index.retentions.of(name);
-            let is_full = |life| is_full(index, topic, &retention, life);
-            let mut positions =
-                topic.edge(&retention, index.retained_at, is_full(Life::Long), missed.copied());
+            let is_full = |life| is_full(index, topic, &retention, life, Margin::Message);
+            // Among topics of equal size, the total limit can choose another one at each node.
+            let is_among_largest = index.retentions.total.is_some()
+                && index.evicts_from.is_some_and(|sizes| {
+                    topic.evictable_bytes_of(Life::Long) > sizes[Life::Long as usize]
+                });
+            let is_cut = is_among_largest || is_full(Life::Long) && topic.was_cut();
+            let mut positions = topic.edge(&retention, index.retained_at, is_cut);
+            if let Some(&missed) = missed.filter(|_| is_full(Life::Long)) {
+                // The other nodes have removed messages that came after those in front of this notice.
+                positions.extend(topic.removable_before(missed));
+            }
             if is_full(Life::Short) {
                 positions.extend(topic.short_lived_edge());
             }
@@ -76,16 +94,40 @@ impl Log {
     }
 }
 
+/// How far a full topic may be below a limit on size.
+#[derive(Clone, Copy)]
+enum Margin {
+    /// The room that the removal of one large message leaves.
+    Message,
+    /// The same, but at most a twentieth of the limit.
+    Twentieth,
+}
+
+impl Margin {
+    fn reaches(self, bytes: u64, limit: u64) -> bool {
+        match self {
+            Self::Message => bytes + LARGE_MESSAGE > limit,
+            Self::Twentieth => bytes + LARGE_MESSAGE.min(limit / 20) > limit,
+        }
+    }
+}
+
 /// Whether one more message of a kind can make a topic lose one, for its own limits or for the node's space. A change counts
 /// twice, because the value that it replaces can count again.
-fn is_full(index: &Index, topic: &Topic, retention: &Retention, life: Life) -> bool {
+fn is_full(
+    index: &Index,
+    topic: &Topic,
+    retention: &Retention,
+    life: Life,
+    margin: Margin,
+) -> bool {
     let Some(Sums { limited, evictable_bytes, .. }) = topic.timeline_of(life).map(Timeline::sums)
     else {
         return false;
     };
     limited.count + 1 >= retention.count
-        || limited.bytes + LARGE_MESSAGE > retention.bytes
+        || margin.reaches(limited.bytes, retention.bytes)
         || index
             .evicts_from
-            .is_some_and(|sizes| evictable_bytes + LARGE_MESSAGE > sizes[life as usize])
+            .is_some_and(|sizes| margin.reaches(evictable_bytes, sizes[life as usize]))
 }

@@ -114,22 +114,26 @@ impl Topic {
         merged.filter_map(|(position, bytes)| Some((position, messages.id(position)?, bytes)))
     }
 
-    /// Each run, and how many of its messages another node with the same retention may have removed.
-    /// `missed` is the position of the topic's last notice about messages that never arrived.
-    fn edge_of_runs(
-        &self,
-        missed: Option<Position>,
-    ) -> impl Iterator<Item = (&VecDeque<Item>, usize)> {
+    /// Whether retention or a limit has passed any message.
+    pub(crate) fn was_cut(&self) -> bool {
+        self.timeline().is_some_and(Timeline::has_passed) || self.removed.last > Position::START
+    }
+
+    /// Each run, and how many of its messages another node with the same limit on count or size may have removed.
+    fn edge_of_runs(&self, is_cut: bool) -> impl Iterator<Item = (&VecDeque<Item>, usize)> {
         let runs = self.timeline().map_or(&[][..], Timeline::runs);
-        let oldest = self.timeline().and_then(Timeline::oldest);
-        let has_passed = self.timeline().is_some_and(Timeline::has_passed);
-        let oldest = oldest.filter(|_| has_passed || self.removed.last > Position::START);
+        let oldest = self.timeline().and_then(Timeline::oldest).filter(|_| is_cut);
         // A small message that arrives late can be older than the last one that was cut.
         let cut = self.contents.as_ref().and_then(|contents| contents.cut);
         let end = oldest.map(|item| item.time.max(cut.unwrap_or(item.time)).start() + EDGE_MS);
-        // The other nodes have removed messages that came after those in front of such a notice.
-        let is_at_edge = move |it: &Item| Some(it.time.start()) < end || Some(it.position) < missed;
-        runs.iter().map(move |run| (run, run.partition_point(is_at_edge)))
+        runs.iter().map(move |run| (run, run.partition_point(|it| Some(it.time.start()) < end)))
+    }
+
+    /// The positions of the messages before `end` that a limit can remove.
+    pub(crate) fn removable_before(&self, end: Position) -> impl Iterator<Item = Position> {
+        let runs = self.timeline().into_iter().flat_map(Timeline::runs);
+        let items = runs.flat_map(move |run| run.iter().take_while(move |it| it.position < end));
+        items.filter(|item| item.role() != Role::Deciding).map(|item| item.position)
     }
 
     /// Whether the oldest message is about to exceed the maximum age.
@@ -139,17 +143,11 @@ impl Topic {
     }
 
     /// The positions of the messages that a limit is about to remove, so another node with the same retention may have
-    /// removed them already. `is_full` says whether the topic, or the whole node, has reached a limit on count or size.
-    pub(crate) fn edge(
-        &self,
-        retention: &Retention,
-        now: LogTime,
-        is_full: bool,
-        missed: Option<Position>,
-    ) -> Vec<Position> {
-        let edge = self.edge_of_runs(missed).flat_map(|(run, oldest)| {
+    /// removed them already. `is_cut` says whether a limit on count or size is removing messages of this topic.
+    pub(crate) fn edge(&self, retention: &Retention, now: LogTime, is_cut: bool) -> Vec<Position> {
+        let edge = self.edge_of_runs(is_cut).flat_map(|(run, oldest)| {
             let expiring = run.partition_point(|&item| expires_soon(item, retention, now));
-            run.range(..if is_full { oldest.max(expiring) } else { expiring })
+            run.range(..oldest.max(expiring))
         });
         let edge = edge.filter(|item| item.role() != Role::Deciding).map(|item| item.position);
         // Nodes before version 0.5 don't keep these.
@@ -170,7 +168,8 @@ impl Topic {
 
     /// The position of the oldest message behind the edge, but within the oldest tenth.
     pub(crate) fn sample(&self) -> Option<Position> {
-        let firsts = self.edge_of_runs(None).map(|(run, len)| run[len.min(run.len() / 10)]);
+        let firsts =
+            self.edge_of_runs(self.was_cut()).map(|(run, len)| run[len.min(run.len() / 10)]);
         firsts.min_by_key(Item::age_order).map(|item| item.position)
     }
 }
