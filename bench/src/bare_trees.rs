@@ -1,10 +1,14 @@
 //! The floor for large messages: iroh streams that carry them along gossiper's trees, and nothing else. There are no
 //! ids, acknowledgements, logs, or subscriptions, and a lost connection would lose messages.
+//!
+//! The durable floor also appends each message to a file, under the rules of gossiper's log: a publisher syncs its
+//! messages before it sends them, and the other nodes write them before they deliver them.
 
-use std::iter;
+use std::io::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::{iter, thread};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use iroh::Endpoint;
@@ -23,13 +27,18 @@ const CHILDREN: usize = 4;
 /// A message begins with its length, its publisher, and the first node of its tree.
 const HEAD: usize = 6;
 const READ_BYTES: usize = 64 << 10;
+/// As in gossiper's log, at most this many bytes wait for a sync.
+const UNSYNCED_BYTES: usize = 4 << 20;
 
 /// The queues from one node to each other one.
 type Links = Arc<Vec<UnboundedSender<Bytes>>>;
 
-pub(crate) struct BareTrees {
+/// Takes a message that its node has published or received.
+type Sink = Arc<dyn Fn(Bytes) + Send + Sync>;
+
+pub(crate) struct BareTrees<const IS_DURABLE: bool> {
     /// With the number of messages that the node has published.
-    nodes: Vec<(Links, AtomicUsize)>,
+    nodes: Vec<(Links, Sink, AtomicUsize)>,
     _endpoints: Vec<Endpoint>,
 }
 
@@ -38,14 +47,17 @@ fn node_at(rank: usize, publisher: usize, first: usize, nodes: usize) -> usize {
     (publisher + 1 + (first + rank) % (nodes - 1)) % nodes
 }
 
-impl Library for BareTrees {
+impl<const IS_DURABLE: bool> Library for BareTrees<IS_DURABLE> {
     async fn start(ledger: Arc<Ledger>, places: &[Place]) -> Self {
         let endpoints = endpoints(places.len() as u16).await.expect("the ports are free");
         let (mut nodes, mut queues) = (Vec::new(), Vec::new());
-        for _ in places {
+        for node in 0..places.len() {
             let (links, unsent): (Vec<_>, Vec<_>) =
                 places.iter().map(|_| mpsc::unbounded_channel()).unzip();
-            nodes.push((Arc::new(links), AtomicUsize::new(0)));
+            let links = Arc::new(links);
+            let sink = send_or_deliver(node, links.clone(), ledger.clone());
+            let sink = if IS_DURABLE { store_first(node, sink) } else { sink };
+            nodes.push((links, sink, AtomicUsize::new(0)));
             queues.push(Vec::from_iter(unsent.into_iter().map(Some)));
         }
         for (a, b) in (0..places.len()).flat_map(|a| (0..a).map(move |b| (a, b))) {
@@ -53,21 +65,47 @@ impl Library for BareTrees {
             for (node, peer, connection) in [(a, b, ends.0), (b, a, ends.1)] {
                 let unsent = queues[node][peer].take().expect("each pair comes once");
                 tokio::spawn(write(connection.clone(), unsent));
-                tokio::spawn(read(connection, node, nodes[node].0.clone(), ledger.clone()));
+                tokio::spawn(read(connection, node, nodes[node].0.clone(), nodes[node].1.clone()));
             }
         }
         Self { nodes, _endpoints: endpoints }
     }
 
     async fn publish(&self, node: usize, message: Bytes) {
-        let ((links, published), nodes) = (&self.nodes[node], self.nodes.len());
+        let ((_, sink, published), nodes) = (&self.nodes[node], self.nodes.len());
         let run = published.fetch_add(1, Relaxed) / (RUN_BYTES / message.len()).max(1);
         let (first, mut bytes) = (run % (nodes - 1), Vec::with_capacity(HEAD + message.len()));
         bytes.put_u32((HEAD + message.len()) as u32);
         bytes.extend([node as u8, first as u8]);
         bytes.extend_from_slice(&message);
-        _ = links[node_at(0, node, first, nodes)].send(bytes.into());
+        sink(bytes.into());
     }
+}
+
+fn send_or_deliver(node: usize, links: Links, ledger: Arc<Ledger>) -> Sink {
+    Arc::new(move |message| match usize::from(message[4]) == node {
+        true => _ = links[node_at(0, node, message[5].into(), links.len())].send(message),
+        false => ledger.deliver(node, &message[HEAD..]),
+    })
+}
+
+/// Messages that wait together share a sync.
+fn store_first(node: usize, next: Sink) -> Sink {
+    let (messages, mut waiting) = mpsc::unbounded_channel::<Bytes>();
+    let mut file = tempfile::tempfile().expect("there is room");
+    thread::spawn(move || {
+        let (mut group, mut unsynced) = (Vec::new(), 0);
+        while waiting.blocking_recv_many(&mut group, usize::MAX) > 0 {
+            group.iter().try_for_each(|it| file.write_all(it)).expect("there is room");
+            unsynced += group.iter().map(Bytes::len).sum::<usize>();
+            if unsynced >= UNSYNCED_BYTES || group.iter().any(|it| usize::from(it[4]) == node) {
+                file.sync_data().expect("the disk works");
+                unsynced = 0;
+            }
+            group.drain(..).for_each(&*next);
+        }
+    });
+    Arc::new(move |message| _ = messages.send(message))
 }
 
 async fn write(connection: Connection, mut unsent: UnboundedReceiver<Bytes>) -> Result {
@@ -79,7 +117,7 @@ async fn write(connection: Connection, mut unsent: UnboundedReceiver<Bytes>) -> 
     Ok(())
 }
 
-async fn read(connection: Connection, node: usize, links: Links, ledger: Arc<Ledger>) -> Result {
+async fn read(connection: Connection, node: usize, links: Links, sink: Sink) -> Result {
     connection.set_receive_window((4_u32 << 20).into());
     let (mut stream, mut input) = (connection.accept_uni().await?, BytesMut::new());
     loop {
@@ -95,7 +133,7 @@ async fn read(connection: Connection, node: usize, links: Links, ledger: Arc<Led
             for child in (1..links.len() - 1).filter(|child| at((child - 1) / CHILDREN) == node) {
                 links[at(child)].send(message.clone())?;
             }
-            ledger.deliver(node, &message[HEAD..]);
+            sink(message);
         }
     }
 }

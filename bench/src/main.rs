@@ -94,6 +94,8 @@ enum Subject {
     GossiperMemory,
     /// Bare iroh streams along gossiper's trees for large messages; only if it is named
     BareTrees,
+    /// The same, and each node appends the messages to a file; only if it is named
+    BareTreesDurable,
 }
 
 impl fmt::Display for Subject {
@@ -136,7 +138,7 @@ impl Args {
     fn subjects(&self) -> impl Iterator<Item = Subject> {
         let all = Subject::value_variants().iter().copied();
         all.filter(|subject| match self.subject.is_empty() {
-            true => *subject != Subject::BareTrees,
+            true => !matches!(subject, Subject::BareTrees | Subject::BareTreesDurable),
             false => self.subject.contains(subject),
         })
     }
@@ -220,7 +222,10 @@ fn one(args: &Args) -> Result {
         Subject::IrohGossip => runtime.block_on(one_library::<iroh_gossip::IrohGossip>(args)),
         Subject::GossiperDurable => runtime.block_on(one_library::<gossiper::Durable>(args)),
         Subject::GossiperMemory => runtime.block_on(one_library::<gossiper::InMemory>(args)),
-        Subject::BareTrees => runtime.block_on(one_library::<bare_trees::BareTrees>(args)),
+        Subject::BareTrees => runtime.block_on(one_library::<bare_trees::BareTrees<false>>(args)),
+        Subject::BareTreesDurable => {
+            runtime.block_on(one_library::<bare_trees::BareTrees<true>>(args))
+        }
     }?;
     // Shutting all nodes down in order would take seconds, and nothing depends on it.
     std::process::exit(0)

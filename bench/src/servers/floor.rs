@@ -2,16 +2,18 @@
 //! these clients on this machine.
 //!
 //! The first server reads requests, appends their payloads to a file, and syncs it. Then it answers, and sends the
-//! payloads to the other two over iroh. Those append them without a sync. Each server has one thread, and writes each
-//! payload to its subscribers. There is no HTTP library, no index, no checksum, and no acknowledgement, and only the
-//! requests of this benchmark are understood.
+//! payloads to the other two over iroh. Those append them without a sync. Each server writes each payload to its
+//! subscribers. There is no index, no checksum, and no acknowledgement, and only the requests of this benchmark are
+//! understood.
+
+mod http;
 
 use std::fs::File;
 use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{env, iter};
+use std::{env, iter, thread};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use hyper::Method;
@@ -21,7 +23,9 @@ use memchr::{memchr_iter, memmem};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::daemons::{self, Client};
@@ -30,7 +34,7 @@ use crate::Result;
 use crate::life::secret;
 
 /// The first server's port, for UDP, HTTP, and the Redis protocol.
-pub(super) const PORT: u16 = 26_400;
+const PORT: u16 = 26_400;
 const ALPN: &[u8] = b"floor";
 /// The file is written once at the start and then reused, which makes its syncs as cheap as they can be.
 const FILE_BYTES: usize = 16 << 20;
@@ -41,27 +45,39 @@ const CREATED: &[u8] = b"HTTP/1.1 201 Created\r\ncontent-length: 2\r\n\r\n{}";
 const STREAM: &[u8] = b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n";
 const NO_RECEIVERS: &[u8] = b":0\r\n";
 
-pub(super) struct Floor(Servers);
+/// The two floors. Each has the number of its first server.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It has one thread, and no HTTP library.
+    Bare = 0,
+    /// Like the daemon, it uses hyper, and syncs in another thread, so that a disk that hangs doesn't stop the server.
+    Hyper = 3,
+}
+
+pub(super) struct Floor {
+    servers: Servers,
+    pub(super) port: u16,
+}
 
 impl Floor {
-    pub(super) async fn start() -> Result<Self> {
-        let (program, mut servers) = (env::current_exe()?, Servers::default());
+    pub(super) async fn start(kind: Kind) -> Result<Self> {
+        let (program, mut servers, first) = (env::current_exe()?, Servers::default(), kind as u16);
         // A server listens for clients when its peers can reach it, and the first one when it has reached them.
-        for number in (0..3).rev() {
+        for number in (first..first + 3).rev() {
             servers.spawn(&[&program], &format!("--floor {number}"))?;
             eventually(async || Client::connect_to(PORT + number).await).await?;
         }
-        Ok(Self(servers))
+        Ok(Self { servers, port: PORT + first })
     }
 }
 
 impl Cluster for Floor {
     fn servers(&self) -> &Servers {
-        &self.0
+        &self.servers
     }
 
     async fn publisher(&self) -> Result<impl Publisher + use<>> {
-        Client::connect_to(PORT).await
+        Client::connect_to(self.port).await
     }
 
     async fn subscribe(
@@ -69,7 +85,7 @@ impl Cluster for Floor {
         server: u16,
         got: UnboundedSender<()>,
     ) -> Result<impl Future<Output = ()> + Send + use<>> {
-        let mut client = Client::connect_to(PORT + server).await?;
+        let mut client = Client::connect_to(self.port + server).await?;
         Ok(daemons::report_events(client.ask(Method::GET, "/", Bytes::new()).await?, got))
     }
 }
@@ -79,8 +95,12 @@ type Subscribers = Arc<Mutex<Vec<Arc<OwnedWriteHalf>>>>;
 /// A request that waits for the sync.
 struct Publish {
     payload: Bytes,
-    answer: Bytes,
-    client: Arc<OwnedWriteHalf>,
+    answer: Answer,
+}
+
+enum Answer {
+    Write(Arc<OwnedWriteHalf>, Bytes),
+    Wake(oneshot::Sender<()>),
 }
 
 struct Log {
@@ -107,6 +127,8 @@ impl Log {
 /// Runs one server until it is killed.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn serve(number: u16) -> Result {
+    let kind = if number < Kind::Hyper as u16 { Kind::Bare } else { Kind::Hyper };
+    let is_first = number == kind as u16;
     let mut file = tempfile::tempfile()?;
     // Larger writes would get larger pages in the cache, and each sync would write a whole one.
     (0..FILE_BYTES / 4_096).try_for_each(|_| file.write_all(&[0; 4_096]))?;
@@ -117,28 +139,41 @@ pub(crate) async fn serve(number: u16) -> Result {
     let endpoint = gossiper_net::endpoint(key(number), address(number)).await?;
     endpoint.set_alpns(vec![ALPN.to_vec()]);
     let mut peers = Vec::new();
-    for peer in (1..3).filter(|_| number == 0) {
+    for peer in (number + 1..number + 3).filter(|_| is_first) {
         let peer = EndpointAddr::new(key(peer).public()).with_ip_addr(address(peer));
         peers.push(endpoint.connect(peer, ALPN).await?.open_uni().await?);
     }
     let listener = TcpListener::bind(address(number)).await?;
     let ((publishes, waiting), subscribers) = (mpsc::unbounded_channel(), log.subscribers.clone());
-    match number {
-        0 => tokio::spawn(commit(log, waiting, peers)),
-        _ => tokio::spawn(replicate(log, endpoint.clone())),
-    };
+    let runtime = Handle::current();
+    match kind {
+        _ if !is_first => _ = tokio::spawn(replicate(log, endpoint.clone())),
+        Kind::Bare => _ = tokio::spawn(commit(log, waiting, peers)),
+        Kind::Hyper => _ = thread::spawn(move || runtime.block_on(commit(log, waiting, peers))),
+    }
     loop {
-        tokio::spawn(read(listener.accept().await?.0, publishes.clone(), subscribers.clone()));
+        tokio::spawn(read(
+            kind,
+            listener.accept().await?.0,
+            publishes.clone(),
+            subscribers.clone(),
+        ));
     }
 }
 
 async fn read(
+    kind: Kind,
     stream: TcpStream,
     publishes: UnboundedSender<Publish>,
     subscribers: Subscribers,
 ) -> Result {
     stream.set_nodelay(true)?;
     stream.writable().await?;
+    let mut first = [0];
+    stream.peek(&mut first).await?;
+    if kind == Kind::Hyper && first == *b"P" {
+        return http::serve(stream, publishes).await;
+    }
     let (mut reader, writer) = stream.into_split();
     let (client, mut input) = (Arc::new(writer), BytesMut::new());
     loop {
@@ -154,7 +189,7 @@ async fn read(
             b'*' => take_commands(&mut input),
             _ => take_request(&mut input),
         } {
-            publishes.send(Publish { payload, answer, client: client.clone() })?;
+            publishes.send(Publish { payload, answer: Answer::Write(client.clone(), answer) })?;
         }
     }
 }
@@ -203,8 +238,11 @@ async fn commit(
         log.file.sync_data()?;
         peers.iter().try_for_each(|peer| peer.send(bytes.clone()))?;
         log.deliver(&bytes);
-        for Publish { answer, client, .. } in group.drain(..) {
-            client.try_write(&answer)?;
+        for Publish { answer, .. } in group.drain(..) {
+            match answer {
+                Answer::Write(client, bytes) => _ = client.try_write(&bytes)?,
+                Answer::Wake(request) => _ = request.send(()),
+            }
         }
     }
     Ok(())

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::daemons::{self, Daemons};
-use super::floor::{self, Floor};
+use super::floor::{Floor, Kind};
 use super::jetstream::JetStream;
 use super::{Cluster, Load, delay_ms, load, print, redis};
 use crate::{Args, Result};
@@ -26,19 +26,22 @@ pub(crate) async fn measure(args: &Args) -> Result {
     let program = PathBuf::from(env::var("GOSSIPERD")?);
     let time = Duration::from_secs_f64(args.seconds());
     let Some(theirs) = JetStream::start().await? else { return Ok(()) };
-    let (ours, floor) =
-        (Daemons::start_backplane(&[&program], 3, "").await?, Floor::start().await?);
-    let (mut own, mut best, mut other) = (Vec::new(), Vec::new(), Vec::new());
+    let ours = Daemons::start_backplane(&[&program], 3, "").await?;
+    let floors = [Floor::start(Kind::Hyper).await?, Floor::start(Kind::Bare).await?];
+    let (mut own, mut best, mut other) = (Vec::new(), [Vec::new(), Vec::new()], Vec::new());
     for _ in 0..args.rounds() {
         own.push(turn(&ours, Some(daemons::REDIS_PORT), time).await?);
         other.push(turn(&theirs, None, time).await?);
-        best.push(turn(&floor, Some(floor::PORT), time).await?);
+        for (floor, turns) in floors.iter().zip(&mut best) {
+            turns.push(turn(floor, Some(floor.port), time).await?);
+        }
     }
     println!("{:<46} {:>22} {:>22}  ratio", "three servers", "", "JetStream");
     let print_both = |name: &str, figure: fn(&Turn) -> f64| {
         println!("{name}");
         print("  gossiperd", &own, &other, figure);
-        print("  floor", &best, &other, figure);
+        print("  floor with hyper", &best[0], &other, figure);
+        print("  floor", &best[1], &other, figure);
     };
     print_both("HTTP requests/s, one in flight", |it| it.lone.rate);
     print_both("us of CPU of all servers for each", |it| it.lone.cpu_us);
