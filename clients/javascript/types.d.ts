@@ -245,7 +245,7 @@ export interface Subscription<T> extends AsyncIterable<T> {
   close(): Promise<void>;
 }
 
-/** The value of each key, and then every change. */
+/** The value of each key, and then the changes. */
 export interface Latest extends Subscription<Change> {
   /** Whether the changes so far were all that a caught-up node had sent. */
   readonly isCurrent: boolean;
@@ -287,7 +287,7 @@ export interface Topic {
   messages(options?: MessagesOptions): Subscription<Message>;
   /** Yields the stored messages, and then ends. */
   history(options?: HistoryOptions): Subscription<Message>;
-  /** Yields the value of each key, and then every change. */
+  /** Yields the value of each key, and then the changes. */
   latest(options?: PrefixOptions): Latest;
 }
 

@@ -61,7 +61,7 @@ impl FromStr for Bookmark {
 pub struct Begin(pub(crate) log::Begin);
 
 impl Begin {
-    /// With the newest value of each key, and then every change. Other messages are left out.
+    /// With the newest value of each key, and then the changes. Other messages are left out.
     pub const LATEST: Self = Self(log::Begin::Latest);
     /// The same for a subscriber that still has values from an earlier subscription. It first gets
     /// [`Update::Restarted`], and the removed keys that the node remembers.

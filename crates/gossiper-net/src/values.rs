@@ -298,7 +298,7 @@ impl Topic {
         iter::successors(next(after), move |key| next(key))
     }
 
-    /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then every change.
+    /// Yields the newest value of each key, then [`Live`](crate::Update::Live), and then the changes.
     #[must_use]
     pub fn latest(&self) -> Follower {
         self.follow(Begin::LATEST)

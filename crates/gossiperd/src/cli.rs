@@ -83,7 +83,7 @@ pub(crate) enum Command {
     Topics(ListArgs),
     /// Remove all messages and keys of a topic at every node
     RemoveTopic(TopicArgs),
-    /// Print the newest values of several topics, and then every change
+    /// Print the newest values of several topics, and then the changes
     ///
     /// With --from start or --from now, it also prints messages without a key.
     Watch(WatchArgs),

@@ -32,7 +32,7 @@ class LatestCursor:
 
 
 class Latest(Subscription[Change]):
-    """The value of each key, and then every change."""
+    """The value of each key, and then the changes."""
 
     def __init__(self, nodes: Nodes, patterns: list[str], prefix: str) -> None:
         self._replica = Replica(patterns, prefix)

@@ -290,7 +290,7 @@ class Topic:
         return self._gossiper.history(self._pattern, since=since)
 
     def latest(self, *, prefix: str = "") -> Latest:
-        """Yields the value of each key that begins with `prefix`, and then every change."""
+        """Yields the value of each key that begins with `prefix`, and then the changes."""
         return self._gossiper.latest(self._pattern, prefix=prefix)
 
     def _follower(self, prefix: str, cache: str | os.PathLike[str] | None) -> Follower:

@@ -77,7 +77,7 @@ class Subscription(Generic[T]):
 
 
 class Latest(Subscription[Change]):
-    """The value of each key, and then every change."""
+    """The value of each key, and then the changes."""
 
     def __init__(self, loop: Loop, inner: _latest.Latest) -> None:
         super().__init__(loop, inner)
@@ -185,7 +185,7 @@ class Topic:
         return Hold(self._loop, inner)
 
     def latest(self, *, prefix: str = "") -> Latest:
-        """Yields the value of each key that begins with `prefix`, and then every change."""
+        """Yields the value of each key that begins with `prefix`, and then the changes."""
         return Latest(self._loop, self._inner.latest(prefix=prefix))
 
     publish = _blocking(_topic.Topic.publish)
