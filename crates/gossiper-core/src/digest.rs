@@ -65,13 +65,24 @@ pub(crate) struct SetDigester {
 
 impl SetDigester {
     pub(crate) fn digest(&mut self, store: &Store, streams: &Streams) -> SetDigest {
-        for value in store.values_from(self.hashed) {
-            let hash = match store.name(value) {
-                Some(name) if store.is_kept(value) => {
-                    let id = streams.id_of(name);
-                    hash_range(id, id.sequence)
+        let kept_id = |value| {
+            store.name(value).filter(|_| store.is_kept(value)).map(|name| streams.id_of(name))
+        };
+        let mut values = store.values_from(self.hashed).map(|it| (it, kept_id(it))).peekable();
+        while let Some((value, id)) = values.next() {
+            let hash = match id {
+                Some(first) => {
+                    let mut last = first.sequence;
+                    while let Some(sequence) = last.checked_add(1)
+                        && values
+                            .next_if(|it| it.1 == Some(RumorId { sequence, ..first }))
+                            .is_some()
+                    {
+                        last = sequence;
+                    }
+                    hash_range(first, last)
                 }
-                _ => hash(store.key(value)),
+                None => hash(store.key(value)),
             };
             self.digest.0 = self.digest.0.wrapping_add(hash);
         }

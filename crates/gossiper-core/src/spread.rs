@@ -2,6 +2,8 @@
 
 use alloc::vec::Vec;
 
+use smallvec::SmallVec;
+
 use crate::link::PLAIN_MAX;
 use crate::node::Node;
 use crate::overlay::{LARGE, Overlay, OwnTree, Place};
@@ -64,10 +66,10 @@ impl Node {
     }
 
     /// Returns the nodes that get a value from this one. The list may include the sender.
-    fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> Vec<NodeId> {
+    fn next_hops(&self, value: ValueIx, from: Option<NodeId>) -> SmallVec<[NodeId; 8]> {
         let mut hops = match self.own_tree(value) {
-            Some(tree) => self.hops_of_large(&tree, from),
-            None => self.place.neighbors.clone(),
+            Some(tree) => self.hops_of_large(&tree, from).into(),
+            None => SmallVec::from_slice(&self.place.neighbors),
         };
         if self.overlay.has_zones() {
             hops.extend(self.overlay.across(&self.place, self.origin_of(value), from));
