@@ -3,7 +3,7 @@
 //! A request passes `transport.rs` (TCP, TLS, and the HTTP version), `socket.rs` (what hyper reads and
 //! writes), and `dispatch.rs`, which hands it to the current routes. `exchange.rs` accounts for what
 //! it holds meanwhile, and `intake.rs` limits the unread frames of HTTP/2. Small events take
-//! `shortcut.rs` past hyper, and a request that publishes one message takes `api/publish.rs` past the router.
+//! `shortcut.rs` past hyper, and a request that publishes a small message takes `api/express.rs` past the router.
 
 mod dispatch;
 mod exchange;

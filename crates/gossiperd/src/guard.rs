@@ -83,7 +83,11 @@ impl Guard {
         Ok(())
     }
 
-    fn caller(&self, headers: &HeaderMap) -> Option<Caller> {
+    /// The client that has sent these headers, if the guard admits it.
+    pub(crate) fn caller(&self, headers: &HeaderMap) -> Option<Caller> {
+        if has_several_hosts(headers) {
+            return None;
+        }
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         if !self.has_tokens() && (is_foreign_page(headers) || !text(HOST).is_none_or(is_local)) {
             return None;
@@ -135,7 +139,7 @@ impl Caller {
     }
 
     /// Makes the caller's token pay for a request.
-    fn assign(&self, exchange: &Exchange) -> Result<(), Refusal> {
+    pub(crate) fn assign(&self, exchange: &Exchange) -> Result<(), Refusal> {
         if self.has_rivals() {
             exchange.assign_descriptor(self.account())?;
         }
@@ -165,11 +169,16 @@ impl Caller {
         tokens.borrow().rights(&hash).is_none()
     }
 
+    /// Like [`changed`](Self::changed), as a small future that needs no pinning.
+    pub(crate) fn revocation(self) -> impl Future<Output = bool> + Unpin {
+        match self.token {
+            Some(_) => Box::pin(self.changed()).left_future(),
+            None => pending().right_future(),
+        }
+    }
+
     /// Answers a request. It ends when the permissions of its token change.
-    async fn admit<F>(self, mut request: Request, next: impl FnOnce(Request) -> F) -> Response
-    where
-        F: Future<Output = Response>,
-    {
+    async fn admit(self, mut request: Request, next: Next) -> Response {
         // Monitoring must go on while the token's clients have used up their memory.
         let assigned = match request.uri().path() {
             "/metrics" => Ok(()),
@@ -191,7 +200,7 @@ impl Caller {
             let response = match checked {
                 Ok(()) => {
                     let http2_upload = upload.as_ref().filter(|_| Exchange::of(&request).is_http2);
-                    handle(pin!(next(request)), http2_upload).await
+                    handle(pin!(next.run(request)), http2_upload).await
                 }
                 Err(refusal) => refusal.into_response(),
             };
@@ -200,10 +209,7 @@ impl Caller {
             }
             response
         };
-        let mut changed = match self.token {
-            Some(_) => Box::pin(self.changed()).left_future(),
-            None => pending().right_future(),
-        };
+        let mut changed = self.revocation();
         let response = tokio::select! {
             biased;
             is_removed = &mut changed => {
@@ -235,7 +241,7 @@ async fn handle(
 }
 
 /// A status below 500 promises that the request has changed nothing.
-fn interrupted(is_removed: bool, is_undone: bool) -> Response {
+pub(crate) fn interrupted(is_removed: bool, is_undone: bool) -> Response {
     let reason = match (is_removed, is_undone) {
         (true, true) => return unauthorized("the token was revoked during this request"),
         (true, false) => "the token was revoked during this request, which may have taken effect",
@@ -270,6 +276,10 @@ fn is_foreign_page(headers: &HeaderMap) -> bool {
     headers.get(HOST).is_none_or(|host| origin != Some(host.as_bytes()))
 }
 
+fn has_several_hosts(headers: &HeaderMap) -> bool {
+    headers.get_all(HOST).iter().count() > 1
+}
+
 /// A foreign name can point to loopback, and a web page could use it.
 pub(crate) fn is_local(host: &str) -> bool {
     if let Ok(address) = host.parse::<SocketAddr>() {
@@ -284,50 +294,40 @@ pub(crate) fn is_local(host: &str) -> bool {
     name.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }
 
-/// The guard as a layer of the router.
-pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    guard.check(request, |request| next.run(request)).await
-}
-
-impl Guard {
-    /// Passes a request on to `next`, or refuses it.
-    pub(crate) async fn check<F>(
-        &self,
-        mut request: Request,
-        next: impl FnOnce(Request) -> F,
-    ) -> Response
-    where
-        F: Future<Output = Response>,
-    {
-        if request.uri().path() == "/" {
-            // Other sites may link to the page.
-            request.headers_mut().remove(FETCH_SITE);
-        }
-        if request.headers().get_all(HOST).iter().count() > 1 {
-            return Refusal(StatusCode::BAD_REQUEST, "send only one Host header".into())
-                .into_response();
-        }
-        if let Some(caller) = self.caller(request.headers()) {
-            return caller.admit(request, next).await;
-        }
-        if self.0.is_some() && request.uri().path() == "/" {
-            // The page has no data, and asks for the token.
-            return Box::pin(next(request)).await;
-        }
-        if self.0.is_none() {
-            let reason = "without a token, only programs on this machine may use the API, and no web pages \
-                      except its own and those that --allow-origin names";
-            // No credentials would help.
-            return Refusal(StatusCode::FORBIDDEN, reason.into()).into_response();
-        }
-        if !request.headers().contains_key(AUTHORIZATION) {
-            return unauthorized(
-                "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`",
-            );
-        }
-        note_wrong_token(Exchange::of(&request).peer());
-        unauthorized("this isn't the API's token")
+/// Passes a request on to `next`, or refuses it.
+pub(crate) async fn check(
+    State(guard): State<Guard>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    if request.uri().path() == "/" {
+        // Other sites may link to the page.
+        request.headers_mut().remove(FETCH_SITE);
     }
+    if has_several_hosts(request.headers()) {
+        return Refusal(StatusCode::BAD_REQUEST, "send only one Host header".into())
+            .into_response();
+    }
+    if let Some(caller) = guard.caller(request.headers()) {
+        return caller.admit(request, next).await;
+    }
+    if guard.has_tokens() && request.uri().path() == "/" {
+        // The page has no data, and asks for the token.
+        return next.run(request).await;
+    }
+    if !guard.has_tokens() {
+        let reason = "without a token, only programs on this machine may use the API, and no web pages \
+                      except its own and those that --allow-origin names";
+        // No credentials would help.
+        return Refusal(StatusCode::FORBIDDEN, reason.into()).into_response();
+    }
+    if !request.headers().contains_key(AUTHORIZATION) {
+        return unauthorized(
+            "the API needs a token: give commands a --token-file, and requests `Authorization: Bearer …`",
+        );
+    }
+    note_wrong_token(Exchange::of(&request).peer());
+    unauthorized("this isn't the API's token")
 }
 
 pub(crate) fn note_wrong_token(peer: SocketAddr) {

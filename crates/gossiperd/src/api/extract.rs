@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use axum::Extension;
 use axum::extract::{FromRequestParts, Path, Query};
+use axum::http::HeaderMap;
 use axum::http::request::Parts;
 use gossiper_net::{Author, Bookmark, Gossiper, Topic, literal};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::headers::IDEMPOTENCY_KEY;
 use super::refusal::{Refusal, bad};
 use crate::connections::Exchange;
 use crate::tokens::{Right, Rights};
@@ -51,21 +53,14 @@ impl FromRequestParts<Gossiper> for Topics<One> {
             topic: String,
         }
         let Segments(Named { topic }) = Segments::from_request_parts(parts, node).await?;
-        One::named(topic, parts, node).map(Self)
-    }
-}
-
-impl One {
-    /// Checks that a request may use the topic with this name.
-    pub(super) fn named(name: String, parts: &Parts, node: &Gossiper) -> Result<Self, Refusal> {
-        let name = admit(name)?;
+        let name = admit(topic)?;
         let right = if parts.method.is_safe() { Right::Read } else { Right::Write };
         rights(parts).require(right, &literal(&name))?;
         let mut topic = node.topic(name.as_str());
         if let Some(author) = parts.extensions.get::<Author>() {
             topic = topic.by(author.clone());
         }
-        Ok(Self { name, topic })
+        Ok(Self(One { name, topic }))
     }
 }
 
@@ -87,8 +82,8 @@ impl FromRequestParts<Gossiper> for Topics<Patterns> {
     }
 }
 
-pub(super) fn admit(name: String) -> Result<String, Refusal> {
-    match name.bytes().next() {
+pub(super) fn admit<T: AsRef<str>>(name: T) -> Result<T, Refusal> {
+    match name.as_ref().bytes().next() {
         // This is a mistake, such as a shell variable that isn't set.
         None => Err(bad("the topic has no name")),
         Some(0) => Err(internal()),
@@ -155,7 +150,13 @@ impl FromRequestParts<Gossiper> for IdempotencyKey {
     type Rejection = Refusal;
 
     async fn from_request_parts(parts: &mut Parts, _: &Gossiper) -> Result<Self, Refusal> {
-        match parts.headers.get("idempotency-key").map(|key| str::from_utf8(key.as_bytes())) {
+        Self::of(&parts.headers)
+    }
+}
+
+impl IdempotencyKey {
+    pub(super) fn of(headers: &HeaderMap) -> Result<Self, Refusal> {
+        match headers.get(IDEMPOTENCY_KEY).map(|key| str::from_utf8(key.as_bytes())) {
             None => Ok(Self(None)),
             Some(Ok(key)) if (1..=IDEMPOTENCY_KEY_MAX).contains(&key.len()) => {
                 Ok(Self(Some(key.into())))

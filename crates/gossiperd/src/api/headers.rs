@@ -6,6 +6,9 @@ use axum::http::{HeaderMap, HeaderName, StatusCode};
 
 use super::refusal::{Refusal, bad};
 
+pub(super) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(super) const IDEMPOTENCY_OFFSET: HeaderName = HeaderName::from_static("idempotency-offset");
+
 /// Two different values of one of these would leave the choice to the node.
 const SINGLE: [&str; 4] =
     ["Authorization", "Idempotency-Key", "Idempotency-Offset", "Last-Event-ID"];
@@ -24,7 +27,8 @@ const NOT_ON_WRITES: [(&str, &str); 7] = [
 
 pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     let headers = request.headers();
-    for name in SINGLE {
+    let has_repetitions = headers.len() > headers.keys_len();
+    for name in SINGLE.into_iter().filter(|_| has_repetitions) {
         let mut values = headers.get_all(name).iter();
         if values.next().is_some_and(|first| values.any(|other| other != first)) {
             return Err(bad(format!("send only one {name} header")));
@@ -50,7 +54,9 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     }
     let is_overridden = |value: &_| value != request.method().as_str();
     for (name, reason) in NOT_ON_WRITES {
-        if is_key && reason == ONLY_KEYS {
+        // A request has few headers, and looking one up by its text would parse that text first.
+        let is_present = headers.keys().any(|it| it.as_str().eq_ignore_ascii_case(name));
+        if !is_present || is_key && reason == ONLY_KEYS {
             continue;
         }
         if headers.get(name).is_some_and(|value| reason != NO_OVERRIDE || is_overridden(value)) {

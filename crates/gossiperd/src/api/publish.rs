@@ -5,21 +5,19 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Body;
-use axum::extract::{FromRequest as _, FromRequestParts as _, Request, State};
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest as _, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use gossiper_net::{Gossiper, MessageId, ZoneReach};
-use percent_encoding::percent_decode_str;
+use gossiper_net::{Gossiper, MessageId, Topic, ZoneReach};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::PAYLOAD_MAX;
-use super::extract::{IdempotencyKey, One, Params, Segments, duration};
+use super::extract::{IdempotencyKey, One, Params, Topics, duration};
+use super::headers::IDEMPOTENCY_OFFSET;
 use super::refusal::{Refusal, bad};
-use super::status::Report;
 use super::upload::Payload;
-use crate::guard::Guard;
 
 /// How long a request waits for other nodes, unless it says something else.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,61 +52,47 @@ impl Publishing {
     }
 }
 
-/// Answers the most frequent request without the router, whose layers take a sixth of a busy cluster's CPU time. The
-/// request passes the same guard and the same handler.
-pub(crate) struct Express {
-    pub(super) gossiper: Gossiper,
-    pub(super) guard: Guard,
-}
-
-impl Express {
-    /// The topic of a request that publishes one message. `None` leaves a request to the router.
-    pub(crate) fn topic_of(request: &Request) -> Option<String> {
-        let path = Some(request.uri().path()).filter(|_| request.method() == Method::POST)?;
-        let name = path.strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
-        let name = Some(name).filter(|name| !name.is_empty() && !name.contains('/'))?;
-        Some(percent_decode_str(name).decode_utf8().ok()?.into_owned())
-    }
-
-    pub(crate) async fn publish(&self, topic: String, request: Request) -> Response {
-        let handle = |request| async {
-            let headers = Report::of(&self.gossiper).headers();
-            (headers, publish_to(&self.gossiper, topic, request).await).into_response()
-        };
-        self.guard.check(request, handle).await
-    }
-}
-
 pub(super) async fn publish(
     State(gossiper): State<Gossiper>,
-    Segments(topic): Segments<String>,
+    Topics(One { topic, .. }): Topics<One>,
+    Params(params): Params<Publishing>,
+    key: IdempotencyKey,
     request: Request,
 ) -> Result<Response, Refusal> {
-    publish_to(&gossiper, topic, request).await
-}
-
-async fn publish_to(
-    gossiper: &Gossiper,
-    topic: String,
-    request: Request,
-) -> Result<Response, Refusal> {
-    let (mut parts, body) = request.into_parts();
-    let One { topic, .. } = One::named(topic, &parts, gossiper)?;
-    let Params::<Publishing>(params) = Params::from_request_parts(&mut parts, gossiper).await?;
-    let IdempotencyKey(key) = IdempotencyKey::from_request_parts(&mut parts, gossiper).await?;
-    let has_offset = key.is_some() && parts.headers.contains_key("idempotency-offset");
-    let request = Request::from_parts(parts, body);
-    let Payload::<PAYLOAD_MAX>(payload) = Payload::from_request(request, gossiper).await?;
+    let has_offset = key.0.is_some() && request.headers().contains_key(IDEMPOTENCY_OFFSET);
+    let Payload::<PAYLOAD_MAX>(payload) = Payload::from_request(request, &gossiper).await?;
     if has_offset {
         // Equal lines of the input would be taken for repetitions of one request.
         return Err(bad("only a batch takes an Idempotency-Offset"));
     }
     let wait = params.wait()?;
-    let sent = match key {
+    let id = publish_to(&topic, key, payload).await?;
+    Ok(answer(&gossiper, id, wait, StatusCode::CREATED).await)
+}
+
+pub(super) async fn publish_to(
+    topic: &Topic,
+    key: IdempotencyKey,
+    payload: Bytes,
+) -> Result<MessageId, Refusal> {
+    let sent = match key.0 {
         Some(key) => Box::pin(topic.publish_once(&key, payload)).await?,
         None => topic.publish(payload).await?,
     };
-    Ok(answer(gossiper, sent.id(), wait, StatusCode::CREATED).await)
+    Ok(sent.id())
+}
+
+pub(super) fn id_json(id: MessageId) -> Bytes {
+    let mut json = String::with_capacity(64);
+    _ = write!(json, r#"{{"id":"{id}"}}"#);
+    json.into()
+}
+
+pub(super) fn json_response(status: StatusCode, mut headers: HeaderMap, json: Bytes) -> Response {
+    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    let mut response = Response::new(Body::from(json));
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    response
 }
 
 /// Answers for a message that this node has stored.
@@ -119,15 +103,7 @@ pub(super) async fn answer(
     success: StatusCode,
 ) -> Response {
     let Some(wait) = wait else {
-        let mut body = String::with_capacity(64);
-        _ = write!(body, r#"{{"id":"{id}"}}"#);
-        let mut response = Response::new(Body::from(body));
-        *response.status_mut() = success;
-        let headers = response.headers_mut();
-        // The status and the headers of every response follow.
-        headers.reserve(8);
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        return response;
+        return json_response(success, HeaderMap::new(), id_json(id));
     };
     // Requests that don't wait shouldn't pay for the size of this future.
     let reach = Box::pin(gossiper.reach_zones(id, wait.count, wait.zones, wait.time)).await;

@@ -53,10 +53,15 @@ impl Report {
     pub(crate) fn headers(self) -> [(HeaderName, HeaderValue); 3] {
         [
             (STATUS, HeaderValue::from_static(self.word())),
-            (MEMBERS_UP, self.members_up.into()),
-            (MEMBERS, self.members.into()),
+            (MEMBERS_UP, number(self.members_up)),
+            (MEMBERS, number(self.members)),
         ]
     }
+}
+
+/// In most clusters, the number has one digit, and needs no allocation.
+fn number(number: usize) -> HeaderValue {
+    "0123456789".get(number..=number).map_or_else(|| number.into(), HeaderValue::from_static)
 }
 
 /// Adds the status to a response. It is read first, so the data is at least as current as it says.

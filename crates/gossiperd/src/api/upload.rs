@@ -207,6 +207,17 @@ async fn read(chunks: &mut Chunks, max: usize, exchange: &Exchange) -> Result<By
     Ok(Leased::bytes(body.into(), lease))
 }
 
+/// Reads a body of known length, for whose memory the caller has accounted.
+pub(super) async fn read_small(body: Body) -> Result<Bytes, Refusal> {
+    let (mut chunks, mut body) = (Chunks::new(body, false), Vec::new());
+    let length = chunks.length.unwrap_or_default() as usize;
+    while let Some(chunk) = chunks.next().await? {
+        body.reserve_exact(length.saturating_sub(body.len()));
+        body.extend_from_slice(&chunk);
+    }
+    Ok(body.into())
+}
+
 async fn read_gzip(chunks: &mut Chunks, max: usize, exchange: &Exchange) -> Result<Bytes, Refusal> {
     let invalid = |error: io::Error| match error.kind() {
         ErrorKind::FileTooLarge => too_large(format!(

@@ -1,6 +1,7 @@
 //! The steps that every request and every response takes, whichever routes answer.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::sync::Arc;
 
 use axum::Router;
@@ -11,12 +12,14 @@ use axum::http::header::{
 };
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse as _, Response};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use tokio::time::timeout;
 
+use super::CROWDED;
 use super::exchange::{Connection, Exchange};
-use super::{CROWDED, Shared};
 use crate::api::{Express, Refusal};
 use crate::memory::lock;
 use crate::origins::Origin;
@@ -41,43 +44,63 @@ impl From<Router> for Routes {
 /// The exchange begins before the future is polled, because hyper may first see the end of the input.
 pub(super) fn dispatch(
     connection: &Arc<Connection>,
-    request: Request,
+    mut request: Request,
     buffered: usize,
 ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
     let exchange = Exchange::begin(connection, &request, buffered);
-    Box::pin(respond(connection.clone(), exchange, request))
-}
-
-async fn respond(
-    connection: Arc<Connection>,
-    exchange: Result<Arc<Exchange>, Refusal>,
-    mut request: Request,
-) -> Result<Response, Infallible> {
-    let shared = &*connection.shared;
-    let is_http1 = request.version() < Version::HTTP_2;
-    let has_body = !request.body().is_end_stream();
     // HTTP/2 has the host in the URL.
     if let Some(Ok(host)) = request.uri().authority().map(|it| HeaderValue::from_str(it.as_str())) {
         request.headers_mut().entry(HOST).or_insert(host);
     }
-    let origin = Origin::check(&shared.settings.origins, &mut request);
+    let asked = Asked {
+        origin: Origin::check(&connection.shared.settings.origins, &mut request),
+        is_http1: request.version() < Version::HTTP_2,
+        has_body: !request.body().is_end_stream(),
+        is_api: request.uri().path().starts_with("/v1/"),
+    };
+    let connection = connection.clone();
+    respond(&connection, exchange, &asked.origin, request)
+        .map(move |response| Ok(complete(&connection, asked, response.into_response())))
+}
+
+/// The facts about a request that the headers of its response depend on.
+struct Asked {
+    origin: Origin,
+    is_http1: bool,
+    has_body: bool,
+    is_api: bool,
+}
+
+/// Chooses who answers.
+fn respond(
+    connection: &Connection,
+    exchange: Result<Arc<Exchange>, Refusal>,
+    origin: &Origin,
+    request: Request,
+) -> BoxFuture<'static, Result<Response, Refusal>> {
+    if let Some(preflight) = origin.preflight(&request) {
+        return Box::pin(ready(Ok(preflight)));
+    }
     // A node with too many clients must not look dead.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics");
-    let is_api = request.uri().path().starts_with("/v1/");
-    let routed = async {
-        if let Some(preflight) = origin.preflight(&request) {
-            return Ok(preflight);
-        }
-        if connection.is_in_reserve && !is_probe {
-            return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()));
-        }
-        let exchange = exchange?;
-        request.extensions_mut().insert(exchange.clone());
-        exchange.finish(route(shared, request).await).await
+    if connection.is_in_reserve && !is_probe {
+        return Box::pin(ready(Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()))));
+    }
+    let exchange = match exchange {
+        Ok(exchange) => exchange,
+        Err(refusal) => return Box::pin(ready(Err(refusal))),
     };
-    let mut response = routed.await.into_response();
-    origin.allow(&mut response);
+    let routes = connection.shared.routes.borrow();
+    match routes.as_ref().and_then(|it| it.express.as_ref()?.admit(&request, &exchange)) {
+        Some(admitted) => Box::pin(admitted.publish(request, exchange)),
+        None => Box::pin(route(request, exchange)),
+    }
+}
 
+/// Adds the headers of every response, and counts errors.
+fn complete(connection: &Connection, asked: Asked, mut response: Response) -> Response {
+    let Asked { origin, is_http1, has_body, is_api } = asked;
+    origin.allow(&mut response);
     let (status, headers) = (response.status(), response.headers_mut());
     headers.entry(CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     if status == StatusCode::NOT_MODIFIED {
@@ -96,13 +119,15 @@ async fn respond(
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     if status.as_u16() >= 400 {
-        *lock(&shared.counters.errors).entry(status.as_u16()).or_default() += 1;
+        *lock(&connection.shared.counters.errors).entry(status.as_u16()).or_default() += 1;
     }
-    Ok(response)
+    response
 }
 
-/// While the node starts, a request first waits a moment for it. The boxes keep the future of a publish small.
-async fn route(shared: &Shared, request: Request) -> Response {
+/// While the node starts, a request first waits a moment for it.
+async fn route(mut request: Request, exchange: Arc<Exchange>) -> Result<Response, Refusal> {
+    let shared = exchange.server();
+    request.extensions_mut().insert(exchange.clone());
     // No route takes CONNECT, and hyper would keep its frames meanwhile, unseen by the intake.
     if shared.routes.borrow().is_none() && request.method() != Method::CONNECT {
         let mut routes = shared.routes.subscribe();
@@ -110,12 +135,7 @@ async fn route(shared: &Shared, request: Request) -> Response {
         _ = Box::pin(timeout(hold, routes.wait_for(Option::is_some))).await;
     }
     let routes = shared.routes.borrow().clone();
-    if let Some(express) = routes.as_ref().and_then(|routes| routes.express.as_ref())
-        && let Some(topic) = Express::topic_of(&request)
-    {
-        return express.publish(topic, request).await;
-    }
     let router = routes.map_or_else(|| shared.starting.routes(), |routes| routes.router.clone());
-    let Ok(response) = Box::pin(TowerToHyperService::new(router).call(request)).await;
-    response
+    let Ok(response) = TowerToHyperService::new(router).call(request).await;
+    exchange.finish(response).await
 }

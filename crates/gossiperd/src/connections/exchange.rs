@@ -285,7 +285,7 @@ impl Exchange {
     }
 
     /// Ties the exchange to the body of its response.
-    pub(super) async fn finish(self: Arc<Self>, response: Response) -> Result<Response, Refusal> {
+    pub(crate) async fn finish(self: Arc<Self>, response: Response) -> Result<Response, Refusal> {
         let (head, body) = response.into_parts();
         if body.size_hint().exact().is_none() {
             lock(&self.state).is_stream = true;
@@ -296,19 +296,26 @@ impl Exchange {
             return Ok(Response::from_parts(head, Body::from_stream(chunks)));
         }
         // The body is complete, so this neither waits nor fails.
-        let mut bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
+        let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
         let reserved = lock(&self.state).response.take();
         if bytes.len() <= SMALL {
-            let lease = &mut lock(&self.state).lease;
-            lease.settle(lease.bytes() + bytes.len());
-        } else {
-            // Only reads have large responses without a reservation, so they can still be refused.
-            let pool = &self.server().memory.responses;
-            let lease = reserved.or_else(|| pool.try_take(self.account(), bytes.len()));
-            let lease = lease.ok_or_else(|| self.connection.out_of_memory("responses"))?;
-            bytes = self.outgoing(bytes, lease);
+            return Ok(Response::from_parts(head, self.finish_small(bytes).into()));
         }
+        // Only reads have large responses without a reservation, so they can still be refused.
+        let pool = &self.server().memory.responses;
+        let lease = reserved.or_else(|| pool.try_take(self.account(), bytes.len()));
+        let lease = lease.ok_or_else(|| self.connection.out_of_memory("responses"))?;
+        let bytes = self.outgoing(bytes, lease);
         Ok(Response::from_parts(head, Leased::bytes(bytes, self).into()))
+    }
+
+    /// The same for a complete body of up to [`SMALL`] bytes.
+    pub(crate) fn finish_small(self: Arc<Self>, body: Bytes) -> Bytes {
+        {
+            let lease = &mut lock(&self.state).lease;
+            lease.settle(lease.bytes() + body.len());
+        }
+        Leased::bytes(body, self)
     }
 }
 

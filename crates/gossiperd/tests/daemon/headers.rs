@@ -1,13 +1,16 @@
 //! Headers that change what a request means, and responses as standard software reads them.
 
+use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use proptest::proptest;
+use proptest::sample::{select, subsequence};
 use serde_json::{Value, json};
 
-use crate::support::{Api, Cluster, PATIENCE};
+use crate::support::{Api, Cluster, PATIENCE, TOKEN};
 
 const GZIP: &str = "Content-Encoding: gzip\r\n";
 
@@ -148,4 +151,50 @@ fn a_client_that_has_closed_its_sending_side_gets_its_response() {
     stream.shutdown(Shutdown::Write).unwrap();
     let response = std::io::read_to_string(stream).unwrap();
     assert!(response.starts_with("HTTP/1.1 202") && response.ends_with('}'), "{response}");
+}
+
+/// A small publish without parameters passes the router by. With `?timeout=`, which changes nothing, it doesn't.
+#[test]
+fn a_publish_gets_the_same_answer_with_and_without_the_router() {
+    let long_name = "n".repeat(256);
+    let topics = ["t", "b.1", "b.%2F", "b.*", "%3E", "b.%5C", "%00x", "%FF", "", "a/b", &long_name];
+    let headers = [
+        "Host: localhost",
+        "Host: app.example",
+        "Origin: https://app.example",
+        "Origin: https://other.example",
+        "Sec-Fetch-Site: cross-site",
+        "Authorization: Bearer wrong",
+        "Idempotency-Key: one",
+        "Idempotency-Key: ",
+        "Idempotency-Offset: 1",
+        "Content-Encoding: br",
+        "Content-Type: text/plain",
+        "If-Match: *",
+        "X-HTTP-Method-Override: DELETE",
+        "Expect: nothing",
+    ];
+    let (cluster, origin) = (Cluster::new(), "--allow-origin=https://app.example");
+    cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken shop\nwrite b.*\nread >\n"));
+    let guarded = cluster.node("a", &[origin, "--token-file", &cluster.path("token")]);
+    let nodes = [guarded, cluster.node("b", &[origin])];
+    nodes.iter().for_each(|node| _ = node.api.publish("t", "first"));
+    let requests = (
+        (0..nodes.len(), select(vec![TOKEN, "shop"])),
+        select(topics.map(str::to_owned).to_vec()),
+        subsequence(headers.to_vec(), 0..3),
+        select(vec![0, 100, 16 << 10]),
+    );
+    proptest!(|(((node, token), topic, headers, length) in requests)| {
+        let headers = String::from_iter(headers.iter().flat_map(|it| [it, "\r\n"]));
+        let headers = format!("Authorization: Bearer {token}\r\n{headers}");
+        let [direct, routed] = ["", "?timeout=5s"].map(|query| {
+            let request = format!("POST /v1/topics/{topic}/messages{query}");
+            let response = exchange(&nodes[node].api, &request, &headers, &vec![b'x'; length]);
+            let varying = ["date:", "content-length:", "gossiper-status:", r#"{"id":"#];
+            let steady = |line| varying.into_iter().find(|it| str::starts_with(line, it)).unwrap_or(line);
+            BTreeSet::from_iter(response.lines().map(steady).map(str::to_owned))
+        });
+        assert_eq!(direct, routed);
+    });
 }

@@ -1,0 +1,104 @@
+//! Publishes a small message without the router and its layers, which cost more than storing the message.
+//!
+//! This path refuses no request for its headers. It asks the router's own checks, and leaves a request to the router
+//! unless all of them pass.
+
+use std::sync::Arc;
+
+use axum::body::HttpBody as _;
+use axum::extract::Request;
+use axum::http::header::CONTENT_ENCODING;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use gossiper_net::{Gossiper, Topic};
+use percent_encoding::percent_decode_str;
+
+use super::extract::{IdempotencyKey, admit};
+use super::headers::{self, IDEMPOTENCY_OFFSET};
+use super::publish::{id_json, json_response, publish_to};
+use super::refusal::Refusal;
+use super::status::Report;
+use super::upload::read_small;
+use crate::connections::{Exchange, SMALL};
+use crate::guard::{Caller, Guard, interrupted};
+use crate::tokens::Right;
+
+pub(crate) struct Express {
+    pub(super) gossiper: Gossiper,
+    pub(super) guard: Guard,
+}
+
+/// A request that has passed all checks, and whose body may still be on its way.
+pub(crate) struct Admitted {
+    caller: Caller,
+    topic: Topic,
+    key: IdempotencyKey,
+    report: Report,
+}
+
+impl Express {
+    /// `None` leaves a request to the router.
+    pub(crate) fn admit(&self, request: &Request, exchange: &Exchange) -> Option<Admitted> {
+        let (uri, headers) = (request.uri(), request.headers());
+        let name = uri.path().strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
+        let length = request.body().size_hint().exact().filter(|&it| it <= SMALL as u64)?;
+        let is_simple = request.method() == Method::POST
+            && uri.query().is_none()
+            && !name.contains('/')
+            && !headers.contains_key(CONTENT_ENCODING)
+            && !headers.contains_key(IDEMPOTENCY_OFFSET);
+        if !is_simple {
+            return None;
+        }
+        headers::check(request).ok()?;
+        let key = IdempotencyKey::of(headers).ok()?;
+        let name = admit(percent_decode_str(name).decode_utf8().ok()?).ok()?;
+        let caller = self.guard.caller(headers).filter(|it| it.may(Right::Write, &name))?;
+        caller.assign(exchange).ok()?;
+        exchange.try_grow(length as usize).ok()?;
+        let mut topic = self.gossiper.topic(name);
+        if let Some(author) = caller.name() {
+            topic = topic.by(author.clone());
+        }
+        Some(Admitted { caller, topic, key, report: Report::of(&self.gossiper) })
+    }
+}
+
+impl Admitted {
+    /// Like every request, this one ends when the permissions of its token change.
+    pub(crate) fn publish(
+        self,
+        request: Request,
+        exchange: Arc<Exchange>,
+    ) -> impl Future<Output = Result<Response, Refusal>> {
+        let Self { caller, topic, key, report } = self;
+        let (parts, body) = request.into_parts();
+        // The response reuses the memory of the request's headers.
+        let (mut headers, mut changed) = (parts.headers, caller.revocation());
+        headers.clear();
+        async move {
+            let mut is_undone = true;
+            let result = tokio::select! {
+                biased;
+                is_removed = &mut changed => Err(is_removed),
+                sent = async {
+                    let payload = read_small(body).await?;
+                    is_undone = false;
+                    publish_to(&topic, key, payload).await
+                } => Ok(sent),
+            };
+            let refusal = match result {
+                Ok(Ok(id)) => {
+                    for (name, value) in report.headers() {
+                        headers.insert(name, value);
+                    }
+                    let body = exchange.finish_small(id_json(id));
+                    return Ok(json_response(StatusCode::CREATED, headers, body));
+                }
+                Ok(Err(refusal)) => (report.headers(), refusal).into_response(),
+                Err(is_removed) => interrupted(is_removed, is_undone),
+            };
+            Box::pin(exchange.finish(refusal)).await
+        }
+    }
+}
