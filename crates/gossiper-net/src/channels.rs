@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 pub use self::census::CensusError;
 pub use crate::freezes::{Freeze, Freezes, Mark};
-use crate::record::{Lifetime, Record, SKIPS_FIELDS, ShortLived, TOPIC_BYTES_MAX};
+use crate::record::{Lifetime, SKIPS_FIELDS, ShortLived, ShortLivedBatch, TOPIC_BYTES_MAX};
 use crate::topic::{QUEUE_BYTES, QUEUED_BYTES};
 use crate::{Author, Gossiper, PublishError, Receipt};
 
@@ -70,9 +70,9 @@ impl Gossiper {
             lifetime: Lifetime::new(lifetime),
             author: author.cloned(),
             payload_max: self.0.payload_max,
-            records: Vec::new(),
+            records: ShortLivedBatch::default(),
             received: None,
-            bytes: 0,
+            time_ms: 0,
         }
     }
 
@@ -107,9 +107,9 @@ pub struct Pipeline {
     lifetime: Lifetime,
     author: Option<Author>,
     payload_max: usize,
-    records: Vec<Record>,
-    /// The size of these.
-    bytes: usize,
+    records: ShortLivedBatch,
+    /// When these count as published.
+    time_ms: u64,
     /// See [`backdate`](Self::backdate).
     received: Option<Instant>,
 }
@@ -150,38 +150,33 @@ impl Pipeline {
         if len > max {
             return Err(PublishError::TooLarge { len, max });
         }
-        let time_ms = match self.records.first() {
-            Some(first) => first.time_ms(),
-            None => {
-                let waited = self.received.get_or_insert_with(Instant::now).elapsed();
-                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                now.saturating_sub(waited).as_millis() as u64
-            }
-        };
+        if self.is_empty() {
+            let waited = self.received.get_or_insert_with(Instant::now).elapsed();
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            self.time_ms = now.saturating_sub(waited).as_millis() as u64;
+        }
         let author = self.author.as_ref().map(Author::as_str);
         let fields = ShortLived { lifetime: self.lifetime, channel, is_sharded, author };
-        let record = Record::short_lived(&topic, time_ms, payload, fields);
-        self.bytes += record.as_bytes().len();
-        self.records.push(record);
+        self.records.push(&topic, self.time_ms, payload, fields);
         Ok(())
     }
 
     /// How many messages it has.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.records.len()
+        self.records.count()
     }
 
     /// Whether it has no message.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.records.is_empty()
+        self.len() == 0
     }
 
     /// The size of its messages.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.records.bytes()
     }
 
     /// Publishes the pipeline's messages, and empties the pipeline. This waits only while too many messages
@@ -197,10 +192,9 @@ impl Pipeline {
     /// If it is empty.
     pub async fn submit(&mut self) -> Result<Receipt, PublishError> {
         assert!(!self.is_empty(), "a receipt needs a message");
-        let space = (self.bytes + self.len() * QUEUED_BYTES).min(QUEUE_BYTES) as u32;
+        let space = (self.bytes() + self.len() * QUEUED_BYTES).min(QUEUE_BYTES) as u32;
         let space = self.gossiper.0.queue.clone().acquire_many_owned(space).await;
-        let records = mem::take(&mut self.records);
-        self.bytes = 0;
+        let records = mem::take(&mut self.records).into_records();
         let received = self.received.take().expect("the first message has set it");
         let input = |publisher| Input::PublishAll { records, received, publisher };
         self.gossiper.request(SKIPS_FIELDS, input, space.ok())

@@ -201,7 +201,8 @@ impl Encoder {
             self.introduced_until = Some(now + CLOCK_TOLD_EVERY);
         }
         let ids = rumors.iter().filter_map(|rumor| rumor.id).chain(changes.iter().map(|it| it.id));
-        for stream in ids.map(stream_of) {
+        let mut last = None;
+        for stream in ids.map(stream_of).filter(|&it| last.replace(it) != Some(it)) {
             if self.introduced.insert(stream)
                 && let Some(source) = source_of(stream)
             {

@@ -54,7 +54,12 @@ pub fn put_list(out: &mut Vec<u8>, tag: u64, numbers: impl IntoIterator<Item = u
 }
 
 /// Like [`Reader::number`], for borrowed bytes.
+#[inline]
 pub(crate) fn take_number(bytes: &mut &[u8]) -> Option<u64> {
+    if let [number @ ..0x80, rest @ ..] = *bytes {
+        *bytes = rest;
+        return Some((*number).into());
+    }
     let len = 1 + bytes.iter().take(10).position(|&byte| byte < 0x80)?;
     let digits = bytes.split_off(..len)?.iter().rev();
     Some(digits.fold(0, |number, &byte| number << 7 | u64::from(byte & 0x7f)))

@@ -11,7 +11,7 @@ use crate::model::time::WallTime;
 mod bare;
 mod channel;
 
-pub use channel::{Lifetime, Predecessor, ShortLived};
+pub use channel::{Lifetime, Predecessor, ShortLived, ShortLivedBatch};
 
 /// The longest name of a topic, in bytes. Its length takes one byte.
 pub const TOPIC_BYTES_MAX: usize = 255;
@@ -149,9 +149,10 @@ impl Record {
     /// everything that arrived with it, and would keep all of it. Small neighbors in a topic expire
     /// together, so they can share theirs.
     pub fn detach(records: &mut [&mut Self]) {
-        let shares = |it: &Self| it.0.len() <= SHARED_BYTES_MAX && it.time() & FIELDS == 0;
-        let runs =
-            records.chunk_by_mut(|it, next| shares(it) && shares(next) && it.has_topic_of(next));
+        let shares = |it: &Self| it.0.len() <= SHARED_BYTES_MAX && it.format() < MEANINGS;
+        let runs = records.chunk_by_mut(|it, next| {
+            it.has_topic_of(next) && shares(it) && shares(next) && it.lifetime() == next.lifetime()
+        });
         for run in runs.flat_map(|run| run.chunks_mut(SHARED_MAX)) {
             let mut bytes = Vec::with_capacity(run.iter().map(|it| it.0.len()).sum());
             run.iter().for_each(|it| bytes.extend_from_slice(&it.0));
@@ -187,24 +188,30 @@ impl Record {
     }
 
     fn time(&self) -> u64 {
-        let mut bytes = [0; 8];
-        bytes[..TIME_BYTES].copy_from_slice(&self.0[self.topic_end()..][..TIME_BYTES]);
-        u64::from_le_bytes(bytes)
+        let time = self.0[self.topic_end()..].first_chunk::<TIME_BYTES>();
+        let &[a, b, c, d, e, f] = time.expect("checked on arrival");
+        u64::from_le_bytes([a, b, c, d, e, f, 0, 0])
     }
 
     /// The message that it follows, if it is the first of its stream.
     pub fn previous(&self) -> Option<Previous> {
-        self.checked_extras().previous
+        if self.time() & FOLLOWS == 0 { None } else { self.checked_extras().previous }
     }
 
     /// The [format](FORMAT) that members must know to read this message.
     pub fn format(&self) -> u64 {
-        self.checked_extras().format
+        let time = self.time();
+        if time & FIELDS == 0 {
+            return 0;
+        }
+        let previous_len = if time & FOLLOWS == 0 { 0 } else { size_of::<Previous>() };
+        let mut fields = &self.0[self.topic_end() + TIME_BYTES + previous_len..];
+        take_number(&mut fields).expect("checked on arrival")
     }
 
     /// Its operation on the topic. A plain message has none.
     pub fn meaning(&self) -> Option<Meaning> {
-        let extras = Some(self.checked_extras()).filter(|extras| extras.format >= MEANINGS)?;
+        let extras = (self.format() >= MEANINGS).then(|| self.checked_extras())?;
         let fields = extras.payload_start - extras.fields_len..extras.payload_start;
         Meaning::decode(Reader(self.0.slice(fields))).ok()?
     }

@@ -61,38 +61,82 @@ pub struct ShortLived<'a> {
     pub author: Option<&'a str>,
 }
 
+/// Short-lived messages that are published together, and share one allocation until the log takes them.
+#[derive(Debug, Default)]
+pub struct ShortLivedBatch {
+    bytes: Vec<u8>,
+    lens: Vec<usize>,
+}
+
+impl ShortLivedBatch {
+    /// Adds a message; see [`Record::short_lived`].
+    pub fn push(&mut self, topic: &str, time_ms: u64, payload: &[u8], fields: ShortLived<'_>) {
+        let start = self.bytes.len();
+        put_short_lived(&mut self.bytes, topic, time_ms, payload, fields);
+        self.lens.push(self.bytes.len() - start);
+    }
+
+    /// How many messages it has.
+    pub fn count(&self) -> usize {
+        self.lens.len()
+    }
+
+    /// How many bytes they have.
+    pub fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    /// Returns the messages in their order.
+    pub fn into_records(self) -> Vec<Record> {
+        let mut bytes = Bytes::from(self.bytes.into_boxed_slice());
+        self.lens.into_iter().map(|len| Record(bytes.split_to(len))).collect()
+    }
+}
+
+fn put_short_lived(
+    bytes: &mut Vec<u8>,
+    topic: &str,
+    time_ms: u64,
+    payload: &[u8],
+    fields: ShortLived<'_>,
+) {
+    let ShortLived { lifetime, channel, is_sharded, author } = fields;
+    debug_assert!(author.is_none_or(|name| name.len() <= AUTHOR_BYTES_MAX));
+    let texts = [(AUTHOR, author.map(str::as_bytes)), (CHANNEL, channel)];
+    let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?)));
+    // Each tag takes one byte.
+    let text_len = |(_, text): (u64, &[u8])| 1 + number_len(text.len()) + text.len();
+    let fields_len = 1
+        + number_len(lifetime.0 as usize)
+        + 2 * usize::from(is_sharded)
+        + texts.clone().map(text_len).sum::<usize>();
+    let head_len = 1 + topic.len() + TIME_BYTES + 1 + number_len(fields_len) + fields_len;
+
+    let start = bytes.len();
+    bytes.reserve(head_len + payload.len());
+    bytes.push(u8::try_from(topic.len()).expect("the caller checks the length"));
+    bytes.extend_from_slice(topic.as_bytes());
+    bytes.put_uint_le(time_ms.min(FIELDS - 1) | FIELDS, TIME_BYTES);
+    put_number(bytes, SKIPS_FIELDS);
+    put_number(bytes, fields_len as u64);
+    put(bytes, LIFETIME, lifetime.0.into());
+    if is_sharded {
+        put(bytes, SHARDED, 1);
+    }
+    for (tag, text) in texts {
+        put_number(bytes, tag << 1 | 1);
+        put_bytes(bytes, text);
+    }
+    debug_assert_eq!(bytes.len() - start, head_len);
+    bytes.extend_from_slice(payload);
+}
+
 impl Record {
     /// Creates a short-lived message, like [`new`](Self::new).
     #[must_use]
     pub fn short_lived(topic: &str, time_ms: u64, payload: &[u8], fields: ShortLived<'_>) -> Self {
-        let ShortLived { lifetime, channel, is_sharded, author } = fields;
-        debug_assert!(author.is_none_or(|name| name.len() <= AUTHOR_BYTES_MAX));
-        let texts = [(AUTHOR, author.map(str::as_bytes)), (CHANNEL, channel)];
-        let texts = texts.into_iter().filter_map(|(tag, text)| Some((tag, text?)));
-        // Each tag takes one byte.
-        let text_len = |(_, text): (u64, &[u8])| 1 + number_len(text.len()) + text.len();
-        let fields_len = 1
-            + number_len(lifetime.0 as usize)
-            + 2 * usize::from(is_sharded)
-            + texts.clone().map(text_len).sum::<usize>();
-        let head_len = 1 + topic.len() + TIME_BYTES + 1 + number_len(fields_len) + fields_len;
-
-        let mut bytes = Vec::with_capacity(head_len + payload.len());
-        bytes.push(u8::try_from(topic.len()).expect("the caller checks the length"));
-        bytes.extend_from_slice(topic.as_bytes());
-        bytes.put_uint_le(time_ms.min(FIELDS - 1) | FIELDS, TIME_BYTES);
-        put_number(&mut bytes, SKIPS_FIELDS);
-        put_number(&mut bytes, fields_len as u64);
-        put(&mut bytes, LIFETIME, lifetime.0.into());
-        if is_sharded {
-            put(&mut bytes, SHARDED, 1);
-        }
-        for (tag, text) in texts {
-            put_number(&mut bytes, tag << 1 | 1);
-            put_bytes(&mut bytes, text);
-        }
-        debug_assert_eq!(bytes.len(), head_len);
-        bytes.extend_from_slice(payload);
+        let mut bytes = Vec::new();
+        put_short_lived(&mut bytes, topic, time_ms, payload, fields);
         Self(bytes.into())
     }
 

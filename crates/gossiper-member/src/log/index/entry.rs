@@ -2,8 +2,9 @@
 
 use std::io;
 
-use bytes::{Buf as _, BufMut as _, Bytes};
+use bytes::{Buf as _, Bytes};
 use gossiper_core::{NodeId, RumorId};
+use smallvec::SmallVec;
 
 use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::{Lifetime, Record};
@@ -59,11 +60,11 @@ impl Entry {
 
     fn append_as(&self, kind: u8, store: &mut Store) -> io::Result<Location> {
         let RumorId { origin, incarnation, sequence } = self.id;
-        let mut head = Vec::with_capacity(256);
+        let mut head = SmallVec::<[u8; 256]>::new();
         for number in
             [self.offset.0, self.position.map_or(0, |it| it.0), origin.0, incarnation, sequence]
         {
-            head.put_u64_le(number);
+            head.extend_from_slice(&number.to_le_bytes());
         }
         let (bytes, split) = (self.record.as_bytes(), self.record.payload_start().min(HEAD_MAX));
         head.extend_from_slice(&bytes[..split]);

@@ -11,6 +11,7 @@ use super::damage::Repair;
 use super::entry::record_bytes;
 use super::names::{Name, Names};
 use super::packed::PackedSet;
+use super::queue::Queue;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::StreamId;
@@ -151,7 +152,7 @@ pub struct Freed {
 #[derive(Debug, Default)]
 pub(crate) struct Messages {
     /// Offsets and places rise. A preview isn't in the core, and has the place of the next message.
-    slots: VecDeque<Slot>,
+    slots: Queue<Slot>,
     /// The offsets of the [previews](super::previews) among them.
     previews: BTreeSet<Offset>,
     /// The offsets of the [bare](Form::Bare) ones, each with the size of that form.
@@ -187,7 +188,7 @@ impl Messages {
         names: Names,
         previews: BTreeSet<Offset>,
     ) -> Self {
-        let mut messages = Self { slots, names, previews, ..Self::default() };
+        let mut messages = Self { slots: slots.into(), names, previews, ..Self::default() };
         for entry in delayed {
             messages.delayed.add(entry);
         }
@@ -199,10 +200,10 @@ impl Messages {
         self.removed.places.clear();
         self.recent.retain(Option::is_some);
         self.slots.retain(|slot| !slot.is_gone());
-        self.slots.shrink_to_fit();
+        self.slots.shrink();
         self.gone = 0;
         self.arrived = 0;
-        for slot in &mut self.slots {
+        for slot in self.slots.iter_mut() {
             slot.place = self.arrived as u32;
             self.arrived += usize::from(!self.previews.contains(&slot.offset));
         }
@@ -322,7 +323,7 @@ impl Messages {
 
     /// The messages after an offset.
     pub(crate) fn slots_after(&self, offset: Offset) -> impl Iterator<Item = &Slot> {
-        let later = self.slots.range(self.slots.partition_point(|slot| slot.offset <= offset)..);
+        let later = self.slots.iter_from(self.slots.partition_point(|slot| slot.offset <= offset));
         later.filter(|slot| !slot.is_gone())
     }
 
@@ -380,9 +381,6 @@ impl Messages {
     fn push(&mut self, offset: Offset, stored: Stored) {
         let place = self.arrived as u32;
         self.carries.resize((self.arrived as u64 >> 32) as usize, offset);
-        if self.slots.len() == self.slots.capacity() {
-            self.slots.reserve_exact(spare(self.slots.len()));
-        }
         debug_assert!(self.slots.back().is_none_or(|last| last.offset < offset));
         self.slots.push_back(Slot {
             offset,
@@ -484,18 +482,16 @@ impl Messages {
         }
     }
 
-    /// Frees the memory of removed messages. That copies all slots, so it waits for a tick.
+    /// Frees the memory of removed messages. That can copy many slots, so it waits for a tick.
     pub(crate) fn shrink(&mut self) {
-        if self.slots.capacity() > self.slots.len() + 2 * spare(self.slots.len()) {
-            self.slots.shrink_to(self.slots.len() + spare(self.slots.len()));
-        }
+        self.slots.shrink();
         if self.recent.capacity() > 4 * self.recent.len() + SPARE_MIN {
             self.recent.shrink_to(2 * self.recent.len());
         }
     }
 }
 
-/// How many slots may be gone, or allocated in advance. Each time, all slots move.
+/// How many slots may be gone before they are dropped. That moves all slots.
 fn spare(len: usize) -> usize {
     (len / 16).max(SPARE_MIN)
 }

@@ -36,6 +36,7 @@ pub(super) mod outline;
 mod overflow;
 pub(super) mod packed;
 pub(super) mod previews;
+mod queue;
 pub(super) mod removal;
 mod sizes;
 pub(super) mod sources;
@@ -54,7 +55,7 @@ use load::{Expiry, Loader};
 use lock::Lock;
 use losses::Losses;
 use messages::{Form, Found, Freed, Messages, Stored};
-use outline::Outline;
+use outline::{BlockNumber, Outline};
 use overflow::Overflow;
 use sources::Sources;
 use space::Quota;
@@ -301,8 +302,14 @@ impl Log {
             }
             let Index { topics, outline, .. } = &mut *index;
             let (name, _) = topics.get_key_value(run[0].record.topic()).expect("it has changed");
-            for entry in run {
-                outline.add(name, entry.position.expect("the run is visible"), entry.id);
+            let position = |entry: &Entry| entry.position.expect("the run is visible");
+            let is_covered_by = |it: &Entry, next: &Entry| {
+                stream_of(it.id) == stream_of(next.id)
+                    && it.id.sequence < next.id.sequence
+                    && BlockNumber::of(position(it)) == BlockNumber::of(position(next))
+            };
+            for last in run.chunk_by(is_covered_by).filter_map(<[Entry]>::last) {
+                outline.add(name, position(last), last.id);
             }
         }
         index.sweep_outline();

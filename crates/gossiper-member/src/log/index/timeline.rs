@@ -7,6 +7,7 @@ use std::ops::Bound::Excluded;
 use super::age::Second;
 use super::messages::OVERHEAD_BYTES;
 use super::packed::{Keyed, PackedSet};
+use super::queue::partition_point;
 use crate::model::numbers::Position;
 use crate::model::time::TOLERANCE_MS;
 
@@ -398,7 +399,7 @@ impl Timeline {
         after: Position,
     ) -> impl Iterator<Item = Box<dyn Iterator<Item = &Item> + '_>> {
         let runs = self.runs.iter().map(move |run| {
-            Box::new(run.range(run.partition_point(|item| item.position <= after)..)) as _
+            Box::new(run.range(partition_point(run.len(), |at| run[at].position <= after)..)) as _
         });
         let passed = Some(&self.passed).filter(|passed| !passed.is_empty());
         runs.chain(passed.map(|it| Box::new(it.from(Excluded(&after)).map(|it| it.1)) as _))
