@@ -28,6 +28,24 @@ impl Retention {
     pub const FOREVER: Self = Self { age: Duration::MAX, count: usize::MAX, bytes: u64::MAX };
 }
 
+/// How far a full topic or node may be below a limit on size. The narrower margin comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Margin {
+    /// Like [`Message`](Self::Message), but at most a twentieth of the limit.
+    Twentieth,
+    /// The room that the removal of one large message leaves.
+    Message,
+}
+
+impl Margin {
+    pub(crate) fn reaches(self, bytes: u64, limit: u64) -> bool {
+        match self {
+            Self::Twentieth => bytes + LARGE_MESSAGE.min(limit / 20) > limit,
+            Self::Message => bytes + LARGE_MESSAGE > limit,
+        }
+    }
+}
+
 impl Default for Retention {
     fn default() -> Self {
         Self { age: Duration::from_secs(7 * 24 * 3600), count: 1_000_000, bytes: 1 << 30 }

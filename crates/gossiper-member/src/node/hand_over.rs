@@ -389,10 +389,12 @@ mod tests {
 
     #[test]
     fn a_peer_with_lower_limits_excuses_nothing_in_a_half_empty_topic() {
-        for (bytes, is_excused) in [(1_000_000, false), (150_000, true)] {
+        for (bytes, total, is_excused) in
+            [(1_000_000, None, false), (1_000_000, Some(1_000_000), false), (150_000, None, true)]
+        {
             let default = Retention { bytes, ..Retention::default() };
-            let mut writer =
-                Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+            let retentions = Retentions { default, total, ..Retentions::default() };
+            let mut writer = Writer::in_memory(retentions, 1, now());
             add(&mut writer, (0..200).map(|_| Record::new("t", TIME_MS, &[0; 1_000])));
             let mut peer = writer.log().size("t");
             (peer.count, peer.bytes) = (peer.count - 1, peer.bytes - 1_000);
@@ -423,6 +425,17 @@ mod tests {
                 assert!(has_cut_alike(log, topic, peer.size(topic)));
             }
         }
+    }
+
+    #[test]
+    fn among_equal_topics_a_total_limit_is_only_about_to_take_the_oldest() {
+        let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        let record =
+            |age: u64| Record::new(&format!("t{age:02}"), TIME_MS - age * 1_000, &[0; 1_000]);
+        add(&mut writer, (0..100).rev().map(record));
+        let edge = writer.log().edge();
+        assert!((1..20).contains(&edge.len()) && !edge.contains_key(&id(100)), "{edge:?}");
     }
 
     #[test]

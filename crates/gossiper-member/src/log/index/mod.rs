@@ -58,7 +58,7 @@ use messages::{Form, Found, Freed, Messages, Stored};
 use outline::{BlockNumber, Outline};
 use overflow::Overflow;
 use sources::Sources;
-use space::Quota;
+use space::{NearlyFull, Quota};
 use tail::{Tails, Visible};
 use topic::Shown;
 use topics::{Topics, wake};
@@ -115,9 +115,8 @@ pub(crate) struct Index {
     pub(crate) journal: Journal,
     tails: Tails,
     pub(crate) quota: Quota,
-    /// While the node is [nearly full](Log::set_nearly_full): from which size on a topic is about to lose messages, for each
-    /// kind of message.
-    pub(crate) evicts_from: Option<[u64; 2]>,
+    /// See [`Log::set_nearly_full`].
+    pub(crate) nearly_full: Option<NearlyFull>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
     /// When retention last ran.

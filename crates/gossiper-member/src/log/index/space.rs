@@ -7,17 +7,19 @@
 //! of every larger topic. They get the space that other messages leave, and at least [a share](SHORT_LIVED_PARTS).
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::iter::Sum;
 use std::mem;
 use std::ops::{AddAssign, SubAssign};
 
+use super::age::Second;
 use super::sizes::Ranking;
 use super::topic::{Life, Topic};
 use super::{Freed, Index, Log};
 use crate::format::meaning::Meaning;
 use crate::format::reader::ACKNOWLEDGED;
 use crate::format::record::Record;
+use crate::model::retention::Margin;
 use crate::model::selection::INTERNAL;
 use crate::model::time::LogTime;
 
@@ -93,6 +95,15 @@ pub struct Quota {
     pub topic_max: Option<u64>,
 }
 
+/// The state of a node that will soon evict messages.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NearlyFull {
+    /// The narrowest margin within which it is full.
+    pub(crate) margin: Margin,
+    /// From which size on a topic is about to lose messages, for each kind of message.
+    pub(crate) evicts_from: [u64; 2],
+}
+
 impl Log {
     /// The data that no limit removes.
     pub fn pinned(&self) -> Pinned {
@@ -125,15 +136,28 @@ impl Log {
     }
 
     /// Notes whether the node will soon evict messages, because its volume or its total limit is nearly used up.
-    pub fn set_nearly_full(&self, is_nearly_full: bool) {
+    pub(crate) fn set_nearly_full(&self, margin: Option<Margin>) {
         let mut index = self.lock();
-        index.evicts_from = is_nearly_full.then(|| {
+        index.nearly_full = margin.map(|margin| {
             let [long, short] = [Life::Long, Life::Short].map(|life| index.ranking(life).bytes());
             let max = long + short - (long + short) / 20;
             let short = short.min(short_lived_max(max, long));
             let share = |life| if life == Life::Short { short } else { max - short };
-            Life::ALL.map(|life| index.ranking(life).fair_size(share(life)))
+            let evicts_from = Life::ALL.map(|life| index.ranking(life).fair_size(share(life)));
+            NearlyFull { margin, evicts_from }
         });
+    }
+
+    /// For each size of the topics that the total limit is about to shrink, the time of their oldest message.
+    pub(crate) fn next_evictions(&self) -> BTreeMap<u64, Second> {
+        let mut index = self.lock();
+        let full = index.nearly_full.filter(|it| it.margin == Margin::Twentieth);
+        let Some(full) = full.filter(|_| index.retentions.total.is_some()) else {
+            return BTreeMap::new();
+        };
+        let ranking = index.ranking(Life::Long);
+        let oldest = |size| ranking.oldest_of(size).map(|((time, _), _)| (size, time));
+        ranking.sizes_above(full.evicts_from[Life::Long as usize]).filter_map(oldest).collect()
     }
 
     /// Checks whether the quota allows this change of a key.

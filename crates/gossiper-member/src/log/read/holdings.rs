@@ -11,7 +11,7 @@ use crate::log::index::Index;
 use crate::log::index::timeline::{Sums, Timeline};
 use crate::log::index::topic::{Life, Topic};
 use crate::model::numbers::Offset;
-use crate::model::retention::{LARGE_MESSAGE, Retention};
+use crate::model::retention::{Margin, Retention};
 
 impl Log {
     /// The next `max` messages after an offset, including hidden ones and previews, with their offsets.
@@ -58,18 +58,16 @@ impl Log {
     ///
     /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
     pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
-        let mut edge = BTreeMap::new();
+        let (mut edge, next_evictions) = (BTreeMap::new(), self.next_evictions());
         self.walk_topics(|index, (name, topic)| {
             let missed =
                 index.losses.topics().get(name).and_then(|it| it.notices.positions().last());
             let retention = index.retentions.of(name);
             let is_full = |life| is_full(index, topic, &retention, life, Margin::Message);
             // Among topics of equal size, the total limit can choose another one at each node.
-            let is_among_largest = index.retentions.total.is_some()
-                && index.evicts_from.is_some_and(|sizes| {
-                    topic.evictable_bytes_of(Life::Long) > sizes[Life::Long as usize]
-                });
-            let is_cut = is_among_largest || is_full(Life::Long) && topic.was_cut();
+            let next = next_evictions.get(&topic.evictable_bytes_of(Life::Long));
+            let is_cut = next.is_some_and(|&time| topic.is_about_as_old_as(time))
+                || is_full(Life::Long) && topic.was_cut();
             let mut positions = topic.edge(&retention, index.retained_at, is_cut);
             if let Some(&missed) = missed.filter(|_| is_full(Life::Long)) {
                 // The other nodes have removed messages that came after those in front of this notice.
@@ -94,24 +92,6 @@ impl Log {
     }
 }
 
-/// How far a full topic may be below a limit on size.
-#[derive(Clone, Copy)]
-enum Margin {
-    /// The room that the removal of one large message leaves.
-    Message,
-    /// The same, but at most a twentieth of the limit.
-    Twentieth,
-}
-
-impl Margin {
-    fn reaches(self, bytes: u64, limit: u64) -> bool {
-        match self {
-            Self::Message => bytes + LARGE_MESSAGE > limit,
-            Self::Twentieth => bytes + LARGE_MESSAGE.min(limit / 20) > limit,
-        }
-    }
-}
-
 /// Whether one more message of a kind can make a topic lose one, for its own limits or for the node's space. A change counts
 /// twice, because the value that it replaces can count again.
 fn is_full(
@@ -127,7 +107,8 @@ fn is_full(
     };
     limited.count + 1 >= retention.count
         || margin.reaches(limited.bytes, retention.bytes)
-        || index
-            .evicts_from
-            .is_some_and(|sizes| margin.reaches(evictable_bytes, sizes[life as usize]))
+        || index.nearly_full.is_some_and(|node| {
+            node.margin <= margin
+                && margin.reaches(evictable_bytes, node.evicts_from[life as usize])
+        })
 }

@@ -9,7 +9,7 @@ use std::io;
 use super::{Gone, Writer};
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Entry, Freed, Pinned};
-use crate::model::retention::LARGE_MESSAGE;
+use crate::model::retention::Margin;
 use crate::store::Store;
 
 /// How many files' worth of messages are removed on a full volume while no new one fits.
@@ -96,10 +96,14 @@ impl Writer {
         let pinned = self.log.pinned();
         let space = self.space(pinned);
         // A node that has just evicted a large message has that much room.
-        let is_at_total = self.retentions.total.is_some_and(|total| {
-            pinned.bytes().min(total / 2) + self.log.bytes() + LARGE_MESSAGE >= total - total / 20
-        });
-        self.log.set_nearly_full(is_at_total || space.as_ref().is_some_and(|it| it.is_nearly_full));
+        let is_at_total = |margin: Margin| {
+            self.retentions.total.is_some_and(|total| {
+                margin.reaches(pinned.bytes().min(total / 2) + self.log.bytes(), total - total / 20)
+            })
+        };
+        let has_no_space = space.as_ref().is_some_and(|it| it.is_nearly_full);
+        let mut margins = [Margin::Twentieth, Margin::Message].into_iter();
+        self.log.set_nearly_full(margins.find(|&it| has_no_space || is_at_total(it)));
         let half = space.as_ref().map(|space| space.half);
         let limit = space.as_ref().filter(|it| it.is_nearly_full && pinned.bytes() > it.half);
         let share = half.into_iter().chain(self.retentions.total.map(|total| total / 2)).min();

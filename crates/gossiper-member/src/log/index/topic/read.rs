@@ -6,6 +6,7 @@ use std::iter::{self, Peekable};
 use gossiper_core::RumorId;
 
 use super::{Topic, expiry};
+use crate::log::index::age::Second;
 use crate::log::index::changes::Changes;
 use crate::log::index::keys::Keys;
 use crate::log::index::messages::Messages;
@@ -117,6 +118,12 @@ impl Topic {
     /// Whether retention or a limit has passed any message.
     pub(crate) fn was_cut(&self) -> bool {
         self.timeline().is_some_and(Timeline::has_passed) || self.removed.last > Position::START
+    }
+
+    /// Whether another node may take its oldest message for no younger than one from this time.
+    pub(crate) fn is_about_as_old_as(&self, time: Second) -> bool {
+        let oldest = self.timeline().and_then(Timeline::oldest);
+        oldest.is_some_and(|item| item.time.start() < time.start() + EDGE_MS)
     }
 
     /// Each run, and how many of its messages another node with the same limit on count or size may have removed.
