@@ -221,7 +221,8 @@ impl Log {
         effort: usize,
     ) -> Option<usize> {
         let mut count = 0;
-        for _ in 0..effort / BLOCK_POSITIONS as usize + 2 {
+        // A block takes up to two looks, and even a tiny lag can have a notice and span two blocks.
+        for _ in 0..2 * (effort / BLOCK_POSITIONS as usize) + 6 {
             self.let_others_in();
             match self.with_scan(view, |scan| scan.next(&mut after, usize::MAX)) {
                 Stretch::Found(found) => {
