@@ -124,6 +124,9 @@ impl Rollback {
                 self.block = BytesMut::with_capacity(BLOCK_BYTES);
             }
             record.move_to(&mut self.block);
+        } else if record.lifetime().is_some() {
+            // It would keep the memory of its whole pipeline.
+            Record::detach(&mut [&mut record]);
         }
         self.unconfirmed_bytes += len;
         self.unconfirmed.push(Unconfirmed { published: now, id, record });
