@@ -34,11 +34,12 @@ pub(crate) struct Admitted {
     topic: Topic,
     key: IdempotencyKey,
     report: Report,
+    length: usize,
 }
 
 impl Express {
     /// `None` leaves a request to the router.
-    pub(crate) fn admit(&self, request: &Request, exchange: &Exchange) -> Option<Admitted> {
+    pub(crate) fn admit(&self, request: &Request) -> Option<Admitted> {
         let (uri, headers) = (request.uri(), request.headers());
         let name = uri.path().strip_prefix("/v1/topics/")?.strip_suffix("/messages")?;
         let length = request.body().size_hint().exact().filter(|&it| it <= SMALL as u64)?;
@@ -54,24 +55,34 @@ impl Express {
         let key = IdempotencyKey::of(headers).ok()?;
         let name = admit(percent_decode_str(name).decode_utf8().ok()?).ok()?;
         let caller = self.guard.caller(headers).filter(|it| it.may(Right::Write, &name))?;
-        caller.assign(exchange).ok()?;
-        exchange.try_grow(length as usize).ok()?;
         let mut topic = self.gossiper.topic(name);
         if let Some(author) = caller.name() {
             topic = topic.by(author.clone());
         }
-        Some(Admitted { caller, topic, key, report: Report::of(&self.gossiper) })
+        Some(Admitted {
+            caller,
+            topic,
+            key,
+            report: Report::of(&self.gossiper),
+            length: length as usize,
+        })
     }
 }
 
 impl Admitted {
+    /// Makes the client's token pay for the request and its body.
+    pub(crate) fn reserve(&self, exchange: &Exchange) -> Result<(), Refusal> {
+        self.caller.assign(exchange)?;
+        exchange.try_grow(self.length)
+    }
+
     /// Like every request, this one ends when the permissions of its token change.
     pub(crate) fn publish(
         self,
         request: Request,
         exchange: Arc<Exchange>,
     ) -> impl Future<Output = Result<Response, Refusal>> {
-        let Self { caller, topic, key, report } = self;
+        let Self { caller, topic, key, report, .. } = self;
         let (parts, body) = request.into_parts();
         // The response reuses the memory of the request's headers.
         let (mut headers, mut changed) = (parts.headers, caller.revocation());

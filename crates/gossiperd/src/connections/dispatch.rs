@@ -91,9 +91,14 @@ fn respond(
         Err(refusal) => return Box::pin(ready(Err(refusal))),
     };
     let routes = connection.shared.routes.borrow();
-    match routes.as_ref().and_then(|it| it.express.as_ref()?.admit(&request, &exchange)) {
-        Some(admitted) => Box::pin(admitted.publish(request, exchange)),
-        None => Box::pin(route(request, exchange)),
+    let Some(admitted) = routes.as_ref().and_then(|it| it.express.as_ref()?.admit(&request)) else {
+        return Box::pin(route(request, exchange));
+    };
+    match admitted.reserve(&exchange) {
+        Ok(()) => Box::pin(admitted.publish(request, exchange)),
+        Err(refusal) => {
+            Box::pin(exchange.finish(([(CONNECTION, "close")], refusal).into_response()))
+        }
     }
 }
 
