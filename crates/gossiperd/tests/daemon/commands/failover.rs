@@ -146,7 +146,7 @@ fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
 
 #[test]
 #[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
-fn the_commands_work_with_nodes_of_version_0_4() {
+fn the_commands_work_with_released_nodes_of_version_0_4() {
     let cluster = Cluster::new();
     let mut nodes = cluster.nodes_of(&std::env::var("GOSSIPERD_5A90ED3").unwrap(), 3, &[]);
     let url = urls(&nodes);
