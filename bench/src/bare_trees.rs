@@ -4,7 +4,7 @@
 //! The durable floor also appends each message to a file, under the rules of gossiper's log: a publisher syncs its
 //! messages before it sends them, and the other nodes write them before they deliver them.
 
-use std::io::Write as _;
+use std::io::{IoSlice, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +13,7 @@ use std::{iter, thread};
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use iroh::Endpoint;
 use iroh::endpoint::Connection;
+use rustix::fs::{FallocateFlags, fallocate};
 use tokio::io::AsyncReadExt as _;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
@@ -27,8 +28,11 @@ const CHILDREN: usize = 4;
 /// A message begins with its length, its publisher, and the first node of its tree.
 const HEAD: usize = 6;
 const READ_BYTES: usize = 64 << 10;
-/// As in gossiper's log, at most this many bytes wait for a sync.
-const UNSYNCED_BYTES: usize = 4 << 20;
+/// As in gossiper's log, a sync is due after this many bytes, and space is allocated ahead.
+const UNSYNCED_BYTES: u64 = 4 << 20;
+const ALLOCATED_BYTES: u64 = 16 << 20;
+/// With messages of 10 KB, such a group has about `UNSYNCED_BYTES`.
+const GROUP_MAX: usize = 400;
 
 /// The queues from one node to each other one.
 type Links = Arc<Vec<UnboundedSender<Bytes>>>;
@@ -94,13 +98,19 @@ fn store_first(node: usize, next: Sink) -> Sink {
     let (messages, mut waiting) = mpsc::unbounded_channel::<Bytes>();
     let mut file = tempfile::tempfile().expect("there is room");
     thread::spawn(move || {
-        let (mut group, mut unsynced) = (Vec::new(), 0);
-        while waiting.blocking_recv_many(&mut group, usize::MAX) > 0 {
-            group.iter().try_for_each(|it| file.write_all(it)).expect("there is room");
-            unsynced += group.iter().map(Bytes::len).sum::<usize>();
-            if unsynced >= UNSYNCED_BYTES || group.iter().any(|it| usize::from(it[4]) == node) {
+        let (mut group, mut end, mut synced, mut allocated) = (Vec::new(), 0, 0, 0);
+        while waiting.blocking_recv_many(&mut group, GROUP_MAX) > 0 {
+            end += group.iter().map(|it| it.len() as u64).sum::<u64>();
+            if end > allocated {
+                allocated = end + ALLOCATED_BYTES;
+                fallocate(&file, FallocateFlags::empty(), 0, allocated).expect("there is room");
+            }
+            let parts = Vec::from_iter(group.iter().map(|it| IoSlice::new(it)));
+            let written = file.write_vectored(&parts).expect("there is room");
+            assert_eq!(written, group.iter().map(Bytes::len).sum::<usize>());
+            if end - synced >= UNSYNCED_BYTES || group.iter().any(|it| usize::from(it[4]) == node) {
                 file.sync_data().expect("the disk works");
-                unsynced = 0;
+                synced = end;
             }
             group.drain(..).for_each(&*next);
         }
