@@ -200,7 +200,8 @@ fn play(seed: u64) {
 
 /// Each run plays other seeds. `GOSSIPER_STORE_SEEDS=1000..20000` says which.
 #[test]
-fn nothing_that_was_synced_is_ever_lost() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_nothing_that_was_synced_is_ever_lost() {
     let seeds = env::var("GOSSIPER_STORE_SEEDS").unwrap_or_else(|_| {
         let first = RandomState::new().hash_one(0) >> 32;
         format!("{first}..{}", first + 200)

@@ -358,7 +358,8 @@ proptest! {
 
 /// Nodes publish more than they can upload. Values that wait must not be sent twice.
 #[test]
-fn large_values_share_a_narrow_network() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_large_values_share_a_narrow_network() {
     let load = LoadPlan { broadcasts: 3_000, rate_hz: 3_000.0, senders: 16 };
     let results = run(Scenario {
         config: Config { pace: Duration::from_millis(1), ..Config::default() },

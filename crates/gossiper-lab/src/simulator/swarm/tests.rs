@@ -18,7 +18,8 @@ fn random_scenarios_can_be_played_written_and_read() {
 }
 
 #[test]
-fn any_number_of_threads_finds_the_same() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_any_number_of_threads_finds_the_same() {
     let told = |threads| {
         let hunt = hunt(1, 24, threads, &core_node, &nothing);
         format!("{hunt:?}")
@@ -44,7 +45,8 @@ fn scenarios_that_once_failed_pass() {
 }
 
 #[test]
-fn the_first_seeds_keep_every_promise() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_the_first_seeds_keep_every_promise() {
     let hunt = Case::hunt(1, 60, 2, &core_node, &nothing);
     assert!(hunt.failures.is_empty(), "{:?}", hunt.failures);
     let tally = hunt.tally;

@@ -572,7 +572,8 @@ impl Client {
 }
 
 #[test]
-fn a_client_misses_nothing_whatever_happens() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_a_client_misses_nothing_whatever_happens() {
     (0..100).for_each(try_everything);
 }
 

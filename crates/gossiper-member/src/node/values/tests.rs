@@ -135,7 +135,8 @@ fn a_batch_has_the_original_of_a_preview_that_goes_before_it_is_read() {
 
 /// The pointer is in the first part of the batch, and the replacement of its target in the last one.
 #[test]
-fn a_crash_at_any_step_never_leaves_a_pointer_alone_or_a_value_undone() {
+#[ignore = ".ci/slow runs it"]
+fn long_run_a_crash_at_any_step_never_leaves_a_pointer_alone_or_a_value_undone() {
     for steps in 0.. {
         let mut cluster = Cluster::new(2);
         cluster.set(0, "target", "first");
