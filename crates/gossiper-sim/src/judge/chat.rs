@@ -47,22 +47,15 @@ impl Judge<'_> {
         self.may_cut_chat(topic, self.acts.iter().filter(is_chat).count())
     }
 
-    /// The same for one message of an act. Only the first goes to the act's topic, and only messages that live at the
-    /// same time can displace it.
-    fn may_be_displaced(&self, act: &Acted, index: usize) -> bool {
+    /// The same for the messages of one act. Only the first goes to the act's topic, and only messages that live at the
+    /// same time can displace it. After the notice of that loss, a tail gets none of the others.
+    fn may_be_displaced(&self, act: &Acted) -> bool {
         let Does::Chat(topic, _) = act.does else { return false };
-        if index > 0 {
-            return self.has_any_shortage();
-        }
         let rivals = self.acts.iter().filter(|rival| {
             matches!(rival.does, Does::Chat(it, _) if it == topic)
                 && rival.at.abs_diff(act.at) <= CHAT_MS + TOLERANCE_MS
         });
         self.may_cut_chat(topic, rivals.count())
-    }
-
-    fn has_any_shortage(&self) -> bool {
-        (0..self.nodes.len()).any(|at| self.shortage(at).is_some())
     }
 
     /// Whether a topic may be unable to keep this many short-lived messages.
@@ -72,7 +65,7 @@ impl Judge<'_> {
             Keep::Bytes(most) => count as u64 * OVERHEAD > most,
             Keep::Forever | Keep::Age(_) => false,
         };
-        is_beyond || count > 0 && self.has_any_shortage()
+        is_beyond || count > 0 && (0..self.nodes.len()).any(|at| self.shortage(at).is_some())
     }
 
     /// A message from this time on that a node hasn't delivered.
@@ -83,7 +76,7 @@ impl Judge<'_> {
             (0..count).map(move |index| (number, index))
         });
         said.find_map(|(act, index)| {
-            let is_cut = self.may_be_displaced(&self.acts[act], index);
+            let is_cut = self.may_be_displaced(&self.acts[act]);
             let (machine, _) = self.running().find(|(_, it)| {
                 !(it.heard.all.contains(&(act, index)) || is_cut && it.folder.has_gap)
             })?;
