@@ -144,6 +144,17 @@ def test_workers_stay_online_when_their_node_hangs_and_leave_when_interrupted(cl
     wait_until(lambda: any(it.removed for it in workers.history()))
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists threads in /proc")
+def test_a_worker_leaves_if_another_thread_receives_sigterm(presence):
+    worker, observer = start_workers(presence)
+    with presence.cluster.client(presence.nodes[0]).topic("workers").messages() as renewals:
+        next(it for it in renewals if it.key == "w2")
+    # The second thread runs the view. Linux prefers the thread whose id a signal is sent to.
+    os.kill(int(os.listdir(f"/proc/{worker.pid}/task")[1]), signal.SIGTERM)
+    assert worker.wait() == 0
+    assert next_line(observer) == "w2 is offline"
+
+
 def test_an_observer_sees_a_killed_worker_expire_after_its_own_node_has_crashed(presence):
     presence.change("ttl=15", 'ttl=3 if sys.argv[1] == "w2" else 600')
     worker, observer = start_workers(presence)

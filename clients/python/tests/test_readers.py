@@ -1,6 +1,7 @@
 """Acknowledging by hand, and programs that read ahead."""
 
 import asyncio
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.pool import ThreadPool
@@ -120,6 +121,18 @@ def test_an_interrupted_call_does_not_swallow_its_message(topic, monkeypatch):
         messages.confirm()
         assert resumes_at(topic) == "0"
         assert next(messages).text == "0"
+
+
+def test_ctrl_c_ends_a_blocked_call_if_another_thread_receives_it(topic):
+    timer = threading.Timer(0.2, signal.raise_signal, [signal.SIGINT])
+    # A shell starts a background job with SIGINT ignored.
+    handler = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with topic.messages() as messages, pytest.raises(KeyboardInterrupt):
+            timer.start()
+            next(messages)
+    finally:
+        signal.signal(signal.SIGINT, handler)
 
 
 def test_messages_beyond_the_limit_are_not_skipped(topic, monkeypatch, caplog):

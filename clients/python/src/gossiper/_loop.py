@@ -5,6 +5,7 @@ import os
 import sys
 import threading
 import weakref
+from _queue import Empty, SimpleQueue  # gevent replaces the one in `queue`.
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
@@ -14,6 +15,8 @@ from ._threads import EventLoop, is_gevent
 
 T = TypeVar("T")
 Work = Callable[[], Coroutine[Any, Any, T]]
+# A blocked call delays the handler of SIGINT or SIGTERM by at most this many seconds.
+HANDLER_DELAY_MAX = 0.5
 
 
 class Loop:
@@ -204,9 +207,31 @@ class Signal(Protocol):
     def wait(self) -> object: ...
 
 
+class InterruptibleEvent:
+    """An event for one waiting thread, which lets the handlers of SIGINT and SIGTERM run.
+
+    Python runs a handler only when the main thread wakes up. Another thread can receive SIGTERM
+    instead, for example while a view starts a callback, and the main thread then sleeps on.
+    `threading.Event` can't serve, because a handler's exception can leave its lock in a bad state.
+    """
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._wakeups: SimpleQueue[None] = SimpleQueue()
+
+    def set(self) -> None:
+        self._is_set = True
+        self._wakeups.put(None)
+
+    def wait(self) -> None:
+        while not self._is_set:
+            with suppress(Empty):
+                self._wakeups.get(timeout=HANDLER_DELAY_MAX)
+
+
 def new_signal() -> Signal:
     if is_gevent():
         from . import _gevent
 
         return _gevent.Signal()
-    return threading.Event()
+    return InterruptibleEvent()
