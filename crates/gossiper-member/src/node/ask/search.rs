@@ -27,6 +27,7 @@ use super::hearsay::Hearsay;
 use super::{ANSWERS_IN, CONNECTS_IN, LAST_CALL};
 use crate::format::attribution::{Attribution, Extent};
 use crate::format::packet::{Packet, Searched};
+use crate::format::record::Previous;
 use crate::log::write::commit::Task;
 use crate::log::write::missed::Missed;
 use crate::model::ranges::{Ranges, StreamId, stream_of};
@@ -75,6 +76,8 @@ enum Absentees {
 struct Round {
     query: u64,
     rumors: Vec<StreamDigest>,
+    /// The question also names [these messages](missing_before), but the round doesn't give them up.
+    earlier: Vec<StreamDigest>,
     /// Since when the node has been able to read answers.
     since: Instant,
     /// When the node last looked at it. That happens at each tick, unless the node is frozen.
@@ -177,6 +180,11 @@ impl Search {
             cx.core.catch_up_with(from, &mut cx.outbox);
             return;
         }
+        // The answer can name a predecessor that the node didn't know when it asked.
+        if missing_before(cx, &round.rumors).len() > round.earlier.len() {
+            round.rumors.iter().for_each(|rumors| self.want(rumors));
+            return self.resume(cx);
+        }
         round.answered.insert(from);
         round.has_evicted |= answer.has_evicted;
         round.has_damaged |= answer.has_damaged;
@@ -218,6 +226,7 @@ impl Search {
         }
         Some(Round {
             query: cx.next_query(),
+            earlier: missing_before(cx, &rumors),
             rumors,
             since: cx.now.at,
             resumed: cx.now.at,
@@ -350,7 +359,7 @@ impl Search {
 
 impl Round {
     fn question(&self) -> Packet {
-        Packet::Search { query: self.query, rumors: self.rumors.clone() }
+        Packet::Search { query: self.query, rumors: [&self.earlier[..], &self.rumors].concat() }
     }
 
     /// Sends the question once on each connection to a peer that still has to answer.
@@ -372,6 +381,28 @@ impl Round {
             !peer.is_outdated() && (peer.is_up() || cx.now.at - peer.since < CONNECTS_IN)
         })
     }
+}
+
+/// The missing messages of other streams that the first messages of these streams follow.
+///
+/// Only a stream's first message waits for the previous stream. If the node gave up that message while a member still
+/// offers the previous stream, the publisher's later messages would overtake that stream.
+fn missing_before(cx: &Context, rumors: &[StreamDigest]) -> Vec<StreamDigest> {
+    let asked = BTreeSet::from_iter(rumors.iter().map(|it| (it.origin, it.incarnation)));
+    let sources = cx.log.sources();
+    let missing = |first: RumorId| {
+        let is_unasked = |it: &Previous| !asked.contains(&(first.origin, it.incarnation));
+        let Previous { incarnation, sequence: upto } =
+            sources.lineage.predecessor(stream_of(first)).filter(is_unasked)?;
+        cx.core.missing(&StreamDigest {
+            origin: first.origin,
+            incarnation,
+            upto,
+            beyond: Vec::new(),
+        })
+    };
+    let firsts = rumors.iter().filter_map(Extent::of).map(|it| it.first);
+    firsts.filter(|first| first.sequence == 1).filter_map(missing).collect()
 }
 
 /// Whether the node has held all these messages at some time.

@@ -56,7 +56,7 @@ impl Lineage {
         self.predecessors.remove(&stream);
     }
 
-    pub(super) fn predecessor(&self, stream: StreamId) -> Option<Previous> {
+    pub(crate) fn predecessor(&self, stream: StreamId) -> Option<Previous> {
         *self.predecessors.get(&stream)?
     }
 
