@@ -60,7 +60,11 @@ impl Roster {
         let has_outdated = cx.peers.iter().any(|(_, peer)| peer.is_outdated());
         let spent_max = if has_outdated { usize::MAX } else { self.limits.spent_streams };
         let is_member = |number| members.contains(number);
-        let done = cx.core.retire_among(spent_max, self.limits.retired_streams, is_member);
+        let mut done = cx.core.retire_among(spent_max, usize::MAX, is_member);
+        // Peers list the newly retired streams until their own sweeps. If the node dropped those streams now, it would take
+        // them for new ones, report them as lost, and list them to the peers in turn.
+        let retired_max = self.limits.retired_streams.max(done.retired.len());
+        done.dropped.extend(cx.core.retire_among(spent_max, retired_max, is_member).dropped);
         cx.batch.tasks.extend(done.dropped.into_iter().map(Task::Drop));
         let mut sources = cx.log.sources();
         for stream in done.retired {

@@ -5,14 +5,18 @@ use crate::acts::Does;
 use crate::guarantee::Guarantee;
 use crate::judge::PATIENCE_MS;
 
+/// How long a node takes to begin and to end a wait.
+const TICKS_MS: u64 = 2_000;
+
 impl Run<'_> {
     /// Whatever has happened to clocks and disks, each node must deliver new messages, and then forget all.
     pub(super) fn check_chat(&mut self) -> Option<()> {
         if !self.scenario.has_chat() {
             return Some(());
         }
-        // A publisher's messages wait a minute for a lost one, which is longer than these live.
-        self.expect_within(PATIENCE_MS, Guarantee::Live, Self::held_back)?;
+        // A publisher's messages wait a minute for a lost one, which is longer than these live. A restart
+        // begins that minute again, and the node ends it at a tick.
+        self.expect_within(PATIENCE_MS + TICKS_MS, Guarantee::Live, Self::held_back)?;
         let since = self.judge.now;
         for place in self.running().into_iter().take(6) {
             self.act(place, Does::Chat(0, 3));

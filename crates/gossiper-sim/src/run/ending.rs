@@ -222,6 +222,8 @@ impl Run<'_> {
             self.start(last);
             self.settle()?;
             self.judge.check_digests(self.world.shared().traffic.digest_streams, budget);
+            // The start has found old streams on the disk, and retires those again.
+            self.wait(FORGET_MS)?;
         } else if self.judge.has_old_streams()
             && self.scenario.has_act(|does| matches!(does, Does::RemoveTopic(_) | Does::RemoveKeys))
         {
