@@ -1,9 +1,9 @@
 //! An endpoint that only connects to the cluster.
 
-use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
+use std::{io, iter};
 
 use iroh::endpoint::{
     BindOpts, Incoming, IncomingAddr, MtuDiscoveryConfig, PortmapperConfig, QuicTransportConfig,
@@ -41,7 +41,9 @@ const ADDRESSEE: &[u8] = b"gossiper/to/";
 /// If the address is already in use.
 pub async fn endpoint(key: SecretKey, listen: SocketAddr) -> io::Result<Endpoint> {
     let failed = |error: &dyn std::error::Error| {
-        io::Error::other(format!("can't listen for nodes on {listen}: {error}"))
+        // iroh's own text leaves out the reason, such as "Address already in use".
+        let cause = iter::successors(error.source(), |it| it.source()).last().unwrap_or(error);
+        io::Error::other(format!("can't listen for nodes on {listen}: {cause}"))
     };
     // If P-384 is offered, rustls takes it, and spends milliseconds per handshake. X25519 is as strong
     // as the nodes' keys.

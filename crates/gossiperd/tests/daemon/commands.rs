@@ -107,6 +107,10 @@ fn an_error_says_what_to_do() {
             &["serve", "--name", "b", "--secret-file", &key, "--in-memory", "--listen", &udp],
             "choose another --listen",
         ),
+        (
+            &["serve", "--name", "b", "--secret-file", &key, "--in-memory", "--listen", &udp],
+            "already in use",
+        ),
         (&[&serve[..], &[&key, "--in-memory", "--http", "0.0.0.0:0"]].concat(), "--token-file"),
         (&[&serve[..], &[&key, "--in-memory", "--http", &node.api.0]].concat(), "can't listen on"),
         (&[&serve[..], &[&key, "--in-memory", "--join", "host"]].concat(), "needs a port"),
