@@ -349,13 +349,14 @@ impl Link {
         for value in late.clone() {
             out.owed.remove(value);
         }
-        let held: BTreeSet<ValueIx> =
-            arrived.flat_map(|sent| &sent.values).chain(late).copied().collect();
+        let mut held = Vec::from_iter(arrived.flat_map(|sent| &sent.values).chain(late).copied());
+        held.sort_unstable();
         out.in_flight.retain_mut(|sent| {
-            sent.values.retain(|value| !held.contains(value));
-            let is_empty = sent.values.is_empty() && !sent.has_digest;
-            let is_settled = has_come(sent.number) || is_empty && sent.at <= newest;
-            !is_settled
+            if has_come(sent.number) {
+                return false;
+            }
+            sent.values.retain(|value| held.binary_search(value).is_err());
+            !sent.values.is_empty() || sent.has_digest || sent.at > newest
         });
         while let Some(lost) =
             out.in_flight.front().filter(|sent| sent.at + rates.reorder <= newest)
