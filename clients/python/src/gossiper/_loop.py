@@ -5,7 +5,6 @@ import os
 import sys
 import threading
 import weakref
-from _queue import Empty, SimpleQueue  # gevent replaces the one in `queue`.
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
@@ -208,7 +207,7 @@ class Signal(Protocol):
 
 
 class InterruptibleEvent:
-    """An event for one waiting thread, which lets the handlers of SIGINT and SIGTERM run.
+    """An event between two threads, which lets the handlers of SIGINT and SIGTERM run.
 
     Python runs a handler only when the main thread wakes up. Another thread can receive SIGTERM
     instead, for example while a view starts a callback, and the main thread then sleeps on.
@@ -217,16 +216,17 @@ class InterruptibleEvent:
 
     def __init__(self) -> None:
         self._is_set = False
-        self._wakeups: SimpleQueue[None] = SimpleQueue()
+        self._gate = threading.Lock()
+        self._gate.acquire()
 
     def set(self) -> None:
-        self._is_set = True
-        self._wakeups.put(None)
+        if not self._is_set:
+            self._is_set = True
+            self._gate.release()
 
     def wait(self) -> None:
         while not self._is_set:
-            with suppress(Empty):
-                self._wakeups.get(timeout=HANDLER_DELAY_MAX)
+            self._gate.acquire(timeout=HANDLER_DELAY_MAX)
 
 
 def new_signal() -> Signal:
