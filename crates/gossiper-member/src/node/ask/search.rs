@@ -383,23 +383,20 @@ impl Round {
     }
 }
 
-/// The missing messages of other streams that the first messages of these streams follow.
+/// If these messages include the first of a stream, returns the missing messages of the previous stream.
 ///
 /// Only a stream's first message waits for the previous stream. If the node gave up that message while a member still
 /// offers the previous stream, the publisher's later messages would overtake that stream.
 fn missing_before(cx: &Context, rumors: &[StreamDigest]) -> Vec<StreamDigest> {
-    let asked = BTreeSet::from_iter(rumors.iter().map(|it| (it.origin, it.incarnation)));
+    let asked = BTreeMap::from_iter(rumors.iter().map(|it| ((it.origin, it.incarnation), it)));
     let sources = cx.log.sources();
-    let missing = |first: RumorId| {
-        let is_unasked = |it: &Previous| !asked.contains(&(first.origin, it.incarnation));
-        let Previous { incarnation, sequence: upto } =
-            sources.lineage.predecessor(stream_of(first)).filter(is_unasked)?;
-        cx.core.missing(&StreamDigest {
-            origin: first.origin,
-            incarnation,
-            upto,
-            beyond: Vec::new(),
-        })
+    let missing = |first @ RumorId { origin, .. }| {
+        let Previous { incarnation, sequence } = sources.lineage.predecessor(stream_of(first))?;
+        let asked = asked.get(&(origin, incarnation)).copied();
+        // A member that attributes one digest vouches for its stream, so this digest includes the other one.
+        let upto = asked.and_then(Extent::of).map_or(sequence, |it| it.last.sequence.max(sequence));
+        let all = StreamDigest { origin, incarnation, upto, beyond: Vec::new() };
+        cx.core.missing(&all).filter(|missing| Some(missing) != asked)
     };
     let firsts = rumors.iter().filter_map(Extent::of).map(|it| it.first);
     firsts.filter(|first| first.sequence == 1).filter_map(missing).collect()
