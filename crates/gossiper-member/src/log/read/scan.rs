@@ -102,6 +102,8 @@ impl<'a> Scan<'a> {
     fn wants(&self, named: Named<'_>, item: &Item) -> bool {
         match self.view.wants {
             _ if item.has(Item::IS_SILENT) => false,
+            // A start can find that a stripped value has time left. That value must not take the place of the topic's notice.
+            Wants::All if item.position == named.1.removed.last => false,
             Wants::All => self.elsewhere.is_empty() || !self.was_read(named, item),
             Wants::Changes => item.has(Item::IS_CHANGE),
         }
