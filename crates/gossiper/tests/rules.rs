@@ -58,7 +58,7 @@ impl Node {
     }
 
     fn test(&self) -> (Option<i32>, String) {
-        self.run("test", &["--nodes", "1", "--time-limit", "1", "--out", "out"], "")
+        self.run("test", &["--nodes", "1", "--time-limit", "1", "--seed", "7", "--out", "out"], "")
     }
 
     fn check(&self, args: &[&str]) -> (Option<i32>, String) {

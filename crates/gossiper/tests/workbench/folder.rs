@@ -20,7 +20,8 @@ fn runs_lie_in_the_store_and_latest_points_at_the_newest() {
     let fixture = fixture_path();
     let fixture = fixture.to_str().unwrap();
     let echo = ["-w", "echo", "--bin", fixture, "--time-limit", "0.2", "--", "straight"];
-    let broadcast = ["--bin", fixture, "--time-limit", "0.2", "--rate", "50", "--", "straight"];
+    let broadcast =
+        ["--bin", fixture, "--time-limit", "0.2", "--rate", "50", "--seed", "7", "--", "straight"];
     let first = Running::start(&echo).finish();
     assert_eq!(first.code, Some(0), "{first}");
     let second = Running::start_in(first.scratch, &broadcast).finish();

@@ -32,7 +32,7 @@ fn a_script_is_a_node() -> Check {
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     // A program is also found by its name alone, even if it contains a space.
     let bins = [&script, "my node.sh", "./my node.sh"];
-    let flags = ["--challenge", "3a", "--out", "out", "--bin"];
+    let flags = ["--challenge", "3a", "--seed", "7", "--out", "out", "--bin"];
     let runs = bins.map(|bin| {
         let scratch = Scratch::new();
         fs::copy(&script, scratch.path().join("my node.sh")).unwrap();
@@ -129,7 +129,18 @@ fn a_node_that_prints_prose_is_shown_with_its_last_lines_of_stderr() -> Check {
     let scratch = Scratch::new();
     let node = scratch.file("node", &script);
     fs::set_permissions(&node, fs::Permissions::from_mode(0o755)).unwrap();
-    let flags = ["--bin", "./node", "--node-count", "5", "--time-limit", "1", "--out", "out"];
+    let flags = [
+        "--bin",
+        "./node",
+        "--node-count",
+        "5",
+        "--time-limit",
+        "1",
+        "--seed",
+        "7",
+        "--out",
+        "out",
+    ];
     let run = Running::start_in(scratch, &flags);
     Box::new(move || {
         let run = run.finish();
