@@ -393,7 +393,8 @@ fn missing_before(cx: &Context, rumors: &[StreamDigest]) -> Vec<StreamDigest> {
     let missing = |first @ RumorId { origin, .. }| {
         let Previous { incarnation, sequence } = sources.lineage.predecessor(stream_of(first))?;
         let asked = asked.get(&(origin, incarnation)).copied();
-        // A member that attributes one digest vouches for its stream, so this digest includes the other one.
+        // An attribution names whole streams. So this digest must include the round's own messages of the stream, or a
+        // member that knows only the earlier messages would seem to know the topics of both.
         let upto = asked.and_then(Extent::of).map_or(sequence, |it| it.last.sequence.max(sequence));
         let all = StreamDigest { origin, incarnation, upto, beyond: Vec::new() };
         cx.core.missing(&all).filter(|missing| Some(missing) != asked)
