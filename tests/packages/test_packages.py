@@ -73,6 +73,16 @@ def test_the_checksums_cover_all_packages():
     assert len(checked.splitlines()) == len(list(PACKAGES.iterdir())) - 1 == 6
 
 
+def test_the_training_of_a_release_build_fits_the_daemon(prefix):
+    train = Path(__file__).parents[2] / "packaging/train.py"
+    isolated(f"python3 {train} {prefix}/bin/gossiperd --scale 1")
+
+
+def test_the_archive_has_the_files_for_monitoring(prefix):
+    names = {path.name for path in (prefix / "share/doc/gossiper/deploy").iterdir()}
+    assert names == {"prometheus.yml", "alerts.yml", "dashboard.json"}
+
+
 def test_a_student_checks_an_example_with_the_wheel_alone(tmp_path):
     shell(
         f"""
