@@ -1,7 +1,7 @@
 """Gives three daemons ordinary work, so that an instrumented build records which code is hot.
 
-The compiler favors what runs often here. So the work covers every job whose speed matters, and
-single requests outweigh bulk transfers, as they do for most users.
+The compiler favors what runs often here. The work covers publishing, subscribing, keys, the Redis
+protocol, a restart, and catching up, all without TLS.
 """
 
 import argparse
@@ -165,8 +165,13 @@ async def change_keys(nodes: list[Node], scale: int) -> None:
             for page in "topics/flags/keys", "topics/log/messages", "topics":
                 await client.request("GET", f"/v1/{page}")
 
+    async def add(client: Connection, number: int) -> None:
+        await client.request("PUT", f"/v1/topics/flags/keys/new-{number}", payload(number))
+
     async with streams(nodes, "topic=flags&from=latest", 200 * scale):
         await repeat(nodes[0], 500 * scale, 8, change)
+        # A slow watcher may see only the final values, so new keys make up for the removed ones.
+        await repeat(nodes[0], 20 * scale, 8, add)
 
 
 async def use_backplane(subscribers: list[Node], node: Node, count: int, depth: int) -> None:
