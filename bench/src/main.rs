@@ -18,6 +18,7 @@ mod sites;
 
 use std::error::Error;
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::process::{Command, ExitCode};
 
 use clap::{Parser, ValueEnum};
@@ -48,6 +49,10 @@ struct Args {
     /// How long each measurement takes [default: 1; with --full, 2]
     #[arg(long, value_name = "S")]
     seconds: Option<f64>,
+
+    /// How many turns each subject gets [default: 3; with --full, 5]
+    #[arg(long, value_name = "N")]
+    rounds: Option<NonZeroUsize>,
 
     /// Measure only these
     #[arg(long, value_enum, value_delimiter = ',')]
@@ -132,7 +137,7 @@ impl Args {
     }
 
     fn rounds(&self) -> usize {
-        if self.full { 5 } else { 3 }
+        self.rounds.map_or(if self.full { 5 } else { 3 }, usize::from)
     }
 
     fn subjects(&self) -> impl Iterator<Item = Subject> {

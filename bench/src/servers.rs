@@ -107,8 +107,8 @@ pub(crate) fn run(args: &Args, part: &str) -> Result {
     let daemon = env::var_os("GOSSIPERD").map_or_else(daemons::build, |path| Ok(path.into()))?;
     let (folder, mut command) = (tempfile::tempdir()?, isolated()?);
     command.env("GOSSIPERD", daemon.canonicalize()?).env("TMPDIR", folder.path());
-    command.arg(format!("--only={part}"));
-    command.arg(format!("--seconds={}", args.seconds())).args(args.full.then_some("--full"));
+    command.arg(format!("--only={part}")).arg(format!("--rounds={}", args.rounds()));
+    command.arg(format!("--seconds={}", args.seconds()));
     command
         .args(args.bytes.map(|it| format!("--bytes={it}")))
         .args(args.window.map(|it| format!("--window={it}")));
