@@ -76,7 +76,7 @@ impl Store {
         self.kept = files;
     }
 
-    /// This segment stays until the next start, unless all its entries are forgotten.
+    /// This segment stays until the next start, unless all its entries are forgotten or it is [overdue](Self::overdue).
     pub fn set_stuck(&mut self, file: u32) {
         self.sealed.entry(file).and_modify(|sealed| sealed.is_stuck = true);
     }

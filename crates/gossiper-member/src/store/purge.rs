@@ -11,6 +11,8 @@ use super::{IsNeeded, Moved, Store};
 
 /// This leaves a quarter of an hour for the work itself.
 pub const PURGED_AFTER: Duration = Duration::from_secs(45 * 60);
+/// An overdue segment that couldn't be read is tried again after this time.
+const RETRIED_AFTER: Duration = Duration::from_secs(5 * 60);
 
 /// Says whether the entry with this kind and head is transient.
 pub type IsTransient = fn(u8, &[u8]) -> bool;
@@ -79,10 +81,14 @@ impl Store {
             if self.is_active(file) {
                 self.end_early()?;
             }
-            match self.sealed.get(&file) {
+            match self.sealed.get_mut(&file) {
                 None => _ = self.purges.segments.remove(&file),
                 Some(sealed) if sealed.live == 0 => return Ok(Some(file)),
-                Some(sealed) if !sealed.is_stuck && !self.kept.contains(&file) => {
+                Some(sealed) if sealed.is_stuck => {
+                    sealed.is_stuck = false;
+                    self.purges.segments.insert(file, Some(now + RETRIED_AFTER));
+                }
+                Some(_) if !self.kept.contains(&file) => {
                     // Its entries move into segments of their own, which takes room.
                     return self.reserve(0).map(|()| Some(file));
                 }

@@ -26,7 +26,8 @@ pub(super) struct Sealed {
     /// How many bytes of its entries are needed, not counting notes.
     pub(super) live: u32,
     pub(super) count: Count,
-    /// Whether moving its entries has failed. Then it stays until the next start, unless all expire.
+    /// Whether moving its entries has failed. Then it stays until the next start, unless all entries expire or
+    /// it must be [purged](super::purge).
     pub(super) is_stuck: bool,
     /// Compaction has moved all needed entries that begin before this byte.
     pub(super) moved_upto: u32,

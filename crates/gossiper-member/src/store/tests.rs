@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 use std::env;
 use std::hash::{BuildHasher as _, RandomState};
+use std::time::{Duration, Instant};
 
 use super::entry::EIO;
 use super::faulty::Faulty;
@@ -441,6 +442,34 @@ fn an_unreadable_file_stays_and_does_not_stop_compaction() {
     assert!(store.sealed.len() < 10, "{}", store.sealed.len());
     disk.state().unreadable.clear();
     assert!(locations.values().all(|location| read(&disk, *location).is_ok()));
+}
+
+#[test]
+fn a_purge_is_tried_again_after_a_read_error() {
+    for unreadable_minutes in [1, 4, 5, 6, 10, 600] {
+        let (disk, start) = (Faulty::new(1, 10_000_000), Instant::now());
+        let (mut store, _) = open(&disk, 1);
+        let [mut kept, expired] = [1, 2].map(|id| append(&mut store, id).unwrap());
+        store.sync().unwrap();
+        store.forget(expired);
+        store.purge(|_, head| id(head) == 2, [expired.file], start);
+        disk.state().unreadable.insert(expired.file, EIO);
+        let mut failures = 0;
+        for second in 0..(unreadable_minutes + 5) * 60 + 2 {
+            if second == unreadable_minutes * 60 {
+                assert!(disk.has_synced(&body(2)));
+                disk.state().unreadable.clear();
+            }
+            if let Some(file) = store.overdue(start + Duration::from_secs(second)).unwrap() {
+                let is_needed = &mut |location, _, _: &[u8]| (location != expired).into();
+                let result = store.compact(file, is_needed, &mut |_, new| kept = new.unwrap());
+                failures += u64::from(result.is_err());
+            }
+        }
+        assert!((1..=unreadable_minutes.div_ceil(5)).contains(&failures), "{failures}");
+        assert!(!disk.has_synced(&body(2)), "after {unreadable_minutes} minutes");
+        assert!(read(&disk, kept).unwrap().ends_with(&body(1)));
+    }
 }
 
 #[test]
