@@ -44,7 +44,10 @@ async fn the_secret_changes_while_connections_stay() {
     let reach = c.gossiper.topic("t").publish("").await.unwrap().reached(3).await.unwrap();
     assert_eq!(reach.at, ["a", "b", "c"]);
     assert_eq!(a.gossiper.members()[1].since, since);
-    assert_eq!(expelled.connected(), 1);
+    // The expelled node's own count can rise for a moment: it accepts a member that dials with its old key,
+    // before that member refuses the answer.
+    assert_eq!([&a, &b, &c].map(Node::connected), [3; 3]);
+    assert_eq!(expelled.history().await, ["a: ", "b: "]);
 }
 
 #[tokio::test]
