@@ -2,6 +2,7 @@
 
 import { header, milliseconds, search } from "./encoding.js";
 import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import { Probes } from "./probes.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
 import { featuresOf } from "./status.js";
 import { PrivateCa, isUntrusted } from "./tls.js";
@@ -15,11 +16,13 @@ const PAUSE_MIN = 50;
 const PAUSE_MAX = 2000;
 // If the time is up before an attempt begins, this is enough to read what has arrived.
 const LAST_LOOK = 500;
+// So many streams to one node open at a time. Hundreds of TLS handshakes would all time out.
+const OPENINGS_MAX = 32;
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
 export const NOT_IMPLEMENTED = 501;
-export const MEMBERS = { path: "/v1/members", field: "members" };
+const MEMBERS = { path: "/v1/members", field: "members" };
 
 /** @typedef {{ close(): Promise<void> }} Closable */
 /** @typedef {{ status: number, body: any, headers: Headers, hasOptional?: boolean }} Answer */
@@ -54,6 +57,8 @@ const fromOldNodes = new WeakSet();
 export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
   features = new Map();
+  /** Their answers say how current each node is. */
+  probes = new Probes((url, signal) => this.send(url, { ...MEMBERS, signal }));
   #urls;
   /** @type {Record<string, string>} */
   #headers = {};
@@ -67,6 +72,8 @@ export class Nodes {
   #slowTurns;
   /** Why each node has failed, since the last answer of any node. @type {Map<string, string>} */
   #failures = new Map();
+  /** By URL. @type {Record<string, { turns: Turns, failure?: UnavailableError }>} */
+  #openings = {};
   /** @type {PrivateCa | undefined} */
   #privateCa;
 
@@ -90,6 +97,7 @@ export class Nodes {
     }
     this.#turns = new Turns(maxRequests);
     this.#slowTurns = new Turns(maxRequests);
+    for (const url of this.#urls) this.#openings[url] = { turns: new Turns(OPENINGS_MAX) };
     if (options.ca !== undefined) {
       this.#privateCa = new PrivateCa(options.ca);
       for (const url of this.#urls.filter((url) => url.startsWith("http:"))) {
@@ -163,6 +171,25 @@ export class Nodes {
   #checkOutage() {
     const failures = [...this.#failures.values()];
     if (failures.length === this.count) throw new UnavailableError(failures.at(-1));
+  }
+
+  /**
+   * Makes one attempt to open an event stream. The caller must cancel its body. If the node fails,
+   * the streams that wait for a turn fail with it, so that they don't take one timeout per turn.
+   * @param {string} url @param {Request} request
+   */
+  open(url, request) {
+    const openings = this.#openings[url];
+    const { failure } = openings;
+    return openings.turns.run(request.signal, async () => {
+      if (openings.failure !== failure) throw openings.failure;
+      try {
+        return await this.send(url, request);
+      } catch (error) {
+        if (error instanceof UnavailableError) openings.failure = error;
+        throw error;
+      }
+    });
   }
 
   /**

@@ -167,6 +167,6 @@ export class Stream {
     const { idleTimeout } = this.#nodes;
     const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
     const options = idleTimeout < PATIENT ? { optional: { heartbeat } } : {};
-    return new Connection(url, (await this.#nodes.send(url, { ...request, ...options })).body);
+    return new Connection(url, (await this.#nodes.open(url, { ...request, ...options })).body);
   }
 }

@@ -2,7 +2,7 @@
 
 import { header, segment } from "./encoding.js";
 import { RefusedError, UnavailableError } from "./errors.js";
-import { BYTES, EVENTS, MEMBERS } from "./nodes.js";
+import { BYTES, EVENTS } from "./nodes.js";
 import { Alarm, onAbort } from "./signals.js";
 import { UNKNOWN, WORST, isBetter, isGood, statusOf, statusOfEvent } from "./status.js";
 import { Connection, Outage } from "./stream.js";
@@ -216,7 +216,7 @@ export class Watch {
       await nodes.send(url, { ...WAIT_UNTIL_CAUGHT_UP, signal });
       this.#waitedFor = url;
     }
-    const { body, headers, hasOptional } = await nodes.send(url, {
+    const { body, headers, hasOptional } = await nodes.open(url, {
       path: "/v1/events",
       query: { topic: patterns, from: "latest" },
       optional: { heartbeat: "1s", status: "true", prefix: prefix || undefined },
@@ -295,7 +295,7 @@ export class Watch {
     const ask = async (/** @type {string} */ url) => {
       for (let failures = 1; ; failures++) {
         try {
-          const { headers } = await nodes.send(url, { ...MEMBERS, signal: stop.signal });
+          const { headers } = await nodes.probes.ask(url, stop.signal);
           return answers.set(url, url === this.#failed ? WORST : statusOf(headers));
         } catch (error) {
           nodes.check(stop.signal);

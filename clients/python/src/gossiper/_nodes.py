@@ -14,8 +14,10 @@ import httpx
 
 from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError, log
 from ._pools import Pools
+from ._probes import Probes
 from ._routes import Routes
 from ._status import features_of
+from ._tasks import cancel
 
 T = TypeVar("T")
 
@@ -66,13 +68,6 @@ async def pause(failures: int) -> None:
     await asyncio.sleep(random.uniform(longest / 2, longest))
 
 
-async def cancel(task: asyncio.Task[Any]) -> None:
-    """Repeats the cancellation, because it can get lost in httpx just as a connection opens."""
-    task.add_done_callback(lambda it: it.cancelled() or it.exception())
-    while task.cancel():
-        await asyncio.wait([task], timeout=0.1)
-
-
 async def _within(seconds: float, work: Coroutine[Any, Any, T]) -> T:
     """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape."""
     task = asyncio.create_task(work)
@@ -101,6 +96,8 @@ class Nodes:
     ) -> None:
         self.timeout, self.retry_for, self.idle_timeout = timeout, retry_for, idle_timeout
         self.pools = Pools(routes, max_requests)
+        self.probes = Probes(lambda url: self.send(url, MEMBERS))
+        """Their answers say how current each node is."""
         self.features: dict[str, set[str]] = {}
         """The features in each node's last answer."""
         self._refuses_optional: set[str] = set()
@@ -109,6 +106,7 @@ class Nodes:
         self._urls = list(routes.logins)
         self._failures: dict[str, str] = {}
         """Why each node has failed, since the last answer of any node."""
+        self._failed_openings: dict[str, UnavailableError] = {}
 
     @property
     def current(self) -> str:
@@ -143,6 +141,22 @@ class Nodes:
             raise UnavailableError(failure) from error
         self._failures.clear()
         return result
+
+    async def open(self, url: str, request: Request) -> httpx.Response:
+        """Makes one attempt to open an event stream. The caller must close it.
+
+        If the node fails, the streams that wait for a turn fail with it, so that they don't take
+        one timeout per turn.
+        """
+        before = self._failed_openings.get(url)
+        async with (await self.pools.current()).openings[url]:
+            if (failure := self._failed_openings.get(url)) and failure is not before:
+                raise UnavailableError(*failure.args) from failure.__cause__
+            try:
+                return await self.send(url, request)
+            except UnavailableError as error:
+                self._failed_openings[url] = error
+                raise
 
     async def send(self, url: str, request: Request) -> httpx.Response:
         """Makes one attempt. The caller must close an event stream."""

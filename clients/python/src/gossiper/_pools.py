@@ -10,6 +10,9 @@ from ._errors import GossiperError, log
 from ._renewals import Renewals
 from ._routes import Routes
 
+# So many streams to one node open at a time. Hundreds of TLS handshakes would all time out.
+OPENINGS_MAX = 32
+
 
 class Home(NamedTuple):
     """Sockets, tasks, and locks work only in the event loop and process that made them."""
@@ -54,6 +57,7 @@ class Pool:
         self.turns = asyncio.Semaphore(max_requests)
         self.slow_turns = asyncio.Semaphore(max_requests)
         """For writes that wait for other nodes, so that they can't hold up the other requests."""
+        self.openings = {url: asyncio.Semaphore(OPENINGS_MAX) for url in self.http}
         self.renewals = Renewals(max_requests)
         self.is_closed = False
         self._lifetime: AsyncGenerator[None, None] | None = None

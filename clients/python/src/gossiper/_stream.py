@@ -148,4 +148,4 @@ class Stream:
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
         if self._nodes.idle_timeout < PATIENT:
             request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
-        return Connection(url, await self._nodes.send(url, request))
+        return Connection(url, await self._nodes.open(url, request))

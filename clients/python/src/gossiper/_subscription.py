@@ -9,10 +9,11 @@ from typing import Any, Generic, Self, TypeVar
 from ._cursors import Cursor, Event
 from ._errors import GossiperError, RefusedError, log
 from ._models import Message
-from ._nodes import Nodes, cancel
+from ._nodes import Nodes
 from ._pools import Home, Pool
 from ._reader import Reader
 from ._stream import Stream
+from ._tasks import cancel
 from ._watch import Watch
 
 T = TypeVar("T")

@@ -9,8 +9,9 @@ from typing import Self, TypeVar
 from ._errors import log
 from ._follower import Follower
 from ._models import Change
-from ._nodes import Nodes, cancel
+from ._nodes import Nodes
 from ._pools import Pool
+from ._tasks import cancel
 
 Callback = Callable[[Change], object]
 C = TypeVar("C", bound=Callback)

@@ -12,17 +12,16 @@ from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._nodes import (
     BYTES,
     EVENTS,
-    MEMBERS,
     Nodes,
     NotCaughtUpError,
     Request,
-    cancel,
     is_untrusted,
     pause,
 )
 from ._replica import Replica
 from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status
 from ._stream import Connection, Outage
+from ._tasks import cancel
 
 # All times are in seconds.
 # Nodes send a heartbeat every second. Together with `SURVEY`, this stays below five seconds.
@@ -200,7 +199,7 @@ class Watch:
             with suppress(NotCaughtUpError):
                 await self._nodes.send(url, WAIT_UNTIL_CAUGHT_UP)
             self._waited_for = url
-        response = await self._nodes.send(url, request)
+        response = await self._nodes.open(url, request)
         self._connection, self._waited_for, self._reported = Connection(url, response), None, None
         self._status = Status.of(response) if "status" in response.url.params else Status()
         is_old = self._status.state == UNKNOWN
@@ -240,7 +239,7 @@ class Watch:
             failures = 0
             while url not in answers:
                 try:
-                    status = Status.of(await self._nodes.send(url, MEMBERS))
+                    status = Status.of(await self._nodes.probes.ask(url))
                     answers[url] = WORST if url == self._failed else status
                 except GossiperError as error:
                     if isinstance(error, UnavailableError) and not is_untrusted(error):
