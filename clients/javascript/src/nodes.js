@@ -18,6 +18,8 @@ const PAUSE_MAX = 2000;
 const LAST_LOOK = 500;
 // So many streams to one node open at a time. Hundreds of TLS handshakes would all time out.
 const OPENINGS_MAX = 32;
+// A turn ends after this time, so that a hung node behind a load balancer can't take all turns.
+const OPENING_TURN = 1000;
 // The topic has used up its space. Another node would accept the write only to replicate it back.
 const INSUFFICIENT_STORAGE = 507;
 const PRECONDITION_FAILED = 412;
@@ -72,7 +74,7 @@ export class Nodes {
   #slowTurns;
   /** Why each node has failed, since the last answer of any node. @type {Map<string, string>} */
   #failures = new Map();
-  /** By URL. @type {Record<string, { turns: Turns, failure?: UnavailableError }>} */
+  /** By URL. @type {Record<string, Turns>} */
   #openings = {};
   /** @type {PrivateCa | undefined} */
   #privateCa;
@@ -97,7 +99,7 @@ export class Nodes {
     }
     this.#turns = new Turns(maxRequests);
     this.#slowTurns = new Turns(maxRequests);
-    for (const url of this.#urls) this.#openings[url] = { turns: new Turns(OPENINGS_MAX) };
+    for (const url of this.#urls) this.#openings[url] = new Turns(OPENINGS_MAX);
     if (options.ca !== undefined) {
       this.#privateCa = new PrivateCa(options.ca);
       for (const url of this.#urls.filter((url) => url.startsWith("http:"))) {
@@ -174,22 +176,17 @@ export class Nodes {
   }
 
   /**
-   * Makes one attempt to open an event stream. The caller must cancel its body. If the node fails,
-   * the streams that wait for a turn fail with it, so that they don't take one timeout per turn.
+   * Waits for a turn, and makes one attempt to open an event stream. The caller must cancel its body.
    * @param {string} url @param {Request} request
    */
-  open(url, request) {
-    const openings = this.#openings[url];
-    const { failure } = openings;
-    return openings.turns.run(request.signal, async () => {
-      if (openings.failure !== failure) throw openings.failure;
-      try {
-        return await this.send(url, request);
-      } catch (error) {
-        if (error instanceof UnavailableError) openings.failure = error;
-        throw error;
-      }
+  async open(url, request) {
+    const { answer } = await this.#openings[url].run(request.signal, async () => {
+      const answer = this.send(url, request);
+      const ended = answer.catch(() => {});
+      await this.#within(OPENING_TURN, undefined, () => ended).catch(() => {});
+      return { answer };
     });
+    return answer;
   }
 
   /**

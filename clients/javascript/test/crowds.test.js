@@ -1,51 +1,46 @@
 // Many streams of one client.
 
 import assert from "node:assert/strict";
-import { UnavailableError } from "gossiper";
 import { EVENTS, Nodes } from "../src/nodes.js";
 import { test, waitUntil } from "./cluster.js";
 
 const many = (make) => Array.from({ length: 100 }, make);
 
-/** Counts the requests to these servers. `most` is the most streams that were opening to one. */
-function countRequests(cluster, servers) {
-  const [{ fetch }, counts] = [globalThis, { probes: 0, streams: 0, most: 0 }];
-  const opening = Object.fromEntries(servers.map(({ url }) => [url, 0]));
+/** Counts the requests by path. */
+function countRequests(cluster) {
+  const [{ fetch }, counts] = [globalThis, {}];
   cluster.cleanups.push(() => (globalThis.fetch = fetch));
   globalThis.fetch = (url, request) => {
-    const { origin, pathname } = new URL(url);
-    if (pathname === "/v1/members") counts.probes++;
-    if (pathname !== "/v1/events") return fetch(url, request);
-    counts.streams++;
-    counts.most = Math.max(counts.most, ++opening[origin]);
-    return fetch(url, request).finally(() => opening[origin]--);
+    const { pathname } = new URL(url);
+    counts[pathname] = (counts[pathname] ?? 0) + 1;
+    return fetch(url, request);
   };
   return counts;
 }
 
-test("views share their probes, open in turns, and fail over", async (cluster) => {
+test("views share their probes, and fail over", async (cluster) => {
   const nodes = await cluster.nodes(3);
   const [topic, stop] = [cluster.client(nodes).topic("t"), new AbortController()];
   await topic.set("k", "1", { reach: 3 });
-  const counts = countRequests(cluster, nodes);
+  const counts = countRequests(cluster);
   const aborted = topic.view({ signal: stop.signal });
   const opening = Promise.all(many(() => topic.view()));
   setImmediate(() => stop.abort());
   await assert.rejects(aborted, { name: "AbortError" });
   const views = await opening;
-  assert.ok(counts.probes < 150 && counts.most <= 32, JSON.stringify(counts));
+  assert.ok(counts["/v1/members"] < 150, JSON.stringify(counts));
   await nodes[0].kill();
   await topic.set("k", "2");
   await waitUntil(() => views.every((view) => view.get("k") === "2"));
 });
 
-test("the streams that wait for a silent node fail together", async (cluster) => {
+test("streams open in turns, and those that hang give up their turns", async (cluster) => {
   const silent = await cluster.serve(() => {});
-  const counts = countRequests(cluster, [silent]);
-  const nodes = new Nodes([silent.url], { timeout: 100 }, assert.fail);
-  const open = () => nodes.open(silent.url, { path: "/v1/events", expects: EVENTS });
-  for (const streams of [32, 64]) {
-    await Promise.all(many(() => assert.rejects(open(), UnavailableError)));
-    assert.equal(counts.streams, streams);
-  }
+  const counts = countRequests(cluster);
+  const nodes = new Nodes([silent.url], { timeout: Infinity }, assert.fail);
+  const opening = many(() => nodes.open(silent.url, { path: "/v1/events", expects: EVENTS }));
+  assert.equal(counts["/v1/events"], 32);
+  await waitUntil(() => counts["/v1/events"] === 100);
+  nodes.close();
+  await Promise.all(opening.map((it) => assert.rejects(it, /closed/)));
 });

@@ -6,29 +6,24 @@ from collections import Counter
 
 import pytest
 
-from gossiper import Gossiper, UnavailableError
+from gossiper import Gossiper
 from gossiper._nodes import EVENTS, Nodes, Request
 
 
 @pytest.fixture
 def counts(monkeypatch):
-    """The requests by path. `most` is the most streams that were opening to one node."""
-    counts, opening, send = Counter(), Counter(), Nodes.send
+    """The requests by path."""
+    counts, send = Counter(), Nodes.send
 
-    async def counting(self, url, request):
+    def counting(self, url, request):
         counts[request.path] += 1
-        opening[url, request.path] += 1
-        counts["most"] = max(counts["most"], opening[url, "/v1/events"])
-        try:
-            return await send(self, url, request)
-        finally:
-            opening[url, request.path] -= 1
+        return send(self, url, request)
 
     monkeypatch.setattr(Nodes, "send", counting)
     return counts
 
 
-def test_views_share_their_probes_open_in_turns_and_fail_over(cluster, counts):
+def test_views_share_their_probes_and_fail_over(cluster, counts):
     nodes = cluster.nodes(3)
 
     async def main():
@@ -40,7 +35,7 @@ def test_views_share_their_probes_open_in_turns_and_fail_over(cluster, counts):
                 await asyncio.sleep(0)
             cancelled.cancel()
             views = await asyncio.gather(*opening)
-            assert counts["/v1/members"] < 150 and counts["most"] <= 32
+            assert counts["/v1/members"] < 150
             nodes[0].kill()
             await topic.set("k", "2")
             while any(view["k"] != "2" for view in views):
@@ -49,15 +44,17 @@ def test_views_share_their_probes_open_in_turns_and_fail_over(cluster, counts):
     asyncio.run(asyncio.wait_for(main(), 120))
 
 
-def test_the_streams_that_wait_for_a_silent_node_fail_together(counts):
+def test_streams_open_in_turns_and_those_that_hang_give_up_their_turns(counts):
     async def main(url):
         request = Request("GET", "/v1/events", expects=EVENTS)
-        async with Gossiper(url, timeout=0.1) as gossiper:
-            for streams in (32, 64):
-                opening = [gossiper._nodes.open(url, request) for _ in range(100)]
-                errors = await asyncio.gather(*opening, return_exceptions=True)
-                assert {type(error) for error in errors} == {UnavailableError}
-                assert counts["/v1/events"] == streams
+        async with Gossiper(url, timeout=600) as gossiper:
+            opening = [asyncio.create_task(gossiper._nodes.open(url, request)) for _ in range(100)]
+            await asyncio.sleep(0)
+            assert counts["/v1/events"] == 32
+            while counts["/v1/events"] < 100:
+                await asyncio.sleep(0.05)
+            assert all([task.cancel() for task in opening])
+            await asyncio.wait(opening)
 
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        asyncio.run(main(f"http://127.0.0.1:{silent.getsockname()[1]}"))
+        asyncio.run(asyncio.wait_for(main(f"http://127.0.0.1:{silent.getsockname()[1]}"), 120))

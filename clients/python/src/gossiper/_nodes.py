@@ -6,6 +6,7 @@ import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 from urllib.parse import urlencode
@@ -26,6 +27,8 @@ EVENTS, BYTES = "text/event-stream", "application/octet-stream"
 PAUSE_MIN, PAUSE_MAX = 0.05, 2.0
 # If the time is up before an attempt begins, these seconds are enough to read what has arrived.
 LAST_LOOK = 0.5
+# A turn ends after these seconds, so that a hung node behind a load balancer can't take all turns.
+OPENING_TURN = 1.0
 # The topic has used up its space. Another node would accept the write only to replicate it back.
 INSUFFICIENT_STORAGE = 507
 PRECONDITION_FAILED, NOT_IMPLEMENTED = 412, 501
@@ -106,7 +109,6 @@ class Nodes:
         self._urls = list(routes.logins)
         self._failures: dict[str, str] = {}
         """Why each node has failed, since the last answer of any node."""
-        self._failed_openings: dict[str, UnavailableError] = {}
 
     @property
     def current(self) -> str:
@@ -143,20 +145,13 @@ class Nodes:
         return result
 
     async def open(self, url: str, request: Request) -> httpx.Response:
-        """Makes one attempt to open an event stream. The caller must close it.
-
-        If the node fails, the streams that wait for a turn fail with it, so that they don't take
-        one timeout per turn.
-        """
-        before = self._failed_openings.get(url)
-        async with (await self.pools.current()).openings[url]:
-            if (failure := self._failed_openings.get(url)) and failure is not before:
-                raise UnavailableError(*failure.args) from failure.__cause__
-            try:
-                return await self.send(url, request)
-            except UnavailableError as error:
-                self._failed_openings[url] = error
-                raise
+        """Waits for a turn, and tries once to open an event stream. The caller must close it."""
+        turns = (await self.pools.current()).openings[url]
+        await turns.acquire()
+        with ExitStack() as turn:
+            turn.callback(turns.release)
+            turn.callback(asyncio.get_running_loop().call_later(OPENING_TURN, turn.close).cancel)
+            return await self.send(url, request)
 
     async def send(self, url: str, request: Request) -> httpx.Response:
         """Makes one attempt. The caller must close an event stream."""
