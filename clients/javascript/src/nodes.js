@@ -16,7 +16,7 @@ const PAUSE_MIN = 50;
 const PAUSE_MAX = 2000;
 // If the time is up before an attempt begins, this is enough to read what has arrived.
 const LAST_LOOK = 500;
-// So many streams to one node open at a time. Hundreds of TLS handshakes would all time out.
+// How many streams connect to one node at a time. Hundreds of TLS handshakes would all time out.
 const OPENINGS_MAX = 32;
 // A turn ends after this time, so that a hung node behind a load balancer can't take all turns.
 const OPENING_TURN = 1000;
@@ -59,7 +59,7 @@ const fromOldNodes = new WeakSet();
 export class Nodes {
   /** The features in each node's last answer. @type {Map<string, string[]>} */
   features = new Map();
-  /** Their answers say how current each node is. */
+  /** Asks nodes for their status, so that views can choose the most current node. */
   probes = new Probes((url, signal) => this.send(url, { ...MEMBERS, signal }));
   #urls;
   /** @type {Record<string, string>} */
@@ -74,7 +74,7 @@ export class Nodes {
   #slowTurns;
   /** Why each node has failed, since the last answer of any node. @type {Map<string, string>} */
   #failures = new Map();
-  /** By URL. @type {Record<string, Turns>} */
+  /** The turns for opening a stream, by URL. @type {Record<string, Turns>} */
   #openings = {};
   /** @type {PrivateCa | undefined} */
   #privateCa;
@@ -184,6 +184,7 @@ export class Nodes {
       const answer = this.send(url, request);
       const ended = answer.catch(() => {});
       await this.#within(OPENING_TURN, undefined, () => ended).catch(() => {});
+      // A bare promise would be awaited, and so keep the turn.
       return { answer };
     });
     return answer;

@@ -2,11 +2,12 @@
 
 import { onAbort } from "./signals.js";
 
-// An older request may hang in a connection that a partition has broken.
+// Callers join a request for this long. An older one may hang in a broken connection.
 const SHARED_FOR = 1000;
 
 /**
  * Sends one request to a node for all who ask while that request is open.
+ * A probe is listed only while it has a caller, so no answer is cached.
  * @template T
  */
 export class Probes {

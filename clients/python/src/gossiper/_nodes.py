@@ -100,7 +100,7 @@ class Nodes:
         self.timeout, self.retry_for, self.idle_timeout = timeout, retry_for, idle_timeout
         self.pools = Pools(routes, max_requests)
         self.probes = Probes(lambda url: self.send(url, MEMBERS))
-        """Their answers say how current each node is."""
+        """Asks nodes for their status, so that views can choose the most current node."""
         self.features: dict[str, set[str]] = {}
         """The features in each node's last answer."""
         self._refuses_optional: set[str] = set()
@@ -148,6 +148,7 @@ class Nodes:
         """Waits for a turn, and tries once to open an event stream. The caller must close it."""
         turns = (await self.pools.current()).openings[url]
         await turns.acquire()
+        # The turn is released exactly once: by the timer, or when the attempt ends.
         with ExitStack() as turn:
             turn.callback(turns.release)
             turn.callback(asyncio.get_running_loop().call_later(OPENING_TURN, turn.close).cancel)

@@ -10,7 +10,7 @@ from ._errors import GossiperError, log
 from ._renewals import Renewals
 from ._routes import Routes
 
-# So many streams to one node open at a time. Hundreds of TLS handshakes would all time out.
+# How many streams connect to one node at a time. Hundreds of TLS handshakes would all time out.
 OPENINGS_MAX = 32
 
 

@@ -11,7 +11,7 @@ import httpx
 from ._pools import Home
 from ._tasks import cancel
 
-# An older request may hang in a connection that a partition has broken. In seconds.
+# Callers join a request for this many seconds. An older one may hang in a broken connection.
 SHARED_FOR = 1.0
 
 
@@ -23,7 +23,10 @@ class Probe:
 
 
 class Probes:
-    """Sends one request to a node for all who ask while that request is open."""
+    """Sends one request to a node for all who ask while that request is open.
+
+    A probe is listed only while it has a caller, so no answer is cached.
+    """
 
     def __init__(self, send: Callable[[str], Coroutine[Any, Any, httpx.Response]]) -> None:
         self._send = send
