@@ -35,6 +35,8 @@ pub enum Step {
     Commit(Vec<StreamDigest>),
     /// The open batch will never be complete.
     Abort,
+    /// No member has the originals of the previews. Subscribers learn that the history before them is missing.
+    Orphaned,
 }
 
 /// The previews that count after a restart.
@@ -102,11 +104,12 @@ impl Committed {
 
 impl Writer {
     pub(crate) fn carry_out_preview(&mut self, step: Step) {
-        if !matches!(step, Step::Add(_)) {
+        if matches!(step, Step::Commit(_) | Step::Abort) {
             (self.previews.open_bytes, self.previews.thinned_bytes) = (0, 0);
         }
         match step {
             Step::Add(changes) => self.add_previews(changes),
+            Step::Orphaned => self.miss(),
             Step::Commit(coverage) => {
                 let previews = &mut self.previews;
                 if let (Some(first), Some(last)) = (previews.open.first(), previews.open.last()) {
