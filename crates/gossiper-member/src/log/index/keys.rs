@@ -37,6 +37,8 @@ pub(crate) struct Change {
     pub(crate) version: Version,
     pub(crate) position: Position,
     pub(crate) needed: Needed,
+    /// See [`Extras::checksum`](crate::format::meaning::Extras::checksum). It fits into the padding.
+    pub(crate) checksum: Option<NonZeroU32>,
     /// The size of its record. The upper byte says how much of that its numbers take.
     size: u32,
 }
@@ -94,7 +96,8 @@ impl Change {
         bytes: u32,
         number_bytes: u32,
     ) -> Self {
-        Self { version, position, needed, size: bytes.min(Self::BYTES_MAX) | number_bytes << 24 }
+        let size = bytes.min(Self::BYTES_MAX) | number_bytes << 24;
+        Self { version, position, needed, checksum: None, size }
     }
 
     pub(crate) fn bytes(&self) -> u32 {
