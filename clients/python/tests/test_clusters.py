@@ -19,8 +19,8 @@ from gossiper import UnavailableError
 from gossiper._cache import Cache
 from gossiper._records import Record
 
-# The commit of version 0.4.1, and its daemon.
-RELEASE, RELEASED = "2a4ba883", os.environ.get("GOSSIPERD_2A4BA883")
+# The last version whose nodes and caches name no cluster, and its daemon.
+RELEASE, RELEASED = "0.4.1", os.environ.get("GOSSIPERD_0_4_1")
 # These print the view's state until stdin ends.
 PYTHON = """
 import json, select, sys
@@ -126,9 +126,13 @@ def other(cluster):
 
 @pytest.fixture
 def released_clients(tmp_path):
-    archive = subprocess.run(["git", "archive", RELEASE, "."], cwd=CLIENTS, capture_output=True)
+    table = CLIENTS.parent / ".ci/releases"
+    if not table.exists():
+        pytest.skip("the clients are outside their repository")
+    commit = subprocess.check_output([table, RELEASE], text=True).strip()
+    archive = subprocess.run(["git", "archive", commit, "."], cwd=CLIENTS, capture_output=True)
     if archive.returncode:
-        pytest.skip(f"the repository lacks the commit {RELEASE}")
+        pytest.skip(f"the repository lacks the commit of {RELEASE}")
     (tmp_path / "released").mkdir()
     subprocess.run(["tar", "-xC", tmp_path / "released"], input=archive.stdout, check=True)
     return tmp_path / "released"
@@ -178,7 +182,7 @@ def test_a_merged_cluster_is_not_foreign_to_the_caches_of_its_parts(cluster, oth
     assert_kept(view, node)
 
 
-@pytest.mark.skipif(not RELEASED, reason="needs GOSSIPERD_2A4BA883")
+@pytest.mark.skipif(not RELEASED, reason="needs GOSSIPERD_0_4_1")
 def test_a_released_node_names_no_cluster_and_is_not_foreign(cluster, other, view):
     old, new = cluster.node(program=RELEASED), other.node(program=NEWEST)
     write(cluster, old, k="older")

@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_build_without_sqlite_refuses_an_old_folder_and_leaves_its_messages() {
-        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/a87fcab/folder");
+        let released = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/0.1.0/folder");
         let scratch = tempfile::tempdir().unwrap();
         let folder = scratch.path().join("data");
         copy_folder(Path::new(released), &folder);

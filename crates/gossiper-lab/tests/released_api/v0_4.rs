@@ -1,4 +1,4 @@
-//! The API that version 0.4 (commit 5a90ed3) adds to version 0.1.
+//! The API that version 0.4 adds to version 0.1.
 
 use std::io::{self, BufRead, Write};
 

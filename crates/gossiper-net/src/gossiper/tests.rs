@@ -117,9 +117,9 @@ impl Released {
 }
 
 #[tokio::test]
-#[ignore = "needs GOSSIPERD_RELEASED, the daemon of commit a87fcab; .ci/run builds it"]
-async fn released_members_delay_what_they_would_misread_and_then_cannot_join() {
-    let program = std::env::var("GOSSIPERD_RELEASED").expect("GOSSIPERD_RELEASED names the daemon");
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+async fn older_releases_delay_what_they_would_misread_and_then_cannot_join() {
+    let program = std::env::var("GOSSIPERD_0_1_0").expect("GOSSIPERD_0_1_0 names the daemon");
     let folder = tempfile::tempdir().unwrap();
     let node = start("a", folder.path(), None).await;
     let released = Released::start(&program, folder.path(), &node.address);

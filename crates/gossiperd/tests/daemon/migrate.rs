@@ -1,4 +1,4 @@
-//! Data folders that the released version has written.
+//! Data folders that version 0.1.0 has written, and folders in each later format.
 
 use std::fs;
 use std::path::Path;
@@ -9,9 +9,10 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::support::{Api, Cluster, GOSSIPERD, payloads, short, wait_until};
+use crate::upgrade::daemon_of;
 
 /// The folder of a node, and what the API of that version returned for it.
-const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gossiper-net/tests/data/a87fcab");
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../gossiper-net/tests/data/0.1.0");
 
 /// The messages are old, and all of them have to stay.
 const RETENTION: [&str; 4] = ["--retain-age", "100years", "--retain-count", "25"];
@@ -70,8 +71,8 @@ fn check(api: &Api) {
     }
 }
 
-fn copy_numbered(cluster: &Cluster, commit: &str) {
-    let folder = Path::new(RELEASED).with_file_name(commit).join("folder");
+fn copy_numbered(cluster: &Cluster, format: u8) {
+    let folder = Path::new(RELEASED).with_file_name(format!("format-{format}")).join("folder");
     let data = cluster.path("a");
     fs::create_dir_all(format!("{data}/log")).unwrap();
     for name in ["", "log"] {
@@ -86,14 +87,14 @@ fn copy_numbered(cluster: &Cluster, commit: &str) {
 #[test]
 fn a_folder_with_numbered_files_keeps_everything() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "3154ccd");
+    copy_numbered(&cluster, 2);
     check(&cluster.node("a", &RETENTION).api);
 }
 
 #[test]
 fn a_folder_with_keys_requests_and_readers_keeps_everything() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "76e988f");
+    copy_numbered(&cluster, 3);
     let node = cluster.node("a", &["--retain-age", "forever"]);
     let api = &node.api;
     assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/color", ""), "blue");
@@ -116,7 +117,7 @@ fn a_folder_with_an_identity_keeps_everything_and_its_cluster() {
     let cluster = Cluster::new();
     let foreign = cluster.node("foreign", &[]);
     foreign.api.expect(200, "PUT /v1/topics/flags/keys/color", "red");
-    copy_numbered(&cluster, "e1f5270");
+    copy_numbered(&cluster, 4);
     let node = cluster.node("a", &["--retain-age", "forever", "--join", &foreign.address]);
     wait_until("it has refused", || node.logged().contains("belong to different clusters"));
     let api = &node.api;
@@ -130,7 +131,7 @@ fn a_folder_with_an_identity_keeps_everything_and_its_cluster() {
 #[test]
 fn a_folder_with_previews_and_authors_keeps_everything() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "de6f527");
+    copy_numbered(&cluster, 5);
     let node = cluster.node("a", &["--retain-age", "forever"]);
     let api = &node.api;
     assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/kill", ""), "on");
@@ -147,7 +148,7 @@ fn a_folder_with_previews_and_authors_keeps_everything() {
 #[test]
 fn a_folder_with_zones_and_short_lived_messages_keeps_everything() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "9283619");
+    copy_numbered(&cluster, 6);
     let node = cluster.node("a", &["--retain-age", "forever", "--zone", "eu"]);
     let api = &node.api;
     assert_eq!(api.expect(200, "GET /v1/topics/flags/keys/kill", ""), "on");
@@ -164,7 +165,7 @@ fn a_folder_with_zones_and_short_lived_messages_keeps_everything() {
 #[test]
 fn a_folder_with_a_bare_value_revives_no_older_one() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "d230cba");
+    copy_numbered(&cluster, 7);
     let node = cluster.node("a", &["--retain-age", "forever"]);
     let api = &node.api;
     assert_eq!(api.expect(200, "GET /v1/topics/cache/keys/kill", ""), "on");
@@ -175,7 +176,7 @@ fn a_folder_with_a_bare_value_revives_no_older_one() {
 #[test]
 fn a_folder_of_a_killed_node_brings_back_nothing_that_a_limit_has_removed() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "22b4f48");
+    copy_numbered(&cluster, 8);
     let node = cluster.node("a", &["--retain-age", "forever"]);
     assert_eq!(node.api.payloads("flags"), ["blue", "two", "three"]);
 }
@@ -183,7 +184,7 @@ fn a_folder_of_a_killed_node_brings_back_nothing_that_a_limit_has_removed() {
 #[test]
 fn a_folder_of_a_killed_node_keeps_a_previous_value_that_a_limit_has_passed() {
     let cluster = Cluster::new();
-    copy_numbered(&cluster, "914ef1b8");
+    copy_numbered(&cluster, 9);
     let node = cluster.node("a", &["--retain-age", "forever"]);
     assert_eq!(node.api.payloads("flags"), ["red", "blue"]);
 }
@@ -224,9 +225,9 @@ fn a_released_folder_keeps_everything_if_the_node_is_killed_all_the_time() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_RELEASED, the daemon of commit a87fcab; .ci/run builds it"]
-fn the_released_version_refuses_an_upgraded_folder() {
-    let released = std::env::var("GOSSIPERD_RELEASED").expect("it names the released daemon");
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn an_older_release_refuses_an_upgraded_folder() {
+    let released = daemon_of("0.1.0");
     let cluster = Cluster::new();
     copy_released(&cluster, "a");
     let mut node = cluster.node("a", &RETENTION);

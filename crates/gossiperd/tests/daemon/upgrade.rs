@@ -1,5 +1,9 @@
 //! A cluster of a released version becomes one of this version, node by node. The tests in this file
 //! begin with version 0.1.
+//!
+//! A test that needs a released daemon is ignored, and scripts select it by its name. If the name has
+//! `older_release`, `.ci/older-releases` runs the test. Otherwise, the name must have `released`, the
+//! test may only need [`LATEST`], and `.ci/run` runs it.
 
 mod edits;
 mod expired;
@@ -17,20 +21,17 @@ use crate::support::{Cluster, GOSSIPERD, Node, payloads, stdout, wait_until};
 
 const NODES: usize = 3;
 
-/// The daemon of commit a87fcab.
-fn released() -> String {
-    std::env::var("GOSSIPERD_RELEASED").expect("GOSSIPERD_RELEASED names the released daemon")
-}
+/// The last row of the table in `docs/internals/compatibility.md`.
+pub(crate) const LATEST: &str = "0.5.0";
 
-/// The daemon of commit 5a90ed3.
-fn version_0_4() -> String {
-    std::env::var("GOSSIPERD_5A90ED3").expect("GOSSIPERD_5A90ED3 names the daemon of version 0.4")
-}
+/// The other rows of that table.
+const OLDER: [&str; 3] = ["0.1.0", "0.4.0", "0.4.1"];
 
-/// The daemon of commit 2a4ba883.
-fn version_0_4_1() -> String {
-    std::env::var("GOSSIPERD_2A4BA883")
-        .expect("GOSSIPERD_2A4BA883 names the daemon of version 0.4.1")
+/// The path of a released daemon, from a variable such as `GOSSIPERD_0_5_0`.
+pub(crate) fn daemon_of(version: &str) -> String {
+    let variable = format!("GOSSIPERD_{}", version.replace('.', "_"));
+    std::env::var(&variable)
+        .unwrap_or_else(|_| panic!("run `export {variable}=$(.ci/released {version})` first"))
 }
 
 /// A position that a client has kept, and the messages that come after it.
@@ -70,10 +71,10 @@ impl Kept {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_RELEASED, the daemon of commit a87fcab; .ci/run builds it"]
-fn a_released_cluster_is_upgraded_node_by_node_and_loses_nothing() {
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn a_cluster_of_an_older_release_is_upgraded_node_by_node_and_loses_nothing() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.nodes_of(&released(), NODES as u8, &[]);
+    let mut nodes = cluster.nodes_of(&daemon_of("0.1.0"), NODES as u8, &[]);
     let ids: Vec<_> = (0..60)
         .map(|number| nodes[number % NODES].api.publish("kept", &number.to_string()))
         .collect();
@@ -104,10 +105,10 @@ fn a_released_cluster_is_upgraded_node_by_node_and_loses_nothing() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_RELEASED"]
-fn lines_are_published_at_a_released_node_and_beside_one() {
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn lines_are_published_at_an_older_release_and_beside_one() {
     let cluster = Cluster::new();
-    let old = cluster.node_of(&released(), "a", &[]);
+    let old = cluster.node_of(&daemon_of("0.1.0"), "a", &[]);
     let new = cluster.node("b", &["--join", &old.address]);
     new.api.wait_for_members(2);
     new.api.expect(409, "PUT /v1/topics/t/keys/k", "");
@@ -118,10 +119,10 @@ fn lines_are_published_at_a_released_node_and_beside_one() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_RELEASED, and --release for its 105 processes"]
+#[ignore = "needs version 0.1.0, and --release for its 105 processes"]
 fn an_old_cluster_grows_past_a_hundred_nodes_while_it_is_upgraded() {
     let (cluster, mut sent) = (Cluster::new(), BTreeSet::new());
-    let mut nodes = cluster.nodes_of(&released(), 8, &[]);
+    let mut nodes = cluster.nodes_of(&daemon_of("0.1.0"), 8, &[]);
     let seed = nodes[1].address.clone();
     let mut publish = |nodes: &[Node]| {
         for node in [&nodes[sent.len() / 2 % 8], &nodes[nodes.len() - 1]] {
@@ -148,7 +149,7 @@ fn an_old_cluster_grows_past_a_hundred_nodes_while_it_is_upgraded() {
     wait_until("new nodes keep few connections", || {
         nodes[8..].iter().all(|node| direct(node) < 25)
     });
-    let late = cluster.node_of(&released(), "late", &["--join", &seed]);
+    let late = cluster.node_of(&daemon_of("0.1.0"), "late", &["--join", &seed]);
     wait_until("an old version is refused", || nodes[1].logged().contains("late can't join"));
     drop(late);
     for node in [0, 5, 6, 7] {

@@ -1,11 +1,11 @@
 //! The way of a message, and the state of the cluster.
 
-use std::env;
 use std::time::Instant;
 
 use serde_json::Value;
 
 use crate::support::{Api, Cluster, wait_until};
+use crate::upgrade::daemon_of;
 
 /// Waits until the members are in these states, and returns them.
 fn members(api: &Api, path: &str, states: &[&str]) -> Vec<Value> {
@@ -81,9 +81,9 @@ fn clients_share_their_questions() {
 }
 
 #[test]
-#[ignore = "needs the released daemon"]
-fn a_released_member_is_too_old_to_say() {
-    let released = env::var("GOSSIPERD_RELEASED").unwrap();
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn a_member_of_an_older_release_is_too_old_to_say() {
+    let released = daemon_of("0.1.0");
     let cluster = Cluster::new();
     let old = cluster.node_of(&released, "a", &[]);
     let new = cluster.node("b", &["--join", &old.address]);

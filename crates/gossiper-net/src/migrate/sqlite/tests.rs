@@ -10,8 +10,8 @@ use crate::migrate::{upgrade, upgrade_opened};
 use crate::storage::tests::copy_folder;
 use crate::storage::tests::volume::{VOLUME, with_volume};
 
-/// The data folder that a node of commit a87fcab has left behind.
-const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/a87fcab/folder");
+/// The data folder that a node of version 0.1.0 has left behind.
+const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/0.1.0/folder");
 
 /// Messages by offset, and notes by name.
 type Content = (BTreeMap<Offset, Entry>, BTreeMap<String, Bytes>);

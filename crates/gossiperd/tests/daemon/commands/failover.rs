@@ -4,6 +4,7 @@ use rustix::process::Signal;
 
 use super::scripts::{signal, stderr};
 use crate::support::{Cluster, Node, error_of, run, start, stdout, wait_until};
+use crate::upgrade::daemon_of;
 
 fn urls<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
     Vec::from_iter(nodes.into_iter().map(|node| node.api.url())).join(",")
@@ -145,10 +146,10 @@ fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
-fn the_commands_work_with_released_nodes_of_version_0_4() {
+#[ignore = "needs version 0.4.0; .ci/older-releases builds it"]
+fn the_commands_work_with_nodes_of_an_older_release() {
     let cluster = Cluster::new();
-    let mut nodes = cluster.nodes_of(&std::env::var("GOSSIPERD_5A90ED3").unwrap(), 3, &[]);
+    let mut nodes = cluster.nodes_of(&daemon_of("0.4.0"), 3, &[]);
     let url = urls(&nodes);
     let file =
         r#"{"key":"a/1","payload":"x"} {"key":"a/2","payload":"y"} {"key":"b","payload":"z"}"#;

@@ -9,6 +9,7 @@ use super::client::{Client, array};
 use super::{REDIS, disconnects, node};
 use crate::commands::scripts::signal;
 use crate::support::{Cluster, GOSSIPERD, Node, TOKEN, error_of, start, wait_until};
+use crate::upgrade::daemon_of;
 
 const MIB: usize = 1 << 20;
 /// One token gets 54 MB of this for connections, and 18 MB each for uploads and responses.
@@ -94,9 +95,9 @@ fn a_flag_raises_the_size_of_a_message_for_redis_clients() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_2A4BA883; .ci/run builds it"]
-fn a_released_member_accepts_the_largest_message() {
-    assert_largest_message_arrives(&std::env::var("GOSSIPERD_2A4BA883").unwrap());
+#[ignore = "needs version 0.4.1; .ci/older-releases builds it"]
+fn a_member_of_an_older_release_accepts_the_largest_message() {
+    assert_largest_message_arrives(&daemon_of("0.4.1"));
 }
 
 fn subscribe(count: usize) -> Vec<u8> {

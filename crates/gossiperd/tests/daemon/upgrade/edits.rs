@@ -1,6 +1,6 @@
 //! Authors, conditions, and idempotency keys of changes, beside versions that don't know them.
 
-use super::{released, version_0_4};
+use super::daemon_of;
 use crate::support::{Cluster, GOSSIPERD, TOKEN, wait_until};
 
 const PUT: &str = "PUT /v1/topics/t/keys/k";
@@ -11,13 +11,13 @@ fn named_token(cluster: &Cluster) -> String {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
-fn the_released_version_skips_the_new_fields_and_forwards_them() {
+#[ignore = "needs version 0.4.0; .ci/older-releases builds it"]
+fn an_older_release_skips_the_new_fields_and_forwards_them() {
     let cluster = Cluster::new();
     let tokens = named_token(&cluster);
     let mut new = cluster.node("new", &["--token-file", &tokens]);
     let join = ["--token-file", &tokens, "--join", &new.address];
-    let mut old = cluster.node_of(&version_0_4(), "old", &join);
+    let mut old = cluster.node_of(&daemon_of("0.4.0"), "old", &join);
     new.api.wait_for_members(2);
     new.api.publish("t", "message");
     let headers = "If-None-Match: *\r\nIdempotency-Key: 1\r\n";
@@ -30,7 +30,7 @@ fn the_released_version_skips_the_new_fields_and_forwards_them() {
     assert_eq!(old.api.expect(200, "GET /v1/topics/t/keys/k", ""), "third");
 
     new.stop();
-    new.run(&version_0_4());
+    new.run(&daemon_of("0.4.0"));
     assert_eq!(new.api.payloads("t"), ["message", "first", "second", "third"]);
     old.stop();
     old.run(GOSSIPERD);
@@ -41,11 +41,11 @@ fn the_released_version_skips_the_new_fields_and_forwards_them() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_RELEASED"]
-fn an_author_does_not_lock_out_the_first_released_version() {
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn an_author_does_not_lock_out_an_older_release() {
     let cluster = Cluster::new();
     let new = cluster.node("new", &["--token-file", &named_token(&cluster)]);
-    let mut old = cluster.node_of(&released(), "old", &["--join", &new.address]);
+    let mut old = cluster.node_of(&daemon_of("0.1.0"), "old", &["--join", &new.address]);
     new.api.wait_for_members(2);
     new.api.publish("t", "online");
     old.kill();

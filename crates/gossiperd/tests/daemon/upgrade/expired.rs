@@ -1,6 +1,7 @@
 //! Expired values without their payloads, beside version 0.4.1, which doesn't know them.
 
 use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
+use crate::upgrade::daemon_of;
 
 const KEY: &str = "/v1/topics/cache/keys/k";
 
@@ -9,10 +10,9 @@ fn has_no_value(node: &Node) -> bool {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_2A4BA883; .ci/run builds it"]
-fn the_released_version_revives_no_value_that_an_expired_one_has_replaced() {
-    let released =
-        std::env::var("GOSSIPERD_2A4BA883").expect("it names the daemon of version 0.4.1");
+#[ignore = "needs version 0.4.1; .ci/older-releases builds it"]
+fn an_older_release_revives_no_value_that_an_expired_one_has_replaced() {
+    let released = daemon_of("0.4.1");
     let cluster = Cluster::new();
     let mut first = cluster.node("first", &["--retain-count", "1"]);
     let join = ["--join", &first.address];

@@ -4,13 +4,23 @@ use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use super::{released, version_0_4, version_0_4_1};
+use super::{LATEST, OLDER, daemon_of};
 use crate::commands::manual::{commands, flags};
-use crate::support::{Cluster, GOSSIPERD, Process};
+use crate::support::{Cluster, GOSSIPERD, Process, stdout};
 
 #[test]
-#[ignore = "needs the three released daemons; .ci/run builds them"]
-fn flags_and_metrics_of_the_released_versions_are_still_there() {
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn flags_and_metrics_of_the_released_version_are_still_there() {
+    compare_flags_and_metrics(&[LATEST]);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn flags_and_metrics_of_older_releases_are_still_there() {
+    compare_flags_and_metrics(&OLDER);
+}
+
+fn compare_flags_and_metrics(versions: &[&str]) {
     let metrics = |program: &str| -> BTreeSet<String> {
         let cluster = Cluster::new();
         let nodes = cluster.nodes_of(program, 2, &[]);
@@ -22,7 +32,7 @@ fn flags_and_metrics_of_the_released_versions_are_still_there() {
         types.map(str::to_owned).collect()
     };
     let new_metrics = metrics(GOSSIPERD);
-    for released in [released(), version_0_4(), version_0_4_1()] {
+    for released in versions.iter().copied().map(daemon_of) {
         for command in commands(&released) {
             let (old, new) = (flags(&released, &command), flags(GOSSIPERD, &command));
             assert!(old.contains("--help") && old.is_subset(&new), "{command}: {old:?}, {new:?}");
@@ -33,19 +43,23 @@ fn flags_and_metrics_of_the_released_versions_are_still_there() {
 }
 
 #[test]
-#[ignore = "needs the three released daemons; .ci/run builds them"]
-fn the_version_differs_from_all_released_ones() {
-    let version = |program: &str| Command::new(program).arg("--version").output().unwrap().stdout;
-    for released in [released(), version_0_4(), version_0_4_1()] {
-        assert_ne!(version(&released), version(GOSSIPERD));
-    }
+fn the_version_is_not_that_of_a_superseded_release() {
+    let line = stdout(&["--version"], "").remove(0);
+    assert_eq!(line, concat!("gossiperd ", env!("CARGO_PKG_VERSION")));
+    assert!(!OLDER.contains(&env!("CARGO_PKG_VERSION")));
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_5A90ED3 and GOSSIPERD_2A4BA883; .ci/run builds them"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn pipes_get_what_the_released_commands_gave_them() {
-    compare_pipes(version_0_4());
-    compare_pipes(version_0_4_1());
+    compare_pipes(daemon_of(LATEST));
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn pipes_get_what_older_releases_gave_them() {
+    // Version 0.1.0 has no keys.
+    OLDER[1..].iter().copied().map(daemon_of).for_each(compare_pipes);
 }
 
 fn compare_pipes(released: String) {

@@ -1,4 +1,4 @@
-//! A cluster of version 0.4.0 or 0.4.1 is upgraded node by node, and goes back in the same way.
+//! A cluster of version 0.4.0 or later is upgraded node by node, and goes back in the same way.
 //!
 //! In each of the seven states, clients write every kind of data at every node. After each restart,
 //! all nodes must have all of it, whichever version has written it.
@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::load::{self, Retries};
-use super::{NODES, version_0_4, version_0_4_1};
+use super::{LATEST, NODES, OLDER, daemon_of};
 use crate::support::{Api, Cluster, GOSSIPERD, Node, payloads, short, wait_until};
 
 /// The answer to a write comes when all nodes have stored it.
@@ -133,15 +133,16 @@ fn values(api: &Api, topic: &str) -> BTreeMap<String, (String, Option<u64>)> {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_5A90ED3; .ci/run builds it"]
-fn a_released_cluster_with_keys_and_readers_is_upgraded_and_goes_back() {
-    upgrade_and_go_back(version_0_4());
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn clusters_of_older_releases_are_upgraded_and_go_back() {
+    // Version 0.1.0 has no keys, and refuses an upgraded folder.
+    OLDER[1..].iter().copied().map(daemon_of).for_each(upgrade_and_go_back);
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_2A4BA883; .ci/run builds it"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn a_cluster_of_the_last_released_version_is_upgraded_and_goes_back() {
-    upgrade_and_go_back(version_0_4_1());
+    upgrade_and_go_back(daemon_of(LATEST));
 }
 
 fn upgrade_and_go_back(released: String) {

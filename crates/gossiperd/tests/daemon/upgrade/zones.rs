@@ -1,7 +1,7 @@
 //! A cluster of version 0.4 gets zones.
 
 use super::load::{self, Retries};
-use super::{NODES, version_0_4};
+use super::{NODES, daemon_of};
 use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
 use crate::zones::{wait_for_crossings, zones_in};
 
@@ -20,11 +20,11 @@ fn restart(nodes: &mut [Node], node: usize, program: &str, zone: Option<&str>) {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_5A90ED3, the daemon of version 0.4; .ci/run builds it"]
-fn a_released_cluster_gets_zones_node_by_node_and_loses_nothing() {
+#[ignore = "needs version 0.4.0; .ci/older-releases builds it"]
+fn a_cluster_of_an_older_release_gets_zones_node_by_node_and_loses_nothing() {
     const ZONES: [&str; NODES] = ["eu", "us", "us"];
     let cluster = Cluster::new();
-    let mut nodes = cluster.nodes_of(&version_0_4(), NODES as u8, &[]);
+    let mut nodes = cluster.nodes_of(&daemon_of("0.4.0"), NODES as u8, &[]);
     let wait_for_zones = |node: &Node, zones: [&str; NODES]| {
         wait_until("the zones are known", || zones_in(&node.api.get("/v1/members")) == zones);
     };
@@ -39,7 +39,7 @@ fn a_released_cluster_gets_zones_node_by_node_and_loses_nothing() {
         wait_for_crossings(&nodes[2].api, 1);
 
         restart(nodes, 2, GOSSIPERD, Some("eu"));
-        restart(nodes, 1, &version_0_4(), None);
+        restart(nodes, 1, &daemon_of("0.4.0"), None);
         wait_for_zones(&nodes[0], ["eu", "", "eu"]);
     });
 }

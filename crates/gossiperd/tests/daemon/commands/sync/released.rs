@@ -1,13 +1,10 @@
-//! Agents, their folders, and `--wait-applied`, beside those of version 0.4.1.
+//! Agents, their folders, and `--wait-applied`, beside those of earlier releases.
 
 use super::*;
+use crate::upgrade::{LATEST, daemon_of};
 
 /// An agent of version 0.4.1 has written this for the file `site` with the text `1`, and for a removed key.
 const STATE: &str = include_str!("state-0.4.1.json");
-
-fn old() -> Command {
-    Command::new(std::env::var("GOSSIPERD_2A4BA883").expect("the path of that release's gossiperd"))
-}
 
 #[test]
 fn the_folder_of_version_0_4_1_opens_and_its_files_are_still_owned() {
@@ -21,8 +18,19 @@ fn the_folder_of_version_0_4_1_opens_and_its_files_are_still_owned() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_2A4BA883; .ci/run builds it"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn the_released_agent_and_this_one_take_turns_in_one_folder() {
+    take_turns(LATEST);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn the_agent_of_an_older_release_and_this_one_take_turns_in_one_folder() {
+    take_turns("0.4.1");
+}
+
+fn take_turns(version: &str) {
+    let old = || Command::new(daemon_of(version));
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
@@ -42,10 +50,21 @@ fn the_released_agent_and_this_one_take_turns_in_one_folder() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_2A4BA883; .ci/run builds it"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn released_agents_commands_and_nodes_work_beside_stages() {
+    work_beside_stages(LATEST);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn an_older_release_works_beside_stages() {
+    work_beside_stages("0.4.1");
+}
+
+fn work_beside_stages(version: &str) {
+    let old = || Command::new(daemon_of(version));
     let cluster = Cluster::new();
-    let node = cluster.node_of(old().get_program().to_str().unwrap(), "a", &[]);
+    let node = cluster.node_of(&daemon_of(version), "a", &[]);
     let url = format!("--url={}", node.api.url());
     let health = ["--stage=canary", "--health=! grep -qs sick canary/*", "--health-every=100ms"];
     let mut canary = Agent::new(&cluster, "canary", &[&node], &health);
@@ -66,7 +85,9 @@ fn released_agents_commands_and_nodes_work_beside_stages() {
     assert_eq!(fleet.file("k").unwrap(), "1");
 
     let (is_applied, lines) = old_set("sick", "--wait-applied=2s");
-    assert!(!is_applied && lines.contains("fleet   no answer"), "{lines}");
+    assert!(!is_applied && !lines.contains("fleet   applied"), "{lines}");
+    // Version 0.4.1 knows no stages.
+    assert!(version != "0.4.1" || lines.contains("fleet   no answer"), "{lines}");
     unstaged.wait_for_file("k", Some("sick"));
     fleet.wait_for_log("has failed at canary");
 
