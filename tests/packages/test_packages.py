@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import socket
 import subprocess
 import sys
@@ -80,7 +81,33 @@ def test_the_training_of_a_release_build_fits_the_daemon(prefix):
 
 def test_the_archive_has_the_files_for_monitoring(prefix):
     names = {path.name for path in (prefix / "share/doc/gossiper/deploy").iterdir()}
-    assert names == {"prometheus.yml", "alerts.yml", "dashboard.json"}
+    assert names >= {"prometheus.yml", "alerts.yml", "dashboard.json"}
+
+
+def test_the_packages_have_the_manual_and_the_files_that_it_names(prefix):
+    shell(f"dpkg-deb --extract {package('*.deb')} deb")
+    shell(f"pip install --quiet --prefix wheel {package('gossiper_cli-*.whl')}")
+    for root in [prefix, Path("deb/usr"), Path("wheel")]:
+        manual = root / "share/doc/gossiper"
+        text = "".join(page.read_text() for page in manual.rglob("*.md"))
+        named = set(re.findall(r"[ `(](docs/[\w/-]+\.md|deploy/[\w@.-]*\w)", text))
+        assert {"docs/install.md", "deploy/reload-nginx"} <= named
+        assert [path for path in named if not (manual / path).exists()] == []
+
+
+def test_the_manuals_command_unpacks_the_archive_through_a_linked_folder(prefix):
+    page = (prefix / "share/doc/gossiper/docs/install.md").read_text()
+    [command] = re.findall("`(tar -xf .*?) /usr/local`", page)
+    shell("mkdir -p local/man local/share; ln -s ../man local/share/man")
+    shell(f"ln -s {package('*-linux.tar.gz')}; {command} local")
+    assert Path("local/share/man").is_symlink() and Path("local/man/man1/gossiper.1.gz").exists()
+
+
+def test_the_reload_script_says_that_nginx_has_not_started(prefix):
+    Path("empty").touch()
+    for file in ["empty", "missing"]:
+        said = shell(f"! {prefix}/share/doc/gossiper/deploy/reload-nginx 2>&1", NGINX_PID_FILE=file)
+        assert said.stdout == f"{file} names no process; is nginx running?\n"
 
 
 def test_a_student_checks_an_example_with_the_wheel_alone(tmp_path):
@@ -166,6 +193,22 @@ def test_the_debian_package_runs_as_its_user_and_a_purge_keeps_data_and_secrets(
         AS="setpriv --reuid gossiper --regid gossiper --clear-groups",
         FLAGS="",
     )
+
+
+# `docker-archive` is Podman's reader for the format of `docker load`.
+@pytest.mark.parametrize("load", ["load --input ", "pull docker-archive:"])
+def test_the_image_loads_under_its_own_name(load):
+    image = package("*.oci.tar")
+    names = isolated(
+        f"""
+        mount -t tmpfs run /run; mount -t tmpfs lib /var/lib; mount -t tmpfs locks /dev/shm
+        podman() {{ command podman --root "$PWD/store" --storage-driver vfs "$@"; }}
+        podman {load}{image} >&2
+        podman images --format json
+        """
+    )
+    [loaded] = json.loads(names.stdout)
+    assert loaded["Names"] == [f"localhost/gossiperd:{image.name.split('-')[1]}"]
 
 
 def test_the_image_runs_a_node_in_a_container(tmp_path):
