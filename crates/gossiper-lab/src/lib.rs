@@ -15,6 +15,8 @@
 //! [`process::Cluster`] has the same network and the same child processes, but nothing happens by
 //! itself: its owner asks, kills, and cuts.
 //!
+//! The module `testbed` hosts the processes, in real time, or in virtual time for Python programs.
+//!
 //! All three exchange the lines that the private module `lines` describes, and judge a node's lines by
 //! the rules there.
 //!
@@ -36,6 +38,8 @@ pub mod process;
 #[doc(hidden)]
 pub mod recording;
 mod simulator;
+#[doc(hidden)]
+pub mod testbed;
 pub mod text;
 #[doc(hidden)]
 pub mod threads;

@@ -51,6 +51,7 @@ function showHead() {
     ["topology", run.topology ?? "none"],
     ["run", `${num(run.time_limit_ms / 1000)} s`],
     ["seeds", num(run.seeds)],
+    ["clock", run.clock],
   ];
   const head = el("div", { class: "panel head", id: "run-head" }, el("h1", {}, title));
   for (const program of programs) {

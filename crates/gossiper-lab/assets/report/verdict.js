@@ -37,6 +37,7 @@ function facts() {
     ["latency", `${ms(plan.latency_ms)} ${plan.latency_dist}`],
     ["clients", num(plan.concurrency)],
   ];
+  if (results.clock) list.push(["clock", results.clock]);
   if (results.host?.started) list.push(["started", results.host.started]);
   return el("ul", { class: "facts" }, list.map(([name, value]) => el("li", {}, el("b", {}, name), String(value))));
 }

@@ -10,13 +10,11 @@ mod setup;
 mod tape;
 mod wire;
 
-use std::collections::{BTreeSet, VecDeque};
-use std::path::Path;
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant as Clock};
+use std::time::Duration;
 
 use gossiper_core::Instant;
-use mio::{Events, Poll, Token};
 
 pub use self::control::Held;
 use self::requests::{Asker, Open};
@@ -24,13 +22,11 @@ use self::setup::Stage;
 use self::tape::Tape;
 pub use self::wire::Lose;
 use self::wire::{Message, Moved, Wire};
-use super::error::system;
 use super::event::{ClusterConfig, Event};
-use super::node::{self, Node, Pipe, Printed};
-use super::{EVENTS_MAX, Guard, HostError, Strays, drain, limits, now_of};
 use crate::lines::{self, flaw};
 use crate::network::DropReason;
 use crate::recording::{Cause, Entry, Event as Recorded};
+use crate::testbed::{Error, Host, HostError, Output, Program};
 use crate::traceback::Detector;
 use crate::verdict::{Misconducts, What};
 
@@ -40,12 +36,9 @@ const TURN: Duration = Duration::from_millis(20);
 /// A node that may be running.
 #[derive(Debug, Default)]
 struct Slot {
-    node: Option<Node>,
     stage: Stage,
     /// The unanswered requests, the oldest first.
     open: VecDeque<Open>,
-    /// The last lines of stderr of the node that ran here before.
-    last_lines: String,
     /// The tracebacks since the last start.
     tracebacks: Detector,
 }
@@ -54,10 +47,8 @@ struct Slot {
 #[derive(Debug)]
 pub struct Cluster {
     config: ClusterConfig,
-    // The order matters: the guard must be dropped after the nodes.
+    host: Host,
     slots: Vec<Slot>,
-    strays: Strays,
-    guard: Guard,
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
     links: Option<Vec<Vec<usize>>>,
     wire: Wire,
@@ -67,12 +58,6 @@ pub struct Cluster {
     /// Sentences about mistakes that haven't been taken yet.
     mistakes: Vec<String>,
     happened: Vec<Event>,
-    poll: Poll,
-    polled: Events,
-    clock: Clock,
-    /// Pipes that may have more to read.
-    readable: BTreeSet<Token>,
-    buffer: Vec<u8>,
 }
 
 impl Cluster {
@@ -83,11 +68,12 @@ impl Cluster {
     /// If a node can't be started, or the system refuses something else.
     pub fn start(config: ClusterConfig) -> Result<Self, HostError> {
         let links = config.topology.neighbors(config.nodes.len());
-        Self::open(config, Some(links), false)
+        let program = Program::new(config.command.clone());
+        Self::open(config, program, Some(links), false)
     }
 
-    /// Starts all nodes with these links instead of those of the settings, and records what happens.
-    /// The owner has to call [`Self::take_entries`] regularly.
+    /// Starts all nodes with this program and these links instead of those of the settings, and
+    /// records what happens. The owner has to call [`Self::take_entries`] regularly.
     ///
     /// # Errors
     ///
@@ -95,23 +81,24 @@ impl Cluster {
     #[doc(hidden)]
     pub fn start_recorded(
         config: ClusterConfig,
+        program: Program,
         links: Option<Vec<Vec<usize>>>,
     ) -> Result<Self, HostError> {
-        Self::open(config, links, true)
+        Self::open(config, program, links, true)
     }
 
     fn open(
         config: ClusterConfig,
+        program: Program,
         links: Option<Vec<Vec<usize>>>,
         is_recorded: bool,
     ) -> Result<Self, HostError> {
         let count = config.nodes.len();
-        limits::allow_files_for(count)?;
-        let guard = Guard::start().map_err(system("start /bin/sh, which guards the nodes"))?;
+        let mut host = Host::new(program, count, config.seed)?;
+        host.own_children();
         let mut cluster = Self {
             slots: (0..count).map(|_| Slot::default()).collect(),
-            strays: Strays::new(guard.id(), true),
-            guard,
+            host,
             links,
             wire: Wire::new(count, config.latency, config.seed),
             tape: Tape::new(is_recorded, Instant::START, count),
@@ -119,11 +106,6 @@ impl Cluster {
             misconducts: Misconducts::default(),
             mistakes: Vec::new(),
             happened: Vec::new(),
-            poll: Poll::new().map_err(system("wait for pipes"))?,
-            polled: Events::with_capacity(EVENTS_MAX),
-            clock: Clock::now(),
-            readable: BTreeSet::new(),
-            buffer: vec![0; node::READ_BYTES_MAX],
             config,
         };
         cluster.record_faults();
@@ -143,8 +125,7 @@ impl Cluster {
         links: Option<Vec<Vec<usize>>>,
     ) -> Result<(), HostError> {
         let count = nodes.len();
-        limits::allow_files_for(count)?;
-        (0..self.slots.len()).for_each(|place| self.end(place));
+        self.host.reset(count)?;
         self.slots = (0..count).map(|_| Slot::default()).collect();
         (self.config.nodes, self.links) = (nodes, links);
         self.wire = Wire::new(count, self.config.latency, self.config.seed);
@@ -152,7 +133,6 @@ impl Cluster {
         self.misconducts = Misconducts::default();
         self.mistakes.clear();
         self.happened.clear();
-        self.readable.clear();
         self.record_faults();
         for place in 0..count {
             if let Err(error) = self.start_node(place) {
@@ -195,17 +175,18 @@ impl Cluster {
 
     /// Sets the program for nodes that start from now on.
     pub fn set_command(&mut self, command: Vec<String>) {
+        self.host.set_program(Program::new(command.clone()));
         self.config.command = command;
     }
 
     /// The time since the cluster started.
     pub fn now(&self) -> Instant {
-        now_of(self.clock)
+        self.host.now()
     }
 
     /// Whether the node is running.
     pub fn is_up(&self, place: usize) -> bool {
-        self.slots[place].node.is_some()
+        self.host.is_up(place)
     }
 
     /// Starts a node that isn't running.
@@ -224,15 +205,9 @@ impl Cluster {
     /// If the program can't be started.
     #[doc(hidden)]
     pub fn start_node_with(&mut self, place: usize, topology: bool) -> Result<(), HostError> {
-        // The last lines are kept in memory, and the cluster needs no others.
-        let log = Path::new("/dev/null");
-        let node = Node::start(&self.config.command, place, log, self.poll.registry());
-        let node = node
-            .map_err(|error| HostError::Start { program: self.config.command[0].clone(), error })?;
-        self.guard.watch(node.id());
+        self.host.start(place, None)?;
         self.wire.revive(place);
-        self.slots[place] =
-            Slot { node: Some(node), stage: Stage::Init(topology), ..Slot::default() };
+        self.slots[place] = Slot { stage: Stage::Init(topology), ..Slot::default() };
         self.record(Recorded::Started { node: self.config.nodes[place].clone() });
         let fields = lines::init_fields(&self.config.nodes, place);
         self.request(place, "init", &fields, Asker::SetUp);
@@ -241,22 +216,16 @@ impl Cluster {
 
     /// Kills a node without notice.
     pub fn kill(&mut self, place: usize) {
+        self.host.kill(place);
+        self.take_output();
         self.end(place);
         self.record(Recorded::Killed { node: self.config.nodes[place].clone() });
     }
 
     fn end(&mut self, place: usize) {
-        let last_lines = self.last_lines(place);
-        if let Some(mut node) = self.slots[place].node.take() {
-            let started = self.strays.of(node.id());
-            node.close(self.poll.registry());
-            node.kill();
-            self.strays.end(&started);
-            self.guard.forget(node.id());
-            self.wire.kill(self.now(), place);
-        }
+        self.wire.kill(self.now(), place);
         let tracebacks = std::mem::take(&mut self.slots[place].tracebacks);
-        self.slots[place] = Slot { last_lines, tracebacks, ..Slot::default() };
+        self.slots[place] = Slot { tracebacks, ..Slot::default() };
     }
 
     /// The nodes' mistakes since the last call, as sentences. They follow the rules of `gossiper
@@ -267,16 +236,15 @@ impl Cluster {
 
     /// The last lines that a node has written to stderr since its last start, even if it is down.
     pub fn last_lines(&mut self, place: usize) -> String {
-        drain(|| self.read_stderr(place));
-        let slot = &self.slots[place];
-        slot.node.as_ref().map_or_else(|| slot.last_lines.clone(), Node::last_lines)
+        let last_lines = self.host.last_lines(place);
+        self.take_output();
+        last_lines
     }
 
     /// Why a node seems silent, after "it". `None` if it has printed nothing that would explain it.
     pub fn silence(&self, place: usize) -> Option<&'static str> {
         let name = &self.config.nodes[place];
-        let node = self.slots[place].node.as_ref();
-        match node.is_some_and(|node| flaw::lacks_line_break(node.unfinished_line())) {
+        match flaw::lacks_line_break(self.host.unfinished_line(place)) {
             true => Some(flaw::NO_LINE_BREAK),
             false => (self.misconducts.list().iter().any(|case| case.node() == name))
                 .then_some("printed something else, as reported above"),
@@ -294,77 +262,36 @@ impl Cluster {
     ///
     /// If the system can't wait for pipes.
     pub fn turn(&mut self) -> Result<Vec<Event>, HostError> {
-        self.wait()?;
+        self.try_turn().map_err(Error::into_host_error)
+    }
+
+    /// Like [`Self::turn`], for a program under any clock.
+    ///
+    /// # Errors
+    ///
+    /// Also if a node escapes from virtual time. Then the cluster has to start again.
+    #[doc(hidden)]
+    pub fn try_turn(&mut self) -> Result<Vec<Event>, Error> {
+        let end = self.now() + TURN;
+        self.host.wait(self.wire.next_event().map_or(end, |next| next.min(end)))?;
+        self.take_output();
         let now = self.now();
-        for token in std::mem::take(&mut self.readable) {
-            let (place, pipe) = Pipe::of(token);
-            let printed = match pipe {
-                Pipe::Stdin => {
-                    self.flush(place);
-                    continue;
-                }
-                Pipe::Stdout => self.read_stdout(place),
-                Pipe::Stderr => self.read_stderr(place),
-            };
-            if printed == Printed::Some {
-                self.readable.insert(token);
-            } else if printed == Printed::End
-                && pipe == Pipe::Stdout
-                && let Some(node) = &mut self.slots[place].node
-            {
-                node.closed.get_or_insert(now);
-            }
-        }
-        for place in 0..self.slots.len() {
-            self.reap(place, now);
-            self.tend_set_up(place, now);
-        }
-        if self.polled.is_empty() {
-            self.strays.bury(self.slots.iter().filter_map(|slot| slot.node.as_ref()).map(Node::id));
-        }
+        (0..self.slots.len()).for_each(|place| self.tend_set_up(place, now));
         self.move_messages();
         Ok(std::mem::take(&mut self.happened))
     }
 
-    fn wait(&mut self) -> Result<(), HostError> {
-        let next = self.wire.next_event().map_or(TURN, |next| next - self.now());
-        // The system waits for whole milliseconds, but a message must not be early.
-        let timeout = match self.readable.is_empty() {
-            true => Duration::from_millis(next.min(TURN).as_micros().div_ceil(1000) as u64),
-            false => Duration::ZERO,
-        };
-        match self.poll.poll(&mut self.polled, Some(timeout)) {
-            Err(error) if error.kind() != std::io::ErrorKind::Interrupted => {
-                return Err(system("wait for pipes")(error));
-            }
-            _ => {}
-        }
-        self.readable.extend(self.polled.iter().map(mio::event::Event::token));
-        Ok(())
-    }
-
     /// Writes a line to a node's stdin.
     fn hand_over(&mut self, from: Option<usize>, to: usize, line: Arc<[u8]>) {
-        if let Some(node) = &mut self.slots[to].node {
-            node.write(&line);
-            self.flush(to);
+        if self.is_up(to) {
+            self.host.write(to, &line);
+            self.host.flush();
             self.happened.push(Event::Arrived { from, to, line });
         }
     }
 
-    /// Writes as much as the node reads.
-    fn flush(&mut self, place: usize) {
-        if let Some(node) = &mut self.slots[place].node
-            && node.flush().is_err()
-        {
-            // The node doesn't read, and too many lines wait for it.
-            node.kill();
-        }
-    }
-
     fn move_messages(&mut self) {
-        let (now, slots) = (self.now(), &self.slots);
-        for moved in self.wire.advance(now, |place| slots[place].node.is_some()) {
+        for moved in self.wire.advance(self.host.now(), |place| self.host.is_up(place)) {
             let (event, message) = match &moved {
                 Moved::Delivered(_, it) => (Recorded::Delivered { id: it.number }, it),
                 Moved::Dropped(cause, it) => {
@@ -395,32 +322,27 @@ impl Cluster {
         }
     }
 
-    fn read_stdout(&mut self, place: usize) -> Printed {
-        let Some(node) = &mut self.slots[place].node else { return Printed::End };
-        let mut lines: Vec<Arc<[u8]>> = Vec::new();
-        let printed = node.read_stdout(&mut self.buffer, |line| lines.push(line.into()));
-        lines.into_iter().for_each(|line| self.on_line(place, line));
-        printed
-    }
-
-    fn read_stderr(&mut self, place: usize) -> Printed {
-        let now = self.now();
-        let Slot { node: Some(node), tracebacks, .. } = &mut self.slots[place] else {
-            return Printed::End;
-        };
-        node.read_stderr(&mut self.buffer, |line| {
-            tracebacks.push(line);
-            self.tape.stderr(now, place, &self.config.nodes[place], line);
-        })
+    fn take_output(&mut self) {
+        while let Some((place, output)) = self.host.take() {
+            match output {
+                Output::Line(line) | Output::TooLong(line) => self.on_line(place, line),
+                Output::Unfinished => {}
+                Output::Stderr(line) => {
+                    self.slots[place].tracebacks.push(&line);
+                    self.tape.stderr(self.host.now(), place, &self.config.nodes[place], &line);
+                }
+                Output::Clogged(cause) => {
+                    self.host.kill(place);
+                    self.on_ended(place, format!("it {}", cause.trim_end_matches('.')));
+                }
+                Output::Ended(status) => self.on_ended(place, status),
+            }
+        }
     }
 
     /// Reports a node that has ended by itself.
-    fn reap(&mut self, place: usize, now: Instant) {
-        let Some(node) = &mut self.slots[place].node else { return };
-        let Some(status) = node.gone(now) else { return };
-        node.kill();
-        drain(|| self.read_stdout(place));
-        let last_lines = self.last_lines(place);
+    fn on_ended(&mut self, place: usize, status: String) {
+        let last_lines = self.host.last_lines(place);
         let was_at_topology = self.set_up_request(place) == Some("topology");
         self.end(place);
         if was_at_topology {
@@ -429,11 +351,5 @@ impl Cluster {
         let name = self.config.nodes[place].clone();
         self.record(Recorded::Ended { node: name, status: status.clone() });
         self.happened.push(Event::Ended { node: place, status, last_lines });
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        (0..self.slots.len()).for_each(|place| self.end(place));
     }
 }

@@ -10,6 +10,7 @@ use gossiper_lab::topology::Topology;
 
 use crate::cli::{seconds, seconds_or_zero};
 use crate::exit;
+use crate::test::ClockArgs;
 
 /// Most nodes in a cluster: each is a process.
 const NODES_MAX: u64 = 500;
@@ -37,6 +38,7 @@ const RESULTS: &str = "Results";
 ///   gossiper compare tree.py hybrid.py --loss 0,10%,30%
 ///   gossiper compare fanout.py rounds.py --nodes 5,10,25
 ///   gossiper compare rounds.py --arg 0.25,0.5,1
+///   gossiper compare rounds.py --nodes 10,25,50,100,200 --virtual
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, allow_negative_numbers = true, after_long_help = exit::CODES)]
 pub(crate) struct CompareArgs {
@@ -95,11 +97,12 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = whole::<1, RUNS_MAX>, help_heading = SHARED)]
     pub(super) seeds: u64,
 
-    /// The first seed. A seed fixes the load and the faults, but not a program's own random choices
+    /// The first seed. A seed fixes the load and the faults, and with --virtual a program's random choices
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = whole::<0, { u64::MAX }>, help_heading = SHARED)]
     pub(super) seed: u64,
 
-    /// The most runs at a time [default: 8, or fewer if they would have more than 100 nodes]
+    /// The most runs at a time [default: 8, or fewer if they would have more than 100 nodes; with
+    /// --virtual, one per core, up to 400 nodes]
     #[arg(long, value_name = "N", value_parser = whole::<1, 64>, help_heading = RESULTS)]
     pub(super) jobs: Option<u64>,
 
@@ -110,6 +113,9 @@ pub(crate) struct CompareArgs {
     /// Print JSON instead of the table
     #[arg(long, help_heading = RESULTS)]
     pub(super) json: bool,
+
+    #[command(flatten)]
+    pub(super) clock: ClockArgs,
 }
 
 impl CompareArgs {

@@ -23,6 +23,8 @@ use crate::test::interrupts;
 /// By default, at most this many runs take place at a time, with at most this many nodes in all.
 const JOBS: usize = 8;
 const NODES_AT_A_TIME: usize = 100;
+/// In virtual time, only memory limits the nodes.
+const VIRTUAL_NODES_AT_A_TIME: usize = 400;
 
 /// Runs the command.
 pub(crate) fn run(args: &CompareArgs) -> ExitCode {
@@ -39,28 +41,36 @@ fn try_run(args: &CompareArgs) -> Result<u8, Failure> {
             "{runs} runs are more than {RUNS_MAX}: vary fewer values, or lower --seeds"
         )));
     }
+    let programs = contenders.iter().map(|it| args.clock.program(it.command.clone(), &it.name));
+    let programs = programs.collect::<Result<Vec<_>, _>>()?;
     let mut jobs = Vec::new();
     for &setting in &settings {
-        for contender in &contenders {
+        for (contender, program) in contenders.iter().zip(&programs) {
             let seeds = (0..args.seeds).map(|place| args.seed.wrapping_add(place));
-            jobs.extend(seeds.map(|seed| Job { setting, contender, seed }));
+            jobs.extend(seeds.map(|seed| Job { setting, name: &contender.name, program, seed }));
         }
     }
     let nodes = settings.iter().map(|setting| setting.nodes).max().unwrap_or(1);
-    let threads = args.jobs.map_or((NODES_AT_A_TIME / nodes).clamp(1, JOBS), |jobs| jobs as usize);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let threads = match args.jobs {
+        Some(jobs) => jobs as usize,
+        None if args.clock.is_virtual() => (VIRTUAL_NODES_AT_A_TIME / nodes).clamp(1, cores),
+        None => (NODES_AT_A_TIME / nodes).clamp(1, JOBS),
+    };
+    let clock = args.clock.clock().name();
     let unwritable = |error| crash(format!("cannot write {}: {error}", args.report.display()));
     // A comparison takes a while, so a path that can't be written is refused before it.
     try_writing(&args.report).map_err(unwritable)?;
-    let _ = writeln!(stderr(), "{}", plan(&design, jobs.len(), args.seeds));
+    let _ = writeln!(stderr(), "{}, in {clock} time", plan(&design, jobs.len(), args.seeds));
     let stop = interrupts().map_err(crash)?;
-    let outcomes =
-        runner::play_all(&design, &jobs, threads.min(jobs.len()), &stop).map_err(crash)?;
+    let outcomes = runner::play_all(&design, &jobs, threads.min(jobs.len()), args.clock, &stop)?;
 
     let seeds = args.seeds as usize;
-    let mut comparison = Comparison::new(&design, seeds, command_line(None));
+    let mut comparison =
+        Comparison { clock, ..Comparison::new(&design, seeds, command_line(None)) };
     for (jobs, outcomes) in jobs.chunks(seeds).zip(outcomes.chunks(seeds)) {
         let played: Vec<_> = outcomes.iter().flatten().cloned().collect();
-        comparison.add(jobs[0].setting, &jobs[0].contender.name, &played);
+        comparison.add(jobs[0].setting, jobs[0].name, &played);
     }
     let text = match args.json {
         true => serde_json::to_string(&comparison).map_err(crash)?,

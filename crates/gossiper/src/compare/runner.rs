@@ -2,7 +2,8 @@
 //!
 //! Nodes mostly wait, so clusters can share a machine. They are busy only while they start and while
 //! they push the first values, and the times of those pushes are the most sensitive figures. So a
-//! cluster starts only after the previous one has finished its broadcasts.
+//! cluster starts only after the previous one has finished its broadcasts. In virtual time, runs
+//! can't disturb each other.
 
 use std::io::{IsTerminal as _, Write as _, stderr};
 use std::path::Path;
@@ -13,9 +14,11 @@ use std::{fs, thread};
 
 use gossiper_lab::compare::{self, Design, LOAD, Measurement, Setting};
 use gossiper_lab::process::{self, ProcessConfig, Report};
+use gossiper_lab::testbed::{Program, Strays};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::contender::Contender;
+use crate::exit::{Failure, crash};
+use crate::test::ClockArgs;
 
 /// A cluster has the machine to itself for this long after its broadcasts should have ended.
 const SETTLING: Duration = Duration::from_millis(300);
@@ -23,7 +26,8 @@ const SETTLING: Duration = Duration::from_millis(300);
 /// One run.
 pub(super) struct Job<'a> {
     pub(super) setting: Setting,
-    pub(super) contender: &'a Contender,
+    pub(super) name: &'a str,
+    pub(super) program: &'a Program,
     pub(super) seed: u64,
 }
 
@@ -31,15 +35,17 @@ pub(super) struct Job<'a> {
 pub(super) type Outcome = Option<Result<Measurement, String>>;
 
 /// Plays all jobs on `threads` threads, until `stop` is set. The outcomes have the jobs' order. The
-/// error says why a program couldn't be started at all.
+/// error says why a program couldn't be started at all, or can't run in virtual time.
 pub(super) fn play_all(
     design: &Design,
     jobs: &[Job<'_>],
     threads: usize,
+    clock: ClockArgs,
     stop: &AtomicBool,
-) -> Result<Vec<Outcome>, String> {
+) -> Result<Vec<Outcome>, Failure> {
     let nodes = jobs.iter().map(|job| job.setting.nodes).max().unwrap_or_default();
-    process::allow_files_for((nodes + 1) * threads).map_err(|error| error.to_string())?;
+    process::allow_files_for((nodes + 1) * threads).map_err(crash)?;
+    let _strays = Strays::adopt();
     let logs = std::env::temp_dir().join(format!("gossiper-compare-{}", std::process::id()));
     // The first seed of every row comes first, so that a broken program shows early.
     let mut order: Vec<usize> = (0..jobs.len()).collect();
@@ -47,16 +53,16 @@ pub(super) fn play_all(
     let queue = Mutex::new(order.into_iter());
     let outcomes = Mutex::new(vec![None; jobs.len()]);
     let progress = Progress::new(jobs.len());
-    let work = || -> Result<(), String> {
+    let work = || -> Result<(), Failure> {
         loop {
             // Only the thread that holds the queue's lock may start a cluster.
             let mut turn = queue.lock().unwrap_or_else(PoisonError::into_inner);
             let Some(place) = turn.next().filter(|_| !stop.load(Ordering::Relaxed)) else {
                 return Ok(());
             };
-            let mut turn = Some(turn);
+            let mut turn = (!clock.is_virtual()).then_some(turn);
             let folder = logs.join(place.to_string());
-            let outcome = play(design, &jobs[place], &folder, stop, || drop(turn.take()));
+            let outcome = play(design, &jobs[place], &folder, clock, stop, || drop(turn.take()));
             let _ = fs::remove_dir_all(folder);
             let outcome = outcome.inspect_err(|_| stop.store(true, Ordering::Relaxed))?;
             if outcome.is_some() {
@@ -81,16 +87,17 @@ fn play(
     design: &Design,
     job: &Job<'_>,
     logs: &Path,
+    clock: ClockArgs,
     stop: &AtomicBool,
     mut on_settled: impl FnMut(),
-) -> Result<Outcome, String> {
+) -> Result<Outcome, Failure> {
     let config = ProcessConfig {
-        command: job.contender.command.clone(),
+        command: job.program.command().to_vec(),
         log_folder: logs.to_owned(),
         reports_stderr: false,
         owns_children: false,
     };
-    let run = design.run(&job.setting, job.seed)?;
+    let run = design.run(&job.setting, job.seed).map_err(crash)?;
     let mut observe = |report: Report<'_>| {
         if let Report::Tick(run, now) = report
             && run.main_since().is_some_and(|start| now >= start + LOAD + SETTLING)
@@ -98,7 +105,8 @@ fn play(
             on_settled();
         }
     };
-    let hosted = process::play(run, &config, stop, &mut observe).map_err(|it| it.to_string())?;
+    let hosted = process::play_program(run, job.program.clone(), &config, stop, &mut observe)
+        .map_err(|error| clock.failure(job.name, error))?;
     let measured = compare::measure(hosted.run, hosted.lateness_ms);
     Ok(Some(measured).filter(|it| it.is_ok() || !stop.load(Ordering::Relaxed)))
 }

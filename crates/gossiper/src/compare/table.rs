@@ -51,7 +51,7 @@ pub(super) fn text(comparison: &Comparison) -> String {
 
 fn notes(comparison: &Comparison) -> Vec<String> {
     let rows = || comparison.cases.iter().flat_map(|case| &case.rows);
-    let mut notes = Vec::new();
+    let mut notes = vec![format!("The nodes ran in {} time.", comparison.clock)];
     if comparison.seeds > 1 {
         notes.push(
             "Each figure is the median of the seeds, with the lowest and the highest.".to_owned(),

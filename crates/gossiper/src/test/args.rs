@@ -9,6 +9,7 @@ use gossiper_lab::load::{RATE_HZ_MAX, Workload};
 use gossiper_lab::network::{Distribution, LATENCY_MS_MAX};
 use gossiper_lab::topology::Topology;
 
+use super::ClockArgs;
 use super::challenge::{ChallengeArg, WorkloadArg};
 use crate::cli::{seconds, seconds_or_zero};
 use crate::{exit, program};
@@ -32,6 +33,9 @@ const RESULTS: &str = "Results";
 ///   gossiper test                             tests gossiper's own node
 ///   gossiper test ./node.py --challenge 3d    tests yours
 ///   gossiper test ./node.py --node-flag       gives the node flags of its own
+///   gossiper test ./node.py --virtual         skips all waiting, and repeats exactly
+///
+/// The default is real time. --virtual also works with gossiper's own node.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, allow_negative_numbers = true, after_long_help = exit::CODES)]
 pub(crate) struct TestArgs {
@@ -59,12 +63,6 @@ pub(crate) struct TestArgs {
     /// Repeat a run: fix the load, the latencies, and the faults [default: random]
     #[arg(long, value_name = "N", value_parser = seed)]
     pub(super) seed: Option<u64>,
-
-    /// Run gossiper's own node in memory and in virtual time: the same test in a second
-    ///
-    /// Nodes answer in no time, and the same seed gives the same run, to the last message.
-    #[arg(long = "virtual", conflicts_with = "log_stderr")]
-    pub(super) is_virtual: bool,
 
     /// The node program, as in Maelstrom; the same as PROGRAM
     #[arg(long, value_name = "FILE")]
@@ -181,6 +179,9 @@ pub(crate) struct TestArgs {
     /// Don't ask the nodes which values they have; propagation then shows only what clients read
     #[arg(long, help_heading = RESULTS)]
     pub(super) no_probes: bool,
+
+    #[command(flatten)]
+    pub(super) clock: ClockArgs,
 }
 
 /// Flags of `maelstrom test` that `gossiper test` doesn't have.

@@ -2,6 +2,7 @@
 
 mod args;
 mod challenge;
+mod clock;
 mod folder;
 mod kills;
 mod memory;
@@ -24,12 +25,14 @@ use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::process::{self, Hosted, ProcessConfig};
 use gossiper_lab::report;
 use gossiper_lab::run::{About, Run, RunConfig};
+use gossiper_lab::testbed;
 use gossiper_maelstrom::Settings;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use self::args::TargetArg;
 pub(crate) use self::args::TestArgs;
 use self::challenge::{ChallengeArg, WorkloadArg};
+pub(crate) use self::clock::ClockArgs;
 use self::folder::Folder;
 use self::progress::Progress;
 use crate::cli::note;
@@ -61,12 +64,17 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
         note(&format!("gossiper test doesn't have Maelstrom's {flag}, so your nodes get it"));
     }
     let config = config(args, seed)?;
+    let name = program.command.join(" ");
+    let hosted_program = match program.in_memory {
+        Some(_) => testbed::Program::new(program.command.clone()),
+        None => args.clock.program(program.command.clone(), &name)?,
+    };
     let started = SystemTime::now();
     let workload = args.workload();
     let folder = Folder::make(args.out.as_deref(), workload.name(), started).map_err(crash)?;
     let deviations = args.challenge.map(|challenge| deviations(args, &config, challenge));
     let about = about(args, &config, &program, started, deviations.clone());
-    say(&summary::head(&config, workload, &about));
+    say(&summary::head(&config, workload, &about, args.clock.clock()));
 
     let net = fs::File::create(folder.path().join("net.jsonl")).map_err(crash)?;
     let net = Box::new(BufWriter::with_capacity(JOURNAL_BUFFER_BYTES, net));
@@ -104,12 +112,14 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
             reports_stderr: args.log_stderr,
             owns_children: true,
         };
-        process::play(run, &process, &interrupted, &mut |report| observe(&report))
+        process::play_program(run, hosted_program, &process, &interrupted, &mut |report| {
+            observe(&report)
+        })
     };
     progress.finish();
     let hosted = played.map_err(|error| {
         folder.discard();
-        crash(error)
+        args.clock.failure(&name, error)
     })?;
 
     let about = About { lateness_ms: hosted.lateness_ms, ..about };
@@ -119,7 +129,7 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
     if let (Some(ChallengeArg::UniqueIds), Some(deviations)) = (args.challenge, deviations) {
         results.challenge = Some(ChallengeArg::of_unique_ids(deviations));
     }
-    results.write(folder.path()).map_err(crash)?;
+    results.write_with_clock(folder.path(), args.clock.clock()).map_err(crash)?;
     files.write(folder.path()).map_err(crash)?;
     // Without a report, there are still the results.
     if let Err(error) = report::write(folder.path()) {
@@ -149,13 +159,8 @@ impl Program {
         let Some(command) = program::named(args.bin.as_ref(), &args.program, &args.args)? else {
             return Self::own(args, seed);
         };
-        let shown = command.join(" ");
-        if args.is_virtual {
-            return Err(format!(
-                "--virtual cannot be used with {shown}, because only gossiper's own node runs in \
-                 virtual time. Leave out --virtual; --time-limit shortens a run"
-            ));
-        }
+        let shown =
+            command.join(" ") + if args.clock.is_virtual() { ", in virtual time" } else { "" };
         Ok(Self { command, shown, in_memory: None })
     }
 
@@ -177,7 +182,16 @@ impl Program {
         command.extend(args.args.iter().cloned());
         let mut shown = format!("gossiper node {}", args.args.join(" ")).trim_end().to_owned();
         let mut in_memory = None;
-        if args.is_virtual {
+        if args.clock.races {
+            return Err("--races is for Python programs: name one, such as node.py".into());
+        }
+        if args.clock.is_virtual() {
+            if args.log_stderr {
+                return Err("--log-stderr cannot be used with --virtual for gossiper's own node, \
+                            which then runs in memory"
+                    .into());
+            }
+
             let words = std::iter::once("gossiper").chain(command[1..].iter().map(String::as_str));
             in_memory = Some(memory::settings(words)?);
             shown.push_str(", in virtual time");

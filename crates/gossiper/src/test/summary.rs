@@ -7,13 +7,19 @@ use anstyle::AnsiColor;
 use gossiper_lab::challenge::LimitOutcome;
 use gossiper_lab::figures::{Ops, Quantiles};
 use gossiper_lab::run::{About, Results, Run, RunConfig};
+use gossiper_lab::testbed::Clock;
 use gossiper_lab::text::{counted, cut};
 use gossiper_lab::verdict::{Misconduct, Verdict};
 
 use super::challenge::WorkloadArg;
 
 /// Describes the run before it starts, beginning with its seed.
-pub(super) fn head(config: &RunConfig, workload: WorkloadArg, about: &About) -> String {
+pub(super) fn head(
+    config: &RunConfig,
+    workload: WorkloadArg,
+    about: &About,
+    clock: Clock,
+) -> String {
     let mut text = format!("seed {}\n", config.seed);
     let _ = write!(
         text,
@@ -25,6 +31,10 @@ pub(super) fn head(config: &RunConfig, workload: WorkloadArg, about: &About) -> 
         config.latency.mean_ms,
         config.topology,
     );
+    // In virtual time, the description of the program names the clock.
+    if clock == Clock::Real {
+        text.push_str(", in real time");
+    }
     if !about.nemesis.is_empty() {
         let hub = if about.nemesis_target == "hub" { ", aimed at the hub" } else { "" };
         let _ = write!(text, "\nfaults: {}{hub}", about.nemesis.join(", "));

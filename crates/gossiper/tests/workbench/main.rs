@@ -6,6 +6,7 @@
 
 mod arguments;
 mod broken;
+mod clocks;
 mod command;
 mod compare;
 mod faults;

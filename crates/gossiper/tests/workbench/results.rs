@@ -35,6 +35,7 @@ fn pattern() -> Value {
     let ops = json!({"invoked": 1, "ok": 1, "failed": 1, "unknown": 1});
     json!({
         "format": 1,
+        "clock": "real",
         "seed": 1,
         "valid": true,
         "reasons": [""],

@@ -20,6 +20,7 @@ use crate::load::Workload;
 use crate::network::{Distribution, Latency};
 use crate::run::{Run, RunConfig};
 use crate::seed::Stream;
+use crate::testbed::Clock;
 use crate::text::counted;
 use crate::topology::Topology;
 
@@ -174,6 +175,8 @@ pub struct Comparison {
     pub format: u32,
     /// The command that repeats the comparison.
     pub command: String,
+    /// The nodes' clock: `real` or `virtual`.
+    pub clock: &'static str,
     /// The number of values in a run.
     pub values: u32,
     /// The length of a run.
@@ -200,6 +203,7 @@ impl Comparison {
         Self {
             format: FORMAT,
             command,
+            clock: Clock::Real.name(),
             values: design.values,
             time_limit_ms,
             latency_ms: design.latency_ms,

@@ -38,6 +38,8 @@ pub(super) struct Results {
     nodes: Vec<NodeFigures>,
     pub(super) types: Vec<TypeFigures>,
     host: Option<Host>,
+    /// Runs of version 0.5 and earlier don't name it.
+    clock: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]

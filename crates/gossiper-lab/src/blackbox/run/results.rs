@@ -11,6 +11,7 @@ use crate::challenge::{Challenge, Outcome};
 use crate::fault::FaultPlan;
 use crate::figures::{Figures, Ops, Quantiles};
 use crate::history::History;
+use crate::testbed::Clock;
 use crate::verdict::Fate;
 
 /// Information from the host about a run.
@@ -253,8 +254,24 @@ impl Files {
 impl Results {
     /// Writes `results.json`.
     pub fn write(&self, folder: &Path) -> io::Result<()> {
-        let mut text = serde_json::to_vec_pretty(self)?;
-        text.push(b'\n');
-        std::fs::write(folder.join("results.json"), text)
+        write_results(self, folder)
     }
+
+    /// Writes `results.json`, with the name of the run's clock.
+    #[doc(hidden)]
+    pub fn write_with_clock(&self, folder: &Path, clock: Clock) -> io::Result<()> {
+        #[derive(Serialize)]
+        struct Timed<'a> {
+            #[serde(flatten)]
+            results: &'a Results,
+            clock: &'a str,
+        }
+        write_results(&Timed { results: self, clock: clock.name() }, folder)
+    }
+}
+
+fn write_results(results: &impl Serialize, folder: &Path) -> io::Result<()> {
+    let mut text = serde_json::to_vec_pretty(results)?;
+    text.push(b'\n');
+    std::fs::write(folder.join("results.json"), text)
 }

@@ -19,6 +19,7 @@ use clap::ValueEnum as _;
 use gossiper_core::Instant;
 use gossiper_lab::process::{Cluster, ClusterConfig};
 use gossiper_lab::recording::{Event, Head, Recording};
+use gossiper_lab::testbed::Program;
 use gossiper_lab::text;
 use gossiper_lab::topology::Topology;
 use serde::Serialize;
@@ -155,7 +156,8 @@ impl<'a> Session<'a> {
         };
         let links = args.topology.links(&config.nodes).map_err(bad)?;
         let watch = Watch::new(if args.is_own() { &[] } else { &config.command });
-        let cluster = Cluster::start_recorded(config, links).map_err(crash)?;
+        let program = Program::new(config.command.clone());
+        let cluster = Cluster::start_recorded(config, program, links).map_err(crash)?;
         let strategy = args.is_own().then_some(args.strategy);
         let head = head(&cluster, strategy);
         let (observer, journal) = (Observer::new(&head), Journal::new(head));

@@ -2,7 +2,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::HostError;
+use crate::testbed::HostError;
 
 /// Open files per node: three pipes and the log.
 const FILES_PER_NODE: u64 = 4;

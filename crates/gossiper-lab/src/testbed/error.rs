@@ -76,6 +76,62 @@ impl std::error::Error for HostError {
 }
 
 /// Creates an error about a failed operation.
-pub(super) fn system(what: &'static str) -> impl Fn(io::Error) -> HostError {
+pub(crate) fn system(what: &'static str) -> impl Fn(io::Error) -> HostError {
     move |error| HostError::System { what, error }
+}
+
+/// Why a program can't run in virtual time. It is shown as a clause: "it uses a socket". An escape
+/// says nothing about whether the program is right.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub struct Escape(String);
+
+impl Escape {
+    pub(super) fn new(predicate: impl Into<String>) -> Self {
+        Self(predicate.into())
+    }
+
+    /// Two runs with the same seed have differed.
+    pub fn differs() -> Self {
+        Self::new(
+            "behaves differently in two runs with the same seed, perhaps because of a file, a \
+             process id, or the order of a set of objects",
+        )
+    }
+}
+
+impl fmt::Display for Escape {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it {}", self.0)
+    }
+}
+
+/// Why a host can't go on.
+#[derive(Debug)]
+pub enum Error {
+    /// The system has refused something.
+    Host(HostError),
+    /// A node has left virtual time. The run is void, and can be repeated in real time.
+    Escaped(Escape),
+}
+
+impl From<HostError> for Error {
+    fn from(error: HostError) -> Self {
+        Self::Host(error)
+    }
+}
+
+impl From<Escape> for Error {
+    fn from(escape: Escape) -> Self {
+        Self::Escaped(escape)
+    }
+}
+
+impl Error {
+    /// The error for interfaces that are older than virtual time.
+    pub(crate) fn into_host_error(self) -> HostError {
+        match self {
+            Self::Host(error) => error,
+            Self::Escaped(why) => system("use virtual time")(io::Error::other(why.to_string())),
+        }
+    }
 }

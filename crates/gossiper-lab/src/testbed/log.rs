@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Bytes in the file per start of a node. The rest is dropped.
 const LOG_BYTES_MAX: u64 = 64 << 20;
@@ -14,7 +14,7 @@ const TAIL_LINES_MAX: usize = 20;
 /// The log of a node since its last start.
 #[derive(Debug)]
 pub(super) struct Log {
-    file: File,
+    file: Option<File>,
     bytes: u64,
     /// The last bytes.
     tail: Vec<u8>,
@@ -23,9 +23,10 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Opens a file to append to it.
-    pub(super) fn open(path: &Path) -> io::Result<Self> {
-        let file = File::options().create(true).append(true).open(path)?;
+    /// Opens a file to append to it. Without a file, only the last lines are kept.
+    pub(super) fn open(path: Option<&Path>) -> io::Result<Self> {
+        let file =
+            path.map(|path| File::options().create(true).append(true).open(path)).transpose()?;
         Ok(Self { file, bytes: 0, tail: Vec::new(), line: Vec::new() })
     }
 
@@ -42,14 +43,19 @@ impl Log {
         self.tail.extend_from_slice(text);
         let excess = self.tail.len().saturating_sub(TAIL_BYTES_MAX);
         self.tail.drain(..excess);
-        if self.bytes > LOG_BYTES_MAX {
-            return;
-        }
-        let _ = self.file.write_all(text);
+        let Some(file) = self.file.as_mut().filter(|_| self.bytes <= LOG_BYTES_MAX) else { return };
+        let _ = file.write_all(text);
         self.bytes += text.len() as u64;
         if self.bytes > LOG_BYTES_MAX {
             let mib = LOG_BYTES_MAX >> 20;
-            let _ = writeln!(self.file, "\n(the rest is not kept: {mib} MiB are the most)");
+            let _ = writeln!(file, "\n(the rest is not kept: {mib} MiB are the most)");
+        }
+    }
+
+    /// Passes on the last line of a node that has ended, if that line has no line break.
+    pub(super) fn finish(&mut self, on_line: impl FnOnce(&str)) {
+        if !self.line.is_empty() {
+            on_line(&String::from_utf8_lossy(&std::mem::take(&mut self.line)));
         }
     }
 
@@ -60,11 +66,6 @@ impl Log {
     }
 }
 
-/// The file with a node's log.
-pub(super) fn path(log_folder: &Path, node: &str) -> PathBuf {
-    log_folder.join(format!("{node}.log"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,7 +73,7 @@ mod tests {
     #[test]
     fn a_line_written_in_pieces_is_one_line() {
         let path = std::env::temp_dir().join(format!("gossiper-log-test-{}", std::process::id()));
-        let mut log = Log::open(&path).unwrap();
+        let mut log = Log::open(Some(&path)).unwrap();
         let mut lines = Vec::new();
         for text in ["first ", "half", "\nsecond\r\nthi", "rd"] {
             log.take(text.as_bytes(), |line| lines.push(line.to_owned()));

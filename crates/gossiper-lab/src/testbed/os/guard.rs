@@ -10,6 +10,8 @@ use std::io::{self, Write};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStdin, Command, Stdio};
 
+use super::strays::Helper;
+
 /// Keeps the groups in a list, separated by spaces. A group has the number of its first process.
 const SCRIPT: &str = r#"
 groups=" "
@@ -30,6 +32,7 @@ done
 pub(crate) struct Guard {
     child: Child,
     stdin: Option<ChildStdin>,
+    _helper: Helper,
 }
 
 impl Guard {
@@ -43,12 +46,7 @@ impl Guard {
             .process_group(0)
             .spawn()?;
         let stdin = child.stdin.take();
-        Ok(Self { child, stdin })
-    }
-
-    /// The number of the shell's process.
-    pub(crate) fn id(&self) -> u32 {
-        self.child.id()
+        Ok(Self { _helper: Helper::new(child.id()), child, stdin })
     }
 
     /// A process group has started.

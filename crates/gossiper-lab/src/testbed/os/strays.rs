@@ -9,6 +9,7 @@
 
 use std::collections::HashSet;
 use std::fs;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
@@ -16,24 +17,45 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 /// ended needs many rounds.
 const ROUNDS_MAX: usize = 1000;
 
-/// Adopts orphans. Dropping it kills all children of this process except the guard.
+/// Marks a child as a guard or a fork server, and so as no orphan, until it is dropped.
 #[derive(Debug)]
-pub(super) struct Strays {
-    guard: u32,
+pub(super) struct Helper(u32);
+
+impl Helper {
+    pub(super) fn new(process: u32) -> Self {
+        helpers().push(process);
+        Self(process)
+    }
+}
+
+impl Drop for Helper {
+    fn drop(&mut self) {
+        helpers().retain(|&process| process != self.0);
+    }
+}
+
+fn helpers() -> MutexGuard<'static, Vec<u32>> {
+    static HELPERS: Mutex<Vec<u32>> = Mutex::new(Vec::new());
+    HELPERS.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Adopts orphans. Dropping it kills all children of this process except the testbed's helpers, so
+/// a command with several hosts keeps one until all hosts are gone. The default does nothing.
+#[derive(Debug, Default)]
+pub struct Strays {
     is_on: bool,
 }
 
 impl Strays {
-    /// Adopts orphans from now on, if that `is_wanted` and possible. Does nothing if there are
-    /// other children, for example after an `exec` in a script, because their orphans would be
-    /// mistaken for nodes.
-    pub(super) fn new(guard: u32, is_wanted: bool) -> Self {
-        let is_alone = || children("self").all(|child| child == guard);
-        Self { guard, is_on: is_wanted && is_alone() && take_in_orphans() }
+    /// Adopts orphans from now on, if that is possible. Does nothing if there are other children,
+    /// for example after an `exec` in a script, because their orphans would be mistaken for nodes.
+    pub fn adopt() -> Self {
+        let is_alone = children("self").all(|child| helpers().contains(&child));
+        Self { is_on: is_alone && take_in_orphans() }
     }
 
     /// All descendants of a process.
-    pub(super) fn of(&self, process: u32) -> HashSet<u32> {
+    pub(crate) fn of(&self, process: u32) -> HashSet<u32> {
         let mut found = HashSet::new();
         let mut open = vec![process];
         while let Some(process) = open.pop().filter(|_| self.is_on) {
@@ -43,25 +65,28 @@ impl Strays {
     }
 
     /// Kills those of these processes that are left.
-    pub(super) fn end(&self, processes: &HashSet<u32>) {
+    pub(crate) fn end(&self, processes: &HashSet<u32>) {
         self.end_children(|child| processes.contains(&child));
     }
 
     /// Collects the exit status of orphans. `nodes` are the children that aren't orphans.
-    pub(super) fn bury(&self, nodes: impl Iterator<Item = u32>) {
+    pub(crate) fn bury(&self, nodes: impl Iterator<Item = u32>) {
         if !self.is_on {
             return;
         }
-        let nodes: HashSet<u32> = nodes.chain([self.guard]).collect();
+        let nodes: HashSet<u32> = nodes.chain(helpers().clone()).collect();
         for orphan in children("self").filter(|child| !nodes.contains(child)).filter_map(pid) {
             let _ = waitpid(Some(orphan), WaitOptions::NOHANG);
         }
     }
 
     fn end_children(&self, is_meant: impl Fn(u32) -> bool) {
+        if !self.is_on {
+            return;
+        }
         for _ in 0..ROUNDS_MAX {
             let mut is_over = true;
-            let meant = children("self").filter(|&child| self.is_on && is_meant(child));
+            let meant = children("self").filter(|&child| is_meant(child));
             for child in meant.filter_map(pid) {
                 is_over = false;
                 let _ = kill_process(child, Signal::KILL);
@@ -76,7 +101,7 @@ impl Strays {
 
 impl Drop for Strays {
     fn drop(&mut self) {
-        self.end_children(|child| child != self.guard);
+        self.end_children(|child| !helpers().contains(&child));
     }
 }
 

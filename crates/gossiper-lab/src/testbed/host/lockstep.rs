@@ -1,0 +1,223 @@
+//! Lets virtual time pass: gives the nodes their turns.
+//!
+//! All nodes that are due at one moment run at once, on any number of cores. Their output is passed
+//! on when the last of them is idle, in the order of the nodes. So the machine's speed changes
+//! nothing in a run. Only the watchdog looks at real time, and it can only report an escape.
+
+use std::thread;
+use std::time::{Duration, Instant as WallClock, SystemTime};
+
+use gossiper_core::Instant;
+
+use super::{Clock, Error, Host, Node, Pipe, READ_BYTES_MAX, os, system};
+use crate::seed::Stream;
+use crate::testbed::Escape;
+use crate::testbed::turns::Turns;
+
+/// A node needs up to this long to start, by the seed, so that the nodes' timers don't coincide.
+const START_MS_MAX: u64 = 20;
+/// The nodes' wall clock at the start of a virtual run: 2027-01-15, 08:00 UTC.
+const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+/// How often stdout is emptied during a turn. A node blocks while that pipe is full.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(2);
+/// The output of one turn. It is four times the longest line.
+const TURN_BYTES_MAX: usize = 64 << 20;
+/// How often the watchdog looks at a node whose turn goes on.
+const WATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// The CPU time of one turn.
+const TURN_CPU_MAX: Duration = Duration::from_secs(2);
+/// A node is stuck if it is blocked at this many looks in a row. Where the system doesn't tell what
+/// a process does, a turn may last for the larger number of looks.
+const BLOCKED_LOOKS_MAX: u32 = 6;
+const BLIND_LOOKS_MAX: u32 = 40;
+
+/// One node's turn in progress.
+#[derive(Default)]
+struct Turn {
+    place: usize,
+    stdout: Vec<u8>,
+    stderr: Vec<u8>,
+    is_over: bool,
+    /// The exit status, if the node has ended.
+    status: Option<String>,
+    /// The node's CPU time at the watchdog's first and last look.
+    cpu: Option<(Duration, Duration)>,
+    idle_looks: u32,
+}
+
+impl Host {
+    /// Stops the nodes' time under a paced clock, or lets it go on. The nodes still handle lines.
+    pub fn freeze(&mut self, is_frozen: bool) {
+        self.follow_real_time();
+        self.is_frozen = is_frozen && self.program.clock() == Clock::Paced;
+    }
+
+    /// Whether the nodes' time stands still.
+    pub fn is_frozen(&self) -> bool {
+        self.is_frozen
+    }
+
+    /// Gives a new node its settings, and the time of its first turn.
+    pub(super) fn enroll(&self, place: usize, node: &mut Node) {
+        let mut chance = Stream::new(self.seed, "nodes");
+        chance.seek(place as u64, self.slots[place].starts);
+        let (epoch, start_ms) = match self.program.clock() {
+            Clock::Virtual => (EPOCH, 1 + chance.below(START_MS_MAX)),
+            _ => {
+                let today = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(EPOCH);
+                (today.saturating_sub(self.started.elapsed()), 0)
+            }
+        };
+        let races = u8::from(self.program.has_races);
+        let settings = format!("{} {} {races}\n", chance.next_u64(), epoch.as_nanos());
+        node.stdin.push(&[settings.as_bytes()]);
+        node.turns = Some(Turns::new(self.virtual_now + Duration::from_millis(start_ms)));
+    }
+
+    /// Moves a virtual clock to the next turn, or to `until`.
+    pub(super) fn jump(&mut self, until: Instant) -> Result<(), Error> {
+        // A turn at `until` waits for the next call, so that it gets the owner's lines of that moment.
+        let due = self.next_turn().filter(|&due| due < until || due <= self.virtual_now);
+        self.virtual_now = self.virtual_now.max(due.unwrap_or(until));
+        due.map_or(Ok(()), |_| self.play_turns())
+    }
+
+    /// Sleeps until the next turn under a paced clock, or until `until`.
+    pub(super) fn keep_pace(&mut self, until: Instant) -> Result<(), Error> {
+        self.follow_real_time();
+        let due = self.next_turn().filter(|&due| !self.is_frozen || due <= self.virtual_now);
+        thread::sleep(due.map_or(until, |due| until.min(due + self.lag)) - self.now());
+        self.follow_real_time();
+        self.play_turns()
+    }
+
+    fn follow_real_time(&mut self) {
+        match self.program.clock() {
+            Clock::Paced if self.is_frozen => self.lag = self.now() - self.virtual_now,
+            Clock::Paced => self.virtual_now = Instant::START + (self.started.elapsed() - self.lag),
+            Clock::Real | Clock::Virtual => {}
+        }
+    }
+
+    fn next_turn(&self) -> Option<Instant> {
+        self.slots.iter().filter_map(|slot| slot.node.as_ref()?.turns.as_ref()?.due()).min()
+    }
+
+    /// Plays the turns that are due.
+    fn play_turns(&mut self) -> Result<(), Error> {
+        let (now, mut turns) = (self.virtual_now, Vec::new());
+        for (place, slot) in self.slots.iter_mut().enumerate() {
+            if let Some(Node { turns: Some(state), stdin, .. }) = &mut slot.node
+                && state.due().is_some_and(|due| due <= now)
+            {
+                stdin.push(&[&state.begin(now)]);
+                stdin.flush();
+                turns.push(Turn { place, ..Turn::default() });
+            }
+        }
+        self.await_turns(&mut turns)?;
+        for Turn { place, stdout, stderr, status, .. } in turns {
+            let Some(node) = &mut self.slots[place].node else { continue };
+            for (pipe, bytes) in [(Pipe::Stderr, stderr), (Pipe::Stdout, stdout)] {
+                bytes.chunks(READ_BYTES_MAX).for_each(|it| node.split(pipe, it, &mut self.outputs));
+            }
+            // The work has taken real time already, and a frozen node must still get its lines.
+            if let (Clock::Paced, Some(state)) = (self.program.clock(), &mut node.turns) {
+                state.free = now;
+            }
+            if let Some(status) = status {
+                node.on_closed(now, &mut self.outputs);
+                self.on_ended(place, status);
+            }
+        }
+        Ok(())
+    }
+
+    fn await_turns(&mut self, turns: &mut [Turn]) -> Result<(), Error> {
+        let mut last_look = WallClock::now();
+        while turns.iter().any(|turn| !turn.is_over) {
+            let ready = self.poller.wait(SWEEP_INTERVAL).map_err(system("wait for pipes"))?;
+            let ready: Vec<usize> = ready.map(|(place, _)| place).collect();
+            let is_look = last_look.elapsed() >= WATCH_INTERVAL;
+            for turn in turns.iter_mut().filter(|turn| !turn.is_over) {
+                let node = self.slots[turn.place].node.as_mut().expect("it has a turn");
+                if is_look || ready.is_empty() || ready.contains(&turn.place) {
+                    turn.serve(node, &mut self.buffer)?;
+                }
+                if is_look && !turn.is_over {
+                    turn.watch(os::usage(node.child.id()))?;
+                }
+            }
+            if is_look {
+                last_look = WallClock::now();
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Turn {
+    /// Moves bytes through the node's pipes, and notices the end of the turn.
+    fn serve(&mut self, node: &mut Node, buffer: &mut [u8]) -> Result<(), Escape> {
+        node.stdin.flush();
+        // Stdout comes second, so that it is complete if stderr has the report.
+        let has_stderr = collect(node, Pipe::Stderr, buffer, &mut self.stderr)?;
+        let has_stdout = collect(node, Pipe::Stdout, buffer, &mut self.stdout)?;
+        self.is_over = node.turns.as_mut().expect("its time is virtual").end(&mut self.stderr)?;
+        if self.is_over && !has_stdout {
+            return Err(Escape::new("closes its stdout"));
+        }
+        if !self.is_over && !has_stderr {
+            self.status = node.child.ended();
+            self.is_over = self.status.is_some();
+        }
+        Ok(())
+    }
+
+    /// Judges a long turn by the node's CPU time, so that a busy machine causes no escape.
+    fn watch(&mut self, usage: Option<os::Usage>) -> Result<(), Escape> {
+        self.idle_looks += 1;
+        let Some(usage) = usage else {
+            let is_stuck = self.idle_looks > BLIND_LOOKS_MAX;
+            return if is_stuck {
+                Err(Escape::new("computes or blocks without end"))
+            } else {
+                Ok(())
+            };
+        };
+        let (first, last) = self.cpu.get_or_insert((usage.cpu, usage.cpu));
+        if std::mem::replace(last, usage.cpu) != usage.cpu || !usage.is_blocked {
+            self.idle_looks = 0;
+        }
+        if usage.cpu.saturating_sub(*first) > TURN_CPU_MAX {
+            let seconds = TURN_CPU_MAX.as_secs();
+            Err(Escape::new(format!("computes for {seconds} s without waiting, as in a busy loop")))
+        } else if self.idle_looks > BLOCKED_LOOKS_MAX {
+            Err(Escape::new("blocks in the system, for example because two threads read stdin"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Appends all that is in a pipe. Returns whether the pipe is still open.
+fn collect(
+    node: &mut Node,
+    pipe: Pipe,
+    buffer: &mut [u8],
+    all: &mut Vec<u8>,
+) -> Result<bool, Escape> {
+    while let Some(bytes) = node.read(pipe, buffer) {
+        all.extend_from_slice(bytes);
+        if all.len() > TURN_BYTES_MAX {
+            return Err(Escape::new(format!(
+                "prints {} MiB without waiting",
+                TURN_BYTES_MAX >> 20
+            )));
+        }
+        if bytes.len() < READ_BYTES_MAX {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,28 @@
+//! The one host for node programs, under every command of the workbench.
+//!
+//! A [`Host`] starts copies of a [`Program`], carries lines to and from them, and owns their
+//! [`Clock`]. Its owner only decides what happens next: it writes lines, [waits](Host::wait) until
+//! the time of its next decision, and takes the nodes' [`Output`]. That loop is the same under
+//! every clock.
+//!
+//! In virtual time, each node runs under the bootstrap in `python`, and does nothing between its
+//! `turns`. A program that does what the bootstrap can't control ends the run with an [`Escape`].
+//!
+//! Everything that depends on the operating system is in `os`.
+
+mod error;
+mod host;
+mod log;
+mod node;
+mod os;
+mod program;
+mod python;
+mod stdin;
+mod turns;
+
+pub(crate) use self::error::system;
+pub use self::error::{Error, Escape, HostError};
+pub use self::host::{Host, Output};
+pub(crate) use self::os::Guard;
+pub use self::os::{Strays, allow_files_for};
+pub use self::program::{Clock, Program};

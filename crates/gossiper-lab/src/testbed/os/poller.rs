@@ -1,0 +1,57 @@
+//! Waits for the pipes of many children.
+
+use std::io;
+use std::time::Duration;
+
+use mio::{Events, Interest, Poll, Token};
+
+use super::Started;
+
+/// Pipes that are reported after one wait.
+const EVENTS_MAX: usize = 1024;
+const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
+
+/// A pipe of a child.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Pipe {
+    Stdin,
+    Stdout,
+    Stderr,
+}
+
+/// Reports a pipe when it becomes ready, and not again until it was emptied or filled.
+#[derive(Debug)]
+pub(crate) struct Poller {
+    poll: Poll,
+    events: Events,
+}
+
+impl Poller {
+    pub(crate) fn new() -> io::Result<Self> {
+        Ok(Self { poll: Poll::new()?, events: Events::with_capacity(EVENTS_MAX) })
+    }
+
+    /// Watches a child's pipes, with or without stdout, until they are closed.
+    pub(crate) fn watch(&self, place: usize, child: &mut Started, stdout: bool) -> io::Result<()> {
+        let token = |pipe| Token(place * PIPES.len() + pipe as usize);
+        let registry = self.poll.registry();
+        registry.register(&mut child.stdin, token(Pipe::Stdin), Interest::WRITABLE)?;
+        if stdout {
+            registry.register(&mut child.stdout, token(Pipe::Stdout), Interest::READABLE)?;
+        }
+        registry.register(&mut child.stderr, token(Pipe::Stderr), Interest::READABLE)
+    }
+
+    /// The pipes that are ready, after at most this time. A signal ends the wait early.
+    pub(crate) fn wait(
+        &mut self,
+        timeout: Duration,
+    ) -> io::Result<impl Iterator<Item = (usize, Pipe)>> {
+        match self.poll.poll(&mut self.events, Some(timeout)) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => self.events.clear(),
+            result => result?,
+        }
+        let tokens = self.events.iter().map(|event| event.token().0);
+        Ok(tokens.map(|token| (token / PIPES.len(), PIPES[token % PIPES.len()])))
+    }
+}

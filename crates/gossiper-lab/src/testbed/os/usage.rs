@@ -1,0 +1,45 @@
+//! The time and the memory that a process uses. Only Linux tells.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+/// The unit of CPU time in `/proc`.
+const TICK_MS: u64 = 10;
+
+/// The figures of a process since its start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// The CPU time of all its threads.
+    pub(crate) cpu: Duration,
+    /// How long it has waited for a CPU, by the thread that has waited longest.
+    pub(crate) starved: Duration,
+    /// Whether no thread runs, or waits for a CPU or a disk.
+    pub(crate) is_blocked: bool,
+}
+
+pub(crate) fn usage(process: u32) -> Option<Usage> {
+    let folder = Path::new("/proc").join(process.to_string());
+    let ticks: u64 = stat(&folder)?.split(' ').skip(11).take(2).flat_map(str::parse::<u64>).sum();
+    let cpu = Duration::from_millis(ticks * TICK_MS);
+    let mut usage = Usage { cpu, starved: Duration::ZERO, is_blocked: true };
+    for thread in fs::read_dir(folder.join("task")).ok()?.flatten().map(|entry| entry.path()) {
+        usage.is_blocked &= !stat(&thread).is_some_and(|fields| fields.starts_with(['R', 'D']));
+        let figures = fs::read_to_string(thread.join("schedstat")).unwrap_or_default();
+        let waited = figures.split(' ').nth(1).and_then(|ns| ns.parse().ok());
+        usage.starved = usage.starved.max(Duration::from_nanos(waited.unwrap_or(0)));
+    }
+    Some(usage)
+}
+
+/// The bytes of a process that are in memory.
+pub(crate) fn memory(process: u32) -> Option<u64> {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
+    let kibibytes = status.split_once("VmRSS:")?.1.split_whitespace().next()?;
+    Some(kibibytes.parse::<u64>().ok()? << 10)
+}
+
+/// The fields of the file `stat` after the program's name, beginning with the state.
+fn stat(folder: &Path) -> Option<String> {
+    Some(fs::read_to_string(folder.join("stat")).ok()?.rsplit_once(") ")?.1.to_owned())
+}

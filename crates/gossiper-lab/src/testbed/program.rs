@@ -1,0 +1,163 @@
+//! A node program, and the clock that it runs by.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::python::Python;
+use super::{Error, Escape, Host, Output, os};
+use crate::lines;
+use crate::process::check_script;
+use crate::topology::Topology;
+
+/// In a rehearsal, a node has this long after each request. Its timers get six seconds in all.
+const REHEARSAL_PAUSE: Duration = Duration::from_secs(1);
+
+/// The clock of a host and its nodes.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Clock {
+    /// The nodes are plain processes.
+    Real,
+    /// Time jumps to the next event once all nodes wait. The same seed gives the same run.
+    Virtual,
+    /// The nodes' time is virtual, but keeps pace with real time unless it is frozen.
+    Paced,
+}
+
+impl Clock {
+    /// `real` or `virtual`, for results.
+    pub fn name(self) -> &'static str {
+        if self == Self::Real { "real" } else { "virtual" }
+    }
+}
+
+/// A node program. Its clones share one fork server, so make one program for all runs.
+#[derive(Clone, Debug)]
+pub struct Program {
+    command: Vec<String>,
+    folder: Option<PathBuf>,
+    clock: Clock,
+    /// `None` exactly if the clock is real.
+    python: Option<Arc<Python>>,
+    may_fork: bool,
+    pub(super) has_races: bool,
+}
+
+impl Program {
+    /// A program with its arguments, in real time and in the current folder.
+    pub fn new(command: Vec<String>) -> Self {
+        let clock = Clock::Real;
+        Self { command, folder: None, clock, python: None, may_fork: true, has_races: false }
+    }
+
+    /// A program in real time whose nodes run in this folder.
+    pub fn in_folder(command: Vec<String>, folder: PathBuf) -> Self {
+        Self { folder: Some(folder), ..Self::new(command) }
+    }
+
+    /// The same program under another clock. No process is started.
+    ///
+    /// # Errors
+    ///
+    /// If the clock isn't real, and the command doesn't start a Python file.
+    pub fn with_clock(&self, clock: Clock) -> Result<Self, Escape> {
+        let python = (clock != Clock::Real).then(|| Python::of(&self.command, self.folder()));
+        Ok(Self { clock, python: python.transpose()?.map(Arc::new), ..self.clone() })
+    }
+
+    /// Sets whether threads also switch at writes and flushes, by the seed. Real time ignores it.
+    #[must_use]
+    pub fn with_races(self, has_races: bool) -> Self {
+        Self { has_races, ..self }
+    }
+
+    /// Gives each node an interpreter of its own, as on systems that can't fork.
+    #[must_use]
+    pub fn without_forks(self) -> Self {
+        Self { may_fork: false, ..self }
+    }
+
+    /// The program and its arguments.
+    pub fn command(&self) -> &[String] {
+        &self.command
+    }
+
+    /// The clock.
+    pub fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    /// The same program in virtual time, after a rehearsal: one node gets a few requests, twice, in
+    /// separate interpreters. That finds most escapes before a run, and those that only show as
+    /// different output.
+    ///
+    /// # Errors
+    ///
+    /// If the program can't run in virtual time, or can't be started.
+    pub fn rehearsed(&self) -> Result<Self, Error> {
+        let program = match self.with_clock(Clock::Virtual) {
+            Ok(program) => program,
+            Err(escape) => {
+                // That a file is missing, or can't be started, is the more useful error.
+                Host::new(self.clone(), 1, 0)?.start(0, None)?;
+                return Err(escape.into());
+            }
+        };
+        if rehearse(program.clone())? != rehearse(program.clone().without_forks())? {
+            return Err(Escape::differs().into());
+        }
+        Ok(program)
+    }
+
+    fn folder(&self) -> &Path {
+        self.folder.as_deref().unwrap_or(Path::new("."))
+    }
+
+    pub(super) fn start(&self) -> io::Result<os::Started> {
+        if let Some(python) = &self.python {
+            return python.start(self.folder(), self.may_fork);
+        }
+        let unnamed = || io::Error::new(io::ErrorKind::InvalidInput, "no program is named");
+        let (program, args) = self.command.split_first().ok_or_else(unnamed)?;
+        check_script(program)?;
+        let mut command = Command::new(program);
+        command.args(args);
+        if let Some(folder) = &self.folder {
+            command.current_dir(folder);
+        }
+        os::Child::spawn(command)
+    }
+}
+
+/// A hash of the lines that one node prints, and of their times.
+fn rehearse(program: Program) -> Result<u64, Error> {
+    let names: Vec<String> = (1..=9).map(|number| format!("n{number}")).collect();
+    let requests = [
+        ("init", &*lines::init_fields(&names, 0)),
+        ("read", ""),
+        ("broadcast", r#""message":0"#),
+        // A node for a task without a topology may end here.
+        ("topology", &*lines::topology_fields(&names, Topology::Tree4)),
+        ("broadcast", r#""message":1"#),
+        ("read", ""),
+    ];
+    let (mut host, mut hash) = (Host::new(program, 1, 0)?, DefaultHasher::new());
+    host.start(0, None)?;
+    for (id, (kind, fields)) in (1..).zip(requests) {
+        let (line, body) = lines::request("c1", "n1", kind, fields, id);
+        host.write(0, &lines::delivered(id, "c1", "n1", &line[body]));
+        let end = host.now() + REHEARSAL_PAUSE;
+        while host.now() < end {
+            host.wait(end)?;
+            while let Some((_, output)) = host.take() {
+                if let Output::Line(line) = output {
+                    (host.now(), line).hash(&mut hash);
+                }
+            }
+        }
+    }
+    Ok(hash.finish())
+}

@@ -1,0 +1,6 @@
+"""Runs an unchanged Python program in virtual time. It needs CPython 3.9, and no package.
+
+`scheduler` lets one thread run at a time, and asks the host for time and input when all threads
+wait. `threads`, `sources`, and `streams` send the standard library's waits to the scheduler.
+`escapes` notices what they don't cover, and `main` starts the program.
+"""

@@ -1,0 +1,132 @@
+"""Starts the program as `python FILE` would, and ends it in the same way."""
+
+from __future__ import annotations
+
+import atexit
+import builtins
+import gc
+import io
+import os
+import sys
+import threading
+import traceback
+from contextlib import suppress
+from importlib.machinery import SourceFileLoader
+from types import ModuleType
+from typing import Any, NoReturn
+
+from . import escapes, forks, sources, streams, threads
+from .scheduler import SCHEDULER, patch
+
+# If the program mentions a word, its module is imported once for all forks. A node that isn't
+# forked imports the same modules, so that it reads the clock equally often.
+SHARED_MODULES = {
+    **{name: name for name in ("asyncio", "dataclasses", "datetime", "json", "logging", "uuid")},
+    "concurrent": "concurrent.futures.thread",
+}
+# The names of the bootstrap's files begin like this.
+OWN_FILES = "<gossiper"
+
+
+def without_own_frames(error: BaseException) -> BaseException:
+    """Removes the bootstrap's frames from an error, and from the errors that led to it."""
+    seen: set[int] = set()
+    link: BaseException | None = error
+    while link is not None and id(link) not in seen:
+        seen.add(id(link))
+        kept, entry = [], link.__traceback__
+        while entry:
+            if not entry.tb_frame.f_code.co_filename.startswith(OWN_FILES):
+                kept.append(entry)
+            entry = entry.tb_next
+        link.__traceback__ = None
+        for entry in reversed(kept):
+            entry.tb_next, link.__traceback__ = link.__traceback__, entry
+        link = link.__cause__ or link.__context__
+    return error
+
+
+def hide_own_frames() -> None:
+    real_hook, real_format = threading.excepthook, traceback.StackSummary.format
+
+    def hook(failure: Any) -> None:
+        without_own_frames(failure.exc_value)
+        real_hook(failure)
+
+    def format_stack(stack: traceback.StackSummary, **options: Any) -> list[str]:
+        stack[:] = [frame for frame in stack if not frame.filename.startswith(OWN_FILES)]
+        return real_format(stack, **options)
+
+    patch(threading, excepthook=hook)
+    patch(traceback.StackSummary, format=format_stack)
+
+
+def source_of(path: str) -> bytes:
+    try:
+        with open(path, "rb") as file:
+            return file.read()
+    except OSError as error:
+        SCHEDULER.escape(f"cannot be read ({error.strerror})")
+
+
+def run(path: str) -> int:
+    """Runs the program's main thread, and returns its exit code."""
+    module = sys.modules["__main__"] = ModuleType("__main__")
+    loader = SourceFileLoader("__main__", path)
+    vars(module).update(__file__=path, __builtins__=builtins, __cached__=None, __loader__=loader)
+    try:
+        exec(compile(source_of(path), path, "exec", dont_inherit=True), vars(module))
+    except SystemExit as end:
+        if end.code is None or isinstance(end.code, int):
+            return end.code or 0
+        print(end.code, file=sys.stderr)
+        return 1
+    except BaseException as error:
+        sys.excepthook(type(error), error, without_own_frames(error).__traceback__)
+        return 1
+    return 0
+
+
+def flush(*files: Any) -> None:
+    for file in files:
+        with suppress(Exception):
+            file.flush()
+
+
+def main(early_modules: set[str]) -> NoReturn:
+    """`early_modules` were imported before the bootstrap. The arguments are MODE FILE ARGS."""
+    mode, sys.argv = sys.argv[1], sys.argv[2:]
+    path = os.path.join(os.getcwd(), sys.argv[0])
+    folder = os.path.dirname(os.path.realpath(path))
+    threads.install()
+    sources.install()
+    streams.install()
+    hide_own_frames()
+    source = source_of(path)
+    for word, name in SHARED_MODULES.items():
+        if word.encode() in source:
+            __import__(name)
+    for name in sorted(sys.modules.keys() - early_modules - set(sys.builtin_module_names)):
+        if any(os.path.exists(f"{folder}/{name}{end}") for end in (".py", "/__init__.py")):
+            SCHEDULER.escape(f"has a module `{name}` beside it, which hides Python's own")
+    if not getattr(sys.flags, "safe_path", False):
+        sys.path.insert(0, folder)
+    # The collector would write to every object, and so copy the pages that the forks share.
+    gc.freeze()
+    if mode == "serve":
+        forks.serve()
+
+    seed, epoch, has_races = SCHEDULER.connect()
+    sources.begin(seed, epoch)
+    if has_races:
+        streams.provoke_races(seed)
+    escapes.install()
+    gc.collect()
+    code = run(path)
+    flush(sys.stderr, sys.stdout)
+    threads.shut_down()
+    atexit._run_exitfuncs()
+    # Tearing the interpreter down would take longer than many a run.
+    files = [it for it in gc.get_objects() if type(it) in (io.TextIOWrapper, io.BufferedWriter)]
+    flush(sys.stderr, sys.stdout, *(file for file in files if getattr(file, "mode", "r") != "r"))
+    os._exit(code & 0xFF)

@@ -1,0 +1,169 @@
+"""The clock of one node, the order of its threads, and its side of the protocol with the host.
+
+Threads are real, but only one of them runs. When that thread has to wait, it wakes the next thread
+that is ready. If no thread is ready, it reports to the host, and reads the host's next turn.
+`turns.rs` describes both messages.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from _thread import allocate_lock
+from collections import deque
+from collections.abc import Callable
+from heapq import heappop, heappush
+from typing import NoReturn
+
+# All times are in nanoseconds.
+# Two readings of the clock differ, because programs use them as ids, and divide by differences.
+READING = 1_000
+# A line of input takes time. Otherwise, a value that circles without latency would stop the clock.
+LINE = 50_000
+# Timers fire at multiples of this time, so that timers that are close share a turn.
+TIMER_GRID = 100_000
+# A program that polls this often in one turn is in a busy loop.
+POLLS_MAX = 200_000
+NEVER = 2**64 - 1
+
+write = os.write
+
+
+class Waiter:
+    """One wait of one thread. The thread goes on when another thread releases `gate`."""
+
+    __slots__ = ("gate", "is_over", "is_timed_out")
+
+    def __init__(self) -> None:
+        self.gate = allocate_lock()
+        self.gate.acquire()
+        self.is_over = False
+        self.is_timed_out = False
+
+
+class Scheduler:
+    """Only the running thread calls the scheduler, so its state needs no lock."""
+
+    def __init__(self) -> None:
+        # The node's clock. It is ahead of the host's clock by the work of the current turn.
+        self.now = 0
+        self.work = 0
+        self.polls = 0
+        self.input = bytearray()
+        self.is_input_closed = False
+        self.ready: deque[Waiter] = deque()
+        self.timers: list[tuple[int, int, Waiter]] = []
+        self.timers_set = 0
+        self.conditions: dict[Waiter, Callable[[], object]] = {}
+        self.reports = 2
+
+    def connect(self) -> list[int]:
+        """Takes stdin for the host's turns. Returns the numbers in the host's first line."""
+        self.turns = os.fdopen(os.dup(0), "rb")
+        self.reports = os.dup(2)
+        # The program still finds a pipe, as asyncio demands, but can't read a turn from it.
+        silent, _ = os.pipe()
+        os.dup2(silent, 0)
+        os.close(silent)
+        settings = [int(word) for word in self.turns.readline().split()]
+        self.take_turn()
+        return settings
+
+    def escape(self, reason: str) -> NoReturn:
+        """Ends a node that does what virtual time can't control. The reason follows "it"."""
+        write(self.reports, f"\0gossiper:escape {reason}\n".encode(errors="replace"))
+        os._exit(1)
+
+    def read_clock(self) -> int:
+        self.count_poll()
+        self.now += READING
+        return self.now
+
+    def count_poll(self) -> None:
+        self.polls += 1
+        if self.polls > POLLS_MAX:
+            self.escape("polls in a busy loop, without sleeping")
+
+    def wake(self, waiter: Waiter) -> None:
+        if not waiter.is_over:
+            waiter.is_over = True
+            self.ready.append(waiter)
+
+    def wait(self, waiter: Waiter, seconds: float | None = None) -> bool:
+        """Lets other threads run until the waiter is woken. Returns False after a timeout."""
+        if seconds is not None and seconds <= 0:
+            self.count_poll()
+            waiter.is_timed_out = True
+            self.wake(waiter)
+        elif seconds is not None:
+            due = ((self.now + int(seconds * 1e9)) // TIMER_GRID + 1) * TIMER_GRID
+            self.timers_set += 1
+            heappush(self.timers, (min(due, NEVER), self.timers_set, waiter))
+        self.pass_on()
+        waiter.gate.acquire()
+        return not waiter.is_timed_out
+
+    def wait_until(self, condition: Callable[[], object], seconds: float | None = None) -> bool:
+        """Waits for a condition, which is tested whenever no thread is ready."""
+        waiter = Waiter()
+        self.conditions[waiter] = condition
+        try:
+            return self.wait(waiter, seconds)
+        finally:
+            del self.conditions[waiter]
+
+    def has_input(self) -> bool:
+        return bool(self.input) or self.is_input_closed
+
+    def pass_on(self) -> None:
+        """Lets the next thread run. The calling thread must wait or end afterwards."""
+        while not self.ready:
+            for waiter, condition in self.conditions.items():
+                if condition():
+                    self.wake(waiter)
+            if not self.ready:
+                self.report()
+                self.take_turn()
+        self.ready.popleft().gate.release()
+
+    def report(self) -> None:
+        timers = self.timers
+        while timers and timers[0][2].is_over:
+            heappop(timers)
+        self.now += self.work
+        due = timers[0][0] if timers else NEVER
+        write(self.reports, b"\0gossiper:idle %d %d\n" % (self.now, due))
+
+    def take_turn(self) -> None:
+        head = self.turns.readline()
+        if not head:
+            os._exit(1)  # The host has ended.
+        now, size, is_closed = map(int, head.split())
+        lines = self.turns.read(size)
+        self.input += lines
+        self.is_input_closed = bool(is_closed)
+        self.now = max(self.now, now)
+        self.work = LINE * lines.count(b"\n")
+        self.polls = 0
+        timers = self.timers
+        while timers and timers[0][0] <= now:
+            waiter = heappop(timers)[2]
+            if not waiter.is_over:
+                waiter.is_timed_out = True
+                self.wake(waiter)
+
+
+SCHEDULER = Scheduler()
+
+
+def patch(owner: object, **attributes: object) -> None:
+    """Sets those of the attributes that this version of Python has on this system."""
+    for name, value in attributes.items():
+        if hasattr(owner, name):
+            setattr(owner, name, value)
+
+
+def hide_modules(*names: str) -> None:
+    """Hides C modules, so that the standard library falls back on its Python code."""
+    for name in names:
+        sys.modules[name] = None  # type: ignore[assignment]

@@ -1,0 +1,112 @@
+//! Recognizes a Python program, and starts it under the bootstrap that gives it virtual time.
+//!
+//! The bootstrap runs in the interpreter that the program's command names. Its source travels in the
+//! environment, so that no file has to be installed or cleaned up.
+
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use std::process::Command;
+use std::sync::{Arc, OnceLock};
+
+use super::{Escape, os};
+use crate::process::check_script;
+
+const LOADER: &str = include_str!("loader.py");
+/// Each module imports only earlier ones.
+const MODULES: [(&str, &str); 7] = [
+    ("scheduler", include_str!("bootstrap/scheduler.py")),
+    ("threads", include_str!("bootstrap/threads.py")),
+    ("sources", include_str!("bootstrap/sources.py")),
+    ("streams", include_str!("bootstrap/streams.py")),
+    ("escapes", include_str!("bootstrap/escapes.py")),
+    ("forks", include_str!("bootstrap/forks.py")),
+    ("main", include_str!("bootstrap/main.py")),
+];
+/// Linux reads this many bytes of a script's first line.
+const HEAD_BYTES: u64 = 256;
+
+/// A Python program.
+#[derive(Debug)]
+pub(super) struct Python {
+    /// The interpreter and its flags.
+    interpreter: Vec<String>,
+    /// The file and its arguments.
+    script: Vec<String>,
+    /// Started for the first node. `None` if this system or this interpreter can't fork.
+    server: OnceLock<Option<Arc<os::ForkServer>>>,
+}
+
+impl Python {
+    /// Understands `python3 -u node.py 5`, and `./node.py 5` if the file's `#!` line names Python.
+    pub(super) fn of(command: &[String], folder: &Path) -> Result<Self, Escape> {
+        let foreign = || Escape::new("isn't a Python file");
+        let program = command.first().ok_or_else(foreign)?;
+        let mut words = match is_python(program) {
+            true => command.to_vec(),
+            false => [&shebang(&folder.join(program)).ok_or_else(foreign)?, command].concat(),
+        };
+        let mut file = 1;
+        while let Some(flag) = words.get(file).and_then(|word| word.strip_prefix('-')) {
+            file += match flag {
+                "W" | "X" => 2,
+                _ if flag.starts_with(['W', 'X']) => 1,
+                // Other flags name no file, or make Python ignore the seed for hashes.
+                _ if !flag.is_empty() && flag.chars().all(|it| "bBOPqsSu".contains(it)) => 1,
+                _ => return Err(Escape::new(format!("is started with Python's flag -{flag}"))),
+            };
+        }
+        let is_source =
+            |name: &&String| ![".pyc", ".pyz", ".zip"].iter().any(|it| name.ends_with(it));
+        words
+            .get(file)
+            .filter(is_source)
+            .filter(|it| folder.join(it).is_file())
+            .ok_or_else(foreign)?;
+        let script = words.split_off(file);
+        Ok(Self { interpreter: words, script, server: OnceLock::new() })
+    }
+
+    /// Starts a node that waits for its settings and its first turn.
+    pub(super) fn start(&self, folder: &Path, may_fork: bool) -> std::io::Result<os::Started> {
+        let serve = || os::ForkServer::start(self.command("serve", folder)).ok().map(Arc::new);
+        let server = may_fork.then(|| self.server.get_or_init(serve).as_ref()).flatten();
+        match server.map(os::Child::fork) {
+            Some(Ok(started)) => Ok(started),
+            _ => os::Child::spawn(self.command("run", folder)),
+        }
+    }
+
+    fn command(&self, mode: &str, folder: &Path) -> Command {
+        let mut command = Command::new(&self.interpreter[0]);
+        command.args(&self.interpreter[1..]).args(["-c", LOADER, mode]).args(&self.script);
+        // The order of a set of strings depends on this seed.
+        command.current_dir(folder).env("PYTHONHASHSEED", "1");
+        command.env("GOSSIPER_MODULES", MODULES.map(|(name, _)| name).join(" "));
+        for (name, source) in MODULES {
+            command.env(format!("GOSSIPER_MODULE_{}", name.to_uppercase()), source);
+        }
+        command
+    }
+}
+
+fn is_python(program: &str) -> bool {
+    let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let version = name.trim_end_matches(".exe").strip_prefix("python");
+    version.is_some_and(|version| version.chars().all(|it| it.is_ascii_digit() || it == '.'))
+}
+
+/// The Python that the system would start for this file, with its flags.
+fn shebang(file: &Path) -> Option<Vec<String>> {
+    check_script(file.to_str()?).ok().filter(|()| os::is_executable(file))?;
+    let mut head = Vec::new();
+    File::open(file).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+    let head = String::from_utf8_lossy(&head);
+    let words: Vec<&str> = head.strip_prefix("#!")?.lines().next()?.split_whitespace().collect();
+    let words = match &words[..] {
+        [env, "-S", rest @ ..] if env.ends_with("/env") => rest,
+        [env, _] if env.ends_with("/env") => &words[1..],
+        words => words,
+    };
+    is_python(words.first()?).then(|| words.iter().map(|&word| word.to_owned()).collect())
+}

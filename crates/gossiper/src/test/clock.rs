@@ -1,0 +1,63 @@
+//! The flags that choose the nodes' clock. The comments of the fields are the help texts.
+
+use clap::Args;
+use gossiper_lab::testbed::{Clock, Error, Program};
+
+use crate::exit::{Failure, bad, crash};
+
+const CLOCK: &str = "Clock";
+
+#[derive(Args, Clone, Copy, Debug)]
+pub(crate) struct ClockArgs {
+    /// Run Python nodes in virtual time, and refuse a program for which that is impossible
+    ///
+    /// gossiper then controls the program's clock, its random choices, and the order of its
+    /// threads. Virtual time hides slow handlers; docs/learn/virtual-time.md has the details.
+    #[arg(long = "virtual", help_heading = CLOCK)]
+    is_virtual: bool,
+
+    /// Run the nodes as plain processes, in real time
+    #[arg(long, conflicts_with_all = ["is_virtual", "races"], help_heading = CLOCK)]
+    pub(crate) real_time: bool,
+
+    /// Also switch between a node's threads at writes and flushes, by the seed; implies --virtual
+    #[arg(long, help_heading = CLOCK)]
+    pub(crate) races: bool,
+}
+
+impl ClockArgs {
+    /// Whether the user insists on virtual time.
+    pub(crate) fn is_virtual(self) -> bool {
+        self.is_virtual || self.races
+    }
+
+    /// The clock of a command whose default is real time.
+    pub(crate) fn clock(self) -> Clock {
+        if self.is_virtual() { Clock::Virtual } else { Clock::Real }
+    }
+
+    /// A program under [that clock](Self::clock). Errors call it `name`.
+    pub(crate) fn program(self, command: Vec<String>, name: &str) -> Result<Program, Failure> {
+        let program = Program::new(command).with_races(self.races);
+        match self.is_virtual() {
+            true => program.rehearsed().map_err(|error| self.failure(name, error)),
+            false => Ok(program),
+        }
+    }
+
+    /// Explains why the program `name` can't run under the clock that the user has chosen.
+    pub(crate) fn failure(self, name: &str, error: Error) -> Failure {
+        let flags = match (self.is_virtual, self.races) {
+            (true, true) => "--virtual and --races",
+            (false, true) => "--races",
+            _ => "--virtual",
+        };
+        match error {
+            Error::Host(error) => crash(error),
+            Error::Escaped(why) => bad(format!(
+                "{name} cannot run in virtual time, because {why}. Leave out {flags} to run it in \
+                 real time"
+            )),
+        }
+    }
+}

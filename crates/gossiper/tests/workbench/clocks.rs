@@ -1,0 +1,35 @@
+//! `gossiper test --virtual` with Python programs.
+
+use crate::command::{Running, Scratch};
+use crate::skip;
+
+const HYBRID: &str = include_str!("../../../../examples/hybrid.py");
+
+fn start(source: &str, flags: &str) -> Option<Running> {
+    let scratch = Scratch::new();
+    let python = skip::find_program(&["python3"])?;
+    let program = format!("'{}' '{}'", python.display(), scratch.file("node.py", source));
+    let args: Vec<&str> = [&*program, "--out", "out"].into_iter().chain(flags.split(' ')).collect();
+    Some(Running::start_in(scratch, &args))
+}
+
+#[test]
+fn a_seed_repeats_every_message_under_all_faults() {
+    let flags = "--races --seed 3 --time-limit 20 --latency 20 --nemesis-interval 3 --nemesis \
+                 partition,one-way,kill,pause,loss,duplicate,reorder,slow";
+    let Some((one, other)) = start(HYBRID, flags).zip(start(HYBRID, flags)) else { return };
+    let (one, other) = (one.finish(), other.finish());
+    assert_eq!(one.results()["clock"], "virtual");
+    assert!(one.messages("gossip_sync").len() > 50, "{}", one.stdout);
+    assert!(one.lines("net.jsonl") == other.lines("net.jsonl"));
+}
+
+#[test]
+fn an_escape_in_the_middle_of_a_run_is_a_refusal_and_no_verdict() {
+    let late = "import os, threading\nthreading.Timer(15, os.system, ['true']).start()\n";
+    let Some(run) = start(&format!("{late}{HYBRID}"), "--virtual") else { return };
+    let run = run.finish();
+    assert_eq!(run.code, Some(254));
+    assert!(run.stderr.contains("because it starts another process"), "{}", run.stderr);
+    assert!(!run.out().join("results.json").exists());
+}
