@@ -1,7 +1,7 @@
 // The page of `gossiper compare`: coverage over time with a panel per setting, and one table.
 
 /* global LOOKS, build, bytes, chart, color, commandBox, count, el, faint, hidden, listed, lookOf, ms, num, onTheme */
-/* global roundAxis, run, scrolling, section, sharedLegend, swatch, tickMs, tickPercent */
+/* global roundAxis, run, scrolling, section, sharedLegend, showGrowth, swatch, tickMs, tickPercent */
 
 const ages = run.ages_ms;
 const rows = run.cases.flatMap((one) => one.rows);
@@ -250,6 +250,7 @@ function showFooter() {
 
 build([
   ["run-head", "Programs", showHead],
+  ["growth", "Rounds", showGrowth],
   ["coverage", "Coverage", showCoverage],
   ["figures", "Figures", showFigures],
   ["about", "About", showFooter],

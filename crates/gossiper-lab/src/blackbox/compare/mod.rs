@@ -148,6 +148,8 @@ pub struct Measurement {
     pub(crate) bytes: u64,
     /// The time between two rounds, if the program has rounds.
     pub(crate) round_ms: Option<f64>,
+    /// The messages of a node in one round.
+    pub(crate) fanout: Option<u32>,
     /// When the last value was broadcast.
     pub(crate) load_ms: f64,
     /// The host delivered 1 % of all messages at least this late.

@@ -12,7 +12,7 @@ const STYLES: [&str; 4] = [
 ];
 
 /// In this order, because they use each other. They share a scope.
-const SCRIPTS: [&str; 8] = [
+const SCRIPTS: [&str; 9] = [
     include_str!("../../../assets/report/base.js"),
     include_str!("../../../assets/simulation/run.js"),
     include_str!("../../../assets/report/theme.js"),
@@ -20,6 +20,7 @@ const SCRIPTS: [&str; 8] = [
     include_str!("../../../assets/report/chart.js"),
     include_str!("../../../assets/report/gestures.js"),
     include_str!("../../../assets/report/table.js"),
+    include_str!("../../../assets/compare/growth.js"),
     include_str!("../../../assets/compare/compare.js"),
 ];
 

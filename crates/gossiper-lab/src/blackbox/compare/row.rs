@@ -66,6 +66,8 @@ pub struct Row {
     pub rounds: Option<Spread>,
     /// The time between two rounds of a node.
     pub round_ms: Option<Spread>,
+    /// The messages of a node in one round.
+    pub fanout: Option<Spread>,
     /// The hops to the farthest node: the median over the values that have reached every node.
     pub hops: Option<Spread>,
     /// All messages between nodes, divided by the number of values.
@@ -107,6 +109,7 @@ impl Row {
             slowest_ms: spread(&|run| Some(Spread::of(run.times_ms())?.max)),
             rounds: spread(&|run| Some(run.time_ms()? / run.round_ms?)),
             round_ms: spread(&|run| run.round_ms),
+            fanout: spread(&|run| run.fanout.map(f64::from)),
             hops: spread(&|run| {
                 let complete = run.values.iter().filter(|value| value.time_ms().is_finite());
                 Some(Spread::of(complete.filter_map(|value| value.hops).map(f64::from))?.median)

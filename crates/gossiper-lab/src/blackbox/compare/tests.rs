@@ -147,6 +147,7 @@ fn the_interval_is_found_and_trades_messages_for_time() {
     let [fast, slow] = [200, 2000].map(|interval_ms| row(&design(), CALM, &gossip(interval_ms)));
     assert_eq!((fast.round_ms, slow.round_ms), (always(200.0), always(2000.0)));
     // In each of 40 or 4 rounds, each of the 6 nodes sends 5 messages. There are 6 values.
+    assert_eq!(fast.fanout, always(5.0));
     assert_eq!((fast.messages_per_value, slow.messages_per_value), (always(200.0), always(20.0)));
     assert!(fast.time_ms.unwrap().max <= 250.0 && slow.time_ms.unwrap().min > 250.0);
     assert_eq!(slow.rounds.unwrap().median, slow.time_ms.unwrap().median / 2000.0);

@@ -84,7 +84,7 @@ impl Run {
         let load = last_request.map_or(Duration::ZERO, |it| it.invoked.at - Instant::START);
         let idle = self.config.time_limit.saturating_sub(load);
         let nodes = self.config.nodes.len();
-        let round = self.experiment.take().and_then(|it| it.rhythm.interval(nodes, idle));
+        let round = self.experiment.take().and_then(|it| it.rhythm.rounds(nodes, idle));
         let hops: Vec<_> = (0..self.history.broadcasts()).map(|it| self.flow.hops(it)).collect();
         let mut problems: Vec<String> = Vec::new();
         self.tell_traceback(&mut problems);
@@ -112,7 +112,8 @@ impl Run {
             values: values.collect(),
             messages: results.figures.net.servers.messages,
             bytes: results.figures.net.servers.bytes,
-            round_ms: round.map(|round| round.as_secs_f64() * 1000.0),
+            round_ms: round.map(|(interval, _)| interval.as_secs_f64() * 1000.0),
+            fanout: round.map(|(_, messages)| messages),
             load_ms: load.as_secs_f64() * 1000.0,
             lateness_ms: results.host.lateness_ms.map_or(0.0, |late| late.p99),
             problems,

@@ -24,6 +24,8 @@ struct Bursts {
     /// When the latest burst began, and when its latest message was sent.
     began: Instant,
     last: Instant,
+    /// The messages of the latest burst.
+    size: u32,
 }
 
 /// The gaps between bursts.
@@ -31,37 +33,45 @@ struct Bursts {
 pub(super) struct Rhythm {
     /// By type and node.
     bursts: BTreeMap<(u16, usize), Bursts>,
-    /// By type, over all nodes.
-    gaps: BTreeMap<u16, Vec<Duration>>,
+    /// By type, over all nodes. Each gap has the size of the burst before it.
+    gaps: BTreeMap<u16, Vec<(Duration, u32)>>,
 }
 
 impl Rhythm {
     pub(super) fn on_sent(&mut self, node: usize, kind: Kind, now: Instant) {
-        let bursts = self.bursts.entry((kind.0, node)).or_insert(Bursts { began: now, last: now });
+        let bursts =
+            self.bursts.entry((kind.0, node)).or_insert(Bursts { began: now, last: now, size: 0 });
         if now - bursts.last > BURST_GAP {
-            self.gaps.entry(kind.0).or_default().push(now - bursts.began);
+            self.gaps
+                .entry(kind.0)
+                .or_default()
+                .push((now - bursts.began, std::mem::take(&mut bursts.size)));
             bursts.began = now;
         }
         bursts.last = now;
+        bursts.size += 1;
     }
 
-    /// The time between two rounds, if `nodes` nodes had rounds while they were `watched`.
-    pub(super) fn interval(self, nodes: usize, watched: Duration) -> Option<Duration> {
-        let (covered, interval) = self.gaps.into_values().filter_map(regular).max()?;
-        (covered >= watched.mul_f64(nodes as f64 * COVERED_MIN)).then_some(interval)
+    /// The time between two rounds, and the messages of a node in each, if `nodes` nodes had rounds
+    /// while they were `watched`.
+    pub(super) fn rounds(self, nodes: usize, watched: Duration) -> Option<(Duration, u32)> {
+        let (covered, interval, size) = self.gaps.into_values().filter_map(regular).max()?;
+        (covered >= watched.mul_f64(nodes as f64 * COVERED_MIN)).then_some((interval, size))
     }
 }
 
-/// The time that regular gaps cover, and their usual length.
-fn regular(mut gaps: Vec<Duration>) -> Option<(Duration, Duration)> {
+/// The time that regular gaps cover, their usual length, and the usual size of their bursts.
+fn regular(mut gaps: Vec<(Duration, u32)>) -> Option<(Duration, Duration, u32)> {
     gaps.sort_unstable();
     // The median is weighted by time, so that many short gaps between forwards don't decide it.
-    let half = gaps.iter().sum::<Duration>() / 2;
+    let half = gaps.iter().map(|it| it.0).sum::<Duration>() / 2;
     let mut passed = Duration::ZERO;
-    let usual = *gaps.iter().find(|&&gap| {
+    let usual = gaps.iter().map(|it| it.0).find(|&gap| {
         passed += gap;
         passed >= half
     })?;
-    gaps.retain(|gap| gap.abs_diff(usual) <= usual.mul_f64(TOLERANCE));
-    Some((gaps.iter().sum(), gaps[gaps.len() / 2]))
+    gaps.retain(|(gap, _)| gap.abs_diff(usual) <= usual.mul_f64(TOLERANCE));
+    let (gaps, mut sizes): (Vec<Duration>, Vec<u32>) = gaps.into_iter().unzip();
+    sizes.sort_unstable();
+    Some((gaps.iter().sum(), gaps[gaps.len() / 2], sizes[sizes.len() / 2]))
 }
