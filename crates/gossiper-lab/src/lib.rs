@@ -54,5 +54,7 @@ pub use self::blackbox::{
 };
 pub use self::conditions::{fault, network, seed, topology};
 #[doc(hidden)]
+pub use self::lines::dialect;
+#[doc(hidden)]
 pub use self::simulator::world;
 pub use self::simulator::{simulation, swarm};

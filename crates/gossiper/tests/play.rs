@@ -254,3 +254,47 @@ fn the_experiments_run_on_gossipers_own_node() {
     assert_eq!(table.lines().take(5).filter(|row| row.ends_with('·')).count(), 4, "{text}");
     expect(table, &["# Rounds:", "every running node has 42", "# Hybrid:", "n3: delivery_info_ok"]);
 }
+
+#[test]
+fn the_faults_of_test_work_with_maelstroms_names() {
+    let Some(node) = Variant::new("faults", "", "") else { return };
+    let script = "trace\npartition n1\nn0 broadcast 1\nheal\none-way out n0\nn0 broadcast 2\nheal\n\
+                  pause n2\nduplicate 100%\nreorder 100%\nslow 2\nhold\nn0 broadcast 3\n\
+                  step n0 n1 2\nstep n0 n1\nrelease\nshow\nresume n2\nwait 3\n";
+    let parts = [
+        "no message passes from n1 to n0 and n2, or back\n",
+        "n0 → n1  broadcast message=1  (tree, lost: the link is cut)\n",
+        "n0 → n1  broadcast message=2  (tree, lost: the link is cut)\n",
+        "n0 → n1  broadcast message=3  (tree)\n",
+        "n0 → n1  broadcast message=3  (tree, duplicate)\n",
+        "n2    paused\n",
+        "3 reached n2",
+    ];
+    expect(&node.play("n0..n2", script), &parts);
+}
+
+#[test]
+fn freeze_stops_the_timers_that_hold_lets_run() {
+    let timer = "import threading\n            threading.Timer(0.01, values.append, [7]).start()\n            \
+                 values.append(value)";
+    let Some(node) = Variant::new("freeze", "values.append(value)", timer) else { return };
+    let script =
+        "freeze\nn1 broadcast 42\nstep\nsleep 200ms\nn2 read\nrelease\nhold\nwait 7\nfindings\n";
+    let parts =
+        ["n2: read_ok messages=[42]\n", "Nobody has broadcast 7, but it is listed by n1 and n2."];
+    expect(&node.play("2", script), &parts);
+    let output = play(&[&node.1, "--nodes", "1", "--real-time"], "freeze\n");
+    assert!(lines(&output)[1].contains("in real time, because of --real-time"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn a_script_has_its_usual_result_if_a_node_escapes_from_virtual_time() {
+    let escapes = "value == 2 and __import__('os').system('true'); values.append(value)";
+    let Some(node) = Variant::new("escape", "values.append(value)", escapes) else { return };
+    let script = "n1 broadcast 1\nn1 broadcast 2\nn1 read\n";
+    let parts =
+        ["n1: read_ok messages=[1, 2]\n", "in real time, because it starts another process"];
+    expect(&node.play("1", script), &parts);
+    assert_eq!(play(&[&node.1, "--nodes", "1", "--virtual"], script).status.code(), Some(254));
+}

@@ -5,7 +5,7 @@ use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
 /// Fields that hold the numbers of a protocol, which may happen to equal a value.
-pub const NO_VALUES: [&str; 7] =
+pub(super) const NO_VALUES: [&str; 7] =
     ["type", "msg_id", "in_reply_to", "hops", "ttl", "round", "new_count"];
 
 /// The integers in a message that may be values: those in the protocol's fields `message` and

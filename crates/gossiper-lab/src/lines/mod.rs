@@ -5,6 +5,7 @@
 //! [`flaw`] explains what is wrong with a line that isn't a message.
 
 pub(crate) mod answer;
+pub mod dialect;
 pub(crate) mod flaw;
 mod integers;
 
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-pub use self::integers::NO_VALUES;
+use self::integers::NO_VALUES;
 pub(crate) use self::integers::{carried, integers};
 use crate::topology::Topology;
 use crate::verdict::What;

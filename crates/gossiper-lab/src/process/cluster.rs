@@ -20,7 +20,6 @@ pub use self::control::Held;
 use self::requests::{Asker, Open};
 use self::setup::Stage;
 use self::tape::Tape;
-pub use self::wire::Lose;
 use self::wire::{Message, Moved, Wire};
 use super::event::{ClusterConfig, Event};
 use crate::lines::{self, flaw};
@@ -37,6 +36,7 @@ const TURN: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 struct Slot {
     stage: Stage,
+    is_paused: bool,
     /// The unanswered requests, the oldest first.
     open: VecDeque<Open>,
     /// The tracebacks since the last start.
@@ -68,11 +68,11 @@ impl Cluster {
     /// If a node can't be started, or the system refuses something else.
     pub fn start(config: ClusterConfig) -> Result<Self, HostError> {
         let links = config.topology.neighbors(config.nodes.len());
-        let program = Program::new(config.command.clone());
-        Self::open(config, program, Some(links), false)
+        let host = Host::new(Program::new(config.command.clone()), config.nodes.len(), 0)?;
+        Self::open(config, host, Some(links), false)
     }
 
-    /// Starts all nodes with this program and these links instead of those of the settings, and
+    /// Starts all nodes on this host, with these links instead of those of the settings, and
     /// records what happens. The owner has to call [`Self::take_entries`] regularly.
     ///
     /// # Errors
@@ -81,20 +81,20 @@ impl Cluster {
     #[doc(hidden)]
     pub fn start_recorded(
         config: ClusterConfig,
-        program: Program,
+        host: Host,
         links: Option<Vec<Vec<usize>>>,
     ) -> Result<Self, HostError> {
-        Self::open(config, program, links, true)
+        Self::open(config, host, links, true)
     }
 
     fn open(
         config: ClusterConfig,
-        program: Program,
+        mut host: Host,
         links: Option<Vec<Vec<usize>>>,
         is_recorded: bool,
     ) -> Result<Self, HostError> {
         let count = config.nodes.len();
-        let mut host = Host::new(program, count, config.seed)?;
+
         host.own_children();
         let mut cluster = Self {
             slots: (0..count).map(|_| Slot::default()).collect(),
@@ -225,7 +225,10 @@ impl Cluster {
     fn end(&mut self, place: usize) {
         self.wire.kill(self.now(), place);
         let tracebacks = std::mem::take(&mut self.slots[place].tracebacks);
-        self.slots[place] = Slot { tracebacks, ..Slot::default() };
+        let old = std::mem::replace(&mut self.slots[place], Slot { tracebacks, ..Slot::default() });
+        if old.is_paused {
+            self.record_faults();
+        }
     }
 
     /// The nodes' mistakes since the last call, as sentences. They follow the rules of `gossiper

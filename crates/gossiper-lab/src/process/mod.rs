@@ -22,7 +22,7 @@ use gossiper_core::Instant;
 
 pub use self::cluster::Cluster;
 #[doc(hidden)]
-pub use self::cluster::{Held, Lose};
+pub use self::cluster::Held;
 pub use self::event::{ClusterConfig, Event};
 use self::lateness::Lateness;
 pub(crate) use self::script::check_script;

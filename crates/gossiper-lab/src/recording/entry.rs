@@ -30,7 +30,15 @@ impl Entry {
 #[allow(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum Event {
     /// A node or a client has sent a message with this JSON body. Later events name it by `id`.
-    Sent { id: u64, from: String, to: String, body: String },
+    /// A `copy` is the network's duplicate of the message before it.
+    Sent {
+        id: u64,
+        from: String,
+        to: String,
+        body: String,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        copy: bool,
+    },
     /// The receiver has got a message.
     Delivered { id: u64 },
     /// A message will never arrive.
@@ -65,6 +73,7 @@ pub enum Event {
     /// A caption that explains what happens next.
     Note { text: String },
     /// The nodes sent or logged too much, and this many messages and lines weren't recorded.
+    /// If both numbers are 0, the recording is only a part of its run.
     Skipped { messages: u64, lines: u64 },
 }
 
@@ -105,6 +114,14 @@ pub struct Faults {
     pub loss: f64,
     /// Further losses, each as the words after `lose` in a script, such as `n1 * gossip`.
     pub lose: Vec<String>,
+    /// The remaining rules, such as `partition n1 n2` and `duplicate 20%`.
+    pub rules: Vec<String>,
+    /// The sender and the receiver of each link that a cut or a partition blocks.
+    pub blocked: Vec<(String, String)>,
+    /// The nodes that are paused.
+    pub paused: Vec<String>,
+    /// Whether the nodes' clocks stand still.
+    pub frozen: bool,
     /// Whether messages are held.
     pub hold: bool,
     /// The mean latency between nodes in milliseconds.

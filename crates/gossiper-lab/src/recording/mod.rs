@@ -15,6 +15,7 @@
 //! The first line of the trace is the [`Head`], and every other line is an [`Entry`].
 
 mod entry;
+mod of_run;
 pub mod style;
 
 use std::collections::BTreeMap;
@@ -27,9 +28,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::entry::{Cause, Entry, Event, Faults};
 use crate::input;
-#[doc(hidden)]
-pub use crate::lines::NO_VALUES;
 
+/// The most nodes that a page shows. Nobody could watch more.
+pub const NODES_MAX: usize = 50;
 /// The version of the file's format.
 const FORMAT: u32 = 1;
 /// The beginning of each line of the trace.
@@ -39,6 +40,12 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The neighbors of each node, by name.
 pub type Links = BTreeMap<String, Vec<String>>;
+
+/// The links by name.
+pub fn named(names: &[String], links: &[Vec<usize>]) -> Links {
+    let near = |near: &Vec<usize>| near.iter().map(|&node| names[node].clone()).collect();
+    names.iter().cloned().zip(links.iter().map(near)).collect()
+}
 
 /// The cluster of a recording.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -54,6 +61,9 @@ pub struct Head {
     pub topology: Option<Links>,
     /// The place at which the page opens.
     pub mark: Option<Mark>,
+    /// The value that shows best what went wrong, if the mark doesn't tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value: Option<String>,
 }
 
 /// A rule that the recorded run breaks.
@@ -94,7 +104,8 @@ impl Recording {
     /// An empty recording of these nodes.
     pub fn new(program: &str, nodes: Vec<String>, topology: Option<Links>) -> Self {
         let (title, program) = (String::new(), program.to_owned());
-        let head = Head { format: FORMAT, title, program, nodes, topology, mark: None };
+        let head =
+            Head { format: FORMAT, title, program, nodes, topology, mark: None, value: None };
         Self { head, script: Vec::new(), entries: Vec::new() }
     }
 
@@ -105,7 +116,10 @@ impl Recording {
 
     /// Adds a message with a JSON body, and its fate. The caller chooses a different `id` for each.
     pub fn message(&mut self, id: u64, at: Duration, from: &str, to: &str, body: &str, fate: Fate) {
-        self.push(at, Event::Sent { id, from: from.into(), to: to.into(), body: body.into() });
+        self.push(
+            at,
+            Event::Sent { id, from: from.into(), to: to.into(), body: body.into(), copy: false },
+        );
         match fate {
             Fate::Delivered(end) => self.push(end.max(at), Event::Delivered { id }),
             Fate::Dropped(end, cause) => self.push(end.max(at), Event::Dropped { id, cause }),
@@ -122,7 +136,7 @@ impl Recording {
             let _ = writeln!(text, "# {}", one_line(line));
         }
         text += "# Replay:  gossiper play PROGRAM < FILE\n";
-        text += "# Watch:   gossiper play --web --recording FILE\n";
+        text += "# Watch:   gossiper play --web --recording FILE PROGRAM\n";
         for line in &self.script {
             let _ = writeln!(text, "{}", one_line(line));
         }
@@ -145,13 +159,14 @@ impl Recording {
         fs::write(path, self.to_text())
     }
 
-    /// Reads a file.
+    /// Reads a file, or the folder of a run of `gossiper test`.
     ///
     /// # Errors
     ///
     /// If the file can't be read, is too large, or has no valid trace.
     pub fn open(path: &Path) -> Result<Self, String> {
         let read = || match fs::metadata(path).map_err(|error| error.to_string())? {
+            file if file.is_dir() => of_run::read(path),
             file if !file.is_file() => Err("it isn't a file".into()),
             file if file.len() > FILE_BYTES_MAX => {
                 Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20))

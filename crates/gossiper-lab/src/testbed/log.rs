@@ -33,7 +33,9 @@ impl Log {
     /// Writes text, and passes complete lines to `on_line`. If the file is full or can't be
     /// written, the text still counts for the last lines.
     pub(super) fn take(&mut self, text: &[u8], mut on_line: impl FnMut(&str)) {
-        for part in text.split_inclusive(|&byte| byte == b'\n') {
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', text).map(|it| it + 1).chain([text.len()]) {
+            let part = &text[std::mem::replace(&mut start, end)..end];
             self.line.extend_from_slice(part);
             if part.ends_with(b"\n") || self.line.len() > TAIL_BYTES_MAX {
                 on_line(String::from_utf8_lossy(&self.line).trim_end_matches(['\n', '\r']));

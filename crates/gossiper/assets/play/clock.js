@@ -1,6 +1,6 @@
 // Moves the picture through the recording.
 //
-// The nodes run in real time, because their timers can't be slowed down. So the picture is a replay:
+// The nodes keep pace with real time, however slow the picture is. So the picture is a replay:
 // it slows down while messages travel, and falls behind. It catches up by playing faster, and by
 // skipping times in which no node gains a value and nothing breaks.
 

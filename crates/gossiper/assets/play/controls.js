@@ -24,11 +24,11 @@ function nextValue() {
 }
 
 const network = () => state.live.network(Infinity);
-const toggleHold = () => send(network().hold ? "release" : "hold");
+const toggleHold = () => send(network().hold ? "release" : state.status.why_real ? "hold" : "freeze");
 const chooseTool = (tool) => change({ tool, cutFrom: undefined });
 
 function toggleCut(one, other) {
-  const isCut = network().cuts.some((cut) => cut.includes(one) && cut.includes(other));
+  const isCut = network().blocked.some((cut) => cut.includes(one) && cut.includes(other));
   send(`${isCut ? "heal" : "cut"} ${one} ${other}`);
 }
 
@@ -58,7 +58,8 @@ export function placeButtons() {
       const size = `${2 * scene.radius + 4}px`;
       Object.assign(button.style, { left: `${x}px`, top: `${y}px`, width: size, height: size });
       const own = values.filter((value) => node.has(value, t)).join(", ") || "no value";
-      button.setAttribute("aria-label", `${node.name}: ${node.life(t).up ? `has ${own}` : "down"}`);
+      const silence = trace.silence(node, t);
+      button.setAttribute("aria-label", `${node.name}: ${node.life(t).up ? `has ${own}${silence ? `; ${silence}` : ""}` : "down"}`);
     },
   })));
 }
@@ -111,12 +112,13 @@ function startSettings() {
   options("topology", Object.entries(TOPOLOGIES));
   options("strategy", STRATEGIES.map((name) => [name, name]));
   const count = () => state.live.nodes.length;
+  const named = (number) => (state.live.byName.has("n0") ? `n0..n${number - 1}` : number);
   // Links that were given one by one don't fit another number of nodes.
   const shape = () => (Object.hasOwn(TOPOLOGIES, state.status.topology) ? state.status.topology : "tree2");
   setting("loss", (value) => `loss ${value}%`, () => Math.round(network().loss * 100), (value) => `${value} %`);
   setting("latency", (value) => `latency ${value}`, () => network().latency, (value) => `${value} ms`);
-  setting("count", (value) => `nodes ${value} ${shape()}`, count);
-  setting("topology", (value) => `nodes ${count()} ${value}`, () => state.status.topology);
+  setting("count", (value) => `nodes ${named(value)} ${shape()}`, count);
+  setting("topology", (value) => `nodes ${named(count())} ${value}`, () => state.status.topology);
   setting("strategy", (value) => `strategy ${value}`, () => state.status.strategy ?? "hybrid");
 }
 
@@ -159,7 +161,10 @@ export function startControls() {
     const { hold } = network();
     for (const button of tools) button.setAttribute("aria-pressed", button.dataset.tool === state.tool);
     byId("hold").classList.toggle("primary", hold);
-    setText(byId("hold"), hold ? "Release" : "Hold");
+    const why = state.status.why_real;
+    setText(byId("hold"), hold ? "Release" : why ? "Hold" : "Freeze");
+    const timers = why ? `. The nodes’ own timers go on: the program runs in real time, because ${why}` : ", and the nodes’ timers";
+    byId("hold").title = `Stop messages in flight${timers}. Key: H`;
     byId("step").disabled = byId("drop").disabled = !hold;
     byId("strategy").parentNode.hidden = !state.status.strategy;
     placeButtons();

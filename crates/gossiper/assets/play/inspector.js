@@ -1,7 +1,7 @@
 // The details of a node or a message, and lists of messages.
 
 import { countUntil, isHeld } from "./model.js";
-import { ROLES, short } from "./paint.js";
+import { ROLES } from "./paint.js";
 import { el, moment, ms } from "./report.js";
 import { change, reveal, select, send, state } from "./state.js";
 import { followEnd, setText, sync, textItem, valueItems } from "./view.js";
@@ -38,7 +38,7 @@ function indented(json) {
 
 /** The type and the values of a message. A list of values gets a line of its own. */
 function summary({ kind, values }) {
-  const named = values.slice(0, VALUES_SHOWN).map((value) => short(value, 24));
+  const named = values.slice(0, VALUES_SHOWN).map((value) => state.trace.label(value));
   const rest = values.length > VALUES_SHOWN ? [`and ${values.length - VALUES_SHOWN} more`] : [];
   const text = [...named, ...rest].join(" ");
   return values.length > 1 ? [kind, text] : [`${kind} ${text}`, ""];
@@ -50,7 +50,7 @@ export function matching(filter) {
   return (it) =>
     words.every((word) =>
       [it.from, it.to, it.kind, it.role].includes(word) || it.values.includes(word) || it.values.includes(`"${word}"`) ||
-      fate(it, state.t).split(/:? /).includes(word));
+      it.values.some((value) => state.trace.label(value) === word) || fate(it, state.t).split(/:? /).includes(word));
 }
 
 /** Items for `sync`: the latest messages that pass a test, the newest first. Held messages come first. */
@@ -98,6 +98,7 @@ function ofMessage(message) {
   if (isHeld(message, trace.now)) facts.push(", and held.");
   else if (message.cause) facts.push(`, and ${CAUSES[message.cause]}.`);
   else facts.push(message.end < Infinity && role !== "client" ? `, delivered ${ms(message.end - message.at)} later.` : ".");
+  if (message.copy) facts.push(" The network has made this copy; the node sent the message once.");
   if (duplicate && role !== "client") facts.push(` A duplicate: ${to} already had ${message.values.length > 1 ? "all its values" : "its value"}.`);
   if (message.wantsReply && !reply && !message.cause && message.end < trace.now) facts.push(" It has a msg_id, and no reply.");
   const actions = [];
@@ -115,13 +116,13 @@ function ofMessage(message) {
 function ofNode(node) {
   const { trace, t } = state;
   const { name } = node;
-  const [life, crash] = [node.life(t), node.crash(t)];
+  const [life, crash, silence] = [node.life(t), node.crash(t), trace.silence(node, t)];
   const isUp = node.life(Infinity).up;
   const end = countUntil(node.stderr, t);
   const lines = node.stderr.slice(Math.max(0, end - 200), end).map(({ line }) => line);
   const heading = (text) => textItem(text, "h3", {}, text);
   const near = node.usesTopology(t) && Object.hasOwn(trace.head.topology ?? {}, name) ? trace.head.topology[name] : [];
-  const facts = life.up ? `${name} is running.` : `${name} is down${life.status ? `: ${life.status}` : ""}.`;
+  const facts = life.up ? `${name} is running${silence ? ` (${silence})` : ""}.` : `${name} is down${life.status ? `: ${life.status}` : ""}.`;
   const actions = [[isUp ? "Kill" : "Start", () => send(`${isUp ? "kill" : "start"} ${name}`)]];
   const stderr = (pre) => followEnd(pre, () => setText(pre, lines.join("\n") || "(nothing)"));
   return [

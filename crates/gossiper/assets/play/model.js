@@ -2,6 +2,8 @@
 
 /** A node has listed a value at most this long after the message that brought it. */
 const READ_DELAY = 600;
+/** A longer value gets a label, because it would run through the picture. */
+const VALUE_CHARS_MAX = 6;
 
 /** The number of items, sorted by `at`, that are at or before a time. */
 export function countUntil(items, t) {
@@ -31,7 +33,7 @@ class Node {
     this.index = index;
     /** Each start, kill, and end: {at, up, status}. */
     this.lives = [{ at: -1, up: true }];
-    /** For each value, the times in which the node has listed it: {at, until, via, forgotten}. */
+    /** For each value, the times in which the node has listed it: {at, until, via}. */
     this.values = new Map();
     /** For each value that the node doesn't list yet, the messages that have brought it. */
     this.arrivals = new Map();
@@ -79,13 +81,11 @@ export class Trace {
     this.byId = new Map();
     /** Lists of messages that may get a reply, by sender, receiver, and `msg_id`. A retry has the same `msg_id`. */
     this.open = new Map();
-    /** Each value, in the order of appearance: {at, index, isGiven}. */
+    /** Each value, in the order of appearance: {at, index}. */
     this.values = new Map();
-    this.networks = [{ at: -1, cuts: [], loss: 0, lose: [], hold: false, latency: 0 }];
+    this.networks = [{ at: -1, cuts: [], loss: 0, lose: [], rules: [], blocked: [], paused: [], hold: false, latency: 0 }];
     this.log = [];
     this.notes = [];
-    this.mistakes = [];
-    this.skipped = [];
     /** The moments that the picture never skips: {at, kind, …}. */
     this.notable = [];
     this.entries = 0;
@@ -95,6 +95,37 @@ export class Trace {
 
   network(t) {
     return latest(this.networks, t);
+  }
+
+  /** Whether no message passes from one node to another at a time. */
+  isBlocked(from, to, t) {
+    const { closed } = this.network(t);
+    return [`${from.name} ${to.name}`, `${from.name} *`, `* ${to.name}`, "* *"].some((link) => closed?.has(link));
+  }
+
+  /** Why a node that is up takes no part in the cluster, if it doesn't. */
+  silence(node, t) {
+    const { paused, closed } = this.network(t);
+    if (paused.includes(node.name)) return "paused";
+    if (!closed?.size || this.nodes.length === 1) return undefined;
+    const peers = this.nodes.filter((peer) => peer !== node);
+    const [isMute, isDeaf] = [peers.every((peer) => this.isBlocked(node, peer, t)), peers.every((peer) => this.isBlocked(peer, node, t))];
+    // Of two nodes, both are cut off, but a rule may name only one.
+    if (peers.length === 1 && [`${peers[0].name} *`, `* ${peers[0].name}`].some((link) => closed.has(link))) return undefined;
+    return isMute && isDeaf ? "cut off" : isMute ? "not heard" : isDeaf ? "hears nothing" : undefined;
+  }
+
+  /** A short name for a value: the value itself, or v1, v2, … in the order of appearance. */
+  label(value) {
+    return value.length > VALUE_CHARS_MAX && this.values.has(value) ? `v${this.values.get(value).index + 1}` : value;
+  }
+
+  /** The value that a failure is about: the one that the recording names, or that its explanation or its message has. */
+  guiltyValue() {
+    const { value, mark } = this.head;
+    const named = mark?.detail.match(/\d+/g)?.find((number) => number.length > VALUE_CHARS_MAX && this.values.has(number));
+    const carried = mark?.messages.map((id) => this.byId.get(id)?.values).findLast((values) => values?.length === 1);
+    return value ?? named ?? carried?.[0];
   }
 
   /** The values that have appeared until a time, the oldest first. */
@@ -111,38 +142,35 @@ export class Trace {
     else if (message) this.#moved(at, message, entry);
     else if (node) this.#changed(at, node, entry);
     else if (entry.event === "network") {
-      this.networks.push({ ...entry, at });
+      const links = [...entry.blocked, ...entry.cuts, ...entry.cuts.map((cut) => cut.toReversed())];
+      this.networks.push({ ...entry, at, closed: new Set([...links.map((link) => link.join(" ")), ...entry.lose]) });
       this.#mark({ at, kind: "network" });
     } else if (entry.event === "command" || entry.event === "said") {
       this.log.push({ at, text: entry.text, isTyped: entry.event === "command" });
     } else if (entry.event === "note") {
       this.notes.push({ at, text: entry.text });
       this.#mark({ at, kind: "note" });
-    } else if (entry.event === "mistake") {
-      this.mistakes.push({ at, text: entry.text });
-      this.#mark({ at, kind: "mistake" });
-    } else if (entry.event === "skipped") this.skipped.push({ ...entry, at });
+    } else if (entry.event === "mistake") this.#mark({ at, kind: "mistake" });
   }
 
   #mark(moment) {
     this.notable.splice(countUntil(this.notable, moment.at), 0, moment);
   }
 
-  #know(value, at, isGiven) {
-    if (!this.values.has(value)) this.values.set(value, { at, index: this.values.size, isGiven });
+  #know(value, at) {
+    if (!this.values.has(value)) this.values.set(value, { at, index: this.values.size });
   }
 
-  #sent(at, { id, from, to, body, role, kind, values, duplicate }) {
+  #sent(at, { id, from, to, body, role, kind, values, duplicate, copy }) {
     const json = parsed(body);
     // The checker's network has no latency, but a message needs some time to be seen.
     const hop = Math.max(this.network(at).latency, 2);
     const message = {
-      id, at, from, to, body, role, kind, values, duplicate, hop,
+      id, at, from, to, body, role, kind, values, duplicate, copy, hop,
       sender: this.byName.get(from),
       receiver: this.byName.get(to),
       wantsReply: json.msg_id != null && json.in_reply_to == null && role !== "ack" && kind !== "gossiper_frame",
       isReply: json.in_reply_to != null,
-      isList: Object.values(json).some(Array.isArray),
       // How far it has come at which time. The last point is a guess while it is in flight.
       way: [{ at, part: 0 }, { at: at + hop, part: 0.97 }],
       holds: [],
@@ -151,7 +179,7 @@ export class Trace {
     };
     this.messages.push(message);
     this.byId.set(id, message);
-    if (kind !== "read_ok") values.forEach((value) => this.#know(value, at, true));
+    if (kind !== "read_ok") values.forEach((value) => this.#know(value, at));
     if (message.wantsReply) {
       const key = `${from} ${to} ${JSON.stringify(json.msg_id)}`;
       if (!this.open.get(key)?.push(message)) this.open.set(key, [message]);
@@ -211,7 +239,7 @@ export class Trace {
     if (entry.event === "values") {
       for (const value of entry.lost) {
         const span = node.has(value, at);
-        if (span) Object.assign(span, { until: at, forgotten: true });
+        if (span) span.until = at;
       }
       for (const value of entry.gained.filter((value) => !node.has(value, at))) {
         const arrivals = node.arrivals.get(value) ?? [];
@@ -220,7 +248,7 @@ export class Trace {
         const since = Math.max(recent?.end ?? at, spans.at(-1)?.until ?? 0);
         node.values.set(value, [...spans, { at: since, until: Infinity, via: recent ?? arrivals.at(-1) }]);
         node.arrivals.delete(value);
-        this.#know(value, since, at <= this.since);
+        this.#know(value, since);
         this.#mark({ at: since, kind: "gain", node, value });
       }
     } else if (["started", "killed", "ended"].includes(entry.event)) {

@@ -10,7 +10,7 @@ import { byId, errorOf, followEnd, setText, sync, textItem, tinted, valueItems }
 
 const LEGEND = [
   ["tree", "Goes along a link of the topology", { role: "tree" }],
-  ["gossip", "Its type says so, or it goes to a node that is no neighbor", { role: "gossip" }],
+  ["gossip", "Its type or a field says so, or it goes to a node that is no neighbor", { role: "gossip" }],
   ["bypass", "Goes around a neighbor that hasn’t acknowledged", { role: "bypass" }],
   ["duplicate", "The receiver already has its values", { role: "tree", duplicate: true }],
   ["no value", "Carries no value", { role: "gossip", tones: [] }],
@@ -51,9 +51,9 @@ export function showBanners() {
     const { mark, title } = opened.head;
     const marked = (mark?.messages ?? []).map((id) => opened.byId.get(id)).filter(Boolean).slice(-4).reverse();
     add(
-      mark ? "bad" : "", mark?.rule ?? "A saved session", [mark?.detail, title && `(${title})`].filter(Boolean).join(" "),
+      mark ? "bad" : "", mark?.rule ?? "A saved session", [mark?.detail, title && `(${title})`, status.no_replay && "To replay it, add the program to your command."].filter(Boolean).join(" "),
       ...marked.map((it) => [`${it.from} → ${it.to} ${short(it.kind, 20)}`, () => reveal(it)]),
-      ["Replay on the live cluster", () => send("replay")],
+      ...(status.no_replay ? [] : [["Replay on the live cluster", () => send("replay")]]),
       ["Live cluster", goLive],
     );
   } else if (opened) add("", "This is the live cluster.", "A replay may differ from the recording.", ["Back to the recording", showOpened]);
@@ -66,14 +66,17 @@ function showStrip() {
   const focus = focusedValue();
   const all = trace.valuesAt(t);
   // More buttons would cover the nodes.
-  const most = all.slice(-4).some((value) => value.length > 4) ? 2 : 4;
-  const values = all.filter((value, index) => index >= all.length - most || value === focus);
+  const most = trace.guilty ? 0 : all.slice(-4).some((value) => value.length > 4) ? 2 : 4;
+  const spelled = (value, chars) => (trace.label(value) === value ? value : `${trace.label(value)} = ${short(value, chars)}`);
+  const values = all.filter((value, index) => index >= all.length - most || value === focus || value === trace.guilty);
   const chips = values.map((value) => ({
     key: `${trace.values.get(value).index} ${value}`,
-    make: () => tinted(el("button", { type: "button", onclick: () => change({ value }) }, el("b", {}, short(value, 12)), el("span")), value),
+    make: () => tinted(el("button", { type: "button", onclick: () => change({ value }) }, el("b"), el("span")), value),
     update: (button) => {
       const holders = trace.nodes.filter((node) => node.has(value, t)).length;
       setText(button.lastChild, value === focus ? `at ${holders} of ${count(trace.nodes.length, "node")}` : `${holders}/${trace.nodes.length}`);
+      setText(button.firstChild, value === focus ? spelled(value, 12) : trace.label(value));
+      button.classList.toggle("guilty", value === trace.guilty);
       button.setAttribute("aria-pressed", value === focus);
     },
   }));
@@ -81,16 +84,16 @@ function showStrip() {
     change({ value: target.value });
     target.selectedIndex = 0;
   };
-  const options = all.map((value) => textItem(`=${value}`, "option", { value }, short(value, 24)));
+  const options = all.map((value) => textItem(`=${value}`, "option", { value }, spelled(value, 24)));
   const menu = {
     key: "all",
     make: () => el("select", { "aria-label": "All values", onchange: choose }),
     update: (it) => sync(it, [textItem("count", "option", { value: "" }, count(all.length, "value")), ...options]),
   };
   sync(byId("values"), values.length < all.length ? [menu, ...chips] : chips);
-  const { loss, lose, hold } = trace.network(t);
+  const { loss, lose, rules, hold, frozen } = trace.network(t);
   const held = hold ? trace.inFlight(t, Infinity).filter((message) => isHeld(message, t)).length : 0;
-  const faults = [loss > 0 && `${Math.round(loss * 100)} % loss`, ...lose.slice(0, 3).map((rule) => `lose ${rule}`), hold && `${held} held`];
+  const faults = [loss > 0 && `${Math.round(loss * 100)} % loss`, ...lose.slice(0, 3).map((rule) => `lose ${rule}`), ...rules.map((rule) => short(rule, 40)), hold && `${held} held`, frozen && "timers frozen"];
   sync(byId("faults"), faults.filter(Boolean).map((text, index) => textItem(`${index}`, "span", {}, text)));
 }
 
@@ -103,22 +106,24 @@ function showCaption() {
   else if (isLive && cutFrom) text = `Now click the node to cut off from ${cutFrom}.`;
   else if (note && !(isLive && note.at <= actedAt && actedAt <= t)) [kind, text] = ["note", note.text];
   else if (isLive && status.starting) text = "The nodes are starting…";
-  else if (isLive && trace.network(t).hold) text = "Messages wait for Step, Drop, or Release. The nodes’ own timers go on.";
+  else if (isLive && trace.network(t).hold) {
+    const why = status.why_real ? `: the program runs in real time, because ${status.why_real}` : "";
+    text = `Messages wait for Step, Drop, or Release. The nodes’ own timers ${trace.network(t).frozen ? "stand still" : `go on${why}`}.`;
+  }
   byId("caption").className = kind;
   setText(byId("caption"), text);
 }
 
 function showFindings() {
-  const { trace, t } = state;
-  const found = findings(trace, t, trace.head.program.startsWith("gossiper node "), focusedValue());
-  const items = found.map(({ key, text, isBad, isPlain, node, message }) => ({
-    key: `${key} ${node?.name} ${message?.id}`,
+  const { byId: messages } = state.trace;
+  const items = findings().map(({ key, text, tone, node, message }) => ({
+    key: `${key} ${node} ${messages.get(message)?.id}`,
     make: () => {
-      const onclick = () => (node ? select({ name: node.name }) : inspect(state.trace.byId.get(message.id)));
-      return el("li", {}, el("span"), node || message ? el("button", { type: "button", class: "link", onclick }, "Show") : null);
+      const onclick = () => (node ? select({ name: node }) : inspect(state.trace.byId.get(message)));
+      return el("li", {}, el("span"), node || messages.has(message) ? el("button", { type: "button", class: "link", onclick }, "Show") : null);
     },
     update: (item) => {
-      item.className = isBad ? "bad" : isPlain ? "" : "odd";
+      item.className = tone;
       setText(item.firstChild, text);
     },
   }));
@@ -135,7 +140,7 @@ function rosterItems() {
     update: ({ children: [, values, aside, line] }) => {
       const [life, crash] = [node.life(t), node.crash(t)];
       sync(values, life.up ? valueItems(node, 4) : [textItem("down", "span", { class: "bad" }, life.status ?? "down")]);
-      setText(aside, `sent ${countUntil(node.sent, t)}`);
+      setText(aside, [life.up && trace.silence(node, t), `sent ${countUntil(node.sent, t)}`].filter(Boolean).join(", "));
       setText(line, short(crash ? errorOf(crash) : (latest(node.stderr, t)?.line ?? ""), 200));
       line.className = crash ? "line bad" : "line";
     },

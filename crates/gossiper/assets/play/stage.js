@@ -49,8 +49,10 @@ export function drawStage(wall, flights, passed) {
     effects = [];
   }
   const pen = prepare(canvas, width, height);
-  const values = trace.valuesAt(t);
   const focus = focusedValue();
+  // While the value of a failure is shown, the other values stay in the background.
+  const guilty = focus === trace.guilty ? focus : undefined;
+  const values = guilty ? [guilty] : trace.valuesAt(t);
   drawLinks(pen, trace, t);
   // Arrows show how each node has got the value. Their heads stay above the nodes' labels.
   const deliveries = trace.nodes.map((node) => node.has(focus, t)?.via).filter((via) => via?.sender && via.role !== "client");
@@ -65,7 +67,7 @@ export function drawStage(wall, flights, passed) {
   }
   for (const node of trace.nodes) drawNode(pen, node, values, focus);
   for (const via of deliveries) arrowhead(pen, wayOf(via), Math.max(4.5, scene.radius * 0.22), ROLES[via.role].tone);
-  drawMessages(pen, flights, selected);
+  drawMessages(pen, flights, selected, guilty);
   effects = [...effects, ...passed.map((moment) => ({ ...moment, wall }))].slice(-60);
   effects = effects.filter((effect) => wall - effect.wall < EFFECT_TIME[effect.kind]);
   drawEffects(pen, wall, selected);
@@ -77,14 +79,16 @@ function drawLinks(pen, trace, t) {
   const isCut = ({ a, b }) => cuts.some((cut) => cut.includes(a) && cut.includes(b));
   scene.links = [
     ...links.filter((link) => !isCut(link)),
-    ...cuts.filter(([a, b]) => a && b).map(([a, b]) => ({ a, b, isCut: true })),
+    ...cuts.filter(([a, b]) => a && b).map(([a, b]) => ({ a, b })),
   ];
   for (const link of scene.links) {
     const [from, to] = [placeOf(link.a), placeOf(link.b)];
     pen.beginPath();
     pen.moveTo(from.x, from.y);
     pen.lineTo(to.x, to.y);
-    if (link.isCut) {
+    const blocked = [trace.isBlocked(link.a, link.b, t), trace.isBlocked(link.b, link.a, t)];
+    if (blocked[0] !== blocked[1]) stroke(pen, "bad", 1.5, [9, 5]);
+    else if (blocked[0]) {
       stroke(pen, "bad", 1.5, [3, 7]);
       const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
       const size = Math.max(7, scene.radius * 0.36);
@@ -116,15 +120,19 @@ function drawNode(pen, node, values, focus) {
   circle(pen, at, scene.radius);
   fill(pen, "panel");
   circle(pen, at, radius);
-  fill(pen, has ? toneOf(trace, focus) : life.up ? "panel" : "grid");
-  if (!has) stroke(pen, life.up ? "text-2" : "type-7", life.up ? 2 : 1.5, life.up ? [] : [3, 5]);
+  const silence = life.up && trace.silence(node, t);
+  pen.globalAlpha = silence && has ? 0.35 : 1;
+  fill(pen, has ? toneOf(trace, focus) : life.up && !silence ? "panel" : "grid");
+  pen.globalAlpha = 1;
+  if (silence) stroke(pen, "bad", 2, [5, 6]);
+  else if (!has) stroke(pen, life.up ? "text-2" : "type-7", life.up ? 2 : 1.5, life.up ? [] : [3, 5]);
   if (!life.up) {
     pen.globalAlpha = 0.45;
     cross(pen, at, radius * 0.68, "type-7", radius * 0.08);
     pen.globalAlpha = 1;
   }
   const size = Math.max(radius < 13 ? 9 : 11, radius * 0.62);
-  write(pen, radius < 13 ? node.name.slice(1) : node.name, at, size, has ? "panel" : life.up ? "text" : "text-2", 700);
+  write(pen, radius < 13 ? node.name.slice(1) : node.name, at, size, has && !silence ? "panel" : life.up ? "text" : "text-2", 700);
   pen.lineCap = "butt";
   for (const [index, value] of life.up ? ring.entries() : []) {
     const angle = (place) => (2 * Math.PI * place) / ring.length - Math.PI / 2;
@@ -141,11 +149,11 @@ function drawNode(pen, node, values, focus) {
     fill(pen, "bad");
     write(pen, "!", badge, big * 1.4, "panel", 800);
   }
-  if (trace.nodes.length > 12 || (life.up && values.length < 2)) return;
+  if (trace.nodes.length > 12 || (life.up && !silence && values.length < 2)) return;
   const own = values.filter((value) => node.has(value, t));
-  const list = own.length > 4 ? `${own.length} values` : own.map((value) => short(value, 8)).join(" ");
-  const text = life.up ? list : (life.status ?? "down");
-  if (text) pill(pen, text, { x: at.x, y: at.y + scene.radius + 15 }, life.up ? "text" : "bad", "panel");
+  const list = own.length > 4 ? `${own.length} values` : own.map((value) => trace.label(value)).join(" ");
+  const text = life.up ? silence || list : (life.status ?? "down");
+  if (text) pill(pen, text, { x: at.x, y: at.y + scene.radius + 15 }, life.up && !silence ? "text" : "bad", "panel");
 }
 
 function pill(pen, text, at, tone, ground) {
@@ -158,13 +166,13 @@ function pill(pen, text, at, tone, ground) {
   write(pen, text, { x, y: at.y }, 12, tone);
 }
 
-function drawMessages(pen, flights, selected) {
+function drawMessages(pen, flights, selected, guilty) {
   const { trace, t } = state;
   const size = Math.max(7, Math.min(13.5, scene.radius * 0.52));
   const marked = trace.head.mark?.messages ?? [];
   // Messages with new values are drawn on top of duplicates and acknowledgements.
-  const weight = (message) => (message === selected ? 2 : message.values.length > 0 && !message.duplicate ? 1 : 0);
-  const isBusy = flights.length > 16;
+  const weight = (message) => (message === selected ? 2 : (guilty ? message.values.includes(guilty) : message.values.length > 0) && !message.duplicate ? 1 : 0);
+  const isBusy = flights.length > 16 || Boolean(guilty);
   scene.messages = flights.toSorted((a, b) => weight(a) - weight(b) || b.id - a.id).map((message) => {
     const [way, part] = [wayOf(message), progress(message, t)];
     const { role, values, duplicate } = message;
@@ -175,7 +183,8 @@ function drawMessages(pen, flights, selected) {
     if (flights.length < 200) trail(pen, way, weight(message) > 0 ? 0 : Math.max(0, part - 0.3), part, role);
     pen.globalAlpha = fading * (isFaint ? 0.6 : 1);
     const tones = values.slice(-4).map((value) => toneOf(trace, value));
-    const label = values.length > 1 ? `×${values.length}` : values[0]?.length <= 3 ? values[0] : "";
+    const name = trace.label(values[0] ?? "");
+    const label = values.length > 1 ? `×${values.length}` : name.length <= 3 ? name : "";
     marker(pen, way, part, size, { role, tones, duplicate, label });
     if (t >= message.fails) {
       const reach = size * (values.length > 0 ? 0.9 : 0.5);
@@ -206,7 +215,7 @@ function drawEffects(pen, wall, selected) {
   for (const [node, message] of bubbles) {
     if (!node) continue;
     const { x, y } = placeOf(node);
-    const text = short([message.kind, ...message.values].join(" "), 32);
+    const text = short([message.kind, ...message.values.map((value) => state.trace.label(value))].join(" "), 32);
     const isMarked = state.trace.head.mark?.messages.includes(message.id);
     pill(pen, text, { x, y: Math.max(11, y - scene.radius - 17) }, "panel", isMarked ? "bad" : "text");
   }

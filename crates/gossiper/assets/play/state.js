@@ -76,6 +76,8 @@ export function showOpened() {
   const marked = byId.get(head.mark?.messages.at(-1));
   if (marked) reveal(marked);
   else seek(head.mark ? now : 0);
+  state.opened.guilty = state.opened.guiltyValue();
+  change({ value: state.opened.guilty ?? state.value });
 }
 
 /** The value that colors the nodes. */

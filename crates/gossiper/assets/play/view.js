@@ -1,6 +1,6 @@
 // Keeps elements up to date without replacing them, so that focus, clicks, and selected text survive.
 
-import { short, toneOf } from "./paint.js";
+import { toneOf } from "./paint.js";
 import { el } from "./report.js";
 import { state } from "./state.js";
 
@@ -49,10 +49,12 @@ export function tinted(element, value) {
 /** Items for `sync`: the newest values, each as the node has or lacks it. */
 export function valueItems(node, most) {
   const values = state.trace.valuesAt(state.t);
-  const chips = values.slice(-most).map((value) => {
+  const { guilty } = state.trace;
+  const shown = values.slice(0, -most).includes(guilty) ? [guilty, ...values.slice(1 - most)] : values.slice(-most);
+  const chips = shown.map((value) => {
     const has = Boolean(node.has(value, state.t));
     const props = has ? { class: "value" } : { class: "value lacking", role: "img", "aria-label": `lacks ${value}` };
-    return { key: `${has} ${value}`, make: () => tinted(el("span", props, short(value, 16)), value) };
+    return { key: `${has} ${value}`, make: () => tinted(el("span", { ...props, title: value }, state.trace.label(value)), value) };
   });
   if (values.length <= most) return chips;
   const own = values.filter((value) => node.has(value, state.t)).length;

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossiper_lab::recording::{Entry, Event, Head, Recording};
+use gossiper_lab::recording::{Entry, Event, Head, NODES_MAX, Recording};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::NODES_MAX;
+use super::findings::{Finding, History};
 use super::observer::{Observer, Seen, listed, wrapped};
 
 /// The JSON of all entries. This is ten minutes of 25 nodes that gossip once per second.
@@ -26,6 +26,7 @@ pub(super) struct Journal {
     /// Each entry, with its JSON for the page.
     entries: Vec<(Entry, Box<RawValue>)>,
     bytes: usize,
+    history: History,
     /// Counts the restarts of the cluster. Each begins a new recording.
     run: u64,
     /// Changes whenever entries are removed, so that the page fetches the rest again.
@@ -52,7 +53,16 @@ pub(super) struct Update<'a> {
 
 impl Journal {
     pub(super) fn new(head: Head) -> Self {
-        Self { head, entries: Vec::new(), bytes: 0, run: 1, edition: 1, since: 0, now: 0 }
+        Self {
+            history: History::new(&head),
+            head,
+            entries: Vec::new(),
+            bytes: 0,
+            run: 1,
+            edition: 1,
+            since: 0,
+            now: 0,
+        }
     }
 
     /// The journal of a saved recording. Nothing is folded, so that the marked message stays.
@@ -96,7 +106,22 @@ impl Journal {
         }
     }
 
-    fn add(&mut self, Seen { entry, meaning }: Seen) {
+    /// What stands out at this many microseconds. `focus` is the value of interest.
+    pub(super) fn findings(&self, at: u64, focus: Option<&str>) -> Vec<Finding> {
+        self.history.findings(at, focus)
+    }
+
+    /// What stands out at the end of the recording.
+    pub(super) fn latest_findings(&self) -> Vec<Finding> {
+        self.findings(self.now, None)
+    }
+
+    fn add(&mut self, seen: Seen) {
+        self.history.add(&seen);
+        self.keep(seen);
+    }
+
+    fn keep(&mut self, Seen { entry, meaning }: Seen) {
         // The page knows the meaning of a message from its first entry.
         let json = match (&entry.event, meaning) {
             (Event::Sent { .. }, meaning) => to_raw_value(&Seen { entry: entry.clone(), meaning }),
@@ -120,10 +145,11 @@ impl Journal {
         let recent = self.entries.split_off(old);
         let old = std::mem::take(&mut self.entries);
         self.since = old.last().map_or(self.since, |(entry, _)| entry.at);
+        self.history.forget_until(self.since);
         let (kept, values) = lasting(&old);
         self.entries = (0..).zip(old).filter(|(at, _)| kept.contains(at)).map(|it| it.1).collect();
         for entry in values {
-            self.add(Seen { entry, meaning: None });
+            self.keep(Seen { entry, meaning: None });
         }
         self.entries.sort_by_key(|(entry, _)| entry.at);
         self.entries.extend(recent);
@@ -208,7 +234,8 @@ mod tests {
             let [gained, lost] = [gained, lost].map(|it| it.iter().map(|&it| it.into()).collect());
             Event::Values { node: "n1".into(), gained, lost }
         };
-        let sent = |id, body| Event::Sent { id, from: "n1".into(), to: "n2".into(), body };
+        let sent =
+            |id, body| Event::Sent { id, from: "n1".into(), to: "n2".into(), body, copy: false };
         let killed = Event::Killed { node: "n2".into() };
         let start = [
             values(&["1", "2"], &[]),

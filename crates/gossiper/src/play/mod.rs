@@ -3,11 +3,12 @@
 //! [`command`] parses what the user types at the [`prompt`] or clicks in the [`web`] page, and a
 //! [`session`] carries it out on a cluster. A [`story`] describes how values travel. The cluster
 //! records every message; an [`observer`] says what each message is for, and the [`journal`] keeps
-//! the recent ones for the page and for `save`. The prompt runs in the main thread, because it must
-//! restore the terminal at the end.
+//! the recent ones for the page and for `save`, with their [`findings`]. The prompt runs in the main
+//! thread, because it must restore the terminal at the end.
 
 mod command;
 mod experiment;
+mod findings;
 mod journal;
 mod observer;
 mod prompt;
@@ -28,7 +29,7 @@ use gossiper_lab::network::Latency;
 use gossiper_lab::recording::Recording;
 use rustyline::ExternalPrinter as _;
 
-use self::command::Names;
+use self::command::{Names, Nodes};
 use self::journal::Journal;
 use self::prompt::Prompt;
 use self::session::{Inputs, Print, Session};
@@ -36,11 +37,10 @@ use self::shape::Shape;
 use crate::cli::StrategyArg;
 use crate::exit::{self, Failure, bad};
 use crate::program;
+use crate::test::ClockArgs;
 
 /// The lines of a script that are read before their turn.
 const LINES_AHEAD: usize = 1024;
-/// Most nodes. Nobody could watch more.
-const NODES_MAX: usize = 50;
 
 /// Start a small cluster and talk to it
 ///
@@ -54,9 +54,9 @@ const NODES_MAX: usize = 50;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, after_long_help = exit::CODES)]
 pub(crate) struct PlayArgs {
-    /// The number of nodes, n1 to nN, at most 50
-    #[arg(long, visible_alias = "node-count", value_name = "N", default_value_t = 5, value_parser = nodes)]
-    nodes: usize,
+    /// The number of nodes, n1 to nN, at most 50; or n0..n4 for Maelstrom's names
+    #[arg(long, visible_alias = "node-count", value_name = "N", default_value = "5")]
+    nodes: Nodes,
 
     /// The neighbors that `topology` gives each node: line, grid, tree or tree2, tree3, tree4, total, none
     #[arg(long, default_value = "tree2")]
@@ -84,9 +84,11 @@ pub(crate) struct PlayArgs {
     #[arg(last = true, value_name = "ARGS")]
     args: Vec<String>,
 
-    /// Fix latencies, losses, and the random choices of this program's own nodes
-    #[arg(long, value_name = "N", default_value_t = 1)]
-    seed: u64,
+    /// Fix latencies, losses, and the random choices of gossiper's own nodes [default: 1]
+    ///
+    /// If you give a seed, it also fixes the random choices of a program in virtual time.
+    #[arg(long, value_name = "N")]
+    seed: Option<u64>,
 
     /// Show the session in a browser too; only this machine can open the address
     #[arg(long)]
@@ -96,21 +98,36 @@ pub(crate) struct PlayArgs {
     #[arg(long, value_name = "PORT", requires = "web")]
     web_port: Option<u16>,
 
-    /// Open the page at a trace that `gossiper check` or the command `save` has written
+    /// Open the page at a trace that `gossiper check` or the command `save` has written, or at the
+    /// folder of a run of `gossiper test`
     #[arg(long, value_name = "FILE", requires = "web")]
     recording: Option<PathBuf>,
+
+    #[command(flatten)]
+    clock: ClockArgs,
 }
 
 impl PlayArgs {
+    fn seed(&self) -> u64 {
+        self.seed.unwrap_or(1)
+    }
+
     /// Whether the nodes are gossiper's own.
     fn is_own(&self) -> bool {
         self.bin.is_none() && self.program.is_empty()
     }
 }
 
-fn nodes(text: &str) -> Result<usize, String> {
-    let number = text.parse().ok().filter(|number| (1..=NODES_MAX).contains(number));
-    number.ok_or_else(|| format!("write a whole number from 1 to {NODES_MAX}"))
+/// The script of the opened recording, or why `replay` is refused.
+fn replay(args: &PlayArgs, opened: Option<&Recording>) -> Result<Vec<String>, String> {
+    match opened {
+None => Err("no recording is open; start with: gossiper play --web --recording FILE".into()),
+// A file must not choose a program, and another program's replay would mislead.
+Some(opened) if args.is_own() && !observer::is_own(&opened.head) => Err(
+            "this is the recording of another program than gossiper's own node. To replay it, name \
+             that program: gossiper play --web --recording FILE PROGRAM".into()),
+Some(opened) => Ok(opened.script.clone()),
+}
 }
 
 /// The command that starts a node.
@@ -119,7 +136,7 @@ fn node_command(args: &PlayArgs, strategy: StrategyArg) -> Result<Vec<String>, S
         return Ok(command);
     }
     let strategy = strategy.to_possible_value().expect("no strategy is hidden");
-    let seed = args.seed.to_string();
+    let seed = args.seed().to_string();
     let flags = ["--seed", &seed, "--strategy", strategy.get_name()].map(String::from);
     Ok([program::own()?, flags.into(), args.args.clone()].concat())
 }
@@ -139,7 +156,7 @@ fn try_run(args: &PlayArgs) -> Result<u8, Failure> {
         }
         _ => (None, Box::new(say)),
     };
-    let replay = opened.as_ref().map(|opened| opened.script.clone());
+    let replay = replay(args, opened.as_ref());
     let opened = opened.map(Journal::of).transpose().map_err(bad)?;
     let session = Session::start(args, names, replay, prompt.is_none(), print)?;
     let (clicker, clicks) = mpsc::channel();

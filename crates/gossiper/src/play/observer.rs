@@ -1,12 +1,12 @@
 //! Says what each recorded message is for, and which values it carries.
 //!
-//! A program doesn't label its messages, so the role is inferred from the type and the route. The
+//! A program doesn't label its messages, so the role is inferred from its words and its route. The
 //! terminal's `trace` and the page show the same roles, for a live session and for a saved one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_lab::recording::{Entry, Event, Head, Links};
-use gossiper_lab::text;
+use gossiper_lab::{dialect, text};
 use gossiper_wire::{Body, Envelope};
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -31,7 +31,7 @@ const PUSHES_MAX: usize = 1000;
 pub(super) enum Role {
     /// It goes along a link of the topology.
     Tree,
-    /// Its type says so, or it goes to a node that is no neighbor.
+    /// Its body says so, or it goes to a node that is no neighbor.
     Gossip,
     /// It goes to a node that is no neighbor, after a neighbor didn't acknowledge its value.
     Bypass,
@@ -46,8 +46,10 @@ pub(super) enum Role {
 pub(super) struct Meaning {
     pub(super) role: Role,
     /// The body's `type`.
-    kind: String,
-    values: Vec<String>,
+    pub(super) kind: String,
+    pub(super) values: Vec<String>,
+    #[serde(skip)]
+    pub(super) form: Form,
     /// Whether the receiver has had all these values before. That is final when it is delivered.
     pub(super) duplicate: bool,
     #[serde(skip)]
@@ -55,6 +57,23 @@ pub(super) struct Meaning {
     /// The sender, the receiver, and the beginning of the body.
     #[serde(skip)]
     pub(super) summary: String,
+}
+
+/// The form of a body.
+#[derive(Clone, Debug)]
+pub(super) struct Form {
+    /// Its `msg_id` and its `in_reply_to`, as JSON.
+    pub(super) msg_id: Option<String>,
+    pub(super) answers: Option<String>,
+    pub(super) has_list: bool,
+    /// Whether the recording has only its beginning.
+    pub(super) is_cut: bool,
+}
+
+/// Whether a recording is of gossiper's own nodes.
+pub(super) fn is_own(head: &Head) -> bool {
+    let rest = head.program.strip_prefix("gossiper node");
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', ',']))
 }
 
 /// An entry of the recording, with the meaning of its message.
@@ -99,17 +118,18 @@ impl Observer {
         Self {
             nodes: head.nodes.iter().map(|name| (name.clone(), Node::default())).collect(),
             has_tree: ends + 2 == 2 * head.nodes.len(),
-            is_own: strategy.is_some(),
-            only_gossips: strategy.is_some_and(|it| it == "gossip" || head.topology.is_none()),
+            is_own: is_own(head),
+            only_gossips: strategy
+                .is_some_and(|it| it.starts_with("gossip") || head.topology.is_none()),
             links,
-            known: BTreeSet::new(),
+            known: head.value.iter().cloned().collect(),
             flights: BTreeMap::new(),
         }
     }
 
     pub(super) fn see(&mut self, entry: Entry) -> Seen {
         let meaning = match &entry.event {
-            Event::Sent { id, from, to, body } => Some(self.on_sent(*id, from, to, body)),
+            Event::Sent { id, from, to, body, .. } => Some(self.on_sent(*id, from, to, body)),
             Event::Delivered { id } => self.on_delivered(*id),
             Event::Dropped { id, .. } => self.flights.remove(id).map(|(meaning, _)| meaning),
             Event::Held { id } => self.flights.get(id).map(|(meaning, _)| meaning.clone()),
@@ -158,8 +178,11 @@ impl Observer {
     }
 
     fn on_sent(&mut self, id: u64, from: &str, to: &str, body: &str) -> Meaning {
-        let json: Json = serde_json::from_str(body).unwrap_or_default();
-        let is_reply = !json["in_reply_to"].is_null();
+        let whole: Option<Json> = serde_json::from_str(body).ok();
+        let is_cut = whole.is_none();
+        // The first field of a long body is usually its type.
+        let first_field = || serde_json::from_str(&format!("{}}}", body.split(',').next()?)).ok();
+        let json = whole.or_else(first_field).unwrap_or_default();
         let is_between_nodes = self.nodes.contains_key(from) && self.nodes.contains_key(to);
         let values = carried(wrapped(body).as_bytes(), &self.known, self.is_own);
         let values = values.map(|(_, values)| values).unwrap_or_default();
@@ -167,7 +190,7 @@ impl Observer {
         // An acknowledgement may repeat its value. Only a list in a reply passes values on.
         let has_list = json.as_object().is_some_and(|body| body.values().any(Json::is_array));
         let kind = json["type"].as_str().unwrap_or_default();
-        let is_ack = is_reply || kind.ends_with("_ok") || kind.ends_with("ack");
+        let is_ack = dialect::is_reply(&json);
         if is_ack && !has_list {
             values.clear();
         }
@@ -187,23 +210,20 @@ impl Observer {
         }
         let summary = format!("{from} → {to}  {}", text::cut(&notation(body), SUMMARY_CHARS_MAX));
         let (kind, duplicate) = (text::cut(kind, SUMMARY_CHARS_MAX), self.has_had(to, &values));
-        let meaning = Meaning { role, kind, values, duplicate, to: to.into(), summary };
-        let answers = is_reply.then(|| (from.to_owned(), json["in_reply_to"].to_string()));
+        let number = |name| json.get(name).filter(|it| !it.is_null()).map(Json::to_string);
+        let form =
+            Form { msg_id: number("msg_id"), answers: number("in_reply_to"), has_list, is_cut };
+        let answers = form.answers.clone().map(|msg_id| (from.to_owned(), msg_id));
+        let meaning = Meaning { role, kind, values, form, duplicate, to: to.into(), summary };
         self.flights.insert(id, (meaning.clone(), answers));
         meaning
     }
 
     fn role(&self, from: &str, to: &str, body: &Json, values: &[String]) -> Role {
-        let kind = body["type"].as_str().unwrap_or_default();
-        let sender = &self.nodes[from];
-        let is_frame = kind == "gossiper_frame";
-        let is_gossip = match is_frame {
-            true => body["number"].is_null() && body["acked"].is_null(),
-            false => ["gossip", "sync", "digest"].iter().any(|word| kind.contains(word)),
-        };
+        let (sender, is_frame) = (&self.nodes[from], dialect::is_frame(body));
         let near = self.links.get(from).filter(|_| !sender.ignores_topology);
         let is_overdue = |pushed: &Vec<String>| pushed.iter().any(|value| values.contains(value));
-        if is_gossip {
+        if dialect::is_gossip(body) {
             Role::Gossip
         } else if is_frame && values.is_empty() {
             Role::Ack
@@ -213,7 +233,9 @@ impl Observer {
             Role::Tree
         } else if self.is_own || is_frame {
             if self.has_tree { Role::Bypass } else { Role::Tree }
-        } else if sender.pushes.values().any(is_overdue) {
+        } else if sender.pushes.values().any(is_overdue)
+            || dialect::says(body, &["direct", "bypass"])
+        {
             Role::Bypass
         } else {
             Role::Gossip
@@ -287,10 +309,9 @@ pub(super) fn notation(body: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use gossiper_lab::recording::Recording;
+    use gossiper_lab::recording::{Recording, named};
 
     use super::*;
-    use crate::play::shape::named;
 
     #[test]
     fn the_role_follows_from_the_type_the_route_and_what_came_before() {
@@ -306,10 +327,17 @@ mod tests {
             ("n1", "n3", push, Role::Gossip, true),
             ("n1", "n2", r#"{"type":"gossip_sync","messages":[1,2]}"#, Role::Gossip, false),
             ("n2", "n1", r#"{"type":"share","new":[1]}"#, Role::Tree, true),
+            ("n2", "n1", r#"{"type":"share","new":{"1":3},"via":"gossip"}"#, Role::Gossip, true),
             ("n2", "n1", r#"{"type":"ping","hops":1}"#, Role::Tree, false),
         ];
         for (id, (from, to, body, role, duplicate)) in (0..).zip(messages) {
-            let event = Event::Sent { id, from: from.into(), to: to.into(), body: body.into() };
+            let event = Event::Sent {
+                id,
+                from: from.into(),
+                to: to.into(),
+                body: body.into(),
+                copy: false,
+            };
             observer.see(Entry { at: 0, event });
             let meaning = observer.see(Entry { at: 0, event: Event::Delivered { id } }).meaning;
             let meaning = meaning.unwrap();

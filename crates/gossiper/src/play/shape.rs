@@ -26,7 +26,8 @@ impl Shape {
         };
         let place = |name: &String| {
             names.iter().position(|node| node == name).ok_or_else(|| {
-                format!("the topology names {name}, but the nodes are n1 to n{}", names.len())
+                let (first, last) = (&names[0], &names[names.len() - 1]);
+                format!("the topology names {name}, but the nodes are {first} to {last}")
             })
         };
         let mut all = vec![Vec::new(); names.len()];
@@ -61,12 +62,6 @@ impl fmt::Display for Shape {
             Self::None => f.write_str("none"),
         }
     }
-}
-
-/// The links by name.
-pub(super) fn named(names: &[String], links: &[Vec<usize>]) -> Links {
-    let near = |near: &Vec<usize>| near.iter().map(|&node| names[node].clone()).collect();
-    names.iter().cloned().zip(links.iter().map(near)).collect()
 }
 
 /// Whether all links go both ways, and there is exactly one path between any two nodes.

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossiper_core::Instant;
+use gossiper_lab::dialect;
 use gossiper_lab::network::DropReason;
 use gossiper_lab::process::Cluster;
-use gossiper_lab::recording::NO_VALUES;
 use gossiper_lab::text;
 use gossiper_wire::{Body, Envelope, Rumor, Value};
 
@@ -60,13 +60,7 @@ pub(super) fn carried(
         Some(_) if is_own => return None,
         _ => {
             let line: serde_json::Value = serde_json::from_slice(line).ok()?;
-            let mut found = Vec::new();
-            for (name, field) in line["body"].as_object()? {
-                if !NO_VALUES.contains(&&**name) {
-                    find(field, known, &mut found);
-                }
-            }
-            (Way::Other(String::new()), found)
+            (Way::Other(String::new()), dialect::values(&line["body"], known))
         }
     };
     if is_own {
@@ -74,18 +68,6 @@ pub(super) fn carried(
     }
     let line: serde_json::Value = serde_json::from_slice(line).ok()?;
     Some((Way::Other(line["body"]["type"].as_str().unwrap_or_default().to_owned()), values))
-}
-
-/// Finds the known values in a part of a message.
-fn find(json: &serde_json::Value, known: &BTreeSet<String>, found: &mut Vec<String>) {
-    found.extend(known.get(&json.to_string()).cloned());
-    match json {
-        serde_json::Value::Array(items) => items.iter().for_each(|item| find(item, known, found)),
-        serde_json::Value::Object(fields) => {
-            fields.values().for_each(|field| find(field, known, found));
-        }
-        _ => {}
-    }
 }
 
 /// How a value arrived at a node.
@@ -314,6 +296,12 @@ impl Story {
     pub(super) fn is_unsure_of(&self, now: Instant, node: usize) -> bool {
         let mut arrivals = self.arrivals.range((node, String::new())..(node + 1, String::new()));
         arrivals.any(|(place, (at, _))| now < *at + LOOK && !self.held.contains(place))
+    }
+
+    /// A node continues after a pause, and only now reads what has arrived.
+    pub(super) fn on_resumed(&mut self, now: Instant, node: usize) {
+        let arrivals = self.arrivals.range_mut((node, String::new())..(node + 1, String::new()));
+        arrivals.for_each(|(_, (at, _))| *at = now);
     }
 
     /// A node has ended, and lost its values.

@@ -1,6 +1,6 @@
 //! The arguments of `gossiper test`. The comments are the help texts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -202,6 +202,18 @@ const ONLY_MAELSTROMS: [&str; 13] = [
 ];
 
 impl TestArgs {
+    /// The command that opens a run's folder in `gossiper play`, with the same node program.
+    pub(super) fn watch_command(&self, folder: &Path) -> String {
+        let folder = folder.to_string_lossy();
+        let mut words = vec!["gossiper", "play", "--web", "--recording", &folder];
+        let mut program = self.bin.iter().chain(&self.program).map(String::as_str);
+        words.extend(program.next());
+        let mut args = program.chain(self.args.iter().map(String::as_str)).peekable();
+        words.extend(args.peek().map(|_| "--"));
+        words.extend(args);
+        shlex::try_join(words.iter().copied()).unwrap_or_else(|_| words.join(" "))
+    }
+
     /// The flags for the node that Maelstrom would have taken for its own.
     pub(super) fn maelstroms_flags(&self) -> impl Iterator<Item = &str> {
         let names = self.program.iter().map(|word| word.split('=').next().unwrap_or(word));

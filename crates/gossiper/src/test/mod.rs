@@ -23,9 +23,11 @@ use gossiper_lab::input;
 use gossiper_lab::load::Workload;
 use gossiper_lab::network::{Distribution, Latency};
 use gossiper_lab::process::{self, Hosted, ProcessConfig};
+use gossiper_lab::recording::NODES_MAX;
 use gossiper_lab::report;
 use gossiper_lab::run::{About, Run, RunConfig};
 use gossiper_lab::testbed;
+use gossiper_lab::verdict::Verdict;
 use gossiper_maelstrom::Settings;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
@@ -138,6 +140,9 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
     folder.point_latest();
     folder.prune_store(args.keep);
     say(&summary::tail(&results, &suspects, has_traceback, folder.path()));
+    if results.figures.valid == Verdict::Invalid && results.plan.nodes.len() <= NODES_MAX {
+        say(&format!("watch   {}", args.watch_command(folder.path())));
+    }
     let is_crash = results.is_crash || hosted.failure.is_some();
     let run = results.figures.valid;
     let of_challenge = results.challenge.as_ref().and_then(|challenge| challenge.verdict(run));

@@ -19,7 +19,6 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from browser import PATIENCE, Browser, play
-from traces import CASES
 
 GOSSIPER, CHROMIUM = sys.argv[1:3]
 EXAMPLES = Path(__file__).resolve().parents[4] / "examples"
@@ -83,7 +82,7 @@ class Page(unittest.TestCase):
             page.click("#hold")
             page.click(node("n1"))
             page.wait_for_text("#faults", "2 held")
-            page.wait_for_text("#caption", "timers go on")
+            page.wait_for_text("#caption", "timers stand still")
             # Once the two messages stand still, the one to n3 is clicked on the canvas.
             drawn = (
                 "(await import('./stage.js')).scene.messages.find((it) => it.message.to === 'n3')"
@@ -128,8 +127,8 @@ class Page(unittest.TestCase):
 
             saved = request(address, "session.play")[1].splitlines()
             commands = [line for line in saved if line and not line.startswith(("#", "sleep"))]
-            expected = "nodes 3 tree2, latency 100, hold, n1 broadcast 42, step n1 n3, drop n1 n2, "
-            expected += "release, cut n1 n3, n2 broadcast 43, kill n3, start n3"
+            expected = "nodes 3 tree2, latency 100, freeze, n1 broadcast 42, step n1 n3, "
+            expected += "drop n1 n2, release, cut n1 n3, n2 broadcast 43, kill n3, start n3"
             self.assertEqual(", ".join(commands), expected)
 
     def test_the_keyboard_is_enough_on_a_phone_in_the_dark_with_25_nodes(self):
@@ -241,12 +240,28 @@ class Page(unittest.TestCase):
             self.page.click(node("n1"))
             self.page.wait_for_text("#findings", "n1 sent its last “gossip_sync”")
 
-    def test_each_finding_is_true_of_its_trace(self):
-        with self.session("--nodes", 1):
-            for case in CASES:
-                trace, expected = case()
-                with self.subTest(case.__name__):
-                    self.assertEqual(self.page.run(trace.findings()), expected)
+    def test_a_failed_test_opens_at_its_value_and_shows_who_was_cut_off(self):
+        program = self.variant("node.py")
+        plan = '{"at_ms":0,"start":"partition","shape":"one","side":["n2"]}'
+        (self.folder / "plan").write_text(plan)
+        flags = "--virtual --nodes 3 --time-limit 5 --seed 1 --fault-plan plan --out run"
+        command = [GOSSIPER, "test", program, *flags.split()]
+        run = subprocess.run(command, cwd=self.folder, capture_output=True, text=True)
+        self.assertIn("watch   gossiper play --web --recording run ", run.stdout)
+        with self.session("--recording", self.folder / "run", "--nodes", 1):
+            self.page.wait_for_text("#banners", "The run is invalid.")
+            self.page.wait_for_text("#findings", self.page.text(".guilty b") + " is missing at")
+            self.assertNotIn("Replay on", self.page.text("#banners"))
+            self.page.run("import('./state.js').then((it) => it.seek(2000))")
+            self.page.wait_for_text("#roster [data-key=n2]", "cut off")
+            self.page.click("#banners button", "Live cluster")
+            self.page.click("#hold")
+            self.page.wait_for_text("#caption", "timers go on: the program runs in real time")
+
+    def test_a_long_value_gets_a_label(self):
+        with self.session("--nodes", 1, script="n1 broadcast 405652312\n"):
+            self.page.wait_for_text("#values", "v1 = 405652312")
+            self.assertEqual(self.page.text("#roster .value"), "v1")
 
     def test_the_page_does_not_wake_a_node_that_gets_no_messages(self):
         logs = "    print(kind, file=sys.stderr, flush=True)\n    reply = {"

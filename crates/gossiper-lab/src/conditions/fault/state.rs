@@ -2,7 +2,8 @@
 
 use gossiper_core::Instant;
 
-use super::plan::{Action, Direction, Event, Fault, FaultPlan, Kind};
+use super::plan::{Action, Event, Fault, FaultPlan, Kind};
+use super::rules::{Rule, Rules};
 use crate::network::Conditions;
 
 /// Plays a plan.
@@ -19,21 +20,9 @@ pub struct FaultState {
     past: usize,
     /// The active faults, at most one per kind, in the order of [`Kind`].
     in_force: [Option<Fault>; 8],
-    partition: Option<Cut>,
-    one_way: Option<Cut>,
+    rules: Rules,
     is_down: Vec<bool>,
     is_paused: Vec<bool>,
-}
-
-/// Which links are cut.
-#[derive(Clone, Debug)]
-enum Cut {
-    /// Links between the side and the rest, in both directions.
-    Split(Vec<bool>),
-    /// Links from the rest to the side, or from the side to the rest.
-    OneWay(Direction, Vec<bool>),
-    /// Links from nodes that the receiver doesn't see: by receiver, then by sender.
-    Ring(Vec<Vec<bool>>),
 }
 
 /// A change that the host has to make to a node.
@@ -66,8 +55,7 @@ impl FaultState {
             plan,
             past: 0,
             in_force: [const { None }; 8],
-            partition: None,
-            one_way: None,
+            rules: Rules::default(),
             is_down: vec![false; nodes],
             is_paused: vec![false; nodes],
         }
@@ -130,6 +118,11 @@ impl FaultState {
         self.in_force[kind as usize].as_ref()
     }
 
+    /// The active faults of the network.
+    pub(crate) fn rules(&self) -> &Rules {
+        &self.rules
+    }
+
     /// Whether a node is dead.
     ///
     /// # Panics
@@ -145,18 +138,10 @@ impl FaultState {
     }
 
     fn start(&mut self, fault: &Fault, changes: &mut Vec<Change>) {
-        let nodes = self.is_down.len();
+        if let Some(rule) = Rule::of(fault, self.is_down.len()) {
+            self.rules.add(rule);
+        }
         match fault {
-            Fault::Split { side, .. } => {
-                self.partition = Some(Cut::Split(members(&side.nodes, nodes)));
-            }
-            Fault::Ring { sees } => {
-                let by_receiver = sees.iter().map(|seen| members(seen, nodes)).collect();
-                self.partition = Some(Cut::Ring(by_receiver));
-            }
-            Fault::OneWay { direction, side } => {
-                self.one_way = Some(Cut::OneWay(*direction, members(&side.nodes, nodes)));
-            }
             Fault::Kill(group) => {
                 for &node in &group.nodes {
                     self.is_down[node] = true;
@@ -171,7 +156,7 @@ impl FaultState {
                     changes.push(Change::Pause(node));
                 }
             }
-            Fault::Loss(_) | Fault::Duplicate(_) | Fault::Reorder(_) | Fault::Slow(_) => {}
+            _ => {}
         }
         self.in_force[fault.kind() as usize] = Some(fault.clone());
     }
@@ -179,58 +164,32 @@ impl FaultState {
     fn stop(&mut self, kind: Kind, changes: &mut Vec<Change>) {
         self.in_force[kind as usize] = None;
         match kind {
-            Kind::Partition => self.partition = None,
-            Kind::OneWay => self.one_way = None,
             Kind::Kill => clear(&mut self.is_down, Change::Restart, changes),
             Kind::Pause => clear(&mut self.is_paused, Change::Resume, changes),
-            Kind::Loss | Kind::Duplicate | Kind::Reorder | Kind::Slow => {}
+            _ => self.rules.stop(kind),
         }
     }
 }
 
 impl Conditions for FaultState {
     fn is_cut(&self, from: usize, to: usize) -> bool {
-        let is_cut = |cut: &Option<Cut>| cut.as_ref().is_some_and(|cut| cut.is_cut(from, to));
-        is_cut(&self.partition) || is_cut(&self.one_way)
+        self.rules.is_cut(from, to)
     }
 
     fn loss(&self) -> f64 {
-        match self.in_force(Kind::Loss) {
-            Some(Fault::Loss(probability)) => *probability,
-            _ => 0.0,
-        }
+        self.rules.loss()
     }
 
     fn duplicate(&self) -> f64 {
-        match self.in_force(Kind::Duplicate) {
-            Some(Fault::Duplicate(probability)) => *probability,
-            _ => 0.0,
-        }
+        self.rules.duplicate()
     }
 
     fn reorder(&self) -> f64 {
-        match self.in_force(Kind::Reorder) {
-            Some(Fault::Reorder(probability)) => *probability,
-            _ => 0.0,
-        }
+        self.rules.reorder()
     }
 
     fn latency_factor(&self) -> f64 {
-        match self.in_force(Kind::Slow) {
-            Some(Fault::Slow(factor)) => *factor,
-            _ => 1.0,
-        }
-    }
-}
-
-impl Cut {
-    fn is_cut(&self, from: usize, to: usize) -> bool {
-        match self {
-            Self::Split(side) => side[from] != side[to],
-            Self::OneWay(Direction::In, side) => side[to] && !side[from],
-            Self::OneWay(Direction::Out, side) => side[from] && !side[to],
-            Self::Ring(sees) => from != to && !sees[to][from],
-        }
+        self.rules.latency_factor()
     }
 }
 
@@ -242,12 +201,6 @@ fn resolve(fault: &mut Fault, nodes: usize, hub: &mut impl FnMut() -> usize) {
         group.nodes = group.resolve(hub);
         group.with_hub = false;
     }
-}
-
-fn members(list: &[usize], nodes: usize) -> Vec<bool> {
-    let mut is_member = vec![false; nodes];
-    list.iter().for_each(|&node| is_member[node] = true);
-    is_member
 }
 
 /// Clears the flags of all nodes, and reports a change for each flag that was set.

@@ -1,7 +1,7 @@
 //! The operations with which the owner of a cluster controls its network.
 
 use super::Cluster;
-use super::wire::{Lose, Trouble};
+use crate::fault::{Rule, Rules};
 use crate::network::Latency;
 use crate::recording::{Event, Faults};
 
@@ -22,33 +22,31 @@ pub struct Held<'a> {
 impl Cluster {
     /// Cuts the link between two nodes in both directions.
     pub fn cut(&mut self, one: usize, other: usize) {
-        self.wire.trouble.cuts.insert((one.min(other), one.max(other)));
-        self.record_faults();
+        self.impose(Rule::Cut(one, other));
     }
 
     /// Sets the probability that a message between nodes is lost.
     pub fn set_loss(&mut self, loss: f64) {
-        self.wire.trouble.loss = loss;
-        self.record_faults();
+        self.impose(Rule::Loss(loss));
     }
 
     /// Repairs all links, and ends all losses.
     pub fn heal(&mut self) {
-        self.wire.trouble = Trouble::default();
+        self.wire.rules = Rules::default();
         self.record_faults();
     }
 
     /// Repairs one link.
     #[doc(hidden)]
     pub fn heal_link(&mut self, one: usize, other: usize) {
-        self.wire.trouble.cuts.remove(&(one.min(other), one.max(other)));
+        self.wire.rules.join(one, other);
         self.record_faults();
     }
 
-    /// Loses every message that matches a rule, until [`Self::heal`].
+    /// Puts a rule in force, until [`Self::heal`].
     #[doc(hidden)]
-    pub fn lose(&mut self, rule: Lose) {
-        self.wire.trouble.rules.insert(rule);
+    pub fn impose(&mut self, rule: Rule) {
+        self.wire.rules.add(rule);
         self.record_faults();
     }
 
@@ -67,6 +65,27 @@ impl Cluster {
         self.wire.hold();
         self.record_faults();
         self.move_messages();
+    }
+
+    /// Like [`Self::hold`], and also stops the nodes' clocks if they are virtual.
+    #[doc(hidden)]
+    pub fn freeze(&mut self) {
+        self.host.freeze(true);
+        self.hold();
+    }
+
+    /// Stops a running node without notice, or lets it continue.
+    #[doc(hidden)]
+    pub fn pause(&mut self, place: usize, is_paused: bool) {
+        self.host.pause(place, is_paused);
+        self.slots[place].is_paused = is_paused;
+        self.record_faults();
+    }
+
+    /// Whether a node is up, and not paused.
+    #[doc(hidden)]
+    pub fn is_running(&self, place: usize) -> bool {
+        self.is_up(place) && !self.slots[place].is_paused
     }
 
     /// Whether messages are held.
@@ -109,6 +128,7 @@ impl Cluster {
     /// Lets all held messages travel on, and holds no further messages.
     #[doc(hidden)]
     pub fn release(&mut self) {
+        self.host.freeze(false);
         self.wire.release(self.now());
         self.record_faults();
         self.move_messages();
@@ -117,7 +137,9 @@ impl Cluster {
     /// The current faults.
     #[doc(hidden)]
     pub fn faults(&self) -> Faults {
-        self.wire.faults(&self.config.nodes)
+        let paused = self.config.nodes.iter().zip(&self.slots).filter(|(_, slot)| slot.is_paused);
+        let paused = paused.map(|(name, _)| name.clone()).collect();
+        Faults { paused, frozen: self.host.is_frozen(), ..self.wire.faults(&self.config.nodes) }
     }
 
     pub(super) fn record_faults(&mut self) {

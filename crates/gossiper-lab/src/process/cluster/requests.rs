@@ -117,10 +117,12 @@ impl Cluster {
         let taken = match lines::read(&line, &self.config.nodes[from], find) {
             Ok((parsed, Some(to))) => {
                 let (now, body) = (self.now(), parsed.body.as_bytes());
-                let (number, is_recorded) = self.tape.sent(now, &parsed.src, &parsed.dest, body);
+                let mut record =
+                    |is_copy| self.tape.sent(now, &parsed.src, &parsed.dest, body, is_copy);
+                let (number, is_recorded) = record(false);
                 let body = parsed.body_start..parsed.body_start + body.len();
                 let message = Message { number, is_recorded, from, to, line: line.clone(), body };
-                self.wire.send(now, message, &parsed.kind);
+                self.wire.send(now, message, &parsed.kind, || record(true));
                 self.happened.push(Event::Sent { from, to, line });
                 return;
             }

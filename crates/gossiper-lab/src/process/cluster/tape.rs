@@ -59,7 +59,14 @@ impl Tape {
 
     /// Gives a message its number, and records it unless there are too many. Returns the number, and
     /// whether the message is recorded.
-    pub(super) fn sent(&mut self, now: Instant, from: &str, to: &str, body: &[u8]) -> (u64, bool) {
+    pub(super) fn sent(
+        &mut self,
+        now: Instant,
+        from: &str,
+        to: &str,
+        body: &[u8],
+        copy: bool,
+    ) -> (u64, bool) {
         self.numbers += 1;
         if !self.is_on() {
             return (self.numbers, false);
@@ -71,13 +78,13 @@ impl Tape {
         let (from, to, body) = (from.to_owned(), to.to_owned(), shortened(body));
         self.messages += 1;
         self.bytes += body.len();
-        self.push(now, Event::Sent { id: self.numbers, from, to, body });
+        self.push(now, Event::Sent { id: self.numbers, from, to, body, copy });
         (self.numbers, true)
     }
 
     /// Records a message that doesn't cross the network.
     pub(super) fn handed(&mut self, now: Instant, from: &str, to: &str, body: &[u8]) {
-        if let (id, true) = self.sent(now, from, to, body) {
+        if let (id, true) = self.sent(now, from, to, body, false) {
             self.push(now, Event::Delivered { id });
         }
     }
@@ -123,13 +130,13 @@ mod tests {
         let now = Instant::START;
         let mut tape = Tape::new(true, now, 2);
         for _ in 0..10_000 {
-            tape.sent(now, "n1", "n2", b"{}");
+            tape.sent(now, "n1", "n2", b"{}", false);
             tape.stderr(now, 0, "n1", "again");
         }
         tape.stderr(now, 1, "n2", "a quiet node is still heard");
         let entries = tape.take(now + WINDOW);
         assert_eq!(entries.len(), MESSAGES_MAX + LINES_MAX + 2);
         assert_eq!(entries.last().unwrap().event, Event::Skipped { messages: 7000, lines: 9900 });
-        assert!(tape.sent(now + WINDOW, "n1", "n2", b"{}").1);
+        assert!(tape.sent(now + WINDOW, "n1", "n2", b"{}", false).1);
     }
 }

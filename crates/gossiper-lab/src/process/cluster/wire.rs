@@ -1,14 +1,15 @@
 //! The network of a cluster: the lab's network, with faults that the owner chooses, and a way to
 //! stop messages in flight.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use crate::network::{Address, Conditions, Envelope, Latency, Network, Outcome};
+use crate::fault::Rules;
+use crate::network::{Address, Conditions as _, Envelope, Latency, Network, Outcome};
 use crate::recording::{Cause, Faults};
 
 /// The memory for messages in flight, including held messages. Further messages are dropped.
@@ -40,42 +41,14 @@ pub(super) enum Moved {
     Resumed(Message),
 }
 
-/// A rule that loses messages. A missing part matches every message.
-#[doc(hidden)]
-#[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct Lose {
-    /// The sender.
-    pub from: Option<usize>,
-    /// The receiver.
-    pub to: Option<usize>,
-    /// The body's `type`.
-    pub kind: Option<String>,
-}
-
-/// The current faults of the network.
-#[derive(Debug, Default)]
-pub(super) struct Trouble {
-    /// The cut links, with the lower index first.
-    pub(super) cuts: BTreeSet<(usize, usize)>,
-    pub(super) loss: f64,
-    pub(super) rules: BTreeSet<Lose>,
-}
-
-impl Conditions for Trouble {
-    fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.cuts.contains(&(from.min(to), from.max(to)))
-    }
-
-    fn loss(&self) -> f64 {
-        self.loss
-    }
-}
-
 /// All messages in flight. Each is in exactly one of `network`, `held`, and `resumed`.
 #[derive(Debug)]
 pub(super) struct Wire {
     network: Network<Message>,
-    pub(super) trouble: Trouble,
+    pub(super) rules: Rules,
+    /// For each message whose duplicate is in `network`: the duplicate's number, and whether it is
+    /// recorded.
+    copies: BTreeMap<u64, (u64, bool)>,
     latency: Latency,
     is_holding: bool,
     /// By number, so the oldest message is first.
@@ -90,7 +63,8 @@ impl Wire {
     pub(super) fn new(nodes: usize, latency: Latency, seed: u64) -> Self {
         Self {
             network: Network::new(nodes, latency, seed),
-            trouble: Trouble::default(),
+            rules: Rules::default(),
+            copies: BTreeMap::new(),
             latency,
             is_holding: false,
             held: BTreeMap::new(),
@@ -111,27 +85,42 @@ impl Wire {
     }
 
     pub(super) fn kill(&mut self, now: Instant, node: usize) {
-        self.network.kill(now, node, &self.trouble);
+        self.network.kill(now, node, &self.rules);
     }
 
     pub(super) fn revive(&mut self, node: usize) {
         self.network.revive(node);
     }
 
-    pub(super) fn send(&mut self, now: Instant, message: Message, kind: &str) {
-        let matches = |rule: &Lose| {
-            rule.from.is_none_or(|from| from == message.from)
-                && rule.to.is_none_or(|to| to == message.to)
-                && rule.kind.as_ref().is_none_or(|lost| lost == kind)
-        };
-        if self.trouble.rules.iter().any(matches) {
+    /// If the network duplicates the message, `record_copy` gives the duplicate its number.
+    pub(super) fn send(
+        &mut self,
+        now: Instant,
+        message: Message,
+        kind: &str,
+        record_copy: impl FnOnce() -> (u64, bool),
+    ) {
+        let Message { number, from, to, .. } = message;
+        if self.rules.loses(from, to, kind, &message.line[message.body.clone()]) {
             self.moved.push(Moved::Dropped(Cause::Choice, message));
         } else if self.bytes > FLIGHT_BYTES_MAX {
             self.moved.push(Moved::Dropped(Cause::Overflow, message));
         } else {
-            self.bytes += message.line.len() + OVERHEAD_BYTES;
-            let (from, to) = (Address::Node(message.from), Address::Node(message.to));
-            self.network.send(now, from, to, message, &self.trouble);
+            let (bytes, before) =
+                (message.line.len() + OVERHEAD_BYTES, self.network.link(from, to));
+            self.bytes += bytes;
+            self.network.send(now, Address::Node(from), Address::Node(to), message, &self.rules);
+            if self.network.link(from, to).duplicated > before.duplicated {
+                self.bytes += bytes;
+                self.copies.insert(number, record_copy());
+            }
+        }
+    }
+
+    /// Gives a duplicate that leaves the network its own number.
+    fn renumber(&mut self, Envelope { is_copy, payload, .. }: &mut Envelope<Message>) {
+        if *is_copy && let Some(own) = self.copies.remove(&payload.number) {
+            (payload.number, payload.is_recorded) = own;
         }
     }
 
@@ -144,21 +133,25 @@ impl Wire {
     /// Lets everything happen that is due, and returns what has happened since the last call.
     pub(super) fn advance(&mut self, now: Instant, is_up: impl Fn(usize) -> bool) -> Vec<Moved> {
         let mut outcomes = Vec::new();
-        self.network.advance(now, &self.trouble, &mut outcomes);
-        for Outcome { dropped, envelope, .. } in outcomes {
+        self.network.advance(now, &self.rules, &mut outcomes);
+        for Outcome { dropped, mut envelope, .. } in outcomes {
+            self.renumber(&mut envelope);
             match dropped {
                 None if self.is_holding => self.stop(envelope),
                 _ => self.end(envelope, dropped.map(Cause::from)),
             }
         }
         if self.is_holding {
-            self.network.drain().into_iter().for_each(|envelope| self.stop(envelope));
+            for mut envelope in self.network.drain() {
+                self.renumber(&mut envelope);
+                self.stop(envelope);
+            }
         }
         while self.resumed.front().is_some_and(|(due, _)| *due <= now)
             && let Some((_, envelope)) = self.resumed.pop_front()
         {
             let Message { from, to, .. } = envelope.payload;
-            let cut = self.trouble.is_cut(from, to).then_some(Cause::Cut);
+            let cut = self.rules.is_cut(from, to).then_some(Cause::Cut);
             self.end(envelope, cut.or((!is_up(to)).then_some(Cause::Down)));
         }
         std::mem::take(&mut self.moved)
@@ -223,27 +216,22 @@ impl Wire {
     }
 
     pub(super) fn faults(&self, names: &[String]) -> Faults {
-        let name = |node: Option<usize>| node.map_or("*", |node| &names[node]);
-        let rule = |Lose { from, to, kind }: &Lose| {
-            let kind = kind.as_deref().unwrap_or_default();
-            format!("{} {} {kind}", name(*from), name(*to)).trim_end().to_owned()
-        };
-        let cut = |&(one, other): &(usize, usize)| (names[one].clone(), names[other].clone());
         Faults {
-            cuts: self.trouble.cuts.iter().map(cut).collect(),
-            loss: self.trouble.loss,
-            lose: self.trouble.rules.iter().map(rule).collect(),
             hold: self.is_holding,
             latency: self.latency.mean_ms,
+            ..self.rules.recorded(names)
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;
+    use crate::fault::Rule;
 
     proptest! {
         #[test]
@@ -252,6 +240,7 @@ mod tests {
             mean_ms in 0..30_u32,
         ) {
             let mut wire = Wire::new(3, Latency { mean_ms, ..Latency::default() }, 1);
+            wire.rules.add(Rule::Duplicate(0.3));
             let (mut now, mut sent) = (Instant::START, 0);
             let (mut ended, mut stepped) = (BTreeSet::new(), BTreeSet::new());
             let finish = [(4, 0, 0), (7, 0, 0), (7, 0, 0), (7, 0, 0), (7, 0, 0)];
@@ -263,7 +252,10 @@ mod tests {
                         let (line, body) = (Arc::from(&b"{}"[..]), 0..2);
                         let message =
                             Message { number: sent, is_recorded: true, from, to, line, body };
-                        wire.send(now, message, "");
+                        wire.send(now, message, "", || {
+                            sent += 1;
+                            (sent, true)
+                        });
                     }
                     (2, Some(number)) => wire.drop_held(number),
                     (3, Some(number)) => {
@@ -275,7 +267,7 @@ mod tests {
                         stepped.clear();
                         wire.hold();
                     }
-                    (6, _) => _ = wire.trouble.cuts.insert((from.min(to), from.max(to))),
+                    (6, _) => wire.rules.add(Rule::Cut(from, to)),
                     _ => now = now + Duration::from_millis(10),
                 }
                 for moved in wire.advance(now, |_| true) {

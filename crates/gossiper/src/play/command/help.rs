@@ -7,21 +7,30 @@ n1 TYPE FIELD=VALUE  send n1 another request, such as: n1 configure fanout=3
 n1 {\"type\": …}       paste a request; n1 from n2 {…} sends it in the name of n2
 
 show                 print which node has which value
+findings             print what stands out, such as a value that circles or is missing
 trace, trace off     print every message between nodes; stop printing them
 stderr n1            show the last lines that n1 has logged
 
 kill n2, start n2    crash a node; start it again, empty
+pause n2, resume n2  stop a node without notice; let it continue
+partition n1 n2      cut these nodes off from the rest
+one-way in n1        let these nodes hear nothing from the rest; with out, they aren't heard
 cut n1 n2            cut the link between two nodes
 loss 20%             lose one in five messages between nodes
-lose n1 * TYPE       lose all messages from n1 to any node, or only those of a type
-heal, heal n1 n2     repair all links, and stop losing messages; repair one link
+lose n1 * TYPE       lose all messages from n1 to any node, or only a type, or role=gossip
+duplicate 20%        deliver one in five messages twice
+reorder 50%          give half of the messages a random latency, so that they overtake others
+slow 10              let messages take ten times as long
+heal, heal n1 n2     end all faults of the network; undo one cut
 latency 200          let messages take 200 ms
 
 hold, release        stop messages in flight, while the nodes' timers go on; let all go
+freeze               hold, and stop the timers of Python nodes too, until release
 step, drop           deliver or lose the oldest held message; or step 7, or step n1 n2
 
 restart              heal, and restart all nodes, such as after you changed the program
 nodes 9 line         heal, and restart with nine nodes and this topology, or none
+nodes n0..n4         the same with Maelstrom's names, which begin at n0
 strategy tree        heal, and restart all nodes with flood, tree, gossip, or hybrid
 experiment fanout    play the experiment of a task: fanout, rounds, failure, or hybrid
 

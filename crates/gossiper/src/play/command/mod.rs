@@ -1,39 +1,41 @@
 //! Parses, completes, and explains commands.
 
 mod help;
+mod nodes;
 mod request;
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::ValueEnum as _;
+use gossiper_lab::fault::Rule;
 use gossiper_lab::network::Latency;
-use gossiper_lab::process::Lose;
-use gossiper_lab::simulation::share;
 use gossiper_lab::topology::Topology;
 use gossiper_wire::Value;
 
 pub(super) use self::help::help;
+pub(super) use self::nodes::Nodes;
 pub(super) use self::request::typo;
 use self::request::{REQUESTS, value};
 use super::experiment::{EXPERIMENTS, Experiment};
 use super::shape::Shape;
 use crate::cli::{StrategyArg, duration};
 
-const COMMANDS: [&str; 24] = [
+/// The commands besides those of the network's [rules](Rule::COMMANDS).
+const COMMANDS: [&str; 25] = [
     "show",
+    "findings",
     "trace",
     "stderr",
     "kill",
     "start",
-    "cut",
-    "loss",
-    "lose",
+    "pause",
+    "resume",
     "latency",
     "heal",
     "hold",
+    "freeze",
     "step",
     "drop",
     "release",
@@ -48,6 +50,10 @@ const COMMANDS: [&str; 24] = [
     "help",
     "quit",
 ];
+
+fn commands<'a>() -> impl Iterator<Item = &'a str> {
+    COMMANDS.into_iter().chain(Rule::COMMANDS)
+}
 
 /// Chooses a held message.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -69,24 +75,27 @@ pub(super) enum Command {
         body: String,
     },
     Show,
+    Findings,
     Trace(bool),
     /// Show the last lines of a node's stderr.
     Stderr(usize),
     Kill(usize),
     Start(usize),
-    Cut(usize, usize),
-    Loss(f64),
-    Lose(Lose),
+    /// Pause a node, or let it continue.
+    Pause(usize, bool),
+    /// Put a fault of the network in force.
+    Impose(Rule),
     Latency(Latency),
     /// Repair one link, or the whole network.
     Heal(Option<(usize, usize)>),
     Hold,
+    Freeze,
     Step(Pick),
     Drop(Pick),
     Release,
     Restart,
-    /// Restart with this many nodes, and perhaps another topology.
-    Nodes(usize, Option<Shape>),
+    /// Restart with these nodes, and perhaps another topology.
+    Nodes(Nodes, Option<Shape>),
     Experiment(&'static Experiment),
     /// Run the script of the opened recording.
     Replay,
@@ -102,28 +111,32 @@ pub(super) enum Command {
 /// The names that can appear in commands.
 #[derive(Clone, Debug)]
 pub(super) struct Names {
-    /// The number of nodes. The session changes it, and the prompt reads it to complete words.
-    count: Arc<AtomicUsize>,
+    /// The session changes the nodes, and the prompt reads them to complete words.
+    range: Arc<Mutex<Nodes>>,
     /// Whether the nodes are gossiper's own. Only these have strategies.
     pub(super) is_own: bool,
 }
 
-/// The name of the node with this index.
-pub(super) fn name_of(node: usize) -> String {
-    format!("n{}", node + 1)
-}
-
 impl Names {
-    pub(super) fn new(count: usize, is_own: bool) -> Self {
-        Self { count: Arc::new(count.into()), is_own }
+    pub(super) fn new(range: Nodes, is_own: bool) -> Self {
+        Self { range: Arc::new(range.into()), is_own }
     }
 
-    pub(super) fn set_count(&self, count: usize) {
-        self.count.store(count, Ordering::Relaxed);
+    pub(super) fn set_range(&self, range: Nodes) {
+        *self.range.lock().unwrap_or_else(PoisonError::into_inner) = range;
+    }
+
+    pub(super) fn range(&self) -> Nodes {
+        *self.range.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn nodes(&self) -> Vec<String> {
-        (0..self.count.load(Ordering::Relaxed)).map(name_of).collect()
+        self.range().names()
+    }
+
+    /// The name of the node with this index.
+    pub(super) fn of(&self, node: usize) -> String {
+        self.range().name(node)
     }
 
     /// Parses a line. Returns `None` if it is empty or a comment.
@@ -144,19 +157,14 @@ impl Names {
             return self.request(self.node(first)?, rest).map(Some);
         }
         let words: Vec<&str> = rest.split_whitespace().collect();
+        if let Some(rule) = Rule::parse(first, &words, &nodes)? {
+            return Ok(Some(Command::Impose(rule)));
+        }
         Ok(Some(match (first, &words[..]) {
             ("stderr", [node]) => Command::Stderr(self.node(node)?),
             ("kill", [node]) => Command::Kill(self.node(node)?),
             ("start", [node]) => Command::Start(self.node(node)?),
-            ("cut", [one, other]) if one != other => {
-                Command::Cut(self.node(one)?, self.node(other)?)
-            }
-            ("loss", [text]) => Command::Loss(share(text).ok_or("loss takes a share such as 20%")?),
-            ("lose", [from, to, kind @ ..]) if kind.len() <= 1 => {
-                let node = |name| (name != "*").then(|| self.node(name)).transpose();
-                let kind = kind.first().map(|&kind| kind.to_owned());
-                Command::Lose(Lose { from: node(*from)?, to: node(*to)?, kind })
-            }
+            ("pause" | "resume", [node]) => Command::Pause(self.node(node)?, first == "pause"),
             ("latency", [text]) => {
                 let text = text.strip_suffix("ms").unwrap_or(text);
                 Command::Latency(text.parse().map_err(|error| format!("latency: {error}"))?)
@@ -164,16 +172,18 @@ impl Names {
             ("heal", []) => Command::Heal(None),
             ("heal", [one, other]) => Command::Heal(Some((self.node(one)?, self.node(other)?))),
             ("show", []) => Command::Show,
+            ("findings", []) => Command::Findings,
             ("trace", [] | ["on"]) => Command::Trace(true),
             ("trace", ["off"]) => Command::Trace(false),
             ("hold", []) => Command::Hold,
+            ("freeze", []) => Command::Freeze,
             ("step", _) => Command::Step(self.pick(first, &words)?),
             ("drop", _) => Command::Drop(self.pick(first, &words)?),
             ("release", []) => Command::Release,
             ("restart", []) => Command::Restart,
             ("nodes", [_, ..]) => {
                 let (count, shape) = split_word(rest);
-                let count = super::nodes(count).map_err(|error| format!("nodes: {error}"))?;
+                let count = count.parse().map_err(|error| format!("nodes: {error}"))?;
                 Command::Nodes(count, (!shape.is_empty()).then(|| shape.parse()).transpose()?)
             }
             ("experiment", [name]) => {
@@ -204,11 +214,11 @@ impl Names {
             ("sleep", [_, ..]) => Command::Sleep(duration(rest)?),
             ("help", _) => Command::Help,
             ("quit" | "exit", []) => Command::Quit,
-            _ if COMMANDS.contains(&first) => {
+            _ if commands().any(|command| command == first) => {
                 return Err(format!("use it like this: {}", help::usage(first)));
             }
             _ => {
-                let known = COMMANDS.into_iter().chain(nodes.iter().map(String::as_str));
+                let known = commands().chain(nodes.iter().map(String::as_str));
                 let hint = match REQUESTS.iter().any(|(name, _)| *name == first) {
                     true => format!("Name a node first: n1 {line}"),
                     false => did_you_mean(first, known).unwrap_or("Try: help".into()),
@@ -248,8 +258,10 @@ impl Names {
         let nodes = || self.nodes();
         let is_node = |word: &str| self.node(word).is_ok();
         match before {
-            [] => nodes().into_iter().chain(COMMANDS.map(String::from)).collect(),
-            ["stderr" | "kill" | "start"] => nodes(),
+            [] => nodes().into_iter().chain(commands().map(String::from)).collect(),
+            ["stderr" | "kill" | "start" | "pause" | "resume"] => nodes(),
+            ["one-way"] => vec!["in".into(), "out".into()],
+            ["partition" | "one-way", ..] => nodes(),
             ["cut" | "heal" | "lose" | "step" | "drop", rest @ ..] if rest.len() < 2 => nodes(),
             ["trace"] => vec!["on".into(), "off".into()],
             ["nodes", _] => Topology::ALL

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
-use super::{Command, Names, did_you_mean, name_of, split_word};
+use super::{Command, Names, did_you_mean, split_word};
 
 /// The requests of the protocol, with their fields. Values without a name fill these in order.
 pub(super) const REQUESTS: [(&str, &[&str]); 19] = [
@@ -44,7 +44,7 @@ impl Names {
             return self.pasted(Some(node), Some(src), body);
         }
         if kind.is_empty() {
-            return Err(format!("say what {0} should do, such as: {0} read", name_of(node)));
+            return Err(format!("say what {0} should do, such as: {0} read", self.of(node)));
         }
         let known = REQUESTS.iter().find(|(name, _)| *name == kind).map(|(_, fields)| *fields);
         // Another program may have further requests, so only its answer can confirm a typo.

@@ -1,7 +1,9 @@
+use gossiper_lab::fault::Lose;
+
 use super::*;
 
 fn parse(line: &str) -> Result<Option<Command>, String> {
-    Names::new(3, true).parse(line)
+    Names::new("3".parse().unwrap(), true).parse(line)
 }
 
 #[test]
@@ -25,15 +27,22 @@ fn requests_take_json_words_and_named_fields() {
 fn commands_are_read() {
     for (line, command) in [
         ("kill n2", Command::Kill(1)),
-        (" cut n1 n3 ", Command::Cut(0, 2)),
-        ("loss 20%", Command::Loss(0.2)),
+        (" cut n1 n3 ", Command::Impose(Rule::Cut(0, 2))),
+        ("loss 20%", Command::Impose(Rule::Loss(0.2))),
         ("wait 42", Command::Wait(Some("42".into()))),
         ("wait", Command::Wait(None)),
         ("heal n1 n2", Command::Heal(Some((0, 1)))),
         ("step #7", Command::Step(Pick::Number(7))),
         ("drop n1 n2 2", Command::Drop(Pick::Link(0, 1, 1))),
-        ("nodes 7 none", Command::Nodes(7, Some(Shape::None))),
-        ("lose * n2 x", Command::Lose(Lose { from: None, to: Some(1), kind: Some("x".into()) })),
+        ("nodes 7 none", Command::Nodes("n1..n7".parse().unwrap(), Some(Shape::None))),
+        (
+            "lose * n2 x",
+            Command::Impose(Rule::Lose(Lose {
+                to: Some(1),
+                kind: Some("x".into()),
+                ..Lose::default()
+            })),
+        ),
         ("sleep 1m 1s", Command::Sleep(Duration::from_secs(61))),
     ] {
         assert_eq!(parse(line), Ok(Some(command)), "{line}");
@@ -57,6 +66,13 @@ fn invalid_lines_say_what_to_write() {
         ("step n1", "step n1 n2"),
         ("drop n1 n2 0", "for the second"),
         ("nodes 51", "from 1 to 50"),
+        ("nodes n0..n50", "from 1 to 50"),
+        ("nodes n2..n4", "such as n0..n4"),
+        ("partition n1 n2 n3", "one side only"),
+        ("partition n1 | n2", "partition n1 n2"),
+        ("one-way n1", "one-way in n1"),
+        ("lose * * role=tree", "push, gossip, ack"),
+        ("slow NaN", "from 0 to 1000"),
         ("nodes 3 star", "none"),
         ("latency fast", "whole milliseconds"),
         ("save", "save FILE"),
@@ -91,7 +107,7 @@ fn a_pasted_body_stays_as_it_is() {
 
 #[test]
 fn the_help_explains_every_command() {
-    for command in COMMANDS {
+    for command in commands() {
         assert!(help::usage(command).contains(command), "{command}");
     }
 }

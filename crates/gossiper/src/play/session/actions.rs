@@ -3,14 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use gossiper_lab::process::Lose;
 use gossiper_lab::recording::{Event, Faults, Recording};
 use gossiper_lab::text;
 
 use super::events::{HELD_SHOWN_MAX, Told, indented};
 use super::goal::{ANSWER_MAX, Goal, WAIT_MAX};
 use super::{Lane, SAID_CHARS_MAX, Session, Shared, head};
-use crate::play::command::{Command, Pick, help, name_of, typo};
+use crate::play::command::{Command, Nodes, Pick, help, typo};
 use crate::play::node_command;
 use crate::play::observer::{Observer, notation};
 use crate::play::shape::Shape;
@@ -71,7 +70,7 @@ impl Session<'_> {
     fn carry_out(&mut self, lane: Lane, command: Command) -> Result<Option<String>, String> {
         Ok(Some(match command {
             Command::Ask(node, kind, fields) => {
-                self.require(node, true)?;
+                self.require_running(node)?;
                 self.heard.insert(node, self.cluster.now());
                 let request = self.cluster.ask(node, &kind, &fields);
                 self.asked.insert(request);
@@ -82,7 +81,7 @@ impl Session<'_> {
                 );
             }
             Command::Paste { node, src, body } => {
-                self.require(node, true)?;
+                self.require_running(node)?;
                 self.heard.insert(node, self.cluster.now());
                 let Some(request) = self.cluster.paste(src.as_deref(), node, &body) else {
                     return Ok(None);
@@ -90,12 +89,18 @@ impl Session<'_> {
                 self.asked.insert(request);
                 return self.aim(lane, Goal::Answer { node, request, typo: None }, ANSWER_MAX);
             }
-            Command::Show => {
+            Command::Show | Command::Findings => {
                 let mut open = Vec::new();
                 for node in 0..self.nodes() {
-                    open.extend(self.cluster.is_up(node).then(|| (node, self.cluster.look(node))));
+                    open.extend(
+                        self.cluster.is_running(node).then(|| (node, self.cluster.look(node))),
+                    );
                 }
-                let goal = Goal::Lists { open, lists: Default::default() };
+                let goal = Goal::Lists {
+                    open,
+                    lists: Default::default(),
+                    is_table: command == Command::Show,
+                };
                 return self.aim(lane, goal, ANSWER_MAX);
             }
             Command::Trace(is_on) => {
@@ -106,45 +111,53 @@ impl Session<'_> {
                 }
             }
             Command::Stderr(node) => match self.cluster.last_lines(node).as_str() {
-                "" => format!("{} has written nothing to stderr", name_of(node)),
-                lines => format!("the end of {}'s stderr:{}", name_of(node), indented(lines)),
+                "" => format!("{} has written nothing to stderr", self.names.of(node)),
+                lines => format!("the end of {}'s stderr:{}", self.names.of(node), indented(lines)),
             },
             Command::Kill(node) => {
                 self.require(node, true)?;
                 self.cluster.kill(node);
                 self.forget(node);
-                format!("{} is dead", name_of(node))
+                format!("{} is dead", self.names.of(node))
             }
             Command::Start(node) => {
                 self.require(node, false)?;
                 self.start_node(node, true)?;
                 // Another program may have saved its values.
                 let state = if self.args.is_own() { ", and empty" } else { "" };
-                format!("{} is back{state}", name_of(node))
+                format!("{} is back{state}", self.names.of(node))
             }
-            Command::Restart => self.restart(self.nodes(), self.shape.clone())?,
-            Command::Nodes(count, shape) => {
-                self.restart(count, shape.unwrap_or_else(|| self.shape.clone()))?
+            Command::Restart => self.restart(self.names.range(), self.shape.clone())?,
+            Command::Nodes(nodes, shape) => {
+                self.restart(nodes, shape.unwrap_or_else(|| self.shape.clone()))?
             }
             Command::Strategy(strategy) => {
                 self.cluster.set_command(node_command(self.args, strategy)?);
                 self.strategy = Some(strategy);
-                self.restart(self.nodes(), self.shape.clone())?
+                self.restart(self.names.range(), self.shape.clone())?
             }
-            Command::Cut(one, other) => {
-                self.cluster.cut(one, other);
-                format!("no message passes between {} and {}", name_of(one), name_of(other))
+            Command::Pause(node, true) => {
+                self.require_running(node)?;
+                self.cluster.pause(node, true);
+                format!(
+                    "{0} stands still, and its messages wait, until: resume {0}",
+                    self.names.of(node)
+                )
             }
-            Command::Loss(share) => {
-                self.cluster.set_loss(share);
-                format!("messages between nodes are lost with a probability of {share}")
+            Command::Pause(node, false) => {
+                self.require(node, true)?;
+                if self.cluster.is_running(node) {
+                    return Err(format!("{} isn't paused", self.names.of(node)));
+                }
+                self.cluster.pause(node, false);
+                self.heard.insert(node, self.cluster.now());
+                self.story.on_resumed(self.cluster.now(), node);
+                format!("{} continues", self.names.of(node))
             }
-            Command::Lose(rule) => {
-                self.cluster.lose(rule.clone());
-                let Lose { from, to, kind } = rule;
-                let [from, to] = [from, to].map(|node| node.map_or("any node".into(), name_of));
-                let kind = kind.map(|kind| format!("\"{kind}\" ")).unwrap_or_default();
-                format!("every {kind}message from {from} to {to} is lost")
+            Command::Impose(rule) => {
+                let text = rule.describe(&self.names.nodes());
+                self.cluster.impose(rule);
+                text
             }
             Command::Latency(latency) => {
                 self.cluster.set_latency(latency);
@@ -157,7 +170,14 @@ impl Session<'_> {
             }
             Command::Heal(Some((one, other))) => {
                 self.cluster.heal_link(one, other);
-                format!("the link between {} and {} isn't cut", name_of(one), name_of(other))
+                let [one, other] = [one, other].map(|node| self.names.of(node));
+                let is_link = |(from, to): &(String, String)| {
+                    [(from, to), (to, from)].contains(&(&one, &other))
+                };
+                match self.cluster.faults().blocked.iter().any(is_link) {
+                    true => format!("a partition still separates {one} and {other}, until: heal"),
+                    false => format!("the link between {one} and {other} isn't cut"),
+                }
             }
             Command::Hold if self.cluster.is_holding() => self.held_list(),
             Command::Hold => {
@@ -166,6 +186,7 @@ impl Session<'_> {
                  the nodes' own timers go on, so a node may time out, or send more"
                     .into()
             }
+            Command::Freeze => self.freeze()?,
             Command::Step(pick) => return self.decide(lane, pick, true),
             Command::Drop(pick) => return self.decide(lane, pick, false),
             Command::Release => {
@@ -180,8 +201,7 @@ impl Session<'_> {
                 return self.queue(lane, experiment.lines(self.args.is_own()).collect());
             }
             Command::Replay => {
-                let none = "no recording is open; start with: gossiper play --web --recording FILE";
-                return self.queue(lane, self.replay.clone().ok_or(none)?);
+                return self.queue(lane, self.replay.clone()?);
             }
             Command::Save(path) => self.save(&path)?,
             Command::Wait(value) => {
@@ -198,11 +218,20 @@ impl Session<'_> {
     }
 
     fn require(&self, node: usize, is_up: bool) -> Result<(), String> {
-        let name = name_of(node);
+        let name = self.names.of(node);
         match self.cluster.is_up(node) {
             up if up == is_up => Ok(()),
             true => Err(format!("{name} is running already")),
             false => Err(format!("{name} is down. Start it again with: start {name}")),
+        }
+    }
+
+    fn require_running(&self, node: usize) -> Result<(), String> {
+        self.require(node, true)?;
+        let name = self.names.of(node);
+        match self.cluster.is_running(node) {
+            true => Ok(()),
+            false => Err(format!("{name} is paused. Let it continue with: resume {name}")),
         }
     }
 
@@ -220,15 +249,18 @@ impl Session<'_> {
     }
 
     /// Starts a new cluster. The faults of the previous experiment would spoil the next one.
-    fn restart(&mut self, count: usize, shape: Shape) -> Result<String, String> {
-        let names: Vec<String> = (0..count).map(name_of).collect();
+    pub(super) fn restart(&mut self, nodes: Nodes, shape: Shape) -> Result<String, String> {
+        let names = nodes.names();
         let links = shape.links(&names)?;
         self.tell_tracebacks(true);
         let faults = self.cluster.faults();
         let was_sound = faults == Faults { latency: faults.latency, ..Faults::default() };
         self.watch.reset();
         let started = self.cluster.start_again(names, links);
-        self.names.set_count(self.nodes());
+        // The system may have refused a larger cluster.
+        if self.cluster.config().nodes == nodes.names() {
+            self.names.set_range(nodes);
+        }
         self.shape = shape;
         self.story = Story::new(&self.cluster, self.strategy);
         let head = head(&self.cluster, self.strategy);
@@ -267,7 +299,7 @@ impl Session<'_> {
         }
         let is_typed = lane == Lane::Page || lane == Lane::Console && !self.is_script;
         if is_typed && self.find_held(pick).is_none() {
-            return Err(pick.missing());
+            return Err(pick.missing(&self.names));
         }
         self.aim(
             lane,
@@ -280,7 +312,12 @@ impl Session<'_> {
         let count = self.cluster.held().count();
         let lines = self.cluster.held().take(HELD_SHOWN_MAX).map(|held| {
             let body = text::cut(&notation(&String::from_utf8_lossy(held.body)), 120);
-            format!("\n  #{} {} → {}  {body}", held.number, name_of(held.from), name_of(held.to))
+            format!(
+                "\n  #{} {} → {}  {body}",
+                held.number,
+                self.names.of(held.from),
+                self.names.of(held.to)
+            )
         });
         let oldest = if count > HELD_SHOWN_MAX { "; the oldest are" } else { "" };
         format!("holding {}{oldest}{}", text::counted(count, "message"), lines.collect::<String>())

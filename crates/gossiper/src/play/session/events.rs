@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
-use gossiper_lab::process::{Event, HostError};
+use gossiper_lab::process::Event;
 use gossiper_lab::recording::{Cause, Event as Recorded};
+use gossiper_lab::testbed::Error;
 use serde_json::value::RawValue;
 
 use super::goal::Goal;
 use super::{Lane, Session, Shared, Status};
 use crate::exit;
-use crate::play::command::name_of;
 use crate::play::observer::{Role, Seen, listed, notation};
 
 /// The time between two checks of a node that may have new values.
@@ -23,6 +23,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 const PAGE_INTERVAL: Duration = Duration::from_millis(100);
 /// No runtime marks the end of a traceback, so it is printed this long after its first line.
 const TRACEBACK_TIME: Duration = Duration::from_millis(100);
+/// How often the prompt looks for new findings.
+const FINDINGS_INTERVAL: Duration = Duration::from_secs(1);
 /// The different errors that are printed for each start of a node.
 const ERRORS_MAX: usize = 3;
 /// So many held messages are listed.
@@ -40,6 +42,9 @@ pub(super) struct Told {
     /// The errors whose whole traceback has been printed, by any node.
     errors: BTreeSet<String>,
     pub(super) has_no_topology: bool,
+    /// The keys of the findings, and when to look for further ones.
+    findings: BTreeSet<String>,
+    next_findings: Instant,
 }
 
 /// The tracebacks of a node since its last start.
@@ -59,8 +64,8 @@ impl Told {
 
 impl Session<'_> {
     /// Lets the cluster run for a moment. The inner error is for the user, and ends a script.
-    pub(super) fn turn(&mut self) -> Result<Result<(), String>, HostError> {
-        let events = self.cluster.turn()?;
+    pub(super) fn turn(&mut self) -> Result<Result<(), String>, Error> {
+        let events = self.cluster.try_turn()?;
         self.publish();
         let mut failures = Vec::new();
         let mut losses = 0;
@@ -71,7 +76,13 @@ impl Session<'_> {
             }
         }
         self.tell_tracebacks(false);
-        for text in self.cluster.take_mistakes() {
+        for mut text in self.cluster.take_mistakes() {
+            if text.contains("sent a message to n0, which") {
+                let nodes = self.names.range().with_n0();
+                text += &format!(
+                    " For Maelstrom's names, type `nodes {nodes}`, or give --nodes {nodes}."
+                );
+            }
             (self.print)(&text);
             self.cluster.record(Recorded::Mistake { text });
         }
@@ -82,6 +93,7 @@ impl Session<'_> {
         }
         failures.extend(self.pursue_set_up().err().map(|why| (Lane::Console, why)));
         failures.extend(self.pursue());
+        self.announce_findings();
         self.publish();
         let (own, others): (Vec<_>, _) = failures.into_iter().partition(|it| self.is_console(it.0));
         others.iter().for_each(|(_, why)| self.fail(why));
@@ -102,7 +114,33 @@ impl Session<'_> {
             topology: self.shape.to_string(),
             changed: self.watch.changed(),
             starting: self.ready_by.is_some(),
+            why_real: self.why_real.clone(),
+            no_replay: self.replay.as_ref().err().cloned(),
         };
+    }
+
+    /// Prints all findings.
+    pub(super) fn tell_findings(&mut self) {
+        self.publish();
+        let findings = Shared::lock(&self.shared).journal.latest_findings();
+        if findings.is_empty() {
+            self.say("nothing stands out");
+        }
+        findings.iter().for_each(|finding| self.say(&finding.text));
+    }
+
+    /// Prints likely bugs at the prompt, each once. A script prints only what it asks for.
+    fn announce_findings(&mut self) {
+        if self.is_script || self.cluster.now() < self.told.next_findings {
+            return;
+        }
+        let findings = Shared::lock(&self.shared).journal.latest_findings();
+        for finding in findings.into_iter().filter(|finding| finding.is_announced) {
+            if self.told.findings.insert(finding.key) {
+                (self.print)(&finding.text);
+            }
+        }
+        self.told.next_findings = self.cluster.now() + FINDINGS_INTERVAL;
     }
 
     fn trace(&mut self, Seen { entry, meaning }: &Seen) {
@@ -156,7 +194,7 @@ impl Session<'_> {
             return;
         }
         (told.count, told.due) = (detector.count(), None);
-        let name = name_of(node);
+        let name = self.names.of(node);
         let mut new = Vec::new();
         for traceback in detector.first().into_iter().chain(detector.last()) {
             if told.errors.len() < ERRORS_MAX && told.errors.insert(traceback.error.clone()) {
@@ -184,7 +222,9 @@ impl Session<'_> {
             spreading.flat_map(|wait| self.awaited(&wait.goal)).collect();
         for node in 0..self.nodes() {
             let pause = self.looked.get(&node).map_or(Duration::MAX, |&looked| now - looked);
-            if !self.cluster.is_up(node) || self.looks.contains_key(&node) || pause < LOOK_INTERVAL
+            if !self.cluster.is_running(node)
+                || self.looks.contains_key(&node)
+                || pause < LOOK_INTERVAL
             {
                 continue;
             }
@@ -231,7 +271,7 @@ impl Session<'_> {
                     }
                 }
                 self.tell_traceback(node, true, &last_lines);
-                let (name, last_lines) = (name_of(node), indented(&last_lines));
+                let (name, last_lines) = (self.names.of(node), indented(&last_lines));
                 if !self.cluster.ended_at_topology(node) {
                     self.failure_code = exit::CRASHED;
                     return Err((
@@ -257,15 +297,15 @@ impl Session<'_> {
         let list = listed(line);
         // The node may have ended since it answered.
         if let Some(list) = list.as_ref().filter(|_| self.cluster.is_up(node)) {
-            let events = self.observer.compare(&name_of(node), list);
+            let events = self.observer.compare(&self.names.of(node), list);
             events.into_iter().for_each(|event| self.cluster.record(event));
         }
         if self.asked.remove(&request) {
-            self.say(&format!("{}: {}", name_of(node), answer(line)));
+            self.say(&format!("{}: {}", self.names.of(node), answer(line)));
         }
         for wait in &mut self.waits {
             match &mut wait.goal {
-                Goal::Lists { open, lists } if open.contains(&(node, request)) => {
+                Goal::Lists { open, lists, .. } if open.contains(&(node, request)) => {
                     open.retain(|(asked, _)| *asked != node);
                     lists.extend(list.clone().map(|list| (node, list)));
                 }

@@ -11,7 +11,7 @@ use super::table::{Listing, table};
 use super::{Lane, Session, Shared};
 use crate::cli::StrategyArg;
 use crate::exit;
-use crate::play::command::{Pick, name_of};
+use crate::play::command::{Names, Pick};
 use crate::play::shape::picture;
 
 /// How long a node may take to answer, as in Maelstrom.
@@ -29,8 +29,9 @@ pub(super) enum Goal {
     Answer { node: usize, request: u64, typo: Option<String> },
     /// Every running node has this value, or all values.
     Spread(Option<String>),
-    /// These nodes have answered these requests with their values.
-    Lists { open: Vec<(usize, u64)>, lists: BTreeMap<usize, Vec<String>> },
+    /// These nodes have answered these requests with their values, for the table of `show` or else
+    /// for the findings.
+    Lists { open: Vec<(usize, u64)>, lists: BTreeMap<usize, Vec<String>>, is_table: bool },
     /// Such a message is held, so that it can be delivered or dropped.
     Held { pick: Pick, delivers: bool },
     /// The message of a `step` has arrived.
@@ -51,14 +52,14 @@ pub(super) struct Wait {
 
 impl Pick {
     /// The error if no such message is held.
-    pub(super) fn missing(self) -> String {
+    pub(super) fn missing(self, names: &Names) -> String {
         match self {
             Self::Oldest => "no message is held yet".into(),
             Self::Number(number) => {
                 format!("message #{number} isn't held; `hold` lists those that are")
             }
             Self::Link(from, to, _) => {
-                format!("no such message from {} to {} is held", name_of(from), name_of(to))
+                format!("no such message from {} to {} is held", names.of(from), names.of(to))
             }
         }
     }
@@ -91,7 +92,10 @@ impl Session<'_> {
             self.ready_by = None;
             let hint = "does it read stdin line by line, and flush stdout after each line?";
             let cause = self.cause(&silent).unwrap_or(hint.into());
-            return Err(format!("gave up: no answer to `init` from {}: {cause}", listed(&silent)));
+            return Err(format!(
+                "gave up: no answer to `init` from {}: {cause}",
+                self.listed(&silent)
+            ));
         }
         // The cluster limits the time for `topology`.
         if awaiting(None).len() == self.nodes() {
@@ -108,7 +112,7 @@ impl Session<'_> {
         let without: Vec<usize> =
             (0..nodes).filter(|&it| self.cluster.ignores_topology(it)).collect();
         if !without.is_empty() && !std::mem::replace(&mut self.told.has_no_topology, true) {
-            let names: Vec<String> = without.into_iter().map(name_of).collect();
+            let names: Vec<String> = without.into_iter().map(|it| self.names.of(it)).collect();
             let names = text::names(&names.iter().map(String::as_str).collect::<Vec<_>>());
             self.say(&format!("no `topology_ok` from {names}; going on without a topology"));
         }
@@ -131,7 +135,8 @@ impl Session<'_> {
             }
         };
         (self.print)(&format!(
-            "{text}\nTry: n1 broadcast 42. Type help for more, Ctrl-D to leave."
+            "{text}\nTry: {} broadcast 42. Type help for more, Ctrl-D to leave.",
+            self.names.of(0)
         ));
     }
 
@@ -139,13 +144,14 @@ impl Session<'_> {
     fn cause(&self, nodes: &[usize]) -> Option<String> {
         let traceback = self.traceback_of(nodes.iter().copied());
         let silence = || nodes.iter().find_map(|&node| self.cluster.silence(node));
-        traceback.or_else(|| silence().map(|cause| format!("it {cause}")))
+        let frozen = || self.cluster.faults().frozen.then_some("may wait for a frozen timer");
+        traceback.or_else(|| silence().or_else(frozen).map(|cause| format!("it {cause}")))
     }
 
     fn traceback_of(&self, mut nodes: impl Iterator<Item = usize>) -> Option<String> {
         let (node, traceback) =
             nodes.find_map(|node| Some((node, self.cluster.tracebacks(node).first()?)))?;
-        Some(format!("see the traceback of {} above ({})", name_of(node), traceback.error))
+        Some(format!("see the traceback of {} above ({})", self.names.of(node), traceback.error))
     }
 
     /// Ends the commands that are done. Returns the failures of those whose time is up.
@@ -190,13 +196,16 @@ impl Session<'_> {
                     value.as_deref().unwrap_or("all values")
                 ));
             }
+            Goal::Lists { is_table: false, .. } => self.tell_findings(),
             Goal::Lists { mut lists, .. } => {
                 let listing = |node| match lists.remove(&node) {
                     _ if !self.cluster.is_up(node) => Listing::Down,
+                    _ if !self.cluster.is_running(node) => Listing::Paused,
                     Some(values) => Listing::Values(values),
                     None => Listing::Silent,
                 };
-                let text = table(&(0..self.nodes()).map(listing).collect::<Vec<_>>());
+                let text =
+                    table(self.names.range(), &(0..self.nodes()).map(listing).collect::<Vec<_>>());
                 self.say(&text);
             }
             Goal::Held { pick, delivers } => {
@@ -215,7 +224,7 @@ impl Session<'_> {
     }
 
     fn failure(&mut self, goal: &Goal, awaited: &[usize]) -> String {
-        let names = listed(awaited);
+        let names = self.listed(awaited);
         match goal {
             Goal::Answer { node, typo, .. } => {
                 let cause =
@@ -233,7 +242,7 @@ impl Session<'_> {
                 let held = self.cluster.is_holding().then(|| "; messages are held".into());
                 format!("{names} still without {value}{}", cause.or(held).unwrap_or_default())
             }
-            Goal::Held { pick, .. } => pick.missing(),
+            Goal::Held { pick, .. } => pick.missing(&self.names),
             Goal::Lists { .. } | Goal::Stepped | Goal::Time => unreachable!("these never fail"),
         }
     }
@@ -249,7 +258,7 @@ impl Session<'_> {
             Goal::Lists { open, .. } => open.iter().any(|(asked, _)| node == *asked),
             Goal::Held { .. } | Goal::Stepped | Goal::Time => false,
         };
-        (0..self.nodes()).filter(|&node| self.cluster.is_up(node)).filter(is_awaited).collect()
+        (0..self.nodes()).filter(|&node| self.cluster.is_running(node)).filter(is_awaited).collect()
     }
 
     /// The number of a held message, and the words that choose it in a replay, where the numbers
@@ -261,14 +270,14 @@ impl Session<'_> {
             Pick::Number(number) => self.cluster.held().find(|held| held.number == number),
             Pick::Link(from, to, older) => on_link((from, to)).nth(older),
         }?;
-        let link = format!("{} {}", name_of(held.from), name_of(held.to));
+        let link = format!("{} {}", self.names.of(held.from), self.names.of(held.to));
         Some(match on_link((held.from, held.to)).position(|it| it.number == held.number)? {
             0 => (held.number, link),
             older => (held.number, format!("{link} {}", older + 1)),
         })
     }
-}
 
-fn listed(nodes: &[usize]) -> String {
-    nodes.iter().copied().map(name_of).collect::<Vec<_>>().join(", ")
+    fn listed(&self, nodes: &[usize]) -> String {
+        nodes.iter().map(|&node| self.names.of(node)).collect::<Vec<_>>().join(", ")
+    }
 }

@@ -4,6 +4,7 @@
 //! only its own lane, so a click in the page works while the prompt waits for a value.
 
 mod actions;
+mod clock;
 mod events;
 mod goal;
 mod table;
@@ -18,8 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
 use gossiper_lab::process::{Cluster, ClusterConfig};
-use gossiper_lab::recording::{Event, Head, Recording};
-use gossiper_lab::testbed::Program;
+use gossiper_lab::recording::{Event, Head, Recording, named};
 use gossiper_lab::text;
 use gossiper_lab::topology::Topology;
 use serde::Serialize;
@@ -31,7 +31,7 @@ use self::watch::Watch;
 use super::command::{Command, Names};
 use super::journal::Journal;
 use super::observer::{OWN_PROGRAM, Observer};
-use super::shape::{Shape, named};
+use super::shape::Shape;
 use super::story::Story;
 use super::{PlayArgs, node_command};
 use crate::cli::StrategyArg;
@@ -84,6 +84,10 @@ pub(super) struct Status {
     changed: Option<String>,
     /// Whether the nodes are being set up.
     starting: bool,
+    /// Why the nodes run in real time; `None` if their timers can be frozen.
+    why_real: Option<String>,
+    /// Why the opened recording can't be replayed.
+    no_replay: Option<String>,
 }
 
 impl Shared {
@@ -104,12 +108,17 @@ pub(super) struct Session<'a> {
     /// `None` for another program than gossiper's own.
     strategy: Option<StrategyArg>,
     cluster: Cluster,
+    /// Why the nodes run in real time; `None` if their time is virtual.
+    why_real: Option<String>,
+    /// The lines that a script has had in virtual time. They run again if a node escapes.
+    script: VecDeque<Line>,
+    lines_taken: usize,
     story: Story,
     observer: Observer,
     shared: Arc<Mutex<Shared>>,
     watch: Watch,
-    /// The script of the opened recording.
-    replay: Option<Vec<String>>,
+    /// The script of the opened recording, or why there is none to replay.
+    replay: Result<Vec<String>, String>,
     /// The remaining lines of the experiment, and the lane that has started it.
     experiment: (VecDeque<String>, Lane),
     /// While nodes are being set up, all lanes wait, at most until this time.
@@ -142,7 +151,7 @@ impl<'a> Session<'a> {
     pub(super) fn start(
         args: &'a PlayArgs,
         names: Names,
-        replay: Option<Vec<String>>,
+        replay: Result<Vec<String>, String>,
         is_script: bool,
         print: Print,
     ) -> Result<Self, Failure> {
@@ -152,12 +161,12 @@ impl<'a> Session<'a> {
             // The links are given separately.
             topology: Topology::default(),
             latency: args.latency,
-            seed: args.seed,
+            seed: args.seed(),
         };
         let links = args.topology.links(&config.nodes).map_err(bad)?;
         let watch = Watch::new(if args.is_own() { &[] } else { &config.command });
-        let program = Program::new(config.command.clone());
-        let cluster = Cluster::start_recorded(config, program, links).map_err(crash)?;
+        let (host, why_real) = clock::host(args, &config.command)?;
+        let cluster = Cluster::start_recorded(config, host, links).map_err(crash)?;
         let strategy = args.is_own().then_some(args.strategy);
         let head = head(&cluster, strategy);
         let (observer, journal) = (Observer::new(&head), Journal::new(head));
@@ -170,6 +179,9 @@ impl<'a> Session<'a> {
             strategy,
             story: Story::new(&cluster, strategy),
             cluster,
+            why_real,
+            script: VecDeque::new(),
+            lines_taken: 0,
             observer,
             shared: Arc::new(Mutex::new(shared)),
             watch,
@@ -202,7 +214,7 @@ impl<'a> Session<'a> {
     /// With the page, the session outlasts its script.
     pub(super) fn run(mut self, inputs: &Inputs<'_>) -> Result<u8, Failure> {
         let outlasts = self.is_script && self.args.web;
-        let (mut number, mut has_lines) = (0, true);
+        let mut has_lines = true;
         loop {
             if inputs.is_stopped.swap(false, Ordering::Relaxed) {
                 self.ready_by = None;
@@ -210,10 +222,11 @@ impl<'a> Session<'a> {
                 self.experiment.0.clear();
                 while inputs.lines.try_recv().is_ok() {}
             }
-            let next = (has_lines && self.is_free(Lane::Console)).then(|| inputs.lines.try_recv());
+            let next =
+                (has_lines && self.is_free(Lane::Console)).then(|| self.next_line(&inputs.lines));
             let done = match next {
                 Some(Ok(line)) => {
-                    number += 1;
+                    let number = self.lines_taken;
                     match line.and_then(|line| Ok((self.names.parse(&line)?, line))) {
                         Ok((Some(Command::Quit), _)) => break,
                         Ok((Some(command), line)) => self.begin(Lane::Console, &line, command),
@@ -225,7 +238,7 @@ impl<'a> Session<'a> {
                 }
                 Some(Err(TryRecvError::Disconnected)) if !outlasts => break,
                 _ => match self.take_other_lanes(&inputs.clicks) {
-                    Ok(()) => self.turn().map_err(crash)?,
+                    Ok(()) => self.turn().or_else(|error| self.fall_back(error).map(Ok))?,
                     failed => failed,
                 },
             };
@@ -242,6 +255,16 @@ impl<'a> Session<'a> {
         }
         self.tell_tracebacks(true);
         Ok(0)
+    }
+
+    fn next_line(&mut self, lines: &Receiver<Line>) -> Result<Line, TryRecvError> {
+        let again = self.why_real.as_ref().and_then(|_| self.script.pop_front());
+        let line = again.map_or_else(|| lines.try_recv(), Ok)?;
+        if self.is_script && self.why_real.is_none() {
+            self.script.push_back(line.clone());
+        }
+        self.lines_taken += 1;
+        Ok(line)
     }
 
     /// Whether a lane can begin its next command.

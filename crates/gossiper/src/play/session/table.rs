@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use gossiper_lab::text;
 
-use crate::play::command::name_of;
+use crate::play::command::Nodes;
 
 /// A table with a column for each value is printed up to this width.
 const WIDTH_MAX: usize = 100;
@@ -17,11 +17,12 @@ const VALUE_CHARS_MAX: usize = 20;
 pub(super) enum Listing {
     Values(Vec<String>),
     Silent,
+    Paused,
     Down,
 }
 
 /// A row for each node, and a column for each value if they fit.
-pub(super) fn table(nodes: &[Listing]) -> String {
+pub(super) fn table(names: Nodes, nodes: &[Listing]) -> String {
     let lists = nodes.iter().filter_map(|listing| match listing {
         Listing::Values(values) => Some(values),
         _ => None,
@@ -37,6 +38,7 @@ pub(super) fn table(nodes: &[Listing]) -> String {
     for (node, listing) in nodes.iter().enumerate() {
         let cells = match listing {
             Listing::Down => "down".into(),
+            Listing::Paused => "paused".into(),
             Listing::Silent => "no list in answer to `read`".into(),
             Listing::Values(_) if all.is_empty() => "none".into(),
             Listing::Values(values) if fits => {
@@ -59,7 +61,7 @@ pub(super) fn table(nodes: &[Listing]) -> String {
                 format!("{} of {}{lacks}{}{more}", has.len(), all.len(), named.join(", "))
             }
         };
-        rows.push(format!("{:<6}{}", name_of(node), cells.trim_end()));
+        rows.push(format!("{:<6}{}", names.name(node), cells.trim_end()));
     }
     rows.join("\n")
 }
@@ -74,13 +76,13 @@ mod tests {
 
     #[test]
     fn few_values_get_a_column_each() {
-        let text = table(&[values([100, 7]), values([7, 7]), Listing::Down]);
+        let text = table("3".parse().unwrap(), &[values([100, 7]), values([7, 7]), Listing::Down]);
         assert_eq!(text, "node  7  100\nn1    ●  ●\nn2    2× ·\nn3    down");
     }
 
     #[test]
     fn of_many_values_only_the_missing_ones_are_named() {
-        let text = table(&[values(0..500), values(2..500)]);
+        let text = table("3".parse().unwrap(), &[values(0..500), values(2..500)]);
         assert_eq!(text, "node  values\nn1    500 of 500\nn2    498 of 500; lacks 0, 1");
     }
 }

@@ -35,8 +35,7 @@ impl Transcript {
         let strategy =
             args.strategy.to_possible_value().filter(|_| args.strategy != StrategyArg::Hybrid);
         let strategy = strategy.map(|strategy| format!("strategy {}", strategy.get_name()));
-        let seed =
-            (args.seed != 1).then(|| format!("# The session had the flag --seed {}.", args.seed));
+        let seed = args.seed.map(|seed| format!("# The session had the flag --seed {seed}."));
         let cluster =
             [format!("nodes {} {}", args.nodes, args.topology), format!("latency {latency}")];
         let lines = seed.into_iter().chain(strategy).chain(cluster).collect();

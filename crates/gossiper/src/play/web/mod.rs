@@ -5,6 +5,7 @@
 //! | `GET` nothing, `play.css`, `main.js`, … | the page and its [files](assets) |
 //! | `GET live?EDITION,KNOWN` | the entries of the [`Journal`] that the page lacks, and the session's status |
 //! | `GET opened?EDITION,KNOWN` | the same for the file of `--recording` |
+//! | `POST live/findings?MICROS`, `opened/findings?MICROS` | what stands out at that time; the body is the shown value |
 //! | `GET session.play` | the session as a script, with its trace |
 //! | `POST command` | carries out one line, as the prompt would, unless it names a file |
 
@@ -82,8 +83,15 @@ impl Site {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let (edition, known) = query.split_once(',').unwrap_or_default();
         let (edition, known) = (edition.parse().unwrap_or(0), known.parse().unwrap_or(0));
+        let findings = |journal: &Journal| {
+            let found =
+                journal.findings(query.parse().unwrap_or(0), str::from_utf8(&request.body).ok());
+            answer(200, JSON, json!(found).to_string())
+        };
         match (path, &self.opened) {
             ("command", _) if request.method == "POST" => self.command(request),
+            ("live/findings", _) => findings(&Shared::lock(&self.shared).journal),
+            ("opened/findings", Some(opened)) => findings(opened),
             _ if !is_get => answer(405, TEXT, "this address takes only GET"),
             ("live", opened) => {
                 let shared = Shared::lock(&self.shared);

@@ -1,0 +1,172 @@
+//! The faults of the network, as one list of rules.
+//!
+//! A plan of `gossiper test` and the commands of `gossiper play` both fill this list, and the network
+//! asks it about every message. A new fault is a variant of [`Rule`] here, and its words in `text`.
+
+mod text;
+
+use std::cell::LazyCell;
+
+use super::{Direction, Fault, Kind};
+use crate::dialect::Purpose;
+use crate::network::Conditions;
+
+/// A fault of the network. Nodes are given by index, and a side has a flag for each node.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Rule {
+    /// No message passes between two nodes.
+    Cut(usize, usize),
+    /// No message passes between a side and the rest.
+    Partition(Vec<bool>),
+    /// A partition in which each node hears only some nodes: by receiver, then by sender.
+    Ring(Vec<Vec<bool>>),
+    /// No message passes between a side and the rest in one direction.
+    OneWay(Direction, Vec<bool>),
+    /// Every matching message is lost.
+    Lose(Lose),
+    /// The probability that a message is lost.
+    Loss(f64),
+    /// The probability that a message arrives twice.
+    Duplicate(f64),
+    /// The probability that a message gets a latency from a wide range.
+    Reorder(f64),
+    /// The factor for all latencies.
+    Slow(f64),
+}
+
+/// A pattern of messages. A missing part matches every message.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Lose {
+    /// The sender.
+    pub from: Option<usize>,
+    /// The receiver.
+    pub to: Option<usize>,
+    /// The body's `type`.
+    pub kind: Option<String>,
+    /// The purpose that the body names.
+    pub purpose: Option<Purpose>,
+}
+
+impl Lose {
+    fn has_link(&self, from: usize, to: usize) -> bool {
+        self.from.is_none_or(|it| it == from) && self.to.is_none_or(|it| it == to)
+    }
+}
+
+impl Rule {
+    /// The rule for a fault of a plan; `None` if the fault hits nodes, and not the network.
+    pub fn of(fault: &Fault, nodes: usize) -> Option<Self> {
+        Some(match fault {
+            Fault::Split { side, .. } => Self::Partition(members(&side.nodes, nodes)),
+            Fault::Ring { sees } => Self::Ring(sees.iter().map(|it| members(it, nodes)).collect()),
+            Fault::OneWay { direction, side } => {
+                Self::OneWay(*direction, members(&side.nodes, nodes))
+            }
+            Fault::Loss(share) => Self::Loss(*share),
+            Fault::Duplicate(share) => Self::Duplicate(*share),
+            Fault::Reorder(share) => Self::Reorder(*share),
+            Fault::Slow(factor) => Self::Slow(*factor),
+            Fault::Kill(_) | Fault::Pause(_) => return None,
+        })
+    }
+
+    /// Of each kind, one rule is in force at a time. Rules without a kind add up.
+    fn kind(&self) -> Option<Kind> {
+        Some(match self {
+            Self::Cut(..) | Self::Lose(_) => return None,
+            Self::Partition(_) | Self::Ring(_) => Kind::Partition,
+            Self::OneWay(..) => Kind::OneWay,
+            Self::Loss(_) => Kind::Loss,
+            Self::Duplicate(_) => Kind::Duplicate,
+            Self::Reorder(_) => Kind::Reorder,
+            Self::Slow(_) => Kind::Slow,
+        })
+    }
+
+    fn cuts(&self, from: usize, to: usize) -> bool {
+        match self {
+            Self::Cut(one, other) => [(*one, *other), (*other, *one)].contains(&(from, to)),
+            Self::Partition(side) => side[from] != side[to],
+            Self::Ring(sees) => from != to && !sees[to][from],
+            Self::OneWay(Direction::In, side) => side[to] && !side[from],
+            Self::OneWay(Direction::Out, side) => side[from] && !side[to],
+            _ => false,
+        }
+    }
+}
+
+/// The rules that are in force. The default is a sound network.
+#[derive(Clone, Debug, Default)]
+pub struct Rules(Vec<Rule>);
+
+impl Rules {
+    /// Adds a rule, in place of any of its kind. So `loss 0` ends a loss.
+    pub fn add(&mut self, rule: Rule) {
+        if let Some(kind) = rule.kind() {
+            self.stop(kind);
+        }
+        match rule {
+            Rule::Loss(0.0) | Rule::Duplicate(0.0) | Rule::Reorder(0.0) | Rule::Slow(1.0) => {}
+            Rule::Cut(one, other) if one > other => self.add(Rule::Cut(other, one)),
+            _ if self.0.contains(&rule) => {}
+            _ => self.0.push(rule),
+        }
+    }
+
+    /// Ends the rule of a kind.
+    pub fn stop(&mut self, kind: Kind) {
+        self.0.retain(|rule| rule.kind() != Some(kind));
+    }
+
+    /// Ends the [`Rule::Cut`] between two nodes.
+    pub fn join(&mut self, one: usize, other: usize) {
+        self.0.retain(|rule| *rule != Rule::Cut(one.min(other), one.max(other)));
+    }
+
+    /// Whether a [`Rule::Lose`] matches a message. The body is parsed only if a rule needs that.
+    pub fn loses(&self, from: usize, to: usize, kind: &str, body: &[u8]) -> bool {
+        let purpose =
+            LazyCell::new(|| Purpose::of(&serde_json::from_slice(body).unwrap_or_default()));
+        self.0.iter().any(|rule| {
+            let Rule::Lose(lose) = rule else { return false };
+            lose.has_link(from, to)
+                && lose.kind.as_ref().is_none_or(|it| it == kind)
+                && lose.purpose.is_none_or(|it| it == *purpose)
+        })
+    }
+
+    fn number(&self, kind: Kind) -> Option<f64> {
+        match self.0.iter().find(|rule| rule.kind() == Some(kind))? {
+            Rule::Loss(it) | Rule::Duplicate(it) | Rule::Reorder(it) | Rule::Slow(it) => Some(*it),
+            _ => None,
+        }
+    }
+}
+
+impl Conditions for Rules {
+    fn is_cut(&self, from: usize, to: usize) -> bool {
+        self.0.iter().any(|rule| rule.cuts(from, to))
+    }
+
+    fn loss(&self) -> f64 {
+        self.number(Kind::Loss).unwrap_or(0.0)
+    }
+
+    fn duplicate(&self) -> f64 {
+        self.number(Kind::Duplicate).unwrap_or(0.0)
+    }
+
+    fn reorder(&self) -> f64 {
+        self.number(Kind::Reorder).unwrap_or(0.0)
+    }
+
+    fn latency_factor(&self) -> f64 {
+        self.number(Kind::Slow).unwrap_or(1.0)
+    }
+}
+
+fn members(list: &[usize], nodes: usize) -> Vec<bool> {
+    let mut is_member = vec![false; nodes];
+    list.iter().for_each(|&node| is_member[node] = true);
+    is_member
+}

@@ -1,0 +1,240 @@
+//! Reads the folder of a run of `gossiper test` as a recording. Time 0 is the start of the main phase.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{BufReader, ErrorKind};
+use std::path::Path;
+use std::time::Duration;
+
+use gossiper_core::Instant;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
+
+use super::{Cause, Event, Faults, Mark, NODES_MAX, Recording};
+use crate::fault::{Change, FaultPlan, FaultState};
+use crate::lines;
+use crate::topology::Topology;
+
+/// The recording has this many bytes of messages, which a page can still show. Of a larger run, it
+/// has the part that begins shortly before the value that went wrong.
+const BYTES_MAX: u64 = 8 << 20;
+const LEAD_MS: f64 = 1000.0;
+/// A node may list a value this long after the message that brought it.
+const HANDLING_MS: f64 = 1000.0;
+
+#[derive(Deserialize)]
+struct Results {
+    format: u32,
+    seed: u64,
+    valid: Option<bool>,
+    reasons: Vec<String>,
+    plan: Plan,
+    phases_ms: BTreeMap<String, Option<f64>>,
+}
+
+#[derive(Deserialize)]
+struct Plan {
+    program: String,
+    workload: String,
+    nodes: Vec<String>,
+    latency_ms: u32,
+    topology: String,
+}
+
+#[derive(Deserialize)]
+struct Value {
+    value: i64,
+    node: String,
+    arrived_ms: f64,
+    acknowledged: bool,
+    arrivals_ms: Vec<Option<f64>>,
+    #[serde(default)]
+    is_example: bool,
+}
+
+#[derive(Deserialize)]
+struct Message {
+    src: String,
+    dest: String,
+    sent_ms: f64,
+    ended_ms: Option<f64>,
+    r#type: String,
+    bytes: u64,
+    fate: String,
+    #[serde(default)]
+    copy: bool,
+    body: Option<Box<RawValue>>,
+}
+
+/// The times and the lists of each node's answers to `read`.
+type Reads = BTreeMap<String, Vec<(f64, Vec<i64>)>>;
+/// Commands, with their times.
+type Script = Vec<(Duration, String)>;
+
+pub(super) fn read(folder: &Path) -> Result<Recording, String> {
+    let no_run = "it has no results.json. Name the folder of a finished run, such as store/latest";
+    let results: Results = items(folder, "results.json")?.next().ok_or(no_run)??;
+    let Results { plan, reasons, .. } = results;
+    if results.format != 1 {
+        return Err("a newer version of gossiper has saved it".into());
+    }
+    let (names, count) = (&plan.nodes, plan.nodes.len());
+    if !(1..=NODES_MAX).contains(&count) {
+        return Err(format!("the run has {count} nodes; the page shows 1 to {NODES_MAX}"));
+    }
+    let topology = plan.topology.parse::<Topology>().ok().filter(|_| plan.workload == "broadcast");
+    let links = topology.map(|topology| super::named(names, &topology.neighbors(count)));
+    let mut recording = Recording::new(&plan.program, names.clone(), links);
+    let values: Vec<Value> = items(folder, "values.jsonl")?.collect::<Result<_, _>>()?;
+    let example = values.iter().find(|value| value.is_example);
+    recording.head.title = format!("gossiper test, seed {}", results.seed);
+    recording.head.value = example.map(|it| it.value.to_string());
+    recording.head.mark = (results.valid == Some(false)).then(|| Mark {
+        rule: "The run is invalid.".into(),
+        detail: reasons.join("\n"),
+        messages: Vec::new(),
+    });
+
+    let mut script = add_faults(&mut recording, folder, &plan)?;
+    let reads = add_messages(&mut recording, folder, example.map_or(0.0, |it| it.arrived_ms))?;
+    for value in &values {
+        add_value(&mut recording, value, &reads);
+        if value.acknowledged {
+            script.push((
+                time(value.arrived_ms),
+                format!("{} broadcast {}", value.node, value.value),
+            ));
+        }
+    }
+    script.push((
+        time(results.phases_ms.get("end").copied().flatten().unwrap_or(0.0)),
+        "show".into(),
+    ));
+    script.sort_by_key(|(at, _)| *at);
+    recording.script = vec![
+        format!(
+            "nodes {}..{} {}",
+            names[0],
+            names[count - 1],
+            topology.map_or("none", Topology::name)
+        ),
+        format!("latency {}", plan.latency_ms),
+    ];
+    let mut clock = 0;
+    for (at, command) in script {
+        let pause = at.as_millis() - std::mem::replace(&mut clock, at.as_millis());
+        recording.script.extend((pause > 0).then(|| format!("sleep {pause}ms")));
+        recording.script.push(command);
+    }
+    recording.entries.sort_by_key(|entry| entry.at);
+    Ok(recording)
+}
+
+fn add_faults(recording: &mut Recording, folder: &Path, plan: &Plan) -> Result<Script, String> {
+    let (names, latency) = (&plan.nodes, plan.latency_ms);
+    let text = fs::read_to_string(folder.join("faults.jsonl"))
+        .map_err(|it| format!("faults.jsonl: {it}"))?;
+    let faults = match text.trim() {
+        "" => FaultPlan::new(names.len(), Vec::new()),
+        text => FaultPlan::from_json_with_names(text, names),
+    };
+    let mut state = FaultState::new(faults.map_err(|error| error.to_string())?);
+    let mut script = Script::new();
+    recording.push(Duration::ZERO, Event::Network(Faults { latency, ..Faults::default() }));
+    while let Some(next) = state.next_event() {
+        let at = next - Instant::START;
+        // A run's own plan names the node that was the hub.
+        for change in state.advance(next, || 0).into_iter().flat_map(|applied| applied.changes) {
+            let (command, node, event) = match change {
+                Change::Kill(it) => ("kill", it, Some(Event::Killed { node: names[it].clone() })),
+                Change::Restart(it) => {
+                    ("start", it, Some(Event::Started { node: names[it].clone() }))
+                }
+                Change::Pause(it) => ("pause", it, None),
+                Change::Resume(it) => ("resume", it, None),
+            };
+            event.into_iter().for_each(|event| recording.push(at, event));
+            script.push((at, format!("{command} {}", names[node])));
+        }
+        script.extend(state.rules().commands(names).into_iter().map(|command| (at, command)));
+        let paused = (0..names.len()).filter(|&it| state.is_paused(it)).map(|it| names[it].clone());
+        let faults = Faults { latency, paused: paused.collect(), ..state.rules().recorded(names) };
+        recording.push(at, Event::Network(faults));
+    }
+    Ok(script)
+}
+
+fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Result<Reads, String> {
+    let size =
+        fs::metadata(folder.join("net.jsonl")).map_err(|it| format!("net.jsonl: {it}"))?.len();
+    let first_ms = if size > BYTES_MAX { focus_ms - LEAD_MS } else { f64::MIN };
+    let (mut reads, mut bytes, mut last_ms, mut is_partial) = (Reads::new(), 0, 0.0, false);
+    for (id, message) in (1..).zip(items::<Message>(folder, "net.jsonl")?) {
+        let Message { src, dest, sent_ms, ended_ms, r#type: kind, bytes: size, fate, copy, body } =
+            message?;
+        // Without its broadcast, a value would look invented.
+        if !(src.starts_with('c') && kind == "broadcast") {
+            if sent_ms < first_ms || bytes > BYTES_MAX {
+                is_partial = true;
+                continue;
+            }
+            last_ms = sent_ms;
+        }
+        if let Some(body) = body.as_ref().filter(|_| kind == "read_ok") {
+            let list = lines::carried(body.get().as_bytes());
+            reads.entry(src.clone()).or_default().push((sent_ms, list));
+        }
+        // The file leaves long bodies out.
+        let stub = || format!(r#"{{"type":{},… ({size} bytes)"#, serde_json::json!(kind));
+        let body = body.map_or_else(stub, |body| body.get().to_owned());
+        bytes += body.len() as u64 + 100;
+        recording.push(time(sent_ms), Event::Sent { id, from: src, to: dest, body, copy });
+        if let Some(ended_ms) = ended_ms {
+            let cause = serde_json::from_value::<Cause>(fate.into());
+            let event = cause.map_or(Event::Delivered { id }, |cause| Event::Dropped { id, cause });
+            recording.push(time(ended_ms.max(sent_ms)), event);
+        }
+    }
+    if is_partial {
+        let [first, last] = [first_ms, last_ms].map(|ms| time(ms).as_secs_f64());
+        recording.head.title += &format!("; only the messages from {first:.1} s to {last:.1} s");
+        recording.push(Duration::ZERO, Event::Skipped { messages: 0, lines: 0 });
+    }
+    Ok(reads)
+}
+
+/// Adds the arrivals that the run's probes have found.
+fn add_value(recording: &mut Recording, value: &Value, reads: &Reads) {
+    for (node, arrival) in recording.head.nodes.clone().into_iter().zip(&value.arrivals_ms) {
+        let Some(arrival) = *arrival else { continue };
+        // An arrival is dated by its message. A read just after that message hasn't lost the value.
+        let reads = reads.get(&node).map_or(&[][..], Vec::as_slice);
+        let later = reads[reads.partition_point(|(at, _)| *at < arrival)..].iter();
+        let early = later
+            .take_while(|(at, list)| *at < arrival + HANDLING_MS && !list.contains(&value.value));
+        let at = time(early.last().map_or(arrival, |(at, _)| *at));
+        recording.push(
+            at,
+            Event::Values { node, gained: vec![value.value.to_string()], lost: Vec::new() },
+        );
+    }
+}
+
+/// The JSON values in a file. A missing file has none.
+fn items<T: DeserializeOwned>(
+    folder: &Path,
+    name: &str,
+) -> Result<impl Iterator<Item = Result<T, String>>, String> {
+    let file = match File::open(folder.join(name)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        file => Some(BufReader::new(file.map_err(|error| format!("{name}: {error}"))?)),
+    };
+    let all = file.into_iter().flat_map(|it| serde_json::Deserializer::from_reader(it).into_iter());
+    Ok(all.map(move |item| item.map_err(|error| format!("{name} is damaged: {error}"))))
+}
+
+/// The set-up, whose times are negative, happens at 0.
+fn time(ms: f64) -> Duration {
+    Duration::from_micros((ms * 1000.0).round() as u64)
+}
