@@ -189,6 +189,10 @@ impl Store {
     /// Adds an entry. It lasts after the next [`sync`](Self::sync). After an error, it isn't there,
     /// and the next sync says whether the others are.
     pub fn append(&mut self, kind: u8, head: &[u8], body: &Bytes) -> io::Result<Location> {
+        // Earlier entries are lost, and the caller has yet to hear of that. This one must not last without them.
+        if let Some(error) = &self.failure {
+            return Err(io::Error::new(error.kind(), error.to_string()));
+        }
         // If there is no spare file, the rest of this one belongs to housekeeping. So it must not end
         // for an entry that is refused.
         self.reserve(0)?;

@@ -618,3 +618,20 @@ fn old_bytes_behind_the_last_entry_may_claim_any_length() {
     crashed.write(last.file, last.start + last.len, &mut [IoSlice::new(&[0xff; 12])]).unwrap();
     assert_eq!(damage(&crashed), (Vec::new(), 1));
 }
+
+#[test]
+fn no_entry_lasts_without_an_earlier_one_that_a_failed_note_has_lost() {
+    let disk = Faulty::new(1, usize::MAX);
+    let (mut store, _) = open(&disk, 1);
+    append(&mut store, 1).unwrap();
+    store.sync().unwrap();
+    append(&mut store, 2).unwrap();
+    // The note doesn't fit, and sealing the segment fails. Only the next sync reports that.
+    disk.state().fails_one_in = 1;
+    store.set_note("large", vec![7; FILE_BYTES as usize].into());
+    disk.state().fails_one_in = 0;
+    _ = append(&mut store, 3);
+    store.sync().unwrap_err();
+    store.sync().unwrap();
+    assert_eq!(Vec::from_iter(open(&disk.copy(), 2).1.into_keys()), [1]);
+}
