@@ -180,7 +180,9 @@ impl Folder {
 /// How many bytes a volume has left. Some network volumes don't say.
 pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
     let volume = statvfs(path).ok().filter(|volume| volume.f_blocks > 0)?;
-    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+    // Without an inode, no file can use the free blocks. Some file systems don't count inodes.
+    let has_inodes = volume.f_files == 0 || volume.f_ffree > 0;
+    Some(if has_inodes { volume.f_bavail.saturating_mul(volume.f_frsize) } else { 0 })
 }
 
 /// Puts the notice for earlier releases into a folder. At every moment, there is either the notice or

@@ -1,11 +1,11 @@
 //! Makes sure that other members have this node's messages, before it leaves.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
 use gossiper_core::NodeId;
 use gossiper_member::format::record::AUDITS;
-use gossiper_member::node::{HandOver, HandOverStep, Input};
+use gossiper_member::node::{Departure, HandOver, HandOverStep, Input};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -22,7 +22,8 @@ pub enum HandOverError {
     /// The node has no connection.
     #[error("no other member is reachable")]
     Alone,
-    /// No member has confirmed this many messages. They may have less space, or a shorter retention.
+    /// No member has confirmed this many messages. They may have less space, a shorter retention, or no disk, or be
+    /// leaving, too.
     #[error("no reachable member has {0} of this node's messages")]
     Missing(usize),
     /// The time was over before members had answered for all messages.
@@ -33,36 +34,83 @@ pub enum HandOverError {
     Closed(#[from] Closed),
 }
 
+/// A node whose messages other members have. It confirms nothing until it [leaves](Self::leave). If you drop this
+/// instead, the node stays, and works as before.
+#[derive(Debug)]
+#[must_use = "the node stays unless you call `leave`"]
+pub struct Drained {
+    gossiper: Gossiper,
+    _departure: Departure,
+}
+
+impl Drained {
+    /// Removes the node from the member list, and shuts it down.
+    pub async fn leave(self) {
+        self.gossiper.leave().await;
+    }
+}
+
 impl Gossiper {
-    /// Waits up to `time` until each message that this node keeps is also on the disk of a connected member.
-    /// Stop the node's publishers first, and then [`leave`](Self::leave).
+    /// Prepares this node to leave: waits until it has handed over each message that it keeps.
     ///
-    /// Nodes cut a full topic at slightly different messages. For example, if two nodes each keep 1,000
-    /// messages of a topic, the other node may already have dropped this node's oldest few seconds of them.
-    /// This method accepts that, unless the other node keeps less of the topic because its limits are
-    /// lower. A member of version 0.4 or earlier can't be asked about each message. Such a member counts if
-    /// it has received as many messages as this node, and still has one of the oldest messages of each
-    /// topic.
+    /// From this call on, the node refuses writes, and doesn't count for [`reached`](crate::Sent::reached) or for the
+    /// hand-over of another node. So several nodes can leave at once. That ends if the call fails or is canceled.
+    ///
+    /// A message is handed over if a connected member keeps it as durably as this node, or has removed it under
+    /// retention settings that are no lower. Eviction from a full volume doesn't count. A member of version 0.5 or
+    /// earlier doesn't say whether it is leaving or has a disk. One of version 0.4.0 or earlier counts if it has received
+    /// as many messages as this node, and still has one of the oldest messages of each topic.
+    ///
+    /// # Errors
+    ///
+    /// If members have confirmed no further message for the time of `patience`, no member is reachable, or the node has
+    /// shut down.
+    pub async fn drain(&self, patience: Duration) -> Result<Drained, HandOverError> {
+        let departure = Departure::refusing_writes();
+        self.wait_for_copies(&departure, patience, &mut HandOverError::Unconfirmed).await?;
+        Ok(Drained { gossiper: self.clone(), _departure: departure })
+    }
+
+    /// Like [`drain`](Self::drain), but waits at most `time`, and goes on accepting writes. Stop the node's publishers
+    /// first, and then [`leave`](Self::leave). After a success, no other node can hand its messages over to this one
+    /// until it restarts.
     ///
     /// # Errors
     ///
     /// If this node may have the only copy of some messages, or the node has shut down.
     pub async fn hand_over(&self, time: Duration) -> Result<(), HandOverError> {
-        let mut outcome = HandOverError::Unconfirmed;
-        let result = timeout(time, self.wait_for_copies(&mut outcome)).await;
-        result.unwrap_or(Err(outcome))
+        let (departure, mut outcome) = (Departure::accepting_writes(), HandOverError::Unconfirmed);
+        let result = timeout(time, self.wait_for_copies(&departure, time, &mut outcome)).await;
+        result.unwrap_or(Err(outcome))?;
+        let (_, end) = self.0.links.watch();
+        tokio::spawn(async move {
+            end.cancelled().await;
+            drop(departure);
+        });
+        Ok(())
     }
 
     /// Waits until members have confirmed each message. Meanwhile, `outcome` says why they haven't.
-    async fn wait_for_copies(&self, outcome: &mut HandOverError) -> Result<(), HandOverError> {
-        let mut hand_over = HandOver::new(self.0.log.clone());
+    async fn wait_for_copies(
+        &self,
+        departure: &Departure,
+        patience: Duration,
+        outcome: &mut HandOverError,
+    ) -> Result<(), HandOverError> {
+        self.command(Command::Input(Input::Depart(departure.clone()), None))?;
+        // When the node has answered this, it has heard of the departure, so the first round needn't pause.
+        self.stats().await?;
+        let mut hand_over =
+            HandOver::new(self.0.log.clone(), departure.clone(), patience, Instant::now());
         loop {
             let (new, old) = self.peers_by_version().await?;
-            let peers = new.iter().map(|peer| peer.number).collect();
+            let (mut peers, trips) =
+                (Vec::from_iter(new.iter().map(|it| it.number)), self.0.links.round_trips());
+            peers.sort_by_key(|peer| trips.get(peer).copied().unwrap_or(Duration::MAX));
             let mut step = self.audit(&mut hand_over, peers).await?;
-            if matches!(step, HandOverStep::Retry(_))
+            if matches!(step, HandOverStep::Retry(_) | HandOverStep::Stuck)
                 && !old.is_empty()
-                && self.is_held_by_old(&old).await?
+                && timeout(patience, self.is_held_by_old(&old)).await.unwrap_or(Ok(false))?
             {
                 step = hand_over.confirm();
             }
@@ -71,6 +119,7 @@ impl Gossiper {
             match step {
                 HandOverStep::Retry(pause) | HandOverStep::Recheck(pause) => sleep(pause).await,
                 HandOverStep::Done => return Ok(()),
+                HandOverStep::Stuck => return Err(outcome.clone()),
                 HandOverStep::Ask { .. } => unreachable!("the round has ended"),
             }
         }
@@ -86,7 +135,7 @@ impl Gossiper {
         };
         if peers().is_empty() {
             // It may just have started.
-            _ = self.catch_up().await;
+            _ = timeout(HandOver::PATIENCE, self.catch_up()).await;
         }
         let (peers, old) = (peers(), self.0.links.outdated(AUDITS));
         if peers.is_empty() {
@@ -101,12 +150,12 @@ impl Gossiper {
         hand_over: &mut HandOver,
         peers: Vec<NodeId>,
     ) -> Result<HandOverStep, Closed> {
-        let mut step = hand_over.begin(peers);
+        let mut step = hand_over.begin(peers, Instant::now());
         while let HandOverStep::Ask { peer, ids, topics } = step {
             let (answer, audited) = oneshot::channel();
             self.command(Command::Input(Input::Audit { peer, ids, topics, answer }, None))?;
             let answer = timeout(HandOver::ANSWERS_IN, audited).await;
-            step = hand_over.on_answer(answer.ok().and_then(Result::ok));
+            step = hand_over.on_answer(answer.ok().and_then(Result::ok), Instant::now());
         }
         Ok(step)
     }

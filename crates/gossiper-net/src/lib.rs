@@ -288,8 +288,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! To retire a node permanently, stop publishing there, wait with [`Gossiper::hand_over`] until
-//! other members have all of its messages, and then call [`Gossiper::leave`]. To remove a machine
+//! To retire a node permanently, wait with [`Gossiper::drain`] until
+//! other members have all of its messages, and then call [`Drained::leave`]. To remove a machine
 //! that has died, call [`Gossiper::forget`] at any other node.
 //!
 //! # Cargo features
@@ -360,7 +360,7 @@ pub use gossiper_member::format::survey::Via;
 pub use gossiper_member::format::zone::{InvalidZone, Zone};
 pub use gossiper_member::model::retention::Retention;
 pub use gossiper_member::node::Currency;
-pub use hand_over::HandOverError;
+pub use hand_over::{Drained, HandOverError};
 pub use history::{Change, HistoryPosition, RestoreError};
 pub use hold::Hold;
 #[doc(hidden)]

@@ -186,6 +186,7 @@ impl Task {
             delivered: core.tree_deliveries + core.gossip_deliveries,
             packets_sent: core.messages_sent,
             packets_dropped: backlog.packets_dropped(),
+            messages_evicted: backlog.evicted(),
             bypassed: core.failures,
             messages_refused: core.payloads_refused + core.names_refused,
             ..Stats::default()

@@ -55,6 +55,8 @@ pub struct Stats {
     pub messages_unreadable: u64,
     /// Messages that the disk had damaged, and that the node has got again.
     pub messages_repaired: u64,
+    /// Messages that it has evicted before the end of their retention, because its log has filled the volume.
+    pub messages_evicted: u64,
     /// How many damaged messages have no copy at the moment. This is no counter: it also falls.
     pub messages_damaged: u64,
 }
@@ -93,6 +95,11 @@ impl Stats {
                 "messages_repaired",
                 "Damaged messages that were replaced by a copy.",
                 self.messages_repaired,
+            ),
+            (
+                "messages_evicted",
+                "Messages evicted because the log has filled its volume.",
+                self.messages_evicted,
             ),
         ];
         counters.into_iter()

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use crate::effect::Effect;
+
 /// A promise. Most are sentences of `docs/daemon/guarantees.md`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 pub enum Guarantee {
@@ -116,6 +118,8 @@ pub enum Guarantee {
     Unchanged,
     /// A value whose TTL has ended pins no payload.
     Released,
+    /// Every write that a node with a disk has acknowledged is at every remaining node in the end.
+    Lossless,
 }
 
 /// A broken promise.
@@ -150,6 +154,8 @@ impl Counts {
 pub struct Outcome {
     /// The first breach of each guarantee, by time.
     pub breaches: Vec<Breach>,
+    /// The first case of each allowed effect under each guarantee.
+    pub effects: Vec<(Effect, Breach)>,
     /// The incidents that had an effect.
     pub faults: Counts,
     /// The documented limits that were reached.
@@ -162,4 +168,12 @@ pub struct Outcome {
     pub budgets: Counts,
     /// How long it took after the calm until all nodes had everything, in ms.
     pub reunited_ms: u64,
+}
+
+impl Outcome {
+    /// The breaches, and the effects that are rare. A repaired bug must not come back as either.
+    pub fn findings(&self) -> impl Iterator<Item = &Breach> {
+        let rare = self.effects.iter().filter(|(effect, _)| *effect != Effect::BlanketNotice);
+        self.breaches.iter().chain(rare.map(|(_, case)| case))
+    }
 }

@@ -1,11 +1,13 @@
 //! Plays many seeds on all cores.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use serde::Serialize;
 
+use super::effect::Effect;
+use super::faults::Faults;
 use super::guarantee::{Breach, Counts, Guarantee, Outcome};
 use super::run::play;
 use super::scenario::Scenario;
@@ -37,6 +39,8 @@ pub struct Tally {
     pub checked: BTreeMap<Guarantee, u64>,
     /// Seeds by guarantee that was broken.
     pub broken: BTreeMap<Guarantee, u64>,
+    /// Seeds by allowed effect, and the lowest of those seeds.
+    pub effects: BTreeMap<Effect, (u64, u64)>,
     /// The highest percentage of each budget that was used, and its seed.
     pub budgets: BTreeMap<&'static str, (u64, u64)>,
     /// The longest time after the faults until all nodes had everything, in ms, and its seed.
@@ -44,6 +48,14 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// The effects that more seeds have than ordinary faults may cause.
+    #[must_use]
+    pub fn too_frequent(&self) -> Vec<Effect> {
+        let frequent =
+            self.effects.iter().filter(|(effect, it)| it.0 > effect.seeds_max(self.seeds));
+        frequent.map(|(&effect, _)| effect).collect()
+    }
+
     fn add(&mut self, scenario: &Scenario, outcome: &Outcome) {
         self.seeds += 1;
         scenario.features().for_each(|name| self.features.add(name, 1));
@@ -52,6 +64,10 @@ impl Tally {
         outcome.totals.0.iter().for_each(|(name, &count)| self.totals.add(name, count));
         outcome.checks.keys().for_each(|&it| *self.checked.entry(it).or_default() += 1);
         outcome.breaches.iter().for_each(|it| *self.broken.entry(it.guarantee).or_default() += 1);
+        for effect in BTreeSet::from_iter(outcome.effects.iter().map(|it| it.0)) {
+            let (seeds, lowest) = self.effects.entry(effect).or_insert((0, scenario.seed));
+            (*seeds, *lowest) = (*seeds + 1, scenario.seed.min(*lowest));
+        }
         for (name, &share) in &outcome.budgets.0 {
             let most = self.budgets.entry(name).or_default();
             *most = (share, scenario.seed).max(*most);
@@ -67,13 +83,25 @@ pub type OnDone<'a> = dyn Fn(u64, Option<&Breach>) + Sync + 'a;
 /// `on_done` is called on any thread, in any order.
 #[must_use]
 pub fn hunt(first: u64, seeds: u64, threads: usize, on_done: &OnDone<'_>) -> Hunt {
+    hunt_with(Faults::Ordinary, first, seeds, threads, on_done)
+}
+
+/// The same with a choice of faults.
+#[must_use]
+pub fn hunt_with(
+    faults: Faults,
+    first: u64,
+    seeds: u64,
+    threads: usize,
+    on_done: &OnDone<'_>,
+) -> Hunt {
     let next = AtomicU64::new(0);
     let all = Mutex::new(Hunt::default());
     threads::on_each(threads, || {
         while let place = next.fetch_add(1, Ordering::Relaxed)
             && place < seeds
         {
-            let scenario = Scenario::draw(first.wrapping_add(place));
+            let scenario = Scenario::draw_with(first.wrapping_add(place), faults);
             let outcome = play(&scenario);
             let breach = outcome.breaches.first();
             on_done(scenario.seed, breach);

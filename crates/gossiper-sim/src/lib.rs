@@ -14,11 +14,14 @@
 //! | `host/` | a machine: its node, disk, connections, and snapshots |
 //! | `run/` | lets everything happen |
 //! | `guarantee.rs`, `judge/` | the guarantees, and their exceptions |
+//! | `faults.rs`, `effect.rs` | which faults are ordinary, and which effects are only counted |
 //! | `hunt.rs`, `shrink.rs` | many runs, and the smallest one that fails |
 //! | `size.rs` | what a cluster of a given size costs |
 
 mod acts;
 mod draw;
+mod effect;
+mod faults;
 mod file;
 mod guarantee;
 mod host;
@@ -33,8 +36,10 @@ mod tests;
 mod trace;
 
 pub use self::acts::{Act, Does};
+pub use self::effect::Effect;
+pub use self::faults::Faults;
 pub use self::guarantee::{Breach, Counts, Guarantee, Outcome};
-pub use self::hunt::{Hunt, OnDone, Tally, hunt};
+pub use self::hunt::{Hunt, OnDone, Tally, hunt, hunt_with};
 pub use self::run::{play, play_traced};
 pub use self::scenario::{Incident, Keep, Kind, Publish, Scenario, Sequel, What};
 pub use self::shrink::shrink;

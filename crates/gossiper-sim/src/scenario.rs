@@ -342,6 +342,8 @@ impl Scenario {
         let has = |is_it: fn(&Kind) -> bool| self.machines.iter().any(is_it);
         let is_odd = |(zones, &site): (&Vec<Option<u8>>, &u8)| *zones != [Some(site)];
         let features = [
+            ("exotic faults", self.is_exotic()),
+            ("several leaves", self.acts.iter().filter(|it| it.does == Does::HandOver).count() > 1),
             ("zones", !self.zones.is_empty()),
             ("wrong or changed zones", self.zones.iter().zip(&self.sites).any(is_odd)),
             ("lost zone", !self.sites.is_empty() && self.loses_site()),

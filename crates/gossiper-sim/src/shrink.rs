@@ -141,6 +141,9 @@ impl Shrinking {
         if self.plays >= self.plays_max || !change(&mut smaller) || smaller.check().is_err() {
             return false;
         }
+        if smaller.is_exotic() && !self.best.is_exotic() {
+            return false;
+        }
         self.plays += 1;
         let breach = (self.play)(&smaller).breaches.into_iter().next();
         let Some(breach) = breach.filter(|it| it.guarantee == self.breach.guarantee) else {

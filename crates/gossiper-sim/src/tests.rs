@@ -63,6 +63,7 @@ fn the_rare_effects_break_only_the_guarantees_that_their_list_names() {
     for entry in fs::read_dir(format!("{CASES}/rare")).unwrap().map(Result::unwrap) {
         let scenario = Scenario::from_json(&fs::read_to_string(entry.path()).unwrap()).unwrap();
         let (name, breaches) = (entry.file_name().into_string().unwrap(), play(&scenario).breaches);
+        assert!(scenario.is_exotic(), "no seed may fail under ordinary faults, so repair {name}");
         assert!(!breaches.is_empty(), "{name} passes now, so move it to the other files");
         for breach in breaches {
             let row = format!("| `{:?}` | `{name}` |", breach.guarantee);
@@ -72,7 +73,9 @@ fn the_rare_effects_break_only_the_guarantees_that_their_list_names() {
 }
 
 /// The bugs that need a cluster, each with the check that finds it, and a saved run that shows it. The log's model finds the others.
-const BUGS: [(Bug, Guarantee, &str); 5] = [
+const BUGS: [(Bug, Guarantee, &str); 7] = [
+    (Bug::LeaverConfirms, Guarantee::Lossless, "two-leavers-vouch-for-each-other"),
+    (Bug::OtherFilesEvict, Guarantee::Lossless, "other-files-evict-the-history"),
     (Bug::FullBufferGivesUp, Guarantee::InOrder, "full-reorder-buffer-breaks-the-order"),
     (Bug::PreviewIsNoCopy, Guarantee::HandedOver, "preview-without-its-original"),
     (Bug::LostHistoryIsSilent, Guarantee::Noticed, "preview-without-its-original"),
@@ -81,7 +84,7 @@ const BUGS: [(Bug, Guarantee, &str); 5] = [
 ];
 
 fn breaks(scenario: &Scenario, bug: Bug, guarantee: Guarantee) -> bool {
-    bug.put_back(|| play(scenario)).breaches.iter().any(|it| it.guarantee == guarantee)
+    bug.put_back(|| play(scenario)).findings().any(|it| it.guarantee == guarantee)
 }
 
 #[test]
@@ -119,8 +122,9 @@ fn a_sabotaged_machine_breaks_each_guarantee() {
             Listed => &[(5_000, What::Leave)],
             _ => &[],
         });
-        assert_eq!(play(&scenario).breaches, [], "without sabotage of {guarantee:?}");
-        let breaches = play_sabotaged(&scenario, Some(guarantee)).breaches;
+        assert_eq!(play(&scenario).findings().next(), None, "without sabotage of {guarantee:?}");
+        let breaches =
+            Vec::from_iter(play_sabotaged(&scenario, Some(guarantee)).findings().cloned());
         assert!(breaches.iter().any(|it| it.guarantee == guarantee), "{guarantee:?}: {breaches:?}");
     }
 }
@@ -139,9 +143,10 @@ fn with_workloads(acts: &[(u64, usize, Does)]) -> Scenario {
 }
 
 fn assert_only_sabotage_breaks(scenario: &Scenario, guarantees: &[Guarantee]) {
-    assert_eq!(play(scenario).breaches, [], "without sabotage of {guarantees:?}");
+    assert_eq!(play(scenario).findings().next(), None, "without sabotage of {guarantees:?}");
     for &guarantee in guarantees {
-        let breaches = play_sabotaged(scenario, Some(guarantee)).breaches;
+        let breaches =
+            Vec::from_iter(play_sabotaged(scenario, Some(guarantee)).findings().cloned());
         assert!(breaches.iter().any(|it| it.guarantee == guarantee), "{guarantee:?}: {breaches:?}");
     }
 }
@@ -232,7 +237,8 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn drawn_scenarios_can_be_saved_and_read() {
-    for scenario in (1..=1_000).map(Scenario::draw) {
+    let draws = |seed| [Faults::Ordinary, Faults::Exotic].map(|it| Scenario::draw_with(seed, it));
+    for scenario in (1..=1_000).flat_map(draws) {
         assert_eq!(Scenario::from_json(&scenario.to_json()), Ok(scenario));
     }
 }
@@ -289,4 +295,33 @@ fn only_a_restored_machine_reports_that_it_has_used_an_id_twice() {
     });
     assert_eq!(outcome.breaches, []);
     assert_eq!(notices, ["machine 1: topic 0 yields Truncated"]);
+}
+
+#[test]
+fn ordinary_seeds_have_no_exotic_fault_and_many_may_lose_nothing() {
+    let scenarios = Vec::from_iter((1..=1_000).map(Scenario::draw));
+    assert!(!scenarios.iter().any(Scenario::is_exotic));
+    assert!(scenarios.iter().filter(|it| it.is_lossless()).count() >= 200);
+}
+
+#[test]
+fn an_allowed_effect_fails_a_hunt_only_by_its_rate() {
+    for (seeds, affected, fails) in
+        [(1, 1, false), (200, 5, true), (50_000, 20, false), (50_000, 200, true)]
+    {
+        let tally = Tally {
+            seeds,
+            effects: [(Effect::SpareNotice, (affected, 1))].into(),
+            ..Tally::default()
+        };
+        assert_eq!(tally.too_frequent() == [Effect::SpareNotice], fails, "{affected} of {seeds}");
+    }
+}
+
+#[test]
+fn two_nodes_leave_at_once_if_a_third_stays() {
+    let mut scenario = with_workloads(&[(8_000, 0, Does::HandOver), (8_000, 1, Does::HandOver)]);
+    scenario.incidents.clear();
+    let outcome = play(&scenario);
+    assert_eq!((outcome.findings().next(), outcome.faults.0["leave"]), (None, 2));
 }

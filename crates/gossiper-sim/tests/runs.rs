@@ -2,15 +2,15 @@
 
 use std::fs;
 
-use gossiper_sim::{Hunt, Scenario, hunt, play};
+use gossiper_sim::{Faults, Hunt, Scenario, hunt, hunt_with, play};
 
 const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cases/network");
 
 #[test]
-fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
+fn drawn_runs_keep_all_guarantees_and_meet_every_ordinary_fault() {
     let Hunt { failures, tally } = hunt(1, 200, 2, &|_, _| ());
-    assert_eq!(failures, []);
-    assert_eq!((tally.faults.0.len(), tally.checked.len()), (29, 54), "{tally:?}");
+    assert_eq!((failures, tally.too_frequent()), (vec![], vec![]));
+    assert_eq!((tally.faults.0.len(), tally.checked.len()), (24, 55), "{tally:?}");
     // Each check runs in a fifth of all seeds. So few seeds can have less by chance.
     let rare = Vec::from_iter(tally.checked.iter().filter(|(_, seeds)| **seeds < 30));
     assert_eq!(rare, []);
@@ -22,13 +22,28 @@ fn drawn_runs_keep_all_guarantees_and_meet_every_fault() {
 }
 
 #[test]
+fn the_same_checks_hold_in_the_first_exotic_runs() {
+    let Hunt { failures, tally } = hunt_with(Faults::Exotic, 1, 60, 2, &|_, _| ());
+    assert_eq!(failures, []);
+    for fault in ["clock jump", "clock in 1970", "rollback", "copy"] {
+        assert!(tally.faults.0.contains_key(fault), "no run has the fault {fault:?}");
+    }
+}
+
+#[test]
 fn saved_runs_keep_all_guarantees() {
+    let list = fs::read_to_string(format!("{CASES}/README.md")).unwrap();
+    let (bugs, _) = list.split_once("## Documented limits").unwrap();
     let folder = fs::read_dir(CASES).unwrap();
     let paths = folder.map(|entry| entry.unwrap().path());
     let mut failures = Vec::new();
     for path in paths.filter(|path| path.extension().is_some_and(|it| it == "json")) {
         let scenario = Scenario::from_json(&fs::read_to_string(&path).unwrap()).unwrap();
-        if let Some(breach) = play(&scenario).breaches.first() {
+        let (outcome, name) = (play(&scenario), path.file_name().unwrap().display());
+        let relapse = outcome
+            .findings()
+            .find(|it| bugs.contains(&format!("| `{:?}` | `{name}` |", it.guarantee)));
+        if let Some(breach) = outcome.breaches.first().or(relapse) {
             failures.push(format!(
                 "{breach}\n  gossiper sim --swarm --network --replay {}",
                 path.display()

@@ -21,7 +21,9 @@ use crate::format::fields::{FIELD_MAX, Field, Malformed, Reader, put, put_number
 use crate::format::identity::Identity;
 use crate::format::member;
 use crate::format::packet::Packet;
-use crate::format::packet::{Inventory, Searched, Size, put_predecessor, take_predecessor};
+use crate::format::packet::{
+    Capacity, Custody, Inventory, Searched, Size, put_predecessor, take_predecessor,
+};
 use crate::format::record::Record;
 use crate::format::source::Source;
 use crate::format::survey::{Question, Report};
@@ -331,6 +333,13 @@ impl Encoder {
                 inventory.sizes.iter().for_each(|size| put_with(out, 3, |out| size.put(out)));
                 put_with(out, 4, |out| put_digest(out, &inventory.previews));
                 put_with(out, 5, |out| put_digest(out, &inventory.awaited));
+                if let Some(custody) = inventory.custody {
+                    put_with(out, 6, |out| put_number(out, custody as u64));
+                }
+                inventory
+                    .limits
+                    .iter()
+                    .for_each(|&it| put_with(out, 7, |out| Capacity::put(it, out)));
             }
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
             Packet::Flood { origin, number, question } => {
@@ -514,10 +523,12 @@ impl Decoder {
                     Ok(take_each(reader.clone(), tag, take_digest)?.pop().unwrap_or_default())
                 };
                 let (previews, awaited) = (digests(4)?, digests(5)?);
+                let custody = take_each(reader.clone(), 6, Custody::take)?.pop();
+                let limits = take_each(reader.clone(), 7, Capacity::take)?;
                 let sizes = take_each(reader, 3, Size::take)?;
                 Packet::Audited {
                     query,
-                    inventory: Inventory { lacking, previews, awaited, sizes },
+                    inventory: Inventory { lacking, previews, awaited, sizes, custody, limits },
                 }
             }
             NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,

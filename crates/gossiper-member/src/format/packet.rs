@@ -203,6 +203,32 @@ pub struct Inventory {
     pub awaited: Vec<StreamDigest>,
     /// Each topic, in the order of the question.
     pub sizes: Vec<Size>,
+    /// How it keeps its messages. Versions up to 0.5 don't say.
+    pub custody: Option<Custody>,
+    /// For each topic, the limits that account for all that it has removed, if any do. Versions up to 0.5 don't say.
+    pub limits: Vec<Option<Capacity>>,
+}
+
+/// How durably a member keeps its messages. The least durable way comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Custody {
+    /// It is leaving.
+    Leaving = 0,
+    /// A restart loses them.
+    Memory = 1,
+    /// They are synced to its disk.
+    Disk = 2,
+}
+
+impl Custody {
+    /// Reads its number. One from a later version promises nothing.
+    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        Ok(match reader.number()? {
+            1 => Self::Memory,
+            2 => Self::Disk,
+            _ => Self::Leaving,
+        })
+    }
 }
 
 /// How much a node keeps of a topic.
@@ -230,6 +256,31 @@ pub struct Capacity {
     pub total: u64,
 }
 
+impl Capacity {
+    /// Whether none of these limits is lower than the other node's.
+    pub fn is_at_least(self, other: Self) -> bool {
+        self.numbers().into_iter().zip(other.numbers()).all(|(own, other)| own >= other)
+    }
+
+    fn numbers(self) -> [u64; 4] {
+        [self.age_ms, self.count, self.bytes, self.total]
+    }
+
+    /// Appends its numbers, if there is one.
+    pub fn put(capacity: Option<Self>, out: &mut Vec<u8>) {
+        capacity.into_iter().flat_map(Self::numbers).for_each(|number| put_number(out, number));
+    }
+
+    /// Reads what [`put`](Self::put) writes.
+    pub fn take(mut reader: Reader) -> Result<Option<Self>, Malformed> {
+        if reader.is_empty() {
+            return Ok(None);
+        }
+        let (age_ms, count) = (reader.number()?, reader.number()?);
+        Ok(Some(Self { age_ms, count, bytes: reader.number()?, total: reader.number()? }))
+    }
+}
+
 impl Size {
     /// Whether a node with this size keeps as much of a full topic as the other node.
     ///
@@ -243,30 +294,19 @@ impl Size {
 
     /// Whether none of its limits is lower than that of the other node, if both have named their limits.
     pub fn allows_as_much_as(self, other: Self) -> Option<bool> {
-        self.capacity.zip(other.capacity).map(|(own, other)| {
-            own.age_ms >= other.age_ms
-                && own.count >= other.count
-                && own.bytes >= other.bytes
-                && own.total >= other.total
-        })
+        Some(self.capacity?.is_at_least(other.capacity?))
     }
 
     /// Appends its numbers.
     pub fn put(self, out: &mut Vec<u8>) {
-        let capacity = self.capacity.map(|it| [it.age_ms, it.count, it.bytes, it.total]);
-        for number in [self.count, self.bytes].into_iter().chain(capacity.into_iter().flatten()) {
-            put_number(out, number);
-        }
+        put_number(out, self.count);
+        put_number(out, self.bytes);
+        Capacity::put(self.capacity, out);
     }
 
     /// Reads what [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
-        let mut size = Self { count: reader.number()?, bytes: reader.number()?, capacity: None };
-        if !reader.is_empty() {
-            let (age_ms, count) = (reader.number()?, reader.number()?);
-            let (bytes, total) = (reader.number()?, reader.number()?);
-            size.capacity = Some(Capacity { age_ms, count, bytes, total });
-        }
-        Ok(size)
+        let (count, bytes) = (reader.number()?, reader.number()?);
+        Ok(Self { count, bytes, capacity: Capacity::take(reader)? })
     }
 }

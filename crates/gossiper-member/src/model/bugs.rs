@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-/// A bug that version 0.4.1 had.
+/// A bug that version 0.4.1 or 0.5.0 had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
     /// A request stays a duplicate after a removal of its topic has freed its idempotency key.
@@ -23,6 +23,10 @@ pub enum Bug {
     LeaveComparesOnlySizes,
     /// A bookmark that names an unknown stream causes a notice at once.
     UnknownStreamTruncates,
+    /// A node that is leaving confirms the messages of another one.
+    LeaverConfirms,
+    /// A node evicts its history when another program fills the volume.
+    OtherFilesEvict,
 }
 
 thread_local! {

@@ -6,6 +6,7 @@ use std::time::Instant;
 use gossiper_core::{NodeId, Outbox};
 
 use super::Output;
+use super::departure::Departures;
 use super::peers::Peers;
 use crate::format::packet::Packet;
 use crate::log::Log;
@@ -32,6 +33,7 @@ pub(super) struct Context {
     pub(super) log: Log,
     pub(super) backlog: Arc<Backlog>,
     pub(super) peers: Peers,
+    pub(super) departures: Departures,
     /// The core's effects. The node carries them out before it handles anything else.
     pub(super) outbox: Outbox,
     /// Work for the disk, and the answers that wait for it.

@@ -1,12 +1,12 @@
 //! Which part of the node gets which input, and in which order.
 
+use std::sync::Arc;
 use std::time::Instant;
-use std::{iter, mem};
+use std::{io, iter, mem};
 
 use bytes::Bytes;
 use gossiper_core::{self as core, DIALECT, Frame, Message, NodeId, Payload, RumorId};
 
-use super::ask::audit::Audits;
 use super::ask::repair::Repair;
 use super::ask::survey;
 use super::change::{Accepted, Change};
@@ -15,7 +15,7 @@ use super::past::SPARSE;
 use super::peers::Connection;
 use super::rollback::Rollback;
 use super::trace::Carrier;
-use super::{Input, Node, TICK};
+use super::{Input, Leaving, Node, TICK};
 use crate::cluster::links::Event;
 use crate::cluster::members::Zoning;
 use crate::format::packet::Packet;
@@ -54,6 +54,7 @@ impl Node {
             Input::Gone(Gone { expired, beyond_total, evicted }) => {
                 if !evicted.is_empty() {
                     self.search.on_evicted(cx);
+                    self.audits.on_evicted();
                 }
                 self.run_core(core::Input::Forget([expired, beyond_total, evicted].concat()));
             }
@@ -74,6 +75,9 @@ impl Node {
             Input::CatchUp(waiter) => {
                 self.catch_ups.begin(cx, waiter);
                 self.search.resume(cx);
+            }
+            Input::Depart(departure) => {
+                cx.departures.begin(&departure, cx.core.payload_count(), self.audits.custody())
             }
             Input::Audit { peer, ids, topics, answer } => {
                 self.audits.ask(cx, peer, &ids, topics, answer);
@@ -259,7 +263,7 @@ impl Node {
             }
             Packet::Audit { query, rumors, topics } => {
                 let has_evicted = self.search.has_evicted(cx);
-                Audits::on_query(cx, from, query, &rumors, &topics, has_evicted);
+                self.audits.on_query(cx, from, query, &rumors, &topics, has_evicted);
             }
             Packet::Audited { query, inventory } => self.audits.on_answer(query, inventory),
             Packet::Recall { query, rumors, cursor } => {
@@ -337,7 +341,16 @@ impl Node {
         }
     }
 
+    fn leaving_error(&self) -> Option<Arc<io::Error>> {
+        self.cx.departures.refuses_writes().then(|| Arc::new(io::Error::other(Leaving)))
+    }
+
     fn change(&mut self, change: Change) {
+        // A retry publishes nothing, but its answer would confirm the first attempt.
+        if let Some(error) = self.leaving_error() {
+            _ = change.publisher.send(Err(error));
+            return;
+        }
         match self.changes.admit(&mut self.cx, change) {
             Some(Accepted { record, publisher }) => self.publish(record, publisher),
             None => self.publish_due(self.cx.now.at),
@@ -363,7 +376,9 @@ impl Node {
         received: Instant,
         publisher: Publisher,
     ) {
-        if let Some(error) = self.cx.backlog.failure(self.cx.now.at) {
+        let mut records = records.into_iter().peekable();
+        let disk_error = || self.cx.backlog.refusal(records.peek()?, self.cx.now.at);
+        if let Some(error) = self.leaving_error().or_else(disk_error) {
             _ = publisher.send(Err(error));
             return;
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Answer, Audited, Condition, Subscribers, Tallies, Waiter};
+use super::{Answer, Audited, Condition, Departure, Subscribers, Tallies, Waiter};
 use crate::cluster::links::Event;
 use crate::format::census::Census;
 use crate::format::meaning::Draft;
@@ -114,6 +114,8 @@ pub enum Input {
         /// Gets each member that has stored it.
         holders: mpsc::UnboundedSender<NodeId>,
     },
+    /// The node begins to leave.
+    Depart(Departure),
     /// The application wants to know which of these messages a peer doesn't have on its disk.
     Audit {
         /// The peer to ask.

@@ -28,6 +28,7 @@ use self::ask::search::Search;
 use self::ask::survey::Surveys;
 use self::change::{Changes, VERSION_STEP};
 use self::context::Context;
+use self::departure::Departures;
 use self::disk::Disk;
 use self::frames::Frames;
 use self::past::Past;
@@ -51,6 +52,7 @@ mod admission;
 mod ask;
 mod change;
 mod context;
+mod departure;
 mod disk;
 mod dispatch;
 mod frames;
@@ -71,6 +73,7 @@ pub use ask::census::{Subscribers, Tallies};
 pub use ask::roll::{RollCall, RollStep, Standing};
 pub use ask::survey::Answer;
 pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
+pub use departure::{Departure, Leaving};
 pub use hand_over::{HandOver, HandOverStep};
 pub use interface::{Input, Limits, Output};
 pub use values::status::{Currency, Status};
@@ -156,6 +159,7 @@ impl Node {
             log,
             backlog: committer.backlog().clone(),
             peers: Peers::default(),
+            departures: Departures::default(),
             outbox: Outbox::default(),
             batch: Batch::default(),
             outputs: Vec::new(),
@@ -175,7 +179,7 @@ impl Node {
             disk: Disk::Works,
             roster: Roster::new(limits),
             values: Values::new(&cx, past),
-            audits: Audits::default(),
+            audits: Audits::new(past),
             catch_ups: CatchUps::default(),
             censuses: Censuses::default(),
             lags: Lags::default(),

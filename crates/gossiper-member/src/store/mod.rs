@@ -90,7 +90,8 @@ struct Pending {
 ///   perhaps some of the following ones, in order.
 /// - A segment is never written after one of its writes or syncs has failed.
 /// - Each segment begins with all notes, so no note keeps an old segment alive.
-/// - Entries are refused unless there is a spare segment. So compaction works on a full volume.
+/// - Entries are refused unless there is a spare segment, or they may [borrow](Self::lend_reserve) a part of the last
+///   one. So compaction works on a full volume.
 pub struct Store {
     disk: Box<dyn Disk + Send>,
     /// A random number, so that each start has other checksums.
@@ -100,6 +101,8 @@ pub struct Store {
     active: Option<Active>,
     /// The next files and their lengths. While there is none, only housekeeping may write.
     spare: VecDeque<(u32, u32)>,
+    /// See [`lend_reserve`](Self::lend_reserve).
+    lends_reserve: bool,
     /// The number of the next new file.
     next: u32,
     /// The last sealed segment, and where its entries end.
@@ -138,6 +141,7 @@ impl Store {
             sealed: BTreeMap::new(),
             active: None,
             spare: VecDeque::new(),
+            lends_reserve: false,
             next: 1,
             previous: (0, 0),
             pending: Pending::default(),
@@ -176,6 +180,11 @@ impl Store {
         complete.chain(others).map(u64::from).sum()
     }
 
+    /// The number of the next file. It rises whenever the store allocates space.
+    pub fn next_file(&self) -> u32 {
+        self.next
+    }
+
     /// The usual size of the entries in a file.
     pub fn file_bytes(&self) -> u32 {
         self.file_bytes
@@ -195,10 +204,22 @@ impl Store {
         }
         // If there is no spare file, the rest of this one belongs to housekeeping. So it must not end
         // for an entry that is refused.
-        self.reserve(0)?;
+        let borrows = self.lends_reserve && self.can_lend(2 * head.len() + body.len());
+        let reserve = |store: &mut Self| if borrows { Ok(()) } else { store.reserve(0) };
+        reserve(self)?;
         let shape = self.make_room(kind, head, body)?;
-        self.reserve(0)?;
+        reserve(self)?;
         Ok(self.stage(shape, head, body))
+    }
+
+    /// While this is set, entries need no spare segment, if they leave a quarter of the active one to housekeeping.
+    pub fn lend_reserve(&mut self, lends: bool) {
+        self.lends_reserve = lends;
+    }
+
+    fn can_lend(&self, bytes: usize) -> bool {
+        let kept = (self.file_bytes / 4) as usize + self.notes_len() as usize;
+        self.active.as_ref().is_some_and(|active| active.rest() as usize >= kept + bytes)
     }
 
     /// Keeps a value under a name. An empty one removes it. Like an entry, it lasts after the next

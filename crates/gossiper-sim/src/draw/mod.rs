@@ -1,22 +1,30 @@
 //! Draws scenarios. Most are a random mix of faults. The others have a plot that chance would
 //! hardly ever produce, such as a long history and then a new member.
 
+mod ordinary;
 mod shared;
 mod workloads;
 mod zones;
 
 use super::acts::{Act, Does, KEYS};
+use super::faults::Faults;
 use super::scenario::{DAY_MS, Incident, Keep, Kind, Publish, Scenario, What};
 use gossiper_lab::seed::Stream;
 
 const WEEK: Keep = Keep::Age(7 * DAY_MS);
 
 impl Scenario {
-    /// The scenario for a seed. Each kind of fault is only in some of them, because a run with
+    /// The ordinary scenario for a seed. Each kind of fault is only in some of them, because a run with
     /// everything in it hides bugs that show in simple ones. Multiples of 1,000 play a year,
     /// and every 1,000th other seed a cluster that is too large for a full mesh.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        Self::draw_with(seed, Faults::Ordinary)
+    }
+
+    /// The same with a choice of faults.
+    #[must_use]
+    pub fn draw_with(seed: u64, faults: Faults) -> Self {
         let scenario = Self { seed, ..Self::default() };
         let mut draw = Draw { random: Stream::new(seed, "whole nodes"), scenario };
         draw.cluster();
@@ -52,7 +60,11 @@ impl Scenario {
         draw.scenario.acts.sort_by_key(|act| act.at_ms);
         draw.scenario.draw_clock_rates();
         let is_mix = plot > 22 || draw.scenario.machines.len() > 8 && !is_workload;
-        draw.scenario.with_zones(is_mix).with_sequels()
+        let scenario = draw.scenario.with_zones(is_mix).with_sequels();
+        match faults {
+            Faults::Ordinary => scenario.made_ordinary(is_plain_mix),
+            Faults::Exotic => scenario,
+        }
     }
 
     /// Lets the clocks drift in most scenarios that last for days. NTP slews by up to 500 ppm.

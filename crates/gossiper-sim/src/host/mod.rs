@@ -28,6 +28,7 @@ pub(crate) use self::answers::{Answers, History, TopicAnswers};
 pub(crate) use self::bulk::{Filled, flip_a_bit};
 pub(crate) use self::machine::{Machine, Network, Snapshot};
 pub(crate) use self::process::Process;
+pub(crate) use self::reads::Write;
 use self::sockets::Datagram;
 pub(crate) use self::storage::{Item, Message, Position, marker, note_bytes};
 pub(crate) use self::watch::{Update, Visit, Watcher};
@@ -164,6 +165,8 @@ pub(crate) enum Input {
     Skip(u64),
     /// The machine continues from a snapshot, with this seed for its random numbers.
     Restored(u64),
+    /// The node remains a member after its hand-over.
+    Stay,
     Stop {
         leaves: bool,
     },

@@ -12,6 +12,7 @@ use gossiper_member::format::codec::Encoder;
 use gossiper_member::format::packet::Packet;
 use gossiper_member::log::Tail;
 use gossiper_member::log::write::commit::Task;
+use gossiper_member::log::write::previews::Step;
 use gossiper_member::model::numbers::Position;
 use gossiper_member::model::time::Now;
 use gossiper_member::node::{self, Node, Output};
@@ -54,6 +55,8 @@ pub(crate) struct Process {
     pub(super) reports: Vec<Report>,
     pub(super) acting: Vec<Acting>,
     pub(super) leaving: Option<Leaving>,
+    /// From the beginning of a hand-over until the node has left, or stays.
+    pub(super) departure: Option<node::Departure>,
     /// Only in scenarios with short-lived messages.
     pub(super) tail: Option<Tail>,
     /// For how many seconds the disk has failed, and when the last of them was counted.
@@ -125,6 +128,7 @@ impl Process {
             reports: Vec::new(),
             acting: Vec::new(),
             leaving: None,
+            departure: None,
             joins: 0,
             status: None,
             failing: None,
@@ -194,6 +198,7 @@ impl Process {
                 self.questions.clear();
                 self.status = None;
             }
+            Input::Stay => self.departure = None,
             Input::Stop { leaves } => self.stop(leaves, traffic),
         }
         if self.storage.log.end().1 != newest {
@@ -347,7 +352,11 @@ impl Process {
         if batch.tasks.iter().any(|task| matches!(task, Task::Skip(_))) {
             self.reports.push(Report::Skipped);
         }
-        if batch.tasks.iter().any(|task| matches!(task, Task::Notice)) {
+        if batch
+            .tasks
+            .iter()
+            .any(|task| matches!(task, Task::Notice | Task::Preview(Step::Orphaned)))
+        {
             self.reports.push(Report::Notice);
         }
         self.storage.batches.push_back(batch);

@@ -1,10 +1,23 @@
 //! Subscriptions: mirrors `reading.rs` of `gossiper-net`.
 
-use gossiper_member::log::{Look, Next, Stored};
+use std::collections::BTreeSet;
+
+use gossiper_core::RumorId;
+use gossiper_member::format::meaning::Meaning;
+use gossiper_member::log::{Begin, Look, Next, Stored, Yield};
 use gossiper_member::model::numbers::Position;
 
+use super::acts::number_of;
 use super::process::Process;
 use super::storage::{self, Item, KEY_TOPIC, Message, is_plain, topic_name};
+
+/// How a client recognizes its write.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Write {
+    Message(RumorId),
+    /// The attempts of a request can have different ids, of which a node shows any one.
+    Request(usize),
+}
 
 impl Process {
     /// Subscribes after a position, and reads all there is.
@@ -19,6 +32,19 @@ impl Process {
             Item::Truncated | Item::UnknownPosition => None,
         };
         self.read_named(topic, &mut None).into_iter().filter_map(number).collect()
+    }
+
+    /// Everything that a new subscriber of a topic gets.
+    pub(crate) fn writes(&self, topic: usize) -> BTreeSet<Write> {
+        let mut writes = BTreeSet::new();
+        for next in self.follow(&topic_name(topic), Begin::Start, usize::MAX).0 {
+            let Yield::Message(_, stored) = next else { continue };
+            writes.insert(Write::Message(stored.id));
+            if matches!(stored.record.meaning(), Some(Meaning::Request { .. })) {
+                writes.extend(number_of(&stored).map(Write::Request));
+            }
+        }
+        writes
     }
 
     /// Whether a new subscriber of the contested keys' topic gets a notice.

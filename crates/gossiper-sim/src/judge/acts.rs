@@ -7,7 +7,7 @@ use gossiper_core::RumorId;
 use super::delivery::PATIENCE_MS;
 use super::{Guarantee, Judge};
 use crate::acts::{Does, KEYS};
-use crate::host::{Ending, Shown};
+use crate::host::{Ending, Shown, Write};
 
 /// An act that writes.
 #[derive(Debug)]
@@ -134,6 +134,9 @@ impl Judge<'_> {
         if let Does::RemoveReader(reader) = does {
             self.readers.entry(reader).or_default().was_removed = true;
         }
+        if does == Does::HandOver {
+            self.nodes[by].leaving_until = u64::MAX;
+        }
         let removes = self.scenario.removed_topic(does).map(|it| self.on_topic_removed(by, it));
         let number = self.acts.len();
         self.acts.push(Acted {
@@ -178,11 +181,24 @@ impl Judge<'_> {
         // Only the topic that has filled a node gets the error.
         let has_filled = matches!(act.does, Does::Fill(..)) && act.at < node.full_until;
         self.outcome.limits.add("quota", (has_filled && !has_succeeded).into());
-        let holds = ending != Ending::Failed || has_filled || act.at < node.faulty_until;
+        let holds = ending != Ending::Failed
+            || has_filled
+            || act.at < node.faulty_until.max(node.leaving_until);
         self.check(Guarantee::Answers, holds, || {
             format!("machine {machine} refused act {number}, although its disk works")
         });
         self.check_write(number, ids.last().copied());
+        let does = self.acts[number].does;
+        if self.scenario.shares_topic && does.uses_own_topic() {
+            for &id in ids {
+                let write = if let Does::Request(request) = does {
+                    Write::Request(request as usize)
+                } else {
+                    Write::Message(id)
+                };
+                self.on_acknowledged(machine, 0, write);
+            }
+        }
     }
 
     pub(crate) fn on_shown(&mut self, machine: usize, shown: Shown) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::acts::Acted;
 use super::retention::TOLERANCE_MS;
-use super::{Guarantee, Judge};
+use super::{Effect, Guarantee, Judge};
 use crate::acts::Does;
 use crate::host::Visit;
 use crate::scenario::Keep;
@@ -83,7 +83,7 @@ impl Judge<'_> {
             self.outcome.totals.add("watchers reconnected", 1);
             let is_old = |&at: &u64| at + ENDED_PRECISION_MS <= watcher.visited_at;
             let old = ended.iter().find(|key| watcher.ended.get(*key).is_some_and(is_old));
-            self.check(Guarantee::Watched, old.is_none(), || {
+            self.count(Guarantee::Watched, Effect::RepeatedEnd, old.is_none(), || {
                 format!("machine {machine} tells a watcher again that {old:?} has ended")
             });
             // The keys of a removed topic leave no tombstones. They just don't come again after `Restarted`.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Guarantee, Judge, OVERHEAD};
+use super::{Effect, Guarantee, Judge, OVERHEAD};
 use crate::host::{Traffic, window};
 
 /// The log marks a publisher's progress only every 256 messages, so a request may look at that many messages of each.
@@ -14,6 +14,9 @@ const STEPS_PER_PUBLISHER: u64 = 270;
 const STEPS_PER_ITEM: u64 = 6;
 /// How many topics a pattern may look at for each batch of its answer, however many there are.
 const STEPS_PER_BATCH: u64 = 2_500;
+
+/// The guarantees name no figures, so a cost fails its seed only beyond this many budgets.
+const BUDGETS_MAX: u64 = 4;
 
 impl Judge<'_> {
     pub(super) fn spend(
@@ -25,9 +28,11 @@ impl Judge<'_> {
     ) {
         let share = self.outcome.budgets.0.entry(name).or_default();
         *share = (used * 100 / budget.max(1)).max(*share);
-        self.check(guarantee, used <= budget, || {
-            format!("{used} {name}, but the budget is {budget}")
-        });
+        let what = || format!("{used} {name}, but the budget is {budget}");
+        // Evicted messages are lost, which is more than a cost.
+        let factor = if guarantee == Guarantee::Frugal { 1 } else { BUDGETS_MAX };
+        self.check(guarantee, used <= factor * budget, what);
+        self.count(guarantee, Effect::OverBudget, used <= budget, what);
     }
 
     pub(super) fn total(&self, name: &str) -> u64 {

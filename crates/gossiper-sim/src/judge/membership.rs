@@ -1,14 +1,12 @@
 //! When a node may leave, and when it must count as down.
 
-use super::{Guarantee, Judge, Node, place_of};
-use crate::scenario::{Keep, Kind};
+use super::{Effect, Guarantee, Judge, Node, place_of};
+use crate::scenario::Kind;
 
 /// A node closes its connections after two seconds of failure, and it takes a few ticks to notice.
 const FAILING_SECONDS_MAX: u64 = 5;
 /// A peer applies its limits within this time after it has got a message.
 pub(super) const LIMITS_APPLY_MS: u64 = 2_000;
-/// A node may leave with the oldest so many milliseconds of a full topic, if a peer has cut them.
-const EDGE_MS: u64 = 14_000;
 /// After this time, no packet of a dead node is on its way, and its connections have timed out.
 const DEAD_MS: u64 = 15_000;
 
@@ -24,87 +22,68 @@ impl Judge<'_> {
         self.nodes[machine].acting.remove(&act);
         self.outcome.limits.add("leave refused", (!may_leave).into());
         if !may_leave {
-            let is_healthy =
-                self.is_undisturbed(act) || self.rehearsal == Some(act) && self.are_alike();
-            return self.check(Guarantee::HandedOver, !is_healthy, || {
-                format!("machine {machine} can't leave a healthy cluster")
-            });
+            let is_calm = self.rehearsal == Some(act) || self.scenario.incidents.is_empty();
+            let is_healthy = is_calm
+                && !self.scenario.is_exotic()
+                && self.has_successor(machine, self.acts[act].at);
+            let what = || format!("machine {machine} can't leave a healthy cluster");
+            return self.count(Guarantee::HandedOver, Effect::RefusedLeave, !is_healthy, what);
         }
+        self.nodes[machine].has_handed_over = true;
         let (began, folder) = (self.acts[act].at, &self.nodes[machine].folder);
+        let peers = || self.nodes.iter().enumerate().filter(|it| self.is_as_durable(it.0, machine));
+        // A peer may have lost its copy since it has confirmed it.
         let is_held = |number: usize| {
-            self.nodes.iter().enumerate().filter(|it| it.0 != machine).any(|(other, node)| {
+            peers().filter(|(_, node)| !node.has_handed_over).any(|(other, node)| {
                 node.replaced_at.is_some_and(|at| at >= began)
                     || node.folder.kept.contains_key(&number)
                     || node.folder.unseen.contains(&number)
                     || match node.folder.removed.get(&number) {
                         Some(&at) => at >= began + LIMITS_APPLY_MS,
-                        None => node.ended_at >= began || is_on_disk(other, number),
+                        None => is_on_disk(other, number),
                     }
             })
         };
-        // Nodes cut a full topic at slightly different messages, and a total limit in different topics.
-        let is_at_edge = |number: usize| {
-            let was_cut = self.nodes.iter().enumerate().any(|(other, node)| {
-                other != machine
-                    && (node.folder.has_had(number) || node.folder.given_up.contains(&number))
-            });
-            match self.expiry(machine, number) {
-                Some("age" | "removed topic") => true,
-                Some(_) => was_cut,
-                None => {
-                    let topic = self.published[number].topic;
-                    let is_gone = |it| {
-                        folder.removed.contains_key(it)
-                            || folder.unseen.contains(it)
-                            || folder.given_up.contains(it)
-                    };
-                    let is_full =
-                        self.topics[topic].iter().any(is_gone) || self.may_have_cut_acts(topic);
-                    let in_topic = folder.kept.keys().map(|&it| &self.published[it]);
-                    let oldest = in_topic.filter(|it| it.topic == topic).map(|it| it.at).min();
-                    let is_old = oldest.is_some_and(|at| self.published[number].at <= at + EDGE_MS);
-                    let has_limit =
-                        matches!(self.scenario.topics[topic], Keep::Count(_) | Keep::Bytes(_));
-                    let has_total = matches!(self.scenario.machines[machine], Kind::Total(_));
-                    was_cut && is_full && (has_total || has_limit && is_old)
-                }
-            }
+        let has_expired = |number: usize| {
+            let message = &self.published[number];
+            message.is_covered
+                || message.has_expired
+                    && peers().any(|it| self.keeps_as_long(it.0, machine, message.topic))
         };
         let mut own = folder.kept.iter().filter(|it| *it.1 <= began).map(|it| *it.0);
         // Members compare ids, and a restored snapshot can have used one twice.
         let has_twin = |number: usize| !self.published[number].twins.is_empty();
-        let lost = own.find(|&it| !is_held(it) && !is_at_edge(it) && !has_twin(it));
+        let lost = own.find(|&it| !is_held(it) && !has_expired(it) && !has_twin(it));
         self.check(Guarantee::HandedOver, lost.is_none(), || {
             format!("machine {machine} leaves with the only copy of message {}", lost.unwrap_or(0))
         });
     }
 
-    /// Whether nothing but this hand-over happens to the cluster, which has removed nothing.
-    fn is_undisturbed(&self, act: usize) -> bool {
-        self.running().count() > 1
-            && self.scenario.incidents.is_empty()
-            && self.scenario.bandwidth_kbit.is_none()
-            && self.lossy.is_empty()
-            && !self.scenario.shares_topic
-            && self.scenario.machines.iter().all(|kind| *kind == Kind::Plain)
-            && self.scenario.publishes.iter().all(|it| it.at_ms < self.acts[act].at)
-            && self.outcome.totals.0["hand-overs"] == 1
+    /// A hand-over has ended, and the node remains a member.
+    pub(crate) fn on_staying(&mut self, machine: usize) {
+        let node = &mut self.nodes[machine];
+        (node.leaving_until, node.has_handed_over) = (self.now + 1, false);
     }
 
-    /// Whether all nodes have had the same retention, enough space, and right clocks. Otherwise, one may keep
-    /// messages that the others have removed or given up.
-    fn are_alike(&self) -> bool {
-        let is_usual = |kind: &Kind| matches!(kind, Kind::Plain | Kind::InMemory | Kind::SlowDisk);
-        // A message that a peer has cut from a full topic is within the limits again once a removal has made room.
-        let has_shrunk = |topic: usize| {
-            matches!(self.scenario.topics[topic], Keep::Count(_) | Keep::Bytes(_))
-                && self.was_removed(topic)
+    fn is_as_durable(&self, peer: usize, machine: usize) -> bool {
+        let has_disk = |at: usize| self.scenario.machines[at] != Kind::InMemory;
+        peer != machine && has_disk(peer) >= has_disk(machine)
+    }
+
+    /// Whether a peer's retention settings for a topic are no lower than a machine's.
+    fn keeps_as_long(&self, peer: usize, machine: usize, topic: usize) -> bool {
+        let age = |at| self.scenario.age_ms(at, topic).unwrap_or(u64::MAX);
+        let total = |at: usize| {
+            if let Kind::Total(bytes) = self.scenario.machines[at] { bytes } else { u64::MAX }
         };
-        self.scenario.machines.iter().all(is_usual)
-            && self.nodes.iter().all(|node| node.full_until == 0)
-            && !self.scenario.has_wrong_clock()
-            && !self.has_forgotten_rivals()
-            && !(0..self.topics.len()).any(has_shrunk)
+        age(peer) >= age(machine) && total(peer) >= total(machine)
+    }
+
+    /// Whether a peer hasn't been leaving since this time, and has the space for a machine's messages.
+    fn has_successor(&self, machine: usize, since: u64) -> bool {
+        self.running().any(|(peer, node)| {
+            self.is_as_durable(peer, machine) && node.full_until == 0 && node.leaving_until <= since
+        })
     }
 
     /// Whether a machine is connected to all members.

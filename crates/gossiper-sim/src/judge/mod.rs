@@ -35,9 +35,10 @@ pub(super) use self::delivery::PATIENCE_MS;
 use self::readers::Reader;
 use self::reads::Seen;
 use super::acts::KEYS;
+use super::effect::Effect;
 use super::guarantee::{Breach, Guarantee, Outcome};
-use super::host::Shown;
-use super::scenario::Scenario;
+use super::host::{Shown, Write};
+use super::scenario::{Kind, Scenario};
 
 /// A disk counts as failed after ten seconds, and it takes a few ticks to notice.
 const ANSWER_MS: u64 = 14_000;
@@ -144,11 +145,14 @@ pub(super) struct Node {
     pub(super) snapshot_at: u64,
     /// Since when it has used positions twice. Another snapshot or a backup can bring back their first use.
     reuses_since: Option<u64>,
-    /// Until when its disk counts as faulty, and as full.
+    /// Until when its disk counts as faulty, and until when its log may outgrow the volume.
     pub(super) faulty_until: u64,
     pub(super) full_until: u64,
     /// Whether it has ever lacked room when it removed messages.
     was_short: bool,
+    /// Until when it was leaving, and whether it goes because a hand-over has allowed that.
+    pub(super) leaving_until: u64,
+    has_handed_over: bool,
     /// Until when it was paused.
     pub(super) paused_until: u64,
     /// When it first published. From then on, a held-up packet can mislead others about its clock.
@@ -205,6 +209,8 @@ pub(super) struct Judge<'a> {
     pub(super) nodes: Vec<Node>,
     pub(super) outcome: Outcome,
     published: Vec<Published>,
+    /// For each topic, the writes that nodes with disks have acknowledged.
+    pub(super) receipts: BTreeMap<usize, BTreeSet<Write>>,
     /// The messages of each topic.
     topics: Vec<Vec<usize>>,
     /// The messages that have had each id.
@@ -253,6 +259,7 @@ impl<'a> Judge<'a> {
             nodes: scenario.machines.iter().map(node).collect(),
             outcome: Outcome::default(),
             published: Vec::new(),
+            receipts: BTreeMap::new(),
             topics: vec![Vec::new(); topics],
             ids: BTreeMap::new(),
             acts: Vec::new(),
@@ -284,6 +291,27 @@ impl<'a> Judge<'a> {
         *checks.entry(guarantee).or_default() += 1;
         if !holds && breaches.iter().all(|breach| breach.guarantee != guarantee) {
             breaches.push(Breach { guarantee, at_ms: self.now, what: what() });
+        }
+    }
+
+    /// Like [`check`](Self::check), for an effect that the guarantee allows.
+    fn count(
+        &mut self,
+        guarantee: Guarantee,
+        effect: Effect,
+        is_absent: bool,
+        what: impl FnOnce() -> String,
+    ) {
+        self.check(guarantee, true, String::new);
+        let effects = &mut self.outcome.effects;
+        if !is_absent && effects.iter().all(|it| (it.0, it.1.guarantee) != (effect, guarantee)) {
+            effects.push((effect, Breach { guarantee, at_ms: self.now, what: what() }));
+        }
+    }
+
+    fn on_acknowledged(&mut self, machine: usize, topic: usize, write: Write) {
+        if self.scenario.machines[machine] != Kind::InMemory {
+            self.receipts.entry(topic).or_default().insert(write);
         }
     }
 
@@ -332,7 +360,7 @@ impl<'a> Judge<'a> {
             node.questions.insert(number, BTreeSet::new());
         }
         let took = self.now.saturating_sub(message.at.max(node.paused_until));
-        let may_fail = message.at < node.faulty_until;
+        let may_fail = message.at < node.faulty_until.max(node.leaving_until);
         self.check(Guarantee::Answers, took <= ANSWER_MS, || {
             format!("machine {machine} took {took} ms to answer for message {number}")
         });
@@ -340,7 +368,10 @@ impl<'a> Judge<'a> {
             format!("machine {machine} refused message {number}, although its disk works")
         });
         match id {
-            Some(id) => self.identify(number, id),
+            Some(id) => {
+                self.on_acknowledged(machine, self.published[number].topic, Write::Message(id));
+                self.identify(number, id);
+            }
             None => self.outcome.limits.add("publish fails", 1),
         }
     }
@@ -392,6 +423,7 @@ impl<'a> Judge<'a> {
     pub(super) fn on_end(&mut self, machine: usize) {
         let node = &mut self.nodes[machine];
         (node.is_up, node.unaware_until, node.ended_at) = (false, 0, self.now);
+        node.leaving_until = node.leaving_until.min(self.now);
         node.absent.clear();
         node.heard = Heard::default();
         (node.status, node.may_read, node.watched) = Default::default();

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Guarantee, Judge};
-use crate::acts::Does;
-use crate::scenario::{Keep, What};
+use super::{Effect, Guarantee, Judge};
+use crate::scenario::Keep;
 
 impl Judge<'_> {
     /// The messages that a notice at a machine stands for, in one topic or in all: those that are gone.
@@ -39,7 +38,7 @@ impl Judge<'_> {
             || self.has_unknown_loss
             || self.outcome.limits.0.contains_key("member expires");
         self.outcome.limits.add("lost history", 1);
-        self.check(Guarantee::Isolated, may_be_lost, || {
+        self.count(Guarantee::Isolated, Effect::SpareNotice, may_be_lost, || {
             format!("machine {machine} reports a lost history, although no node has lost data")
         });
         self.nodes[machine].folder.has_lost_history = true;
@@ -91,13 +90,11 @@ impl Judge<'_> {
 
     /// The subscriber of a machine gets a notice. Its topic must have lost messages.
     pub(super) fn check_notice(&mut self, machine: usize, topic: usize) {
-        if self.may_have_unknown_loss(machine) {
-            return;
-        }
+        let is_unknown = self.may_have_unknown_loss(machine);
         let holds = self.lossy.contains(&topic)
             || self.topics[topic].iter().any(|&number| self.may_be_gone(number))
             || self.may_have_cut_acts(topic);
-        self.check(Guarantee::Isolated, holds, || {
+        self.count(Guarantee::Isolated, false_alarm(is_unknown), holds, || {
             format!("machine {machine} reports a loss in topic {topic}, which has lost nothing")
         });
     }
@@ -114,9 +111,10 @@ impl Judge<'_> {
         if !is_told {
             return self.check(Guarantee::Isolated, true, String::new);
         }
-        if self.may_have_unknown_loss(machine) || self.may_be_untraceable(machine, topic) {
-            return;
-        }
+        // A bookmark can also name a stream that is lost with its disk, or that has retired.
+        let is_unknown = self.may_have_unknown_loss(machine)
+            || self.nodes.iter().any(|it| it.replaced_at.is_some())
+            || self.has_retired_streams();
         let mut topics = topic.map_or(0..self.topics.len(), |topic| topic..topic + 1);
         let mut unread = self.numbers_in(topic).into_iter().filter(|it| !read.contains(it));
         // The pattern also matches the small topics that only acts use.
@@ -126,25 +124,9 @@ impl Judge<'_> {
         let holds = has_own_topics
             || unread.any(|number| self.may_be_gone(number))
             || topics.any(|topic| self.may_have_cut_acts(topic) || self.was_removed(topic));
-        self.check(Guarantee::Isolated, holds, || {
+        self.count(Guarantee::Isolated, false_alarm(is_unknown), holds, || {
             format!("a client that has missed nothing gets a notice at machine {machine}")
         });
-    }
-
-    /// Whether a bookmark may name a stream that forks, that is lost, or that has retired.
-    fn may_be_untraceable(&self, machine: usize, topic: Option<usize>) -> bool {
-        let folder = &self.nodes[machine].folder;
-        let is_lost = |number: usize| self.published[number].is_orphan && !folder.has_had(number);
-        let has_lost_acts = self.acts.iter().any(|act| {
-            self.nodes[act.by].replaced_at >= Some(act.at)
-                && (self.scenario.shares_topic
-                    || topic.is_none()
-                    || matches!(act.does, Does::Chat(..)))
-        });
-        self.scenario.has_incident(|what| what == What::Restore)
-            || has_lost_acts
-            || (0..self.published.len()).any(is_lost)
-            || self.has_retired_streams()
     }
 
     /// A machine that has a value whose message no node has ever shown. Its topic must report that loss.
@@ -156,4 +138,8 @@ impl Judge<'_> {
         // An absent member may still bring the message.
         self.reaches_all(machine) && node.shown.values.into_iter().flatten().any(is_lost)
     }
+}
+
+fn false_alarm(is_topic_unknown: bool) -> Effect {
+    if is_topic_unknown { Effect::BlanketNotice } else { Effect::SpareNotice }
 }

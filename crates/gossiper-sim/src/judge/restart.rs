@@ -10,7 +10,7 @@ use gossiper_core::RumorId;
 use super::acts::Acted;
 use super::membership::LIMITS_APPLY_MS;
 use super::retention::TOLERANCE_MS;
-use super::{Guarantee, Judge};
+use super::{Effect, Guarantee, Judge};
 use crate::acts::{Does, HEARTBEAT_MS};
 use crate::host::{Answers, History, TopicAnswers};
 use crate::scenario::{DAY_MS, Keep, Kind};
@@ -25,6 +25,14 @@ impl Judge<'_> {
     pub(crate) fn check_restart(&mut self, machine: usize, (before, after): &(Answers, Answers)) {
         let node = &self.nodes[machine];
         let is_idle = node.stored_at.max(node.stalled_until()) + LIMITS_APPLY_MS < self.now;
+        for ((name, number, before), (_, _, after)) in before.topics.iter().zip(&after.topics) {
+            let drops_notice = self.is_stable(machine, *number, is_idle)
+                && before.history.truncated.is_some()
+                && after.history.truncated.is_none();
+            self.count(Guarantee::Unchanged, Effect::Redated, !drops_notice && !moves_an_end(before, after), || {
+format!("if machine {machine} restarts, a TTL in {name} ends at another time, or a notice vanishes")
+});
+        }
         let mut topics = before.topics.iter().zip(&after.topics);
         let in_topics = topics.find_map(|((name, number, before), (_, _, after))| {
             let has_keys =
@@ -80,10 +88,10 @@ impl Judge<'_> {
         self.has_requests() && self.tolerance_ms(0) > DRIFT_MAX_MS
     }
 
-    /// A start forgets a short-lived message whose life has ended, and so the notice that a removal has taken it.
-    fn has_removed_chat(&self, topic: usize) -> bool {
+    /// A start forgets a short-lived message whose life has ended, and so the notice of its loss.
+    fn has_chat(&self, topic: usize) -> bool {
         let is_chat = |act: &Acted| matches!(act.does, Does::Chat(it, _) if it == topic);
-        self.was_removed(topic) && self.acts.iter().any(is_chat)
+        self.acts.iter().any(is_chat)
     }
 
     /// How far a start can move the end of a TTL. It uses the last reading of the publisher's clock, which may have been
@@ -113,15 +121,10 @@ impl Judge<'_> {
         after: &TopicAnswers,
         is_stable: bool,
     ) -> Option<String> {
-        // A start computes the end of each TTL again, by the time of day.
-        let error = Duration::from_millis(self.ttl_error_ms());
-        let may_end = |ttl: Option<Duration>| {
-            ttl.is_some_and(|it| it <= error || self.scenario.has_wrong_clock())
-        };
         let mut values = [(before, after), (after, before)].into_iter().flat_map(|(one, other)| {
             one.values.iter().filter(move |&(key, &(id, ttl))| match other.values.get(key) {
                 Some(&(other_id, _)) => id != other_id,
-                None => !may_end(ttl),
+                None => ttl.is_none(),
             })
         });
         if let Some((key, _)) = values.next() {
@@ -129,8 +132,9 @@ impl Judge<'_> {
             return Some(format!("the value of key {key} changes from {before:?} to {after:?}"));
         }
         // In a topic that is at a limit, a value loses its payload at the tick after its TTL has ended.
-        let is_stable =
-            is_stable && !(self.is_any_ttl_ending() && after.history.truncated.is_some());
+        let is_stable = is_stable
+            && before.values.len() == after.values.len()
+            && !(self.is_any_ttl_ending() && after.history.truncated.is_some());
         // So does a preview in any topic. Previews are the changes that subscribers don't get.
         let counts = |id: &&RumorId| {
             !self.is_any_ttl_ending() || before.history.messages.values().any(|it| it == *id)
@@ -144,13 +148,21 @@ impl Judge<'_> {
         }
         let has_other_notice =
             before.history.truncated.is_some() != after.history.truncated.is_some();
-        if is_stable && has_other_notice && !topic.is_some_and(|it| self.has_removed_chat(it)) {
+        if is_stable && has_other_notice && !topic.is_some_and(|it| self.has_chat(it)) {
             let change = if after.history.truncated.is_some() { "appears" } else { "vanishes" };
             return Some(format!("a notice {change}"));
         }
         history_difference(&before.history, &after.history, is_stable)
             .filter(|_| !self.may_split_duplicates())
     }
+}
+
+/// A start computes the end of each TTL again, by the last reading of its publisher's clock.
+fn moves_an_end(before: &TopicAnswers, after: &TopicAnswers) -> bool {
+    [(before, after), (after, before)].into_iter().any(|(one, other)| {
+        let mut ended = one.values.iter().filter(|(key, _)| !other.values.contains_key(*key));
+        ended.any(|(_, &(_, ttl))| ttl > Some(Duration::from_millis(TOLERANCE_MS)))
+    })
 }
 
 fn history_difference(before: &History, after: &History, is_stable: bool) -> Option<String> {

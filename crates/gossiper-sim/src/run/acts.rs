@@ -15,6 +15,7 @@ impl Run<'_> {
         let Some(machine) = machine else { return };
         match does {
             _ if does.reader().is_some_and(|it| self.judge.is_reader_busy(place, it)) => {}
+            Does::HandOver if self.judge.nodes[place].leaving_until > self.judge.now => {}
             Does::Resume(topic, most) => _ = self.resume(place, topic, most),
             Does::RemoveTopic(0) if self.scenario.shares_topic => {
                 self.write(place, Does::RemoveKeys)

@@ -114,6 +114,8 @@ impl Run<'_> {
         self.judge.on_handed_over(place, act, may_leave, is_on_disk);
         if may_leave && self.judge.rehearsal != Some(act) {
             self.plan(self.now() + 1, Call::Leave(place));
+        } else {
+            self.stay(place);
         }
     }
 

@@ -103,6 +103,10 @@ impl Run<'_> {
             if open.iter().all(|(_, what)| what.is_none()) {
                 open.extend(last(self));
             }
+            let is_final = self.now() >= deadline || open.iter().all(|(_, what)| what.is_none());
+            if is_final && self.scenario.is_lossless() {
+                open.push((Guarantee::Lossless, self.lost_write()));
+            }
             let is_settled = open.iter().all(|(_, what)| what.is_none());
             if is_settled || self.now() >= deadline {
                 for (guarantee, what) in open {

@@ -259,7 +259,14 @@ impl Run<'_> {
         if self.is_possible(place, What::Leave) {
             self.judge.outcome.faults.add(What::Leave.name(), 1);
             self.leave(place);
+        } else {
+            self.stay(place);
         }
+    }
+
+    pub(super) fn stay(&mut self, place: usize) {
+        self.pass(place, Input::Stay);
+        self.judge.on_staying(place);
     }
 
     fn leave(&mut self, place: usize) {

@@ -5,6 +5,7 @@ mod chat;
 mod clients;
 mod ending;
 mod incidents;
+mod lossless;
 mod readers;
 mod restarts;
 mod sequels;

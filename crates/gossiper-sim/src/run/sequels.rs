@@ -14,8 +14,8 @@ const HANGS_MS: u64 = 18_000;
 const DEAD_MS: u64 = 17_000;
 /// An intruder has tried all members by then.
 const INTRUDES_MS: u64 = 3_000;
-/// `gossiperd leave` waits for 20 seconds.
-const LEAVES_MS: u64 = 21_000;
+/// Each pass of a hand-over can wait for silent peers, and then for 20 seconds without progress.
+const LEAVES_MS: u64 = 240_000;
 
 impl Run<'_> {
     pub(super) fn play_sequels(&mut self) -> Option<()> {
@@ -56,7 +56,8 @@ impl Run<'_> {
         // The checks of acts don't allow for ids that a restored snapshot uses twice.
         let takes_acts = !self.scenario.has_incident(|what| what == What::Rollback);
         if takes_acts {
-            for does in [Does::Orders(2, 100), Does::SetOnce(1), Does::Sessions(2, 2_000)] {
+            let ttl_ms = if self.scenario.is_lossless() { 0 } else { 2_000 };
+            for does in [Does::Orders(2, 100), Does::SetOnce(1), Does::Sessions(2, ttl_ms)] {
                 self.act(writer, does);
             }
             self.settle()?;

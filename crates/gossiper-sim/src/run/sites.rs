@@ -180,7 +180,7 @@ impl Run<'_> {
         let until = |lasts, until: u64| if lasts { u64::MAX } else { until.min(recovered) };
         let is_small = self.scenario.machines[place] == Kind::SmallVolume;
         node.faulty_until = until(health != Health::default(), node.faulty_until);
-        node.full_until = until(health.is_full || is_small, node.full_until);
+        node.full_until = until(is_small, node.full_until);
         self.pass(place, Input::Disk(health));
     }
 

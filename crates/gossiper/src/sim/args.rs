@@ -315,6 +315,10 @@ pub(crate) struct SimArgs {
     )]
     pub(super) network: bool,
 
+    /// With --network, also draw wrong clocks, snapshots, copied folders, and unequal limits
+    #[arg(long, requires_all = ["swarm", "network"], conflicts_with = "replay", help_heading = SWARM)]
+    pub(super) exotic: bool,
+
     /// How many seeds to run, from --seed or 1 on [default: 1000]
     #[arg(
         long,

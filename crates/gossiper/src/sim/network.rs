@@ -8,7 +8,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use gossiper_sim::{Breach, Counts, Guarantee, Hunt, Scenario, hunt, play_traced, shrink};
+use gossiper_sim::{
+    Breach, Counts, Effect, Faults, Guarantee, Hunt, Scenario, hunt_with, play_traced, shrink,
+};
 
 use super::plan::{styled_bar, threads};
 use super::swarm::{numbered, say};
@@ -31,9 +33,13 @@ pub(super) fn run(args: &SimArgs) -> Result<u8, Failure> {
             let scenario = Scenario::from_json(&read(path)?);
             play(args, &scenario.map_err(|error| bad(format!("{}: {error}", path.display())))?)
         }
-        (None, Some(seed)) if args.trace => play(args, &Scenario::draw(seed)),
+        (None, Some(seed)) if args.trace => play(args, &Scenario::draw_with(seed, faults(args))),
         (None, _) => hunt_seeds(args),
     }
+}
+
+fn faults(args: &SimArgs) -> Faults {
+    if args.exotic { Faults::Exotic } else { Faults::Ordinary }
 }
 
 fn hunt_seeds(args: &SimArgs) -> Result<u8, Failure> {
@@ -41,34 +47,47 @@ fn hunt_seeds(args: &SimArgs) -> Result<u8, Failure> {
     let seeds = args.seeds.unwrap_or(if args.seed.is_some() { 1 } else { SEEDS });
     let bar = styled_bar(seeds, "{bar:30.cyan} {pos} of {len} seeds{msg}, {eta} left");
     let failed = AtomicU64::new(0);
-    let hunt = hunt(first, seeds, threads(args), &|seed, breach| {
+    let hunt = hunt_with(faults(args), first, seeds, threads(args), &|seed, breach| {
         if let Some(breach) = breach {
-            say(&bar, &format!("seed {seed} failed: {breach}; repeat with: {}", again(seed)));
+            say(&bar, &format!("seed {seed} failed: {breach}; repeat with: {}", again(args, seed)));
             bar.set_message(format!(", {} failed", failed.fetch_add(1, Ordering::Relaxed) + 1));
         }
         bar.inc(1);
     });
     bar.finish_and_clear();
+    let frequent = if args.exotic { Vec::new() } else { hunt.tally.too_frequent() };
+    for effect in &frequent {
+        let ((count, seed), most) = (hunt.tally.effects[effect], effect.seeds_max(seeds));
+        let command = again(args, seed);
+        say(
+            &bar,
+            &format!(
+                "{count} seeds have the effect {effect:?}, but only {most} may; see one with: {command} --trace"
+            ),
+        );
+    }
     let Some((seed, breach)) = hunt.failures.first().cloned() else {
-        print(&if args.json { json(&hunt, None) } else { table(first, &hunt) })?;
-        return Ok(0);
+        print(&if args.json { json(&hunt, &frequent, None) } else { table(first, &hunt) })?;
+        return Ok(if frequent.is_empty() { 0 } else { exit::FAILED });
     };
     say(&bar, &format!("shrinking seed {seed}"));
-    let (scenario, breach, plays) = shrink(Scenario::draw(seed), breach, SHRINK_PLAYS_MAX);
+    let (scenario, breach, plays) =
+        shrink(Scenario::draw_with(seed, faults(args)), breach, SHRINK_PLAYS_MAX);
     let path = args.out.clone().unwrap_or_else(|| PathBuf::from(format!("network-{seed}.json")));
     fs::write(&path, scenario.to_json() + "\n")
         .map_err(|error| crash(format!("cannot write {}: {error}", path.display())))?;
     print(&if args.json {
-        json(&hunt, Some(&path))
+        json(&hunt, &frequent, Some(&path))
     } else {
-        failure(first, &hunt, &breach, plays, &path)
+        failure(args, first, &hunt, &breach, plays, &path)
     })?;
     Ok(exit::FAILED)
 }
 
 /// The command that repeats a seed.
-fn again(seed: u64) -> String {
-    format!("gossiper sim --swarm --network --seed {seed}")
+fn again(args: &SimArgs, seed: u64) -> String {
+    let exotic = if args.exotic { " --exotic" } else { "" };
+    format!("gossiper sim --swarm --network{exotic} --seed {seed}")
 }
 
 fn play(args: &SimArgs, scenario: &Scenario) -> Result<u8, Failure> {
@@ -80,10 +99,14 @@ fn play(args: &SimArgs, scenario: &Scenario) -> Result<u8, Failure> {
     };
     let outcome =
         if args.trace { play_traced(scenario, &mut tell) } else { gossiper_sim::play(scenario) };
+    for (effect, case) in &outcome.effects {
+        tell(case.at_ms, format!("allowed effect {effect:?}: {}", case.what));
+    }
     drop(out);
     let (breaches, ms) = (outcome.breaches, outcome.reunited_ms);
     print(&if args.json {
-        serde_json::json!({"breaches": breaches, "reunited_ms": ms}).to_string()
+        serde_json::json!({"breaches": breaches, "reunited_ms": ms, "effects": outcome.effects})
+            .to_string()
     } else if breaches.is_empty() {
         format!("kept every guarantee: the cluster healed within {ms} ms\n\n{scenario}")
     } else {
@@ -112,6 +135,12 @@ fn table(first: u64, hunt: &Hunt) -> String {
     row("faults", list(&tally.faults));
     row("limits reached", list(&tally.limits));
     row("guarantees checked", guarantees(&tally.checked));
+    for (effect, (count, seed)) in &tally.effects {
+        row(
+            &format!("effect {effect:?}"),
+            format!("in {count} of the seeds, first in seed {seed}"),
+        );
+    }
     tally.totals.0.iter().for_each(|(name, count)| row(name, count.to_string()));
     for (name, (share, seed)) in &tally.budgets {
         row(name, format!("{share} % of the budget, seed {seed}"));
@@ -122,12 +151,19 @@ fn table(first: u64, hunt: &Hunt) -> String {
 }
 
 /// The summary of runs with failures.
-fn failure(first: u64, hunt: &Hunt, breach: &Breach, plays: u64, path: &Path) -> String {
+fn failure(
+    args: &SimArgs,
+    first: u64,
+    hunt: &Hunt,
+    breach: &Breach,
+    plays: u64,
+    path: &Path,
+) -> String {
     let failures = &hunt.failures;
     let mut text = format!("{}: {} failed\n", numbered(first, hunt.tally.seeds), failures.len());
     let _ = writeln!(text, "broken: {}", guarantees(&hunt.tally.broken));
     for (seed, breach) in failures.iter().take(TOLD_MAX) {
-        let _ = write!(text, "\n{breach}\n  {}\n", again(*seed));
+        let _ = write!(text, "\n{breach}\n  {}\n", again(args, *seed));
     }
     if failures.len() > TOLD_MAX {
         let _ = write!(text, "\nand {} more\n", failures.len() - TOLD_MAX);
@@ -141,7 +177,7 @@ fn failure(first: u64, hunt: &Hunt, breach: &Breach, plays: u64, path: &Path) ->
     text
 }
 
-fn json(hunt: &Hunt, path: Option<&Path>) -> String {
+fn json(hunt: &Hunt, frequent: &[Effect], path: Option<&Path>) -> String {
     let failures = hunt
         .failures
         .iter()
@@ -150,6 +186,7 @@ fn json(hunt: &Hunt, path: Option<&Path>) -> String {
         "tally": hunt.tally,
         "failures": failures.collect::<Vec<_>>(),
         "smallest": path,
+        "too_frequent": frequent,
     })
     .to_string()
 }

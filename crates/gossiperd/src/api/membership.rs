@@ -16,8 +16,8 @@ use super::refusal::{Refusal, not_found, unavailable};
 use crate::lifecycle::Lifecycle;
 use crate::tokens::{ALL, Right};
 
-/// How long a node waits for members to get its messages. It is a guess.
-const HAND_OVER_MAX: Duration = Duration::from_secs(20);
+/// How long a node waits for members to confirm any further message. It is a guess.
+const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,26 +33,32 @@ pub(super) async fn leave(
     Params(Leaving { force }): Params<Leaving>,
 ) -> Result<Json<Value>, Refusal> {
     rights.require(Right::Admin, ALL)?;
-    if !force && let Err(error) = gossiper.hand_over(HAND_OVER_MAX).await {
-        let advice = match error {
-            HandOverError::Alone => "start another member",
-            _ => {
-                "stop this node's publishers, compare the members' --retain limits and free space,"
-            }
-        };
-        let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");
-        return Err(Refusal(StatusCode::CONFLICT, reason));
-    }
+    let drained = if force { None } else { Some(gossiper.drain(PATIENCE).await.map_err(refusal)?) };
     // This runs to its end even if the client disconnects.
     let left = tokio::spawn(async move {
         let marking = lifecycle.clone();
         let marked = blocking(move || marking.mark_as_left()).await?;
         marked.map_err(|error| unavailable(format!("can't write to the data folder: {error}")))?;
-        gossiper.leave().await;
+        match drained {
+            Some(drained) => drained.leave().await,
+            None => gossiper.leave().await,
+        }
         _ = lifecycle.left.set(());
         Ok(Json(json!({ "name": gossiper.name() })))
     });
     left.await.map_err(unavailable)?
+}
+
+fn refusal(error: HandOverError) -> Refusal {
+    let advice = match error {
+        HandOverError::Alone => "start another member",
+        _ => {
+            "make sure that a member is up that isn't leaving, and has a disk, enough space, and \
+             --retain limits that are no lower,"
+        }
+    };
+    let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");
+    Refusal(StatusCode::CONFLICT, reason)
 }
 
 pub(super) async fn forget(

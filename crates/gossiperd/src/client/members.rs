@@ -7,11 +7,13 @@ use reqwest::Method;
 use super::format::Format;
 use super::text;
 use crate::cli::{ForgetArgs, LeaveArgs, MembersArgs};
-use crate::remote::Remote;
+use crate::remote::{Remote, refusal};
 use crate::{Failure, print};
 
-/// How long a node may take to hand over its messages, and to tell the members.
-const LEAVE_TIME: Duration = Duration::from_secs(30);
+/// A node goes on handing over its messages for as long as that makes progress.
+const LEAVE_TIME: Duration = Duration::from_secs(24 * 3600);
+/// How often the command checks meanwhile that the node still answers.
+const PROBE_EVERY: Duration = Duration::from_secs(30);
 
 /// `gossiperd leave`.
 pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
@@ -20,8 +22,25 @@ pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
         return Err("give only one --url: that of the node that is to leave".into());
     }
     let request = node.request(Method::POST, &["v1", "leave"])?.query(&[("force", args.force)]);
-    let answer = node.call(request, "name").await?;
+    let probed = Remote::for_reads(&args.client)?;
+    let answer = tokio::select! {
+        biased;
+        answer = node.call(request, "name") => answer?,
+        Err(error) = probe(&probed) => return Err(format!("{error}. The node may still leave").into()),
+    };
     print(format!("{} has left the cluster; you can stop it now", text(&answer["name"])))
+}
+
+/// Returns only when the node has stopped answering.
+async fn probe(node: &Remote) -> Result<(), Failure> {
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        let answer = node.send(node.request(Method::GET, &["healthz"])?).await;
+        // A proxy may not pass this path on.
+        if let Some(error) = answer.err().filter(|error| refusal(error).is_none()) {
+            return Err(error);
+        }
+    }
 }
 
 /// `gossiperd forget`.

@@ -1,5 +1,7 @@
 //! Which cluster a data folder belongs to, and when a node may leave its cluster.
 
+mod leaving;
+
 use std::fs;
 
 use crate::support::{Cluster, Node, run, wait_until};

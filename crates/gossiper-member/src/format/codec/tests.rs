@@ -130,7 +130,8 @@ fn packet() -> impl Strategy<Value = Packet> {
         1 => (any::<[u64; 3]>(), vec(digest(), 0..3)).prop_map(|([query, count, bytes], lacking)| {
             let capacity = (query % 2 == 0).then_some(Capacity { age_ms: query, count, bytes, total: u64::MAX });
             let (previews, awaited) = (lacking.iter().take(1).cloned().collect(), lacking.iter().skip(1).cloned().collect());
-            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, sizes: vec![Size { count, bytes, capacity }] } }
+            let custody = [None, Some(Custody::Leaving), Some(Custody::Memory), Some(Custody::Disk)][count as usize % 4];
+            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, limits: vec![None, capacity], sizes: vec![Size { count, bytes, capacity }] } }
         }),
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))

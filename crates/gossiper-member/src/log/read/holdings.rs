@@ -8,7 +8,7 @@ use gossiper_core::RumorId;
 use crate::format::packet::{Capacity, Size};
 use crate::log::Log;
 use crate::log::index::Index;
-use crate::log::index::timeline::{Sums, Timeline};
+use crate::log::index::timeline::{Role, Sums, Timeline};
 use crate::log::index::topic::{Life, Topic};
 use crate::model::numbers::Offset;
 use crate::model::retention::{Margin, Retention};
@@ -35,6 +35,64 @@ impl Log {
         Size { count: count as u64, bytes, capacity: Some(capacity) }
     }
 
+    /// The limits of a topic, if they account for the messages of it that this node has had or given up, and lacks now.
+    ///
+    /// The log doesn't record why each message went. If it `has_other_removals`, or has missed messages, the limits count
+    /// only while the topic is full. Otherwise, raising a limit would pass off earlier losses as retention.
+    pub(crate) fn removing_limits(&self, name: &str, has_other_removals: bool) -> Option<Capacity> {
+        let (capacity, pinned, bytes) =
+            (self.size(name).capacity, self.pinned().bytes(), self.bytes());
+        let index = self.lock();
+        let has_missed = index.losses.topics().contains_key(name)
+            || !index.losses.anywhere().positions().is_empty();
+        let margin = match (has_other_removals, has_missed) {
+            (true, _) => Margin::Twentieth,
+            (false, true) => Margin::Message,
+            (false, false) => return capacity,
+        };
+        let is_at_total = index
+            .retentions
+            .total
+            .is_some_and(|total| margin.reaches(pinned.min(total / 2) + bytes, total));
+        let (topic, retention) = (index.topics.get(name), index.retentions.of(name));
+        let is_full = |life| {
+            let sums = topic.and_then(|it| it.timeline_of(life)).map(Timeline::sums);
+            sums.is_some_and(|sums| reaches_retention(sums, &retention, margin))
+        };
+        let is_among_largest = index.nearly_full.is_some_and(|node| {
+            Margin::Message.reaches(
+                topic.map_or(0, Topic::evictable_bytes),
+                node.evicts_from[Life::Long as usize],
+            )
+        });
+        capacity.filter(|_| Life::ALL.into_iter().any(is_full) || is_at_total && is_among_largest)
+    }
+
+    /// Those of some messages that retention can remove, by topic. It never removes the newest change of a key.
+    ///
+    /// Each comes with whether retention has passed it already, so that it only stays as the previous value of its key.
+    pub(crate) fn removable(&self, offsets: &[Offset]) -> BTreeMap<Arc<str>, Vec<(RumorId, bool)>> {
+        let (mut all, mut positions) = (BTreeMap::new(), self.lock().messages.positions(offsets));
+        positions.sort_unstable();
+        let Some((&first, &last)) = positions.first().zip(positions.last()) else { return all };
+        self.walk_topics(|index, (name, topic)| {
+            let items = topic
+                .runs_after(first.previous())
+                .flat_map(|run| run.take_while(|it| it.position <= last));
+            let items = items.filter(|it| {
+                it.role() != Role::Deciding && positions.binary_search(&it.position).is_ok()
+            });
+            let ids = Vec::from_iter(items.filter_map(|item| {
+                let is_passed = topic.timeline().is_some_and(|it| it.is_passed(item.position));
+                Some((index.messages.id(item.position)?, is_passed))
+            }));
+            if !ids.is_empty() {
+                all.insert(name.clone(), ids);
+            }
+        });
+        all
+    }
+
     /// Whether any limit is about to remove a message of a topic.
     pub fn is_at_limit(&self, name: &str) -> bool {
         self.is_within(name, Margin::Message)
@@ -56,7 +114,8 @@ impl Log {
 
     /// The messages that a limit of this node is about to remove, each with its topic.
     ///
-    /// Nodes cut a full topic at slightly different messages, because they got those in different orders.
+    /// Nodes cut a full topic at slightly different messages, because they got those in different orders. A peer
+    /// of version 0.5 or earlier doesn't say why it has removed a message, so it may lack only these.
     pub fn edge(&self) -> BTreeMap<RumorId, Arc<str>> {
         let (mut edge, next_evictions) = (BTreeMap::new(), self.next_evictions());
         self.walk_topics(|index, (name, topic)| {
@@ -101,14 +160,14 @@ fn is_full(
     life: Life,
     margin: Margin,
 ) -> bool {
-    let Some(Sums { limited, evictable_bytes, .. }) = topic.timeline_of(life).map(Timeline::sums)
-    else {
-        return false;
-    };
-    limited.count + 1 >= retention.count
-        || margin.reaches(limited.bytes, retention.bytes)
+    let Some(sums) = topic.timeline_of(life).map(Timeline::sums) else { return false };
+    reaches_retention(sums, retention, margin)
         || index.nearly_full.is_some_and(|node| {
             node.margin <= margin
-                && margin.reaches(evictable_bytes, node.evicts_from[life as usize])
+                && margin.reaches(sums.evictable_bytes, node.evicts_from[life as usize])
         })
+}
+
+fn reaches_retention(Sums { limited, .. }: Sums, retention: &Retention, margin: Margin) -> bool {
+    limited.count + 1 >= retention.count || margin.reaches(limited.bytes, retention.bytes)
 }

@@ -10,7 +10,7 @@ use std::{io, mem};
 use super::notes::UNWRITTEN;
 use super::{Staged, Writer};
 use crate::log::Entry;
-use crate::log::write::commit::GROUP_BYTES;
+use crate::log::write::commit::{GROUP_BYTES, is_removal};
 use crate::model::numbers::Position;
 use crate::store::{self, Location, Store};
 
@@ -103,9 +103,8 @@ impl Writer {
             // A message can now leave the log or the disk before its idempotency key is stored.
             self.log.lock().attempts.has_unstored = true;
         }
-        let result = result.map_err(|error| self.explain(error));
-        self.volume.on_commit(&result);
-        result
+        self.on_commit(&result);
+        result.map_err(|error| self.explain(error))
     }
 
     fn write_staged(&mut self, must_sync: bool) -> io::Result<()> {
@@ -172,9 +171,15 @@ impl Writer {
         let (mut places, mut result) = (Vec::new(), Ok(()));
         let mut syncs = must_sync || self.unsynced.bytes >= GROUP_BYTES;
         if let Some(store) = &mut self.store {
+            // A removal frees space, but only once it is stored, and the entries before it.
+            store.lend_reserve(
+                self.volume.is_taken()
+                    && self.staged.iter().flat_map(|it| &it.record).any(is_removal),
+            );
             result = self.unsynced.append_dropped(store).and_then(|()| {
                 entries.iter().try_for_each(|it| it.append_to(store).map(|at| places.push(at)))
             });
+            store.lend_reserve(false);
             self.unsynced.note_unwritten(self.staged.range(places.len()..), store);
             // A key must not go back to an earlier value after a power failure.
             syncs = syncs || result.is_err() || entries.iter().any(Entry::changes_keys);

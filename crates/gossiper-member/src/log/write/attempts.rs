@@ -107,7 +107,7 @@ impl Writer {
 
         let mut bytes_max =
             self.retentions.total.map_or(BYTES_MAX, |total| BYTES_MAX.min(total / 4));
-        if self.volume.is_full() && !self.has_backup() {
+        if self.volume.is_full() && !self.volume.is_taken() && !self.has_backup() {
             // As among topics, the larger part gives way.
             bytes_max = bytes_max.min(self.log.bytes());
         }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{Notify, oneshot};
 
+use crate::format::meaning::Meaning;
 use crate::format::record::Record;
 use crate::log::write::missed::Missed;
 use crate::log::write::previews::Step;
@@ -29,6 +30,23 @@ pub const BACKLOG_BYTES: usize = 64 << 20;
 pub const GROUP_BYTES: usize = 4 << 20;
 /// After this time, a disk that doesn't answer counts as failed.
 const HANGS: Duration = Duration::from_secs(10);
+
+/// The reason why writes fail on a volume that another program has filled.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the volume is full, because other files have taken its space, so the node keeps its messages: \
+     free some space or inodes on it, or remove a topic at this node"
+)]
+pub(super) struct SpaceTaken;
+
+/// Whether a message removes a topic or a key.
+pub(super) fn is_removal(record: &Record) -> bool {
+    matches!(
+        record.meaning(),
+        Some(Meaning::Clear { .. } | Meaning::Value { lifetime_ms: Some(0), .. })
+    )
+}
+
 /// Something that the log must do.
 #[derive(Debug)]
 pub enum Task {
@@ -132,6 +150,7 @@ pub struct Backlog {
     bytes: AtomicUsize,
     state: Mutex<State>,
     packets_dropped: AtomicU64,
+    evicted: AtomicU64,
     /// Is notified when the worker has carried out something.
     pub progress: Notify,
 }
@@ -235,6 +254,14 @@ impl Backlog {
         state.failure.clone()
     }
 
+    /// Like [`failure`](Self::failure), for one message. On a volume that other files have filled, nothing is evicted, so
+    /// the writer tries to store removals.
+    pub fn refusal(&self, record: &Record, now: Instant) -> Option<Arc<io::Error>> {
+        let error = self.failure(now)?;
+        let is_taken = error.get_ref().is_some_and(|it| it.is::<SpaceTaken>());
+        (!is_taken || !is_removal(record) || self.bytes() > BACKLOG_BYTES).then_some(error)
+    }
+
     /// Whether the host may give the node packets. While the disk is behind or fails, peers keep them.
     pub fn takes_packets(&self, now: Instant) -> bool {
         self.failure(now).is_none() && self.bytes() <= BACKLOG_BYTES
@@ -248,6 +275,11 @@ impl Backlog {
     /// How many bytes of messages wait for the disk.
     pub fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// How many messages a full volume has forced out since the start.
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Ordering::Relaxed)
     }
 
     /// How many packets were dropped because earlier messages couldn't be stored.

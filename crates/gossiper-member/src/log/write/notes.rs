@@ -9,6 +9,7 @@ use gossiper_core::{NodeId, RumorId};
 use super::Writer;
 use super::loss_notes::read_removals;
 use crate::format::epochs::Epochs;
+use crate::format::meaning::Digest;
 use crate::log::index::losses::gaps::Gaps;
 use crate::log::{Expiry, Gap};
 use crate::model::numbers::{Offset, Position};
@@ -27,6 +28,8 @@ pub(super) const UNWRITTEN: &str = "unwritten";
 const EVICTED_AT: &str = "evicted at";
 /// The note in which version 0.2 lists such messages.
 const EVICTED_IN_0_2: &str = "evicted";
+/// The note with a hash of the retention settings, as long as the log has never had others.
+const RETENTION: &str = "retention";
 /// The note with the log's [gaps](crate::log::Gap).
 const GAPS: &str = "gaps";
 /// The note with the log's [`Epochs`].
@@ -73,6 +76,15 @@ impl Writer {
             self.set_note(EVICTED_IN_0_2, Bytes::new());
         }
         Ok(self.number(EVICTED_AT)?.map(|ms| LogTime(ms as i64)))
+    }
+
+    /// At a start: returns whether the log may have removed messages under other settings than the present ones.
+    pub fn note_retention(&mut self) -> bool {
+        // If a later version prints the settings differently, they only count as changed.
+        let hash = Bytes::copy_from_slice(&Digest::of(&[&format!("{:?}", self.retentions)]).0);
+        let is_same = self.note(RETENTION) == Some(&hash) || self.held().is_empty();
+        self.set_note(RETENTION, if is_same { hash } else { Bytes::new() });
+        !is_same
     }
 
     /// Tells the log which gaps have opened and closed.

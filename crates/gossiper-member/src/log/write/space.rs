@@ -6,11 +6,19 @@
 
 use std::io;
 
+use self::share::{Reading, Share};
 use super::{Gone, Writer};
+use crate::log::write::commit::SpaceTaken;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Entry, Freed, Pinned};
+use crate::model::bugs::Bug;
 use crate::model::retention::Margin;
 use crate::store::Store;
+
+mod share;
+
+/// The note with the log's [`Share`]. Without it, a restart would make a node blame itself for another program's files.
+const SHARE: &str = "share";
 
 /// How many files' worth of messages are removed on a full volume while no new one fits.
 const EVICTED_FILES_MAX: u64 = 3;
@@ -20,12 +28,22 @@ const ENTRY_BYTES: u64 = 150;
 
 /// The writer's knowledge of its volume.
 ///
+/// The log evicts only if its own growth has filled the volume. If another program has taken the space, the log keeps its
+/// messages, and writes fail until there is room again.
+///
 /// Eviction must make progress: if several segments' worth of messages are evicted and still nothing fits, the
 /// space belongs to something else, and the remaining messages stay.
 #[derive(Default)]
 pub(super) struct Volume {
     /// Whether the last write has found too little space.
     is_full: bool,
+    /// Whether other files had taken the space at that write, and at the write before. Eviction needs two such findings,
+    /// because the files can vanish between a write and the measurement.
+    was_taken: [bool; 2],
+    /// `None` before the first measurement, or if the volume doesn't say how much is free.
+    share: Option<Share>,
+    /// The store's [next file](Store::next_file) at that measurement.
+    measured_at: u32,
     /// How many bytes were evicted since something was last stored.
     evicted_bytes: u64,
     /// How many more bytes of values may be written before the quota is set again.
@@ -37,9 +55,9 @@ impl Volume {
         self.is_full
     }
 
-    /// A commit has ended with this result.
-    pub(super) fn on_commit(&mut self, result: &io::Result<()>) {
-        self.is_full = result.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::StorageFull);
+    /// Whether it is full because of other files.
+    pub(super) fn is_taken(&self) -> bool {
+        self.was_taken.contains(&true) && !Bug::OtherFilesEvict.is_back()
     }
 
     /// An entry has fitted.
@@ -58,8 +76,38 @@ struct Space {
 }
 
 impl Writer {
+    /// A commit has ended with this result.
+    pub(super) fn on_commit(&mut self, result: &io::Result<()>) {
+        self.volume.is_full = result.as_ref().is_err_and(is_lack_of_space);
+        if self.volume.is_full {
+            self.volume.was_taken = [self.measure_share(), self.volume.was_taken[0]];
+            return;
+        }
+        self.volume.was_taken = [false; 2];
+        if self.store.as_ref().is_some_and(|it| it.next_file() != self.volume.measured_at) {
+            self.measure_share();
+        }
+    }
+
+    /// Returns whether other files have taken space that the log had.
+    fn measure_share(&mut self) -> bool {
+        let Some(store) = &mut self.store else { return false };
+        self.volume.measured_at = store.next_file();
+        let Some(free) = store.free_bytes() else { return false };
+        let reading =
+            Reading { used: store.used_bytes(), free, segment: store.file_bytes().into() };
+        let noted = store.note(SHARE).and_then(|note| Share::decode(note));
+        let share = self.volume.share.get_or_insert(noted.unwrap_or(Share::new(reading)));
+        share.measure(reading);
+        if noted.is_none_or(|noted| noted.differs_from(share, reading.segment)) {
+            store.set_note(SHARE, share.encode());
+        }
+        share.is_taken(reading)
+    }
+
     /// Evicts messages beyond the total limit. Returns their places in the core.
     pub(super) fn keep_total(&mut self) -> Vec<usize> {
+        self.measure_share();
         self.set_quota();
         let Some(total) = self.retentions.total else { return Vec::new() };
         self.log.prepare_to_shrink();
@@ -153,7 +201,11 @@ impl Writer {
         let are_few = self.log.usage().quota.topic_max.is_some()
             && self.log.bytes() < file_bytes / 8
             && self.order.hidden().next().is_none();
-        if self.volume.evicted_bytes >= evicted_max || self.has_backup() || are_few {
+        if self.volume.is_taken()
+            || self.volume.evicted_bytes >= evicted_max
+            || self.has_backup()
+            || are_few
+        {
             return Gone::default();
         }
         let evicted_before = self.volume.evicted_bytes;
@@ -172,6 +224,9 @@ impl Writer {
         {
             self.volume.evicted_bytes += self.log.bytes();
             evicted.extend(self.shrink(0));
+        }
+        if let Some(share) = &mut self.volume.share {
+            share.on_evicted(self.volume.evicted_bytes - evicted_before);
         }
         if !evicted.is_empty() {
             self.note_eviction();
@@ -196,12 +251,14 @@ impl Writer {
 
     /// Says what to do about a full volume.
     pub(super) fn explain(&self, error: io::Error) -> io::Error {
-        if !matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) {
+        if !is_lack_of_space(&error) {
             return error;
         }
         let reason = if self.has_backup() {
             "the volume is full, and removing messages would free nothing, because a backup on it \
              shares the log's files: move the backup to another volume"
+        } else if self.volume.is_taken() {
+            return io::Error::new(io::ErrorKind::StorageFull, SpaceTaken);
         } else if self.log.usage().quota.topic_max.is_some() {
             "the volume is full, mostly with keys, which are never evicted: free some space on it, or \
              remove keys at another node and restart this one"
@@ -215,4 +272,8 @@ impl Writer {
     pub(super) fn has_backup(&self) -> bool {
         self.store.as_ref().is_some_and(Store::has_backup)
     }
+}
+
+fn is_lack_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

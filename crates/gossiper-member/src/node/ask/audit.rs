@@ -6,10 +6,12 @@ use std::collections::BTreeMap;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
-use crate::format::packet::{Inventory, Packet, Size};
+use crate::format::packet::{Capacity, Custody, Inventory, Packet, Size};
 use crate::log::write::commit::Task;
+use crate::model::bugs::Bug;
 use crate::model::ranges::{digests_of, ids_of};
 use crate::node::context::Context;
+use crate::node::past::Past;
 
 /// The most messages that one query may name. The peer does nothing else while it looks them up.
 pub const AUDITED_MAX: usize = 32_768;
@@ -25,13 +27,40 @@ pub struct Audited {
     pub awaited: Vec<RumorId>,
     /// How much it keeps of each topic in the question.
     pub sizes: Vec<Size>,
+    /// See [`Inventory::custody`].
+    pub custody: Option<Custody>,
+    /// See [`Inventory::limits`].
+    pub limits: Vec<Option<Capacity>>,
 }
 
-/// This node's own questions, by number. The application decides how long it waits.
-#[derive(Default)]
-pub(in crate::node) struct Audits(BTreeMap<u64, oneshot::Sender<Audited>>);
+/// Both sides of the query.
+pub(in crate::node) struct Audits {
+    /// This node's own questions, by number. The application decides how long it waits.
+    open: BTreeMap<u64, oneshot::Sender<Audited>>,
+    custody: Custody,
+    /// Whether a full volume or other retention settings may ever have removed messages from the log.
+    has_other_removals: bool,
+}
 
 impl Audits {
+    pub(in crate::node) fn new(past: &Past) -> Self {
+        Self {
+            open: BTreeMap::new(),
+            custody: if past.is_on_disk { Custody::Disk } else { Custody::Memory },
+            has_other_removals: past.had_other_retention || past.evicted_at.is_some(),
+        }
+    }
+
+    /// How this node keeps its messages while it stays.
+    pub(in crate::node) fn custody(&self) -> Custody {
+        self.custody
+    }
+
+    /// A full volume has forced messages out.
+    pub(in crate::node) fn on_evicted(&mut self) {
+        self.has_other_removals = true;
+    }
+
     pub(in crate::node) fn ask(
         &mut self,
         cx: &mut Context,
@@ -42,8 +71,8 @@ impl Audits {
     ) {
         debug_assert!(ids.len() <= AUDITED_MAX);
         let query = cx.next_query();
-        self.0.retain(|_, answer| !answer.is_closed());
-        self.0.insert(query, answer);
+        self.open.retain(|_, answer| !answer.is_closed());
+        self.open.insert(query, answer);
         let packet = Packet::Audit { query, rumors: digests_of(ids.iter().copied()), topics };
         cx.send(to, packet);
     }
@@ -51,6 +80,7 @@ impl Audits {
     /// The answer waits until everything is synced. `has_evicted` says whether a full volume has recently forced
     /// messages out of this node.
     pub(in crate::node) fn on_query(
+        &self,
         cx: &mut Context,
         from: NodeId,
         query: u64,
@@ -58,27 +88,44 @@ impl Audits {
         topics: &[String],
         has_evicted: bool,
     ) {
+        if cx.departures.is_leaving() && !Bug::LeaverConfirms.is_back() {
+            // Earlier versions don't read the custody, so the answer also says that no message has arrived.
+            let (lacking, awaited) = (rumors.to_vec(), rumors.to_vec());
+            let inventory = Inventory {
+                lacking,
+                awaited,
+                custody: Some(Custody::Leaving),
+                ..Inventory::default()
+            };
+            return cx.send(from, Packet::Audited { query, inventory });
+        }
         let damaged = cx.log.damaged_ids();
         let asked = ids_of(rumors).take(AUDITED_MAX);
         let lacking = digests_of(asked.filter(|id| !cx.core.holds(*id) || damaged.contains(id)));
-        let awaited = lacking.iter().filter_map(|rumors| cx.core.missing(rumors)).collect();
-        let intact = Vec::from_iter(ids_of(&lacking).filter(|id| !damaged.contains(id)));
+        let missing = Vec::from_iter(lacking.iter().filter_map(|rumors| cx.core.missing(rumors)));
+        // A damaged message waits for its copy, and mustn't pass for a removed one.
+        let (broken, intact): (Vec<_>, Vec<_>) =
+            ids_of(&lacking).partition(|id| damaged.contains(id));
+        let awaited = digests_of(ids_of(&missing).chain(broken));
         let previews = digests_of(cx.log.previews_among(&intact));
         let size = |topic: &String| {
             let size = cx.log.size(topic);
             Size { capacity: size.capacity.filter(|_| !has_evicted), ..size }
         };
         let sizes = topics.iter().take(AUDITED_MAX).map(size).collect();
-        let inventory = Inventory { lacking, previews, awaited, sizes };
+        let limits = |topic: &String| cx.log.removing_limits(topic, self.has_other_removals);
+        let limits = topics.iter().take(AUDITED_MAX).map(limits).collect();
+        let inventory =
+            Inventory { lacking, previews, awaited, sizes, custody: Some(self.custody), limits };
         cx.batch.tasks.push(Task::StoreHidden);
         cx.batch.packets.push((from, Packet::Audited { query, inventory }));
     }
 
     pub(in crate::node) fn on_answer(&mut self, query: u64, inventory: Inventory) {
-        let Some(answer) = self.0.remove(&query) else { return };
-        let Inventory { lacking, previews, awaited, sizes } = inventory;
+        let Some(answer) = self.open.remove(&query) else { return };
+        let Inventory { lacking, previews, awaited, sizes, custody, limits } = inventory;
         let [lacking, previews, awaited] =
             [lacking, previews, awaited].map(|it| ids_of(&it).take(AUDITED_MAX).collect());
-        _ = answer.send(Audited { lacking, previews, awaited, sizes });
+        _ = answer.send(Audited { lacking, previews, awaited, sizes, custody, limits });
     }
 }

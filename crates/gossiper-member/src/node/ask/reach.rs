@@ -1,4 +1,4 @@
-//! Which members have a message. Each one answers when the message is on its disk.
+//! Which members have a message. Each one answers when the message is on its disk, unless it is leaving.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -79,6 +79,9 @@ impl Reach {
         query: u64,
         id: RumorId,
     ) {
+        if from != cx.me && cx.departures.refuses_writes() {
+            return;
+        }
         if cx.core.holds(id) {
             cx.batch.tasks.push(Task::StoreHidden);
             cx.batch.packets.push(relay.address(cx, from, Packet::Has { query }));

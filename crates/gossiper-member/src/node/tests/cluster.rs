@@ -46,7 +46,8 @@ pub(in crate::node) struct Cluster {
     pub(in crate::node) now: Now,
     /// How many seconds each machine's time of day is ahead.
     pub(in crate::node) skews_s: Vec<i64>,
-    retentions: Retentions,
+    /// The settings of the next node that starts.
+    pub(in crate::node) retentions: Retentions,
     wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
     /// How many bytes of messages and values each node has sent to each other one.
     pub(in crate::node) carried: BTreeMap<(usize, usize), usize>,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::cluster::Cluster;
 use super::hearsay::values_without_history;
@@ -10,19 +10,26 @@ use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
 use crate::format::record::Record;
 use crate::model::retention::{Retention, Retentions};
-use crate::node::{HandOver, HandOverStep, Input};
+use crate::node::{Departure, HandOver, HandOverStep, Input};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+fn depart(cluster: &mut Cluster, at: usize) -> Departure {
+    let departure = Departure::refusing_writes();
+    cluster.pass(at, Input::Depart(departure.clone()));
+    departure
+}
+
 /// Whether one peer confirms everything in one round.
 fn may_leave(cluster: &mut Cluster, at: usize, peer: usize) -> bool {
-    let mut hand_over = HandOver::new(cluster.hosts[at].log.clone());
-    let mut step = hand_over.begin(vec![cluster.number(peer)]);
+    let (departure, log) = (depart(cluster, at), cluster.hosts[at].log.clone());
+    let mut hand_over = HandOver::new(log, departure, HandOver::PATIENCE, cluster.now.at);
+    let mut step = hand_over.begin(vec![cluster.number(peer)], cluster.now.at);
     while let HandOverStep::Ask { peer, ids, topics } = step {
         let (answer, mut audited) = oneshot::channel();
         cluster.pass(at, Input::Audit { peer, ids, topics, answer });
         cluster.run_until(|_| !audited.is_empty());
-        step = hand_over.on_answer(audited.try_recv().ok());
+        step = hand_over.on_answer(audited.try_recv().ok(), cluster.now.at);
     }
     matches!(step, HandOverStep::Recheck(_))
 }
@@ -80,5 +87,60 @@ fn a_full_topic_does_not_excuse_a_message_that_no_peer_has_had() {
     cluster.loses = Box::new(|packet| matches!(packet, Packet::Frame { .. }));
     publish(&mut cluster, 0, 10);
     cluster.run_for(SECOND);
+    assert!(!may_leave(&mut cluster, 0, 1));
+}
+
+#[test]
+fn a_node_confirms_nothing_while_it_is_leaving() {
+    let mut cluster = Cluster::new(2);
+    cluster.connect(0, 1);
+    let write = |cluster: &mut Cluster, at| {
+        let record = Record::new("t", cluster.now.wall().0 as u64, b"m");
+        let (publisher, mut answer) = oneshot::channel();
+        cluster.pass(at, Input::Publish { record, publisher });
+        answer.try_recv().unwrap()
+    };
+    let departure = depart(&mut cluster, 1);
+    // A second attempt ends without ending the first.
+    drop(depart(&mut cluster, 1));
+    let (id, (holders, reached)) = (write(&mut cluster, 0).unwrap(), mpsc::unbounded_channel());
+    cluster.pass(0, Input::Ask { id, count: 2, holders });
+    cluster.run_for(2 * SECOND);
+    assert_eq!(cluster.history(1, "t"), ["m"]);
+    assert!(reached.is_empty() && !may_leave(&mut cluster, 0, 1));
+    assert!(write(&mut cluster, 1).unwrap_err().to_string().contains("is leaving"));
+
+    drop(departure);
+    cluster.run_until(|_| !reached.is_empty());
+    assert!(may_leave(&mut cluster, 0, 1) && write(&mut cluster, 1).is_ok());
+}
+
+#[test]
+fn messages_that_a_full_volume_has_evicted_are_never_handed_over() {
+    let mut cluster = two_nodes(Retention::FOREVER);
+    cluster.hosts[1].disk.state().room = 600_000;
+    cluster.connect(0, 1);
+    cluster.publish(1, 0..30);
+    cluster.run_for(SECOND);
+    cluster.publish(0, 30..100);
+    cluster.run_for(3 * SECOND);
+    assert!(cluster.hosts[1].node.backlog().evicted() > 0);
+    assert!(!may_leave(&mut cluster, 0, 1));
+    cluster.advance(30 * 86_400 * SECOND);
+    cluster.crash(1);
+    cluster.connect(0, 1);
+    assert!(!may_leave(&mut cluster, 0, 1));
+}
+
+#[test]
+fn raising_a_limit_does_not_hand_over_what_the_lower_one_has_removed() {
+    let mut cluster = two_nodes(Retention { count: 2, ..Retention::default() });
+    cluster.retentions.default.count = 10;
+    cluster.crash(0);
+    cluster.connect(0, 1);
+    (0..11).for_each(|_| publish(&mut cluster, 0, 10));
+    cluster.run_for(3 * SECOND);
+    cluster.crash(1);
+    cluster.connect(0, 1);
     assert!(!may_leave(&mut cluster, 0, 1));
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::{Admission, Event, Gossiper, PublishError, Retention, Secret, Since, skip};
+use crate::{Admission, Currency, Event, Gossiper, PublishError, Retention, Secret, Since, skip};
 
 /// Tells such a process where its volume is.
 pub(crate) const VOLUME: &str = "GOSSIPER_TEST_VOLUME";
@@ -169,4 +169,43 @@ async fn with_a_backup() {
     while publish(&node, 20_000).await.is_err() {
         sleep(Duration::from_millis(100)).await;
     }
+}
+
+#[test]
+fn only_the_growth_of_the_log_evicts_from_a_shared_volume() {
+    with_volume("20m", "storage::tests::volume::with_four_fifths_of_other_files");
+}
+
+#[tokio::test]
+#[ignore = "a part of only_the_growth_of_the_log_evicts_from_a_shared_volume"]
+async fn with_four_fifths_of_other_files() {
+    let Ok(volume) = env::var(VOLUME) else { return };
+    let node = start(&volume, 1 << 30).await;
+    let evicted = async || node.stats().await.unwrap().messages_evicted;
+    for _ in 0..50 {
+        publish(&node, 10_000).await.unwrap();
+        node.topic("debug").publish(vec![7; 10_000]).await.unwrap();
+    }
+    let mut other = File::create(PathBuf::from(&volume).join("other")).unwrap();
+    io::copy(&mut io::repeat(7), &mut other).unwrap_err();
+    let mut stored = 50;
+    while stored < 100 && publish(&node, 10_000).await.is_ok() {
+        stored += 1;
+    }
+    let error = publish(&node, 10).await.unwrap_err().to_string();
+    assert!(error.contains("other files have taken its space"), "{error}");
+    assert_eq!(node.status().state, Currency::Isolated);
+    assert_eq!((count(&node).await, evicted().await), (stored, 0));
+
+    assert!(node.topic("debug").clear().await.unwrap());
+    for _ in 0..10 {
+        publish(&node, 10_000).await.unwrap();
+    }
+    assert_eq!(evicted().await, 0);
+
+    other.set_len(16 << 20).unwrap();
+    for _ in 0..600 {
+        publish(&node, 10_000).await.unwrap();
+    }
+    assert!(evicted().await > 200 && count(&node).await > 300);
 }

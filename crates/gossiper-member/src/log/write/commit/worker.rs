@@ -126,7 +126,7 @@ impl<P> Worker<P> {
     }
 
     /// Writes what the writer has. On a full volume, it first frees the space of expired messages, and then
-    /// evicts others until the write succeeds.
+    /// evicts others until the write succeeds, unless other files have taken the space.
     fn write(&mut self, must_sync: bool, now: Now) -> io::Result<()> {
         let mut result = self.writer.write_all(must_sync);
         let is_full = |result: &io::Result<()>| {
@@ -172,6 +172,7 @@ impl<P> Worker<P> {
     }
 
     fn forget(&mut self, gone: Gone) {
+        self.backlog.evicted.fetch_add(gone.evicted.len() as u64, Ordering::Relaxed);
         if gone.expired.len() + gone.beyond_total.len() + gone.evicted.len() > 0 {
             (self.forget)(gone);
         }

@@ -115,6 +115,11 @@ fn a_full_volume_keeps_most_messages_although_values_fill_most_of_each_file() {
     let disk = Faulty::new(1, usize::MAX);
     let (mut writer, _) = open(&disk);
     for key in 0..1_000 {
+        // The log's own growth fills the volume.
+        let used = disk.used();
+        if key > 0 {
+            disk.state().room = used + FILE_BYTES as usize + 1_000;
+        }
         assert!(store(&mut writer, change("values", key, None, 1_400)));
         assert!(store(&mut writer, Record::new("t", TIME_MS, &[7; 600])));
     }

@@ -13,6 +13,8 @@ use crate::model::retention::{Retention, Retentions};
 use crate::store::Disk as _;
 use crate::store::faulty::Faulty;
 
+mod volume;
+
 type Answer = oneshot::Receiver<Result<RumorId, Arc<io::Error>>>;
 
 /// Far more than anything here takes, even on a busy machine.

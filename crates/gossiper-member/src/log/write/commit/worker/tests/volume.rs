@@ -1,0 +1,128 @@
+//! A volume that the log shares with other files.
+
+use super::*;
+use crate::format::meaning::{MEANINGS, Meaning};
+use crate::log::write::tests::FILE_BYTES;
+use crate::model::numbers::Version;
+use crate::model::random::Random;
+
+const SEGMENT: usize = FILE_BYTES as usize;
+const VOLUME: usize = 100 * SEGMENT;
+
+struct Machine {
+    disk: Faulty,
+    committer: Committer,
+    worker: Worker<u64>,
+    sequence: u64,
+    ticks: u32,
+}
+
+fn id(sequence: u64) -> RumorId {
+    RumorId { origin: NodeId(1), incarnation: 1, sequence }
+}
+
+impl Machine {
+    fn start(disk: Faulty) -> Self {
+        let (committer, worker) = start(&disk, Retentions::default());
+        let sequence = worker.writer.held().first().map_or(0, |held| held.upto);
+        Self { disk, committer, worker, sequence, ticks: 0 }
+    }
+
+    fn with_history(count: usize) -> Self {
+        let mut machine = Self::start(Faulty::new(1, VOLUME));
+        assert!((0..count).all(|_| machine.publish()));
+        machine
+    }
+
+    /// Offers a message as a node does, a tick after the last one. Returns whether it is acknowledged.
+    fn write(&mut self, record: Record) -> bool {
+        self.ticks += 1;
+        let (now, mut batch) = (after(self.ticks), Batch::default());
+        let (publisher, mut answer) = oneshot::channel();
+        if self.committer.backlog().refusal(&record, now.at).is_none() {
+            self.sequence += 1;
+            batch.push(id(self.sequence), record);
+            batch.publishers.push((id(self.sequence), publisher));
+        }
+        carry_out(&mut self.worker, vec![self.committer.submit(batch, now.at)], now);
+        matches!(answer.try_recv(), Ok(Ok(_)))
+    }
+
+    fn publish(&mut self) -> bool {
+        self.write(Record::new("t", TIME_MS, &[7; 4_000]))
+    }
+
+    /// Other files grow by so many bytes, or as far as they can.
+    fn take(&self, bytes: usize) {
+        let (used, mut state) = (self.disk.used(), self.disk.state());
+        state.room = state.room.saturating_sub(bytes).max(used);
+    }
+
+    /// Publishes while other files grow by `bytes` per message. Returns how many messages are acknowledged.
+    fn compete(&mut self, count: usize, bytes: usize) -> usize {
+        let is_acknowledged = |_: &usize| {
+            self.take(bytes);
+            self.publish()
+        };
+        (0..count).filter(is_acknowledged).count()
+    }
+
+    fn evicted(&self) -> u64 {
+        self.committer.backlog().evicted()
+    }
+}
+
+#[test]
+fn files_that_outgrow_the_log_cost_no_message_even_across_restarts() {
+    for seed in 0..12 {
+        let mut random = Random(seed);
+        let mut machine = Machine::with_history(100 + random.below(100) as usize);
+        machine.compete(400, (20_000 + random.below(9_000) as usize) << random.below(10));
+        for _ in 0..random.below(4) {
+            machine = Machine::start(machine.disk.copy());
+            machine.compete(40, 0);
+        }
+        assert!(!machine.publish(), "seed {seed}");
+        machine.disk.state().room = VOLUME;
+        assert_eq!(machine.compete(3, 0), 2, "seed {seed}: it recovers at the next tick");
+        assert_eq!(count(&machine.disk.copy()) as u64, machine.sequence, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_log_that_uses_up_the_rest_of_a_shared_volume_evicts() {
+    for (history, growth) in [(0, 0), (100, 150)] {
+        let mut machine = Machine::with_history(history);
+        machine.take(VOLUME * 8 / 10);
+        for _ in 0..2 {
+            assert_eq!(machine.compete(1_000, growth), 1_000, "{history}, {growth}");
+            assert!(machine.evicted() > 500);
+            machine = Machine::start(machine.disk.copy());
+        }
+    }
+}
+
+#[test]
+fn a_program_that_takes_all_freed_space_does_not_drain_a_log_that_evicts() {
+    let mut machine = Machine::with_history(2_000);
+    let before = machine.worker.writer.log().bytes();
+    machine.compete(1_000, VOLUME);
+    assert!(machine.worker.writer.log().bytes() > before * 9 / 10);
+}
+
+#[test]
+fn removals_and_expiry_free_space_that_other_files_have_left_to_the_log() {
+    for removes in [true, false] {
+        let mut machine = Machine::with_history(200);
+        machine.compete(50, VOLUME);
+        assert!(!machine.publish());
+        if removes {
+            let removal = Meaning::Clear { upto: vec![id(200)], version: Version(0) }.encode();
+            assert!(machine.write(Record::new("t", TIME_MS, &[]).with_fields(MEANINGS, &removal)));
+        } else {
+            machine.ticks += 1_000_000;
+            machine.publish();
+        }
+        assert_eq!((machine.compete(100, 0), machine.evicted()), (100, 0));
+    }
+}

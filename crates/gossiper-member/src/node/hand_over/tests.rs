@@ -1,0 +1,263 @@
+use super::*;
+use crate::format::packet::{Capacity, Custody};
+use crate::format::record::{Lifetime, Record, ShortLived};
+use crate::log::write::Writer;
+use crate::log::write::tests::{TIME_MS, now};
+use crate::model::retention::{Retention, Retentions};
+use crate::node::departure::Departures;
+
+fn id(sequence: u64) -> RumorId {
+    RumorId { origin: NodeId(1), incarnation: 7, sequence }
+}
+
+fn three_messages() -> Writer {
+    let mut writer = Writer::in_memory(Retentions::default(), 1, now());
+    for sequence in 1..=3 {
+        writer.add(id(sequence), Record::new("t", TIME_MS, b"m"), now().at);
+    }
+    writer.commit().unwrap();
+    writer
+}
+
+fn leaving(writer: &Writer) -> HandOver {
+    let departure = Departure::refusing_writes();
+    Departures::default().begin(&departure, writer.log().arrived(), Custody::Disk);
+    HandOver::new(writer.log().clone(), departure, HandOver::PATIENCE, now().at)
+}
+
+fn ask(peer: u64, sequences: &[u64]) -> HandOverStep {
+    let ids = sequences.iter().copied().map(id).collect();
+    HandOverStep::Ask { peer: NodeId(peer), ids, topics: Vec::new() }
+}
+
+/// The answer of a peer of version 0.5.
+fn lacks(sequences: &[u64]) -> Audited {
+    Audited { lacking: sequences.iter().copied().map(id).collect(), ..Audited::default() }
+}
+
+#[test]
+fn peers_may_share_the_messages_but_must_confirm_them_twice() {
+    let writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    for end in [HandOverStep::Recheck(SETTLES_IN), HandOverStep::Done] {
+        assert_eq!(hand_over.begin(vec![NodeId(2), NodeId(3)], now().at), ask(2, &[1, 2, 3]));
+        assert_eq!(hand_over.on_answer(Some(lacks(&[2])), now().at), ask(3, &[2]));
+        assert_eq!(hand_over.on_answer(Some(lacks(&[])), now().at), end);
+    }
+}
+
+#[test]
+fn only_a_second_round_asks_all_members_of_a_large_cluster() {
+    let writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    for (last, missing) in [(4, None), (30, Some(1))] {
+        let mut step = hand_over.begin((2..=30).map(NodeId).collect(), now().at);
+        for peer in 2..=last {
+            assert!(matches!(step, HandOverStep::Ask { peer: it, .. } if it == NodeId(peer)));
+            step = hand_over.on_answer(Some(lacks(&[2])), now().at);
+        }
+        assert_eq!((step, hand_over.missing()), (HandOverStep::Retry(PAUSE), missing));
+    }
+}
+
+#[test]
+fn equal_limits_excuse_only_a_topic_that_has_reached_them() {
+    for (count, is_full) in [(3, true), (100, false)] {
+        let default = Retention { count, age: Duration::from_secs(60), ..Retention::default() };
+        let retentions = Retentions { default, ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        // The first message has expired, so the others are at the topic's edge.
+        for (sequence, age_ms) in [(1, 100_000), (2, 0), (3, 0), (4, 0)] {
+            writer.add(id(sequence), Record::new("t", TIME_MS - age_ms, b"m"), now().at);
+        }
+        writer.commit().unwrap();
+        writer.tick(now());
+        let mut hand_over = leaving(&writer);
+        hand_over.begin(vec![NodeId(2)], now().at);
+        let mut step = hand_over.on_answer(Some(lacks(&[2, 3, 4])), now().at);
+        if matches!(step, HandOverStep::Ask { .. }) {
+            let empty = Size { count: 0, bytes: 0, ..writer.log().size("t") };
+            step = hand_over
+                .on_answer(Some(Audited { sizes: vec![empty], ..Audited::default() }), now().at);
+        }
+        assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), is_full);
+    }
+}
+
+fn add(writer: &mut Writer, records: impl IntoIterator<Item = Record>) {
+    for (sequence, record) in (1..).zip(records) {
+        writer.add(id(sequence), record, now().at);
+    }
+    writer.commit().unwrap();
+    writer.tick(now());
+    writer.tick(now());
+}
+
+#[test]
+fn a_total_limit_is_only_about_to_take_from_the_largest_topics() {
+    let default = Retention { age: Duration::from_secs(60), ..Retention::default() };
+    let retentions = Retentions { default, total: Some(4 << 20), ..Retentions::default() };
+    let mut writer = Writer::in_memory(retentions, 1, now());
+    let audit = [100_000, 0].map(|age_ms| Record::new("audit", TIME_MS - age_ms, b"m"));
+    let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
+    add(&mut writer, audit.into_iter().chain(bulk));
+    let log = writer.log();
+    assert!(log.is_at_limit("bulk") && log.edge().contains_key(&id(20)));
+    assert!(!log.is_at_limit("audit") && !log.edge().contains_key(&id(2)));
+}
+
+#[test]
+fn a_peer_with_lower_limits_excuses_nothing_in_a_half_empty_topic() {
+    for (bytes, total, is_excused) in
+        [(1_000_000, None, false), (1_000_000, Some(1_000_000), false), (150_000, None, true)]
+    {
+        let default = Retention { bytes, ..Retention::default() };
+        let retentions = Retentions { default, total, ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        add(&mut writer, (0..200).map(|_| Record::new("t", TIME_MS, &[0; 1_000])));
+        let mut peer = writer.log().size("t");
+        (peer.count, peer.bytes) = (peer.count - 1, peer.bytes - 1_000);
+        peer.capacity.as_mut().unwrap().total = 500_000;
+        assert_eq!(has_cut_alike(writer.log(), "t", peer), is_excused);
+    }
+}
+
+#[test]
+fn equal_total_limits_excuse_what_any_order_of_arrival_has_evicted() {
+    let writers = [1, 7, 99].map(|stride| {
+        let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
+        let mut writer = Writer::in_memory(retentions, 1, now());
+        for number in (0..100).map(|it| it * stride % 100) {
+            let record = Record::new(&format!("t{number:02}"), TIME_MS, &[0; 1_000]);
+            writer.add(RumorId { origin: NodeId(number), ..id(1) }, record, now().at);
+        }
+        add(&mut writer, []);
+        writer
+    });
+    let held = |log: &Log| log.ids_after(Offset(0), 100).into_iter().map(|(_, id)| id);
+    for (leaver, peer) in [(0, 1), (1, 2), (2, 0)] {
+        let (log, peer) = (writers[leaver].log(), writers[peer].log());
+        let lacking = Vec::from_iter(held(log).filter(|&id| held(peer).all(|it| it != id)));
+        assert!(!lacking.is_empty());
+        for id in lacking {
+            let topic = &log.edge()[&id];
+            assert!(has_cut_alike(log, topic, peer.size(topic)));
+        }
+    }
+}
+
+#[test]
+fn among_equal_topics_a_total_limit_is_only_about_to_take_the_oldest() {
+    let retentions = Retentions { total: Some(80_000), ..Retentions::default() };
+    let mut writer = Writer::in_memory(retentions, 1, now());
+    let record = |age: u64| Record::new(&format!("t{age:02}"), TIME_MS - age * 1_000, &[0; 1_000]);
+    add(&mut writer, (0..100).rev().map(record));
+    let edge = writer.log().edge();
+    assert!((1..20).contains(&edge.len()) && !edge.contains_key(&id(100)), "{edge:?}");
+}
+
+#[test]
+fn a_node_full_of_history_is_not_about_to_evict_a_few_short_lived_messages() {
+    let retentions = Retentions { total: Some(4 << 20), ..Retentions::default() };
+    let mut writer = Writer::in_memory(retentions, 1, now());
+    let lifetime = Lifetime::new(Duration::from_secs(60));
+    let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+    let bulk = (0..50).map(|_| Record::new("bulk", TIME_MS, &[0; 100_000]));
+    add(&mut writer, bulk.chain([Record::short_lived("chat", TIME_MS, b"m", fields)]));
+    assert!(writer.log().is_at_limit("bulk") && !writer.log().is_at_limit("chat"));
+}
+
+#[test]
+fn short_lived_messages_have_an_edge_in_a_full_topic() {
+    let lifetime = Lifetime::new(Duration::from_secs(60));
+    let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+    for (count, at_edge) in [(3, 3), (100, 0)] {
+        let default = Retention { count, ..Retention::default() };
+        let mut writer =
+            Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+        add(&mut writer, (0..5).map(|_| Record::short_lived("t", TIME_MS, b"m", fields)));
+        assert_eq!(writer.log().edge().len(), at_edge);
+    }
+}
+
+#[test]
+fn silence_confirms_nothing_and_does_not_mean_that_messages_are_missing() {
+    let writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    assert_eq!(hand_over.begin(vec![NodeId(2)], now().at), ask(2, &[1, 2, 3]));
+    assert_eq!(hand_over.on_answer(None, now().at), HandOverStep::Retry(PAUSE));
+    assert_eq!(hand_over.missing(), None);
+    assert_eq!(hand_over.begin(vec![NodeId(2)], now().at), ask(2, &[1, 2, 3]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[1])), now().at), HandOverStep::Retry(PAUSE));
+    assert_eq!(hand_over.missing(), Some(1));
+    assert_eq!(hand_over.begin(vec![NodeId(2)], now().at), ask(2, &[1]));
+}
+
+#[test]
+fn only_a_peer_that_stays_and_has_a_disk_confirms_the_messages_of_a_disk() {
+    let writer = three_messages();
+    for custody in [Custody::Leaving, Custody::Memory, Custody::Disk] {
+        let mut hand_over = leaving(&writer);
+        hand_over.begin(vec![NodeId(2)], now().at);
+        let step =
+            hand_over.on_answer(Some(Audited { custody: Some(custody), ..lacks(&[]) }), now().at);
+        assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), custody == Custody::Disk);
+    }
+}
+
+#[test]
+fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
+    let writer = three_messages();
+    let size = writer.log().size("t");
+    let own = size.capacity.unwrap();
+    for (limits, counts) in [
+        (Some(own), true),
+        (Some(Capacity { count: u64::MAX, ..own }), true),
+        (Some(Capacity { count: own.count - 1, ..own }), false),
+        (Some(Capacity { bytes: own.bytes - 1, ..own }), false),
+        (Some(Capacity { age_ms: own.age_ms - 1, ..own }), false),
+        (Some(Capacity { total: own.total - 1, ..own }), false),
+        (None, false),
+    ] {
+        let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
+        hand_over.begin(vec![NodeId(2)], now().at);
+        hand_over.on_answer(Some(Audited { custody, ..lacks(&[2]) }), now().at);
+        let answer = Audited { custody, limits: vec![limits], sizes: vec![size], ..lacks(&[]) };
+        let step = hand_over.on_answer(Some(answer), now().at);
+        assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{limits:?}");
+    }
+}
+
+#[test]
+fn it_gives_up_only_when_the_remainder_has_not_shrunk_for_its_patience() {
+    let mut writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    let rounds: [(u64, &[u64]); 5] =
+        [(19, &[1, 2, 3]), (30, &[2, 3]), (45, &[3]), (64, &[3]), (65, &[3])];
+    for (second, lacking) in rounds {
+        let at = now().at + Duration::from_secs(second);
+        hand_over.begin(vec![NodeId(2)], at);
+        let step = hand_over.on_answer(Some(lacks(lacking)), at);
+        assert_eq!(
+            step,
+            if second == 65 { HandOverStep::Stuck } else { HandOverStep::Retry(PAUSE) }
+        );
+        // The peer has the new messages of other publishers, which is no progress.
+        writer.add(
+            RumorId { origin: NodeId(second), ..id(1) },
+            Record::new("t", TIME_MS, b"m"),
+            at,
+        );
+    }
+}
+
+#[test]
+fn it_waits_for_the_messages_that_are_on_their_way_to_the_log() {
+    let (mut writer, departure) = (three_messages(), Departure::refusing_writes());
+    Departures::default().begin(&departure, 4, Custody::Disk);
+    let mut hand_over =
+        HandOver::new(writer.log().clone(), departure, HandOver::PATIENCE, now().at);
+    assert_eq!(hand_over.begin(vec![NodeId(2)], now().at), HandOverStep::Retry(PAUSE));
+    writer.add(id(4), Record::new("t", TIME_MS, b"m"), now().at);
+    assert_eq!(hand_over.begin(vec![NodeId(2)], now().at), ask(2, &[1, 2, 3, 4]));
+}

@@ -1,0 +1,83 @@
+//! Nodes that leave at once, under load, or beside the latest release.
+
+use std::thread;
+
+use crate::support::{Cluster, GOSSIPERD, Node, stdout, wait_until};
+use crate::upgrade::{LATEST, daemon_of};
+
+/// Publishes until the node refuses, and returns the acknowledged payloads.
+fn publish_until_refused(node: &Node) -> Vec<String> {
+    let is_acknowledged = |payload: &String| {
+        let (status, body) = node.api.call("POST /v1/topics/orders/messages", payload).unwrap();
+        assert!(status == 201 || status == 503 && body.contains("is leaving"), "{status}: {body}");
+        status == 201
+    };
+    (0..).map(|number| format!("{}-{number}", node.name)).take_while(is_acknowledged).collect()
+}
+
+fn leave(node: &Node) {
+    stdout(&["leave", "--url", &node.api.url()], "");
+}
+
+#[test]
+fn two_nodes_that_leave_at_once_wait_for_the_one_that_stays() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(3, &[]);
+    let (stayer, leavers) = nodes.split_last_mut().unwrap();
+    stayer.stop();
+    leavers[0].api.expect(201, "POST /v1/topics/orders/messages?reach=2&timeout=100s", "first");
+    let mut acknowledged = thread::scope(|scope| {
+        for node in &*leavers {
+            scope.spawn(|| leave(node));
+        }
+        let acknowledged = Vec::from_iter(leavers.iter().flat_map(publish_until_refused));
+        stayer.start();
+        acknowledged
+    });
+    acknowledged.push("first".into());
+    let mut kept = stayer.api.payloads("orders");
+    kept.sort();
+    acknowledged.sort();
+    assert_eq!(kept, acknowledged);
+}
+
+#[test]
+fn a_node_stays_beside_one_without_a_disk_and_accepts_writes_again() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let volatile = cluster.node_in_memory("b", &["--join", &node.address]);
+    node.api.expect(201, "POST /v1/topics/orders/messages?reach=2&timeout=100s", "first");
+    node.api.expect(409, "POST /v1/leave", "");
+    node.api.publish("orders", "second");
+    leave(&volatile);
+}
+
+#[test]
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn a_cluster_of_the_released_version_upgrades_leaves_and_rolls_back() {
+    let (cluster, released) = (Cluster::new(), daemon_of(LATEST));
+    let mut nodes = cluster.nodes_of(&released, 3, &["--retain-topic", "full:count=50"]);
+    let mut published = Vec::new();
+    let mut publish = |node: &Node| {
+        published.push(published.len().to_string());
+        node.api.publish("orders", published.last().unwrap());
+        node.api.expect(201, "POST /v1/topics/full/batch", &"x\n".repeat(40));
+    };
+    let restart = |node: &mut Node, program| {
+        node.stop();
+        node.run(program);
+    };
+    nodes.iter().for_each(&mut publish);
+    // First a new node leaves among old ones, and then an old one beside a new one.
+    for (upgraded, leaver) in [(2, 2), (0, 1)] {
+        restart(&mut nodes[upgraded], GOSSIPERD);
+        nodes[leaver].api.wait_for_members(leaver + 1);
+        publish(&nodes[leaver]);
+        leave(&nodes[leaver]);
+    }
+    restart(&mut nodes[0], &released);
+    publish(&nodes[0]);
+    wait_until("the last node has all", || {
+        nodes[0].api.payloads("orders").len() == published.len()
+    });
+}
