@@ -93,6 +93,8 @@ pub struct HandOver {
     audited: Offset,
     /// Whether this pass needn't look at later messages, because the node has confirmed none of those to anyone.
     is_complete: bool,
+    /// Whether this round ends the check, unless it confirms all messages.
+    is_last_round: bool,
     missing: Option<usize>,
 }
 
@@ -160,6 +162,7 @@ impl HandOver {
             edge: BTreeMap::new(),
             audited: Offset::default(),
             is_complete: false,
+            is_last_round: false,
             missing: None,
         }
     }
@@ -347,7 +350,15 @@ impl HandOver {
         }
         // A round over millions of messages can take longer than the patience.
         let is_stuck = self.progressed < self.began && self.now - self.progressed >= self.patience;
-        if is_stuck { HandOverStep::Stuck } else { HandOverStep::Retry(PAUSE) }
+        if self.is_last_round || is_stuck && !self.has_answer {
+            return HandOverStep::Stuck;
+        }
+        if is_stuck {
+            // Peers may have removed what they had confirmed, so the figure for the operator needs a new count.
+            self.open.clear();
+            (self.audited, self.is_complete, self.is_last_round) = (Offset::default(), false, true);
+        }
+        HandOverStep::Retry(PAUSE)
     }
 }
 

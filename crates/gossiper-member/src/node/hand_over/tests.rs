@@ -232,15 +232,15 @@ fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
 fn it_gives_up_only_when_the_remainder_has_not_shrunk_for_its_patience() {
     let mut writer = three_messages();
     let mut hand_over = leaving(&writer);
-    let rounds: [(u64, &[u64]); 5] =
-        [(19, &[1, 2, 3]), (30, &[2, 3]), (45, &[3]), (64, &[3]), (65, &[3])];
+    let rounds: [(u64, &[u64]); 6] =
+        [(19, &[1, 2, 3]), (30, &[2, 3]), (45, &[3]), (64, &[3]), (65, &[3]), (66, &[1, 3])];
     for (second, lacking) in rounds {
         let at = now().at + Duration::from_secs(second);
         hand_over.begin(vec![NodeId(2)], at);
         let step = hand_over.on_answer(Some(lacks(lacking)), at);
         assert_eq!(
             step,
-            if second == 65 { HandOverStep::Stuck } else { HandOverStep::Retry(PAUSE) }
+            if second == 66 { HandOverStep::Stuck } else { HandOverStep::Retry(PAUSE) }
         );
         // The peer has the new messages of other publishers, which is no progress.
         writer.add(
@@ -249,6 +249,7 @@ fn it_gives_up_only_when_the_remainder_has_not_shrunk_for_its_patience() {
             at,
         );
     }
+    assert_eq!(hand_over.missing(), Some(2), "the peer has since removed a message");
 }
 
 #[test]
