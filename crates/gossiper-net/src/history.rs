@@ -1,6 +1,7 @@
 //! The earlier values of a key.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::{fmt, io, iter};
 
@@ -66,7 +67,7 @@ impl Topic {
     /// The changes of a key that this node has, the newest first. With `after`, the list begins at the next
     /// older change.
     ///
-    /// Changes expire like other messages. But the value before the current one stays for the topic's
+    /// Changes expire like other messages. But the last value that differs from the current one stays for the topic's
     /// [retention age](crate::Retention::age) from the moment it was replaced, unless the key has a TTL, or
     /// the topic exceeds a limit on size. Changes are read from the disk, in the calling thread.
     pub fn key_history(
@@ -99,6 +100,13 @@ impl Topic {
                 }
             }
         })
+    }
+
+    /// The [versions](Message::version) that changes can have had since the topic was last removed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn versions(&self) -> RangeInclusive<u64> {
+        self.gossiper.0.log.versions(&self.name)
     }
 
     fn load_change(&self, revision: Revision) -> io::Result<Option<Change>> {

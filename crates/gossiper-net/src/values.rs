@@ -121,7 +121,8 @@ impl Topic {
     /// Like [`publish`](Self::publish), if the key isn't valid or [doesn't fit](PublishError::NoSpace), or
     /// while members of version 0.2 or earlier are connected.
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
-        self.change(Draft::value(check_key(key)?, None), value.into()).await
+        let value = value.into();
+        self.change(Draft::value(check_key(key)?, None).with_checksum(&value), value).await
     }
 
     /// Sets a value that ends after its `lifetime`, unless it is set again before.
@@ -291,7 +292,8 @@ impl Topic {
     }
 
     /// The keys with a value that begin with a prefix, after a key.
-    fn keys(&self, prefix: &str, after: &str) -> impl Iterator<Item = Arc<str>> + use<> {
+    #[doc(hidden)]
+    pub fn keys(&self, prefix: &str, after: &str) -> impl Iterator<Item = Arc<str>> + use<> {
         let (log, topic, prefix) =
             (self.gossiper.0.log.clone(), self.name.clone(), prefix.to_owned());
         let next = move |key: &str| log.next_key_with_prefix(&topic, &prefix, key);

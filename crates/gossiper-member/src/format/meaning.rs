@@ -1,7 +1,7 @@
 //! The fields of a message: its operation on the topic, and its author.
 
 use std::hash::Hasher as _;
-use std::num::NonZeroU64;
+use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
@@ -41,6 +41,7 @@ pub(super) mod tag {
     pub(super) const ATTEMPT: u64 = 11;
     pub(super) const EXPIRED: u64 = 12;
     pub(super) const REMOVED: u64 = 13;
+    pub(super) const CHECKSUM: u64 = 22;
 }
 
 /// The operation that a message performs on its topic.
@@ -103,6 +104,9 @@ pub struct Extras {
     pub generation: Option<u64>,
     /// The message is the [bare](super::record::Record::bare) form of a value that had this TTL.
     pub expired_ttl_ms: Option<NonZeroU64>,
+    /// Of the payload of a value without a TTL. It shows which writes only repeat a value, also at a start, which
+    /// reads no payloads. Releases up to 0.5.0 write none.
+    pub checksum: Option<NonZeroU32>,
 }
 
 /// The state of a key at the node that has accepted a conditional write.
@@ -210,6 +214,16 @@ impl Draft {
         }
     }
 
+    /// Adds the [checksum](Extras::checksum) of its payload, if it is a value without a TTL.
+    #[must_use]
+    pub fn with_checksum(mut self, payload: &[u8]) -> Self {
+        if let Self::Value { lifetime_ms: None, extras, .. } = &mut self {
+            // With the highest bit set, the field always has the same size.
+            extras.checksum = NonZeroU32::new(crc32fast::hash(payload) | 1 << 31);
+        }
+        self
+    }
+
     /// The operation with its lowest version, if `time` is the time of day.
     #[must_use]
     pub fn at(self, time: Version) -> Meaning {
@@ -244,6 +258,7 @@ impl Meaning {
             + replaces
             + extras.generation.map_or(0, field)
             + extras.expired_ttl_ms.map_or(0, |ms| field(ms.get()))
+            + extras.checksum.map_or(0, |sum| field(sum.get().into()))
             + extras.attempt.map_or(0, |_| 2 + size_of::<Attempt>() as u32)
     }
 
@@ -349,6 +364,9 @@ impl Extras {
         if let Some(ttl_ms) = self.expired_ttl_ms {
             put(out, tag::EXPIRED, ttl_ms.get());
         }
+        if let Some(checksum) = self.checksum {
+            put(out, tag::CHECKSUM, checksum.get().into());
+        }
         if let Some(Attempt { key, hash }) = self.attempt {
             put_with(out, tag::ATTEMPT, |out| {
                 out.extend_from_slice(&key.0);
@@ -365,6 +383,9 @@ impl Extras {
             Field::Bytes(tag::REPLACES, mut id) => self.replaces = Some(Replaced::Change(id.id()?)),
             Field::Number(tag::GENERATION, generation) => self.generation = Some(generation),
             Field::Number(tag::EXPIRED, ttl_ms) => self.expired_ttl_ms = NonZeroU64::new(ttl_ms),
+            Field::Number(tag::CHECKSUM, sum) => {
+                self.checksum = sum.try_into().ok().and_then(NonZeroU32::new);
+            }
             Field::Bytes(tag::ATTEMPT, mut bytes) => {
                 let (key, hash) = (Digest(bytes.array()?), u64::from_le_bytes(bytes.array()?));
                 self.attempt = Some(Attempt { key, hash });
@@ -400,6 +421,7 @@ mod tests {
                 Draft::value_once("t", "k", Some(5_000), "name", b"on").at(Version(7));
             let Meaning::Value { extras, .. } = &mut meaning else { unreachable!() };
             (extras.replaces, extras.generation) = (replaces, Some(200));
+            extras.checksum = Some(NonZeroU32::MAX);
             let fields = meaning.encode();
             assert_eq!(fields.len() - meaning.number_bytes() as usize, 3, "only the key is left");
             assert_eq!(Meaning::decode(Reader(fields.into())), Ok(Some(meaning)));

@@ -55,8 +55,9 @@ impl Offer {
             Some(ends) => Needed::through((ends + HOUR_MS).max(after(*guards_ms))),
             None => Needed::Indefinitely,
         };
-        let change =
+        let mut change =
             Change::new(*version, shown.position, needed, shown.bytes, meaning.number_bytes());
+        change.checksum = extras.checksum;
         let bare_bytes = shown.bare_bytes;
         let tombstone = |change, reason, ended| {
             let ended = Second::of(if is_preview { now } else { ended });
@@ -99,6 +100,8 @@ pub(crate) enum Outcome {
     Expired,
     /// It has lost, and is the value before the current one.
     Previous,
+    /// It has lost against changes that only repeat its value.
+    Repeated,
     Lost,
     /// The removal of the topic covers it.
     Covered,
@@ -117,8 +120,11 @@ impl Outcome {
         item.set_role(match self {
             Self::Changed | Self::Decides | Self::Expired => Role::Deciding,
             Self::Previous => Role::Previous,
-            Self::Lost | Self::Covered => Role::Ordinary,
+            Self::Repeated | Self::Lost | Self::Covered => Role::Ordinary,
         });
+        if self == Self::Repeated {
+            item.set(Item::IS_REPEATED);
+        }
         if self == Self::Expired {
             item.set(Item::IS_EXPIRED);
         }
@@ -318,23 +324,26 @@ impl Changes {
             return Outcome::Lost;
         }
         // The result must be the same as if the changes had arrived in the order of their ranks.
-        if is_removal(&offer.state) {
+        let between = self.history.between(value, fx.messages);
+        let all_between_are = |flags| {
+            between.iter().all(|it| timeline.get(it.position).is_some_and(|it| it.has(flags)))
+        };
+        let is_repeated = are_equal(&offer.state, &current) && all_between_are(Item::IS_REPEATED);
+        let is_last_different = all_between_are(Item::IS_REMOVAL | Item::IS_REPEATED);
+        if is_removal(&offer.state) || is_repeated {
             if let Some(previous) = previous
                 && self.history.between(previous.value, fx.messages).first() == Some(&value)
             {
                 self.history.move_replacer(previous.replacer, value.position);
             }
-            return Outcome::Lost;
+            return if is_repeated { Outcome::Repeated } else { Outcome::Lost };
         }
         self.release_previous(key, timeline, fx);
         if !is_lasting(&offer.state) || offer.is_covered || current.has_ttl() {
             return Outcome::Lost;
         }
-        let between = self.history.between(value, fx.messages);
-        let removes =
-            |it: &Earlier| timeline.get(it.position).is_some_and(|it| it.has(Item::IS_REMOVAL));
         let replacer = between.first().map_or(current.change().position, |it| it.position);
-        if !between.iter().all(removes) || timeline.is_passed(replacer) {
+        if !is_last_different || timeline.is_passed(replacer) {
             return Outcome::Lost;
         }
         self.history.keep(Previous { value, replacer });
@@ -352,7 +361,12 @@ impl Changes {
             self.history.add(value);
         }
         let has_ttl = old.has_ttl() || offer.state.has_ttl();
-        let is_previous = !has_ttl && old.is_value() && !was_preview && !offer.meets_covered;
+        let is_repeated = !was_preview && are_equal(&old, &offer.state);
+        if is_repeated {
+            _ = timeline.change(position, |item| item.set(Item::IS_REPEATED));
+        }
+        let is_previous =
+            !has_ttl && old.is_value() && !was_preview && !offer.meets_covered && !is_repeated;
         if has_ttl || is_previous {
             self.release_previous(key, timeline, fx);
         }
@@ -560,6 +574,13 @@ impl Survivors {
 /// Whether it is a value without a TTL.
 fn is_lasting(state: &Key) -> bool {
     state.is_value() && !state.has_ttl()
+}
+
+/// Whether both are the same value without a TTL. If two checksums are equal by chance, the key only keeps an older
+/// previous value.
+fn are_equal(one: &Key, other: &Key) -> bool {
+    let checksum = |state: &Key| state.change().checksum.filter(|_| is_lasting(state));
+    checksum(one).is_some() && checksum(one) == checksum(other)
 }
 
 /// Whether it is the removal of a key.

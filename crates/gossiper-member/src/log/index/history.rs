@@ -126,6 +126,7 @@ impl<T: Keyed<Key = T> + Ord + Copy> Swept<T> {
 /// until retention passes the change that has replaced it.** So it ages from the moment of its replacement,
 /// a limit on size removes it when it reaches that change, and it never outlives that change. Keys with a
 /// TTL have no previous value. The change that has replaced it is the next one by rank, in whichever order they have arrived.
+/// A write that repeats the current value leaves the previous value as it is, so that is the last *different* one.
 ///
 /// Invariants: `previous` and `replacers` have the same entries. `earlier` has every visible change that
 /// doesn't decide, and `conditional` every visible conditional write.

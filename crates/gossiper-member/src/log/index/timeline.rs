@@ -48,7 +48,9 @@ impl Item {
     pub(crate) const IS_EXPIRED: u32 = 1 << 26;
     /// It removes a key.
     pub(crate) const IS_REMOVAL: u32 = 1 << 25;
-    const BYTES_MAX: u32 = Self::IS_REMOVAL - 1;
+    /// The next change of its key has set the same value again.
+    pub(crate) const IS_REPEATED: u32 = 1 << 24;
+    const BYTES_MAX: u32 = Self::IS_REPEATED - 1;
 
     pub(crate) fn new(position: Position, time: Second, bytes: u32) -> Self {
         Self { position, time, bits: bytes.min(Self::BYTES_MAX) }

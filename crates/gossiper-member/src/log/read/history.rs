@@ -1,6 +1,7 @@
 //! The history of a key.
 
 use std::cmp::Reverse;
+use std::ops::RangeInclusive;
 
 use gossiper_core::RumorId;
 
@@ -82,6 +83,14 @@ impl Log {
         found.sort_by_key(|it| Reverse(it.rank));
         found.truncate(max);
         found
+    }
+
+    /// The versions that changes of a topic's keys can have had since its last removal.
+    pub fn versions(&self, topic: &str) -> RangeInclusive<u64> {
+        let index = self.lock();
+        let removed = index.topics.get(topic).and_then(|topic| topic.removal().version());
+        let highest = index.keys(topic).map(|keys| keys.highest_version());
+        removed.unwrap_or_default().next().0..=highest.unwrap_or_default().0
     }
 
     /// The other conditional writes that have replaced the same value as this one, sorted by id.

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::format::meaning::{Attempt, Digest, HOUR_MS, Meaning, Replaced, YEAR_MS};
+use crate::format::meaning::{Attempt, Digest, Draft, HOUR_MS, Meaning, Replaced, YEAR_MS};
 use crate::log::index::changes::fixture::{Fixture, value};
+use crate::model::numbers::Version;
 use crate::model::random::Random;
 use crate::model::retention::{Retention, Retentions};
 
@@ -65,6 +66,28 @@ fn a_node_that_joins_keeps_the_previous_value_in_whichever_order_it_comes() {
         assert_eq!(history(&log, "k"), "c b", "{order:?}");
         log.wait(DAY_MS);
         assert_eq!(history(&log, "k"), "c", "{order:?}");
+    }
+}
+
+#[test]
+fn the_previous_value_is_the_last_different_one_in_any_order_and_across_restarts() {
+    let mut random = Random(1);
+    for round in 0..100 {
+        let mut changes = vec![(YEAR_MS, 1, "a"), (YEAR_MS / 2, 2, "b")];
+        changes.extend([(3 * HOUR_MS, 3, "c"), (2 * HOUR_MS, 4, "c"), (HOUR_MS, 5, "c")]);
+        let mut log = Fixture::new(for_a_day());
+        while !changes.is_empty() {
+            let next = if round == 0 { 0 } else { random.below(changes.len() as u32) };
+            let (age_ms, version, payload) = changes.remove(next as usize);
+            let draft = Draft::value("k", None).with_checksum(payload.as_bytes());
+            log.add_from(10 + version, age_ms, &draft.at(Version(version)), payload);
+            log.wait(0);
+        }
+        assert_eq!(history(&log, "k"), "c c c b", "round {round}");
+        log.restart();
+        assert_eq!(history(&log, "k"), "c c c b", "round {round}");
+        log.wait(DAY_MS);
+        assert_eq!(history(&log, "k"), "c", "round {round}");
     }
 }
 
