@@ -17,6 +17,7 @@ mod publish;
 mod readers;
 mod refusal;
 mod revisions;
+mod rollout;
 mod search;
 mod sse;
 mod status;
@@ -84,6 +85,7 @@ fn router(
     let streams = Extension(events::Streams::new(outage));
     let surveys = Extension(Arc::<cluster::Surveys>::default());
     let questions = Extension(Arc::<way::Questions>::default());
+    let claims = Extension(Arc::<rollout::Turns>::default());
     Router::new()
         .route("/", get(page::page))
         .route("/v1/topics", get(topics::list))
@@ -95,6 +97,12 @@ fn router(
         .route("/v1/topics/{topic}/keys", get(keys::list).delete(keys::remove_prefix))
         .route("/v1/topics/{topic}/history/{*key}", get(revisions::page))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
+        .route("/v1/topics/{topic}/rollout", get(rollout::overview))
+        .route(
+            "/v1/topics/{topic}/revisions",
+            get(rollout::list).post(rollout::claim).layer(claims),
+        )
+        .route("/v1/topics/{topic}/revisions/{revision}", get(rollout::files))
         .route("/v1/events", get(events::of_patterns).layer(streams))
         .route("/v1/readers", get(readers::list))
         .route("/v1/readers/{name}", post(readers::confirm).delete(readers::remove))

@@ -1,5 +1,6 @@
 //! The command line. The comments are the help texts.
 
+pub(crate) mod help;
 mod keys;
 mod reach;
 mod redis;
@@ -20,7 +21,9 @@ pub(crate) use self::keys::{
 pub(crate) use self::reach::ReachArgs;
 pub(crate) use self::redis::RedisArgs;
 pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
-pub(crate) use self::sync::{OverrideArgs, SyncArgs, UploadArgs, WaitApplied};
+pub(crate) use self::sync::{
+    OverrideArgs, RollbackArgs, RolloutArgs, SyncArgs, UploadArgs, WaitApplied,
+};
 
 /// Durable pub/sub and key-value replication, without a broker or a leader
 ///
@@ -90,11 +93,17 @@ pub(crate) enum Command {
     /// Keep a folder equal to a topic's keys, and report what is applied
     ///
     /// After each change, it runs a check and a reload. If the check fails, the files are rolled back.
-    Sync(SyncArgs),
+    Sync(Box<SyncArgs>),
     /// Set a key for each file of a folder, and print the changes
     ///
     /// It skips links and hidden entries, and names them.
     Upload(UploadArgs),
+    /// Show each stage's revision and machines, what holds a change, and what to do about it
+    Rollout(RolloutArgs),
+    /// Return a topic to the newest other revision that all stages have proven
+    ///
+    /// It shows the diff, and asks. It skips revisions that someone has undone.
+    Rollback(RollbackArgs),
     /// Let a topic's present values pass all stages of its `sync` agents at once
     ///
     /// Each agent still runs its check and its health command. The next change goes through the stages.

@@ -13,10 +13,12 @@ mod members;
 mod publish;
 mod reader;
 mod republish;
+mod rollback;
+mod rollout;
 mod state;
 mod stream;
 mod subscribe;
-mod sync;
+pub(crate) mod sync;
 mod transfer;
 mod upload;
 mod view;
@@ -33,6 +35,8 @@ pub(crate) use self::history::{history, restore};
 pub(crate) use self::members::{forget, leave, members};
 pub(crate) use self::publish::publish;
 pub(crate) use self::republish::republish;
+pub(crate) use self::rollback::rollback;
+pub(crate) use self::rollout::rollout;
 pub(crate) use self::state::{get, is_no_value, keys, remove_topic, topics};
 pub(crate) use self::subscribe::subscribe;
 pub(crate) use self::sync::{
@@ -121,7 +125,7 @@ fn warn_if_pattern(topic: &str) {
 }
 
 /// Lists the first few items of what can be thousands, for a message.
-fn some_of(items: impl ExactSizeIterator<Item = String>) -> String {
+pub(crate) fn some_of(items: impl ExactSizeIterator<Item = String>) -> String {
     const SHOWN: usize = 10;
     let more = items.len().saturating_sub(SHOWN);
     let list = Vec::from_iter(items.take(SHOWN)).join(", ");

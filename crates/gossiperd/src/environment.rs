@@ -6,13 +6,13 @@
 use std::env;
 
 use clap::builder::BoolishValueParser;
-use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _};
+use clap::{Arg, ArgAction, FromArgMatches as _};
 
-use crate::cli::Cli;
+use crate::cli::{Cli, help};
 
 /// Reads the command line and the environment, or exits with an error.
 pub(crate) fn parse() -> Cli {
-    let command = Cli::command().mut_subcommands(|command| {
+    let command = help::command().mut_subcommands(|command| {
         // An experiment must not end up in the folder of the machine's real node.
         let prefix = if command.get_name() == "dev" { "GOSSIPERD_DEV" } else { "GOSSIPERD" };
         let name = command.get_name().to_owned();
@@ -30,7 +30,8 @@ fn has_variable(command: &str, flag: &str) -> bool {
         "json" => !matches!(command, "members" | "get"),
         "idempotency-key" => command == "publish",
         "prefix" | "prune" | "if-match" | "if-absent" | "changes" | "status" => false,
-        "all" | "base" | "diff" => false,
+        "all" | "base" | "diff" | "yes" => false,
+        "force" => command != "override",
         _ => true,
     }
 }

@@ -23,6 +23,7 @@ mod redis;
 mod reload;
 mod remote;
 mod retention;
+mod rollout;
 mod secret;
 mod serve;
 mod signals;
@@ -87,9 +88,11 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Topics(args) => client::topics(args).await,
         Command::RemoveTopic(args) => client::remove_topic(args).await,
         Command::Watch(args) => client::watch(args).await,
-        Command::Sync(args) => client::sync(args).await,
+        Command::Sync(args) => client::sync(*args).await,
         Command::Upload(args) => client::upload(args).await,
         Command::Override(args) => client::override_stages(args).await,
+        Command::Rollout(args) => client::rollout(args).await,
+        Command::Rollback(args) => client::rollback(args).await,
         Command::Members(args) => client::members(args).await,
         Command::Leave(args) => client::leave(args).await,
         Command::Forget(args) => client::forget(args).await,

@@ -18,6 +18,7 @@ const SCRIPT: &str = concat!(
     include_str!("page/payload.js"),
     include_str!("page/diff.js"),
     include_str!("page/access.js"),
+    include_str!("page/rollout.js"),
     include_str!("page/agents.js"),
     include_str!("page/history.js"),
     include_str!("page/editor.js"),

@@ -125,7 +125,7 @@ impl Remote {
         }
         let mut url = Url::parse("http://node.invalid")?;
         url.path_segments_mut().expect("it has a host").pop_if_empty().extend(path);
-        let request = self.nodes[0].client.request(method, url);
+        let request = self.nodes[0].client().request(method, url);
         let Some(token) = &self.token else { return Ok(request) };
         Ok(request.header(AUTHORIZATION, token.header()?))
     }
@@ -214,7 +214,7 @@ impl Remote {
         let parts = (bytes / BYTES_PER_TIMEOUT) as u32;
         let limit = self.timeout * (1 + parts) + self.allowance;
         let answer = async {
-            let mut answer = pin!(node.client.execute(request));
+            let mut answer = pin!(node.client().execute(request));
             if let Ok(answer) = timeout(STATUS_AFTER, &mut answer).await {
                 return answer;
             }
@@ -309,7 +309,7 @@ fn advice(cause: &str) -> &'static str {
     if cause.contains("CaUsedAsEndEntity") {
         "The node's certificate is that of an authority: give it one with CA:FALSE"
     } else if cause.contains("UnknownIssuer") || cause.contains("BadSignature") {
-        "--ca-file names the authority that has signed the node's certificate"
+        "--ca-file names the authority that has signed the node's certificate, and is read again when it changes"
     } else if cause.contains("certificate") {
         "Check the node's certificate, and the host in --url"
     } else if cause.contains("corrupt message") {

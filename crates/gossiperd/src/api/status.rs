@@ -90,7 +90,7 @@ fn needs_values(request: &Request) -> bool {
         Some("keys") if has_key && !request.method().is_safe() => {
             headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH)
         }
-        Some(collection) => matches!(collection, "keys" | "history"),
+        Some(collection) => matches!(collection, "keys" | "history" | "rollout" | "revisions"),
     }
 }
 

@@ -10,6 +10,7 @@ use super::json::{LIST_MEMORY, Listing, Page, time_ms};
 use super::search::Search;
 use super::{Refusal, building};
 use crate::metrics::pinned;
+use crate::rollout::Archive;
 use crate::tokens::{ALL, Right};
 
 pub(super) async fn list(
@@ -52,10 +53,13 @@ pub(super) async fn list(
 }
 
 pub(super) async fn remove(
+    State(gossiper): State<Gossiper>,
     Topics(One { topic, name }): Topics<One>,
     rights: Caller,
     _: Params<Nothing>,
 ) -> Result<Json<Value>, Refusal> {
     rights.require(Right::Admin, &literal(&name))?;
-    Ok(Json(json!({ "removed": topic.clear().await? })))
+    let is_removed = topic.clear().await?;
+    Archive::of(&gossiper, &name).clear().await?;
+    Ok(Json(json!({ "removed": is_removed })))
 }

@@ -1,4 +1,4 @@
-//! The arguments of `sync`, `upload`, and `override`, and the flag that waits for agents.
+//! The arguments of `sync` and of the commands around it, and the flag that waits for agents.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -66,6 +66,10 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = dead_after)]
     pub(crate) dead_after: Duration,
 
+    /// Remove the agent's report when it stops, so that nobody waits for a machine that is gone
+    #[arg(long)]
+    pub(crate) deregister: bool,
+
     /// Write the files and exit, with 0 only if all are in place, and with 5 if the folder has earlier
     /// ones instead; it leaves no report
     #[arg(long, help_heading = "New machines")]
@@ -79,7 +83,7 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "NAME", value_parser = stage, help_heading = "Stages")]
     pub(crate) stage: Option<String>,
 
-    /// Only apply files that all agents of this stage have run, healthy, for the soak time
+    /// Only apply files that all agents of this stage and of those before it have run, healthy, for the soak time
     #[arg(long, value_name = "STAGE", value_parser = stage, requires = "stage", help_heading = "Stages")]
     pub(crate) after: Option<String>,
 
@@ -96,6 +100,10 @@ pub(crate) struct SyncArgs {
     /// The pause before each run of --health
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = timeout, help_heading = "Stages")]
     pub(crate) health_every: Duration,
+
+    /// How long the service may take to start after the agent; until it first works, failures don't count
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = timeout, help_heading = "Stages")]
+    pub(crate) start_grace: Duration,
 
     #[command(flatten)]
     pub(crate) client: Client,
@@ -160,6 +168,50 @@ pub(crate) struct OverrideArgs {
     /// The topic whose agents have --after
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) topic: String,
+
+    /// Also release values that an agent has rejected
+    #[arg(long)]
+    pub(crate) force: bool,
+
+    #[command(flatten)]
+    pub(crate) wait: WaitApplied,
+
+    #[command(flatten)]
+    pub(crate) reach: ReachArgs,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "The token needs `read TOPIC TOPIC.applied`.")]
+pub(crate) struct RolloutArgs {
+    /// The topic that the agents follow
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) topic: String,
+
+    /// Print one JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+
+    #[command(flatten)]
+    pub(crate) client: Client,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "The token needs `read TOPIC` and `write TOPIC`.")]
+pub(crate) struct RollbackArgs {
+    /// The topic whose agents have --stage or --health
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) topic: String,
+
+    /// Don't ask
+    #[arg(long)]
+    pub(crate) yes: bool,
+
+    /// Print the diff, but change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
 
     #[command(flatten)]
     pub(crate) wait: WaitApplied,

@@ -1,9 +1,9 @@
 //! `--wait-applied`: waits for the reports of a topic's `sync` agents.
 
-mod agents;
+pub(super) mod agents;
 mod rejections;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use humantime::format_duration;
@@ -14,6 +14,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 pub(super) use self::rejections::Rejections;
 use super::format::Format;
 use super::sync::report::{CHANGES_MAX, Report, Rollout, Stamp, Verdict, topic_of_reports};
+use super::sync::stage::Order;
 use super::view::{Entry, Options, Update, View};
 use crate::cli::{Client, WaitApplied};
 use crate::remote::Remote;
@@ -92,8 +93,14 @@ pub(super) struct Waiter {
     opened: Instant,
     /// The agents that have no line yet, with what they have last said about their rollouts.
     waiting: BTreeMap<String, Rollout>,
+    /// Those of them that have the changes, and only soak. No stage holds these.
+    soaking: BTreeSet<String>,
+    /// The mistakes in the order of the stages that stderr has got.
+    mistakes: BTreeSet<String>,
     /// The agents that have their line, with their stages, and whether they have applied everything.
     shown: BTreeMap<String, (Option<String>, bool)>,
+    /// For each stage, the last of those agents.
+    finished: BTreeMap<Option<String>, Rollout>,
     /// The stages that hold the later ones until someone acts, with the reasons.
     failed_stages: BTreeMap<String, String>,
     /// No stage holds another.
@@ -132,7 +139,10 @@ impl Waiter {
             patience,
             opened,
             waiting,
+            soaking: BTreeSet::new(),
+            mistakes: BTreeSet::new(),
             shown,
+            finished: BTreeMap::new(),
             failed_stages,
             is_override,
             widths,
@@ -153,10 +163,11 @@ impl Waiter {
             let stage = report.rollout.stage.as_ref().map_or(0, |it| it.chars().count());
             self.widths = (self.widths.0.max(agent.chars().count()), self.widths.1.max(stage));
         }
+        self.warn_of_mistakes(&reports);
         for (agent, report) in reports {
             self.judge(agent, report, &changes)?;
         }
-        while self.waiting.values().any(|it| self.obstacle(it).is_none())
+        while self.waiting.iter().any(|(agent, it)| self.obstacle(agent, it).is_none())
             && let Ok(update) = timeout_at(deadline, self.reports.next()).await
         {
             match update? {
@@ -166,15 +177,34 @@ impl Waiter {
                     _ = timeout_at(deadline, self.learn_versions(&report, &mut changes)).await;
                     self.judge(entry.key.clone(), report, &changes)?;
                 }
+                Update::Set(entry) => {
+                    self.look_again(entry.key.clone(), parse(&entry), &changes)?
+                }
                 Update::Removed(removal) => _ = self.waiting.remove(&removal.key),
                 _ => {}
             }
         }
+        // The stream may be a moment behind the node.
+        let reports = agents::reports(&self.node, &self.topic).await.unwrap_or_default();
+        self.warn_of_mistakes(&reports);
+        let running = agents::running(&self.node, &self.topic).await;
+        let is_dead = |it: &&(String, Report)| {
+            it.1.heartbeats && running.as_ref().is_some_and(|all| !all.contains_key(&it.0))
+        };
+        let dead = BTreeSet::from_iter(reports.iter().filter(is_dead).map(|it| it.0.clone()));
+        for (agent, report) in reports {
+            self.look_again(agent, report, &changes)?;
+        }
         let (patience, mut has_silent) = (format_duration(patience), false);
         for (agent, rollout) in self.waiting.clone() {
-            let outcome = match self.obstacle(&rollout).or(rollout.held.as_ref()) {
+            // The last words of a dead agent may be about another change.
+            let is_alive = !dead.contains(&agent);
+            let outcome = match self
+                .obstacle(&agent, &rollout)
+                .or(rollout.held.as_ref().filter(|_| is_alive))
+            {
                 Some(reason) => format!("held: {reason}"),
-                None if rollout.soaking => format!("still soaking after {patience}"),
+                None if rollout.soaking && is_alive => format!("still soaking after {patience}"),
                 None => {
                     has_silent = true;
                     format!("no answer after {patience}")
@@ -182,18 +212,54 @@ impl Waiter {
             };
             self.show(agent, rollout.stage, Err(outcome))?;
         }
-        self.conclude(has_silent).await
+        self.conclude(has_silent, running.unwrap_or_default())
+    }
+
+    fn warn_of_mistakes(&mut self, reports: &[(String, Report)]) {
+        for mistake in Order::of(reports.iter().map(|(agent, it)| (agent, &it.rollout))).mistakes()
+        {
+            if self.mistakes.insert(mistake.clone()) {
+                note(&format!("warning: {mistake}"));
+            }
+        }
+    }
+
+    /// An agent that has applied the changes gets a second line if it has failed since.
+    fn look_again(
+        &mut self,
+        agent: String,
+        report: Report,
+        changes: &[Written],
+    ) -> Result<(), Failure> {
+        if !self.shown.get(&agent).is_some_and(|(_, is_applied)| *is_applied) {
+            return Ok(());
+        }
+        let failed = changes.iter().find_map(|change| match change.verdict(&report) {
+            Verdict::Failed(error) => Some(format!("failed: {error}")),
+            _ => None,
+        });
+        match failed.or(report.rollout.unhealthy.as_deref().map(keeps_files)) {
+            Some(error) => self.settle(agent, report, Err(error)),
+            None => Ok(()),
+        }
     }
 
     /// The failure in an earlier stage that keeps the change from an agent.
-    fn obstacle<'a>(&'a self, mut rollout: &'a Rollout) -> Option<&'a String> {
+    fn obstacle<'a>(&'a self, agent: &str, mut rollout: &'a Rollout) -> Option<&'a String> {
+        if self.soaking.contains(agent) {
+            return None;
+        }
         // Stages can form a cycle by mistake.
         for _ in 0..STAGES_MAX {
             let after = rollout.after.as_ref().filter(|_| !self.failed_stages.is_empty())?;
             if let Some(reason) = self.failed_stages.get(after) {
                 return Some(reason);
             }
-            rollout = self.waiting.values().find(|it| it.stage.as_ref() == Some(after))?;
+            rollout = self
+                .waiting
+                .values()
+                .chain(self.finished.values())
+                .find(|it| it.stage.as_ref() == Some(after))?;
         }
         None
     }
@@ -228,9 +294,25 @@ impl Waiter {
     /// Prints an agent's line if its report has a verdict on each change.
     fn judge(&mut self, agent: String, report: Report, changes: &[Written]) -> Result<(), Failure> {
         let Some(outcome) = outcome(&report, changes) else {
+            if report.rollout.held.is_none()
+                && changes.iter().all(|it| it.verdict(&report) == Verdict::Applied)
+            {
+                self.soaking.insert(agent.clone());
+            } else {
+                self.soaking.remove(&agent);
+            }
             self.waiting.insert(agent, report.rollout);
             return Ok(());
         };
+        self.settle(agent, report, outcome)
+    }
+
+    fn settle(
+        &mut self,
+        agent: String,
+        report: Report,
+        outcome: Result<(), String>,
+    ) -> Result<(), Failure> {
         if let (Some(stage), Some(error)) = (&report.rollout.stage, report.failure())
             && !self.is_override
         {
@@ -240,7 +322,9 @@ impl Waiter {
             self.failed_stages.entry(stage.clone()).or_insert(reason);
         }
         self.waiting.remove(&agent);
-        self.show(agent, report.rollout.stage, outcome)
+        let stage = report.rollout.stage.clone();
+        self.finished.insert(stage.clone(), report.rollout);
+        self.show(agent, stage, outcome)
     }
 
     fn show(
@@ -261,7 +345,7 @@ impl Waiter {
         print(line + &escape::lines(outcome.as_bytes()))
     }
 
-    async fn conclude(&self, has_silent: bool) -> Result<(), Failure> {
+    fn conclude(&self, has_silent: bool, running: agents::Running) -> Result<(), Failure> {
         let (topic, reports) = (&self.topic, topic_of_reports(&self.topic));
         if !self.reports.is_current() {
             note("the node isn't current, so there may be agents that it doesn't know");
@@ -292,7 +376,7 @@ impl Waiter {
             }
             return Err(error.into());
         }
-        match agents::namesakes(&self.node, topic).await.pop_first() {
+        match running.into_iter().find(|(_, folders)| folders.len() > 1) {
             Some((name, folders)) => Err(format!(
                 "the change is stored, but the agents of {:?} all have the name {name:?}, so only one \
                  of them has answered: give each its own --name",
@@ -325,9 +409,13 @@ fn outcome(report: &Report, changes: &[Written]) -> Option<Result<(), String>> {
     match (problem, unhealthy) {
         (Some(problem), _) => Some(Err(problem)),
         _ if held.is_some() || *soaking => None,
-        (None, Some(error)) => Some(Err(format!("failed: {error} (it keeps the new files)"))),
+        (None, Some(error)) => Some(Err(keeps_files(error))),
         (None, None) => Some(Ok(())),
     }
+}
+
+fn keeps_files(error: &str) -> String {
+    format!("failed: {error} (it keeps the new files)")
 }
 
 /// The longest time that a healthy rollout can take, beyond its hooks.

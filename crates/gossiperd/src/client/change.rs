@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::applied::{self, Waiter, Written};
 use super::edits::Outdated;
 use super::lines::{byte_order_mark, unreadable};
+use super::rollback::Overtaken;
 use super::state::each_key;
 use super::{confirm, text, warn_if_isolated, warn_if_pattern, warn_if_stale, writer};
 use crate::api::PAYLOAD_MAX;
@@ -84,7 +85,9 @@ impl<'a> Write<'a> {
 
 /// Whether a write was refused, because its condition doesn't hold.
 pub(crate) fn is_condition_false(error: &Failure) -> bool {
-    refusal(error) == Some(StatusCode::PRECONDITION_FAILED) || error.is::<Outdated>()
+    refusal(error) == Some(StatusCode::PRECONDITION_FAILED)
+        || error.is::<Outdated>()
+        || error.is::<Overtaken>()
 }
 
 /// `gossiperd set`.

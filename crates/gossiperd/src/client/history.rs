@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::applied::{self, Waiter, Written};
 use super::change::{Condition, Write};
 use super::format::{Format, payload};
+use super::sync::stage::SetId;
 use super::{confirm, diff, text, warn_if_pattern, warn_if_stale, writer};
 use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
 use crate::remote::{Remote, refusal};
@@ -98,6 +99,9 @@ fn describe(change: &Value, older: Option<&Value>) -> Result<String, Failure> {
     let mut lines = format!("{}  {time}  {author}at {}", name("id"), name("publisher"));
     if change["current"] == true {
         lines += "  (current)";
+    }
+    if let Some(revision) = change["kept_for"].as_str().and_then(SetId::parse) {
+        lines += &format!("  (kept for the revision {})", revision.short());
     }
     lines += "\n    ";
     if change["removed"] == true {

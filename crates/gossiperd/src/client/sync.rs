@@ -3,54 +3,63 @@
 //! | job | file |
 //! | --- | --- |
 //! | follow the topic, and the other agents | `inbox.rs`, `peers.rs` |
-//! | run a round | `agent.rs` |
+//! | run a round, without I/O | `agent.rs` |
+//! | do the I/O that a round asks for | `host.rs` |
 //! | decide about each key | `plan.rs` |
 //! | decide about stages and health | `stage.rs` |
 //! | change several files, or none | `folder.rs` |
-//! | the system calls | `tree.rs`, `access.rs`, `hook.rs` |
+//! | the system calls | `disk.rs`, `tree.rs`, `access.rs`, `hook.rs` |
 //! | say what is applied | `report.rs`, `reporter.rs` |
+//! | have the cluster keep good revisions | `claims.rs` |
+//! | try to break the rules | `simulation.rs` |
 
 mod access;
 mod agent;
+mod claims;
+mod disk;
 mod folder;
 mod hook;
+mod host;
 mod inbox;
 mod peers;
-mod plan;
+pub(crate) mod plan;
 mod release;
 pub(crate) mod report;
 mod reporter;
+#[cfg(test)]
+mod simulation;
 pub(crate) mod stage;
 mod tree;
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::error::Error;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use humantime::format_duration;
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use self::agent::{Agent, Input, Output, Settings};
+use self::agent::{Output, Status};
 use self::folder::Folder;
-use self::hook::Hooks;
+use self::host::Host;
 use self::inbox::Inbox;
-use self::peers::Roster;
+use self::peers::Others;
 pub(crate) use self::release::override_stages;
-use self::reporter::{Reporter, Status};
-use self::tree::Layout;
+use self::reporter::Reporter;
 pub(super) use self::tree::check_name;
+pub(crate) use self::tree::hash;
+use self::tree::{Layout, Tree};
 use super::warn_if_pattern;
-use crate::Failure;
 use crate::cli::SyncArgs;
 use crate::signals::Stop;
+use crate::{Failure, note};
 
-/// Without changes, the agent looks at the other agents and at its files this often.
-const STEP_EVERY: Duration = Duration::from_secs(1);
+/// How long an agent waits after a node has refused it. Each attempt counts as a denied request there.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
+/// How often `--once` looks whether a node has answered.
+const ONCE_POLL: Duration = Duration::from_millis(50);
 /// Changes that never pause are applied after this many times `--gather`.
 const GATHERS_MAX: u32 = 50;
 
@@ -77,74 +86,75 @@ pub(crate) async fn sync(args: SyncArgs) -> Result<(), Failure> {
         return Err("a stage can't wait for itself: give --after the name of another one".into());
     }
     if args.once && args.health.is_some() && args.after.is_none() {
-        super::note(
-            "--once doesn't run --health: add --after to get only files that a canary has run",
-        );
+        note("--once doesn't run --health: add --after to get only files that a canary has run");
     }
     let stop = Stop::listen()?;
     let mut reporter = Reporter::new(&args)?;
     let layout =
         Layout { folder: args.folder.clone(), state_dir: args.state_dir.clone(), mode: args.mode };
-    let folder = Folder::open(layout, &args.topic)
+    let folder = Tree::open(layout)
+        .and_then(|tree| Folder::open(Box::new(tree), &args.topic))
         .map_err(|error| format!("can't use the folder {}: {error}", args.folder.display()))?;
-    let inbox = Inbox::new(folder.state().cluster.clone());
-    let is_stopping = Arc::new(AtomicBool::new(false));
-    let hooks = Hooks {
-        check: args.check.clone(),
-        reload: args.reload.clone(),
-        health: args.health.clone(),
-        timeout: args.hook_timeout,
-        is_stopping: is_stopping.clone(),
-    };
-    let settings = Settings {
-        take_over: args.take_over,
-        gather: args.gather,
-        check_retries: args.check_retries,
-        ready_when_filled: args.ready_when_filled && !args.once,
-        stage: args.stage.clone(),
-        after: args.after.clone(),
-        soak: args.soak,
-        health_every: (!args.once).then_some(args.health_every),
-    };
-    let agent = Arc::new(Mutex::new(Agent::new(folder, hooks, inbox::history(&args)?, settings)));
+    let (inbox, others) = (Inbox::new(folder.meta().cluster.clone()), Arc::new(Others::new(&args)));
+    let is_filled = Cell::new(!folder.meta().is_unfilled);
+    let host = Host::start(&args, folder, others.clone())?;
 
-    let driver = Driver { args: &args, agent, inbox, roster: RefCell::default() };
+    let driver = Driver { args: &args, host, inbox, others, is_filled };
     let (statuses, reported) = watch::channel(None);
+    let report = async || reporter.run(reported.clone(), &driver.inbox.has_reconnected).await;
     let result = tokio::select! {
-        result = driver.inbox.follow(&args) => result,
-        result = peers::follow(&args, &driver.roster) => result,
+        result = driver.persist(async || driver.inbox.follow(&args).await) => result,
+        result = driver.persist(async || driver.others.follow(&args).await) => result,
         result = driver.once(), if args.once => result,
         result = driver.run(statuses), if !args.once => result,
-        result = reporter.run(reported, &driver.inbox.has_reconnected), if !args.once => result,
+        result = driver.persist(report), if !args.once => result,
         () = stop.signal() => if args.once { Err("interrupted".into()) } else { Ok(()) },
     };
-    // A round that is running rolls back, and then releases the agent.
-    is_stopping.store(true, Ordering::Relaxed);
-    let agent = driver.agent;
-    spawn_blocking(move || drop(agent.lock())).await?;
-    reporter.finish().await;
+    let last = driver.host.stop().await?;
+    if !args.once {
+        reporter.finish(last).await;
+    }
     result
 }
 
-/// Decides when the agent takes a step.
+/// Starts each step of the agent.
 struct Driver<'a> {
     args: &'a SyncArgs,
-    agent: Arc<Mutex<Agent>>,
+    host: Host,
     inbox: Inbox,
-    roster: RefCell<Roster>,
+    others: Arc<Others>,
+    is_filled: Cell<bool>,
 }
 
 impl Driver<'_> {
+    /// Repeats work that ends when a node refuses the token, or a file with credentials is unusable. A service may
+    /// depend on an agent that has files, and a trial may be under way, so such an agent doesn't exit.
+    async fn persist(
+        &self,
+        mut work: impl AsyncFnMut() -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        let mut noted = String::new();
+        loop {
+            let (start, result) = (Instant::now(), work().await);
+            let error = match result {
+                Err(error) if self.is_filled.get() && !self.args.once => error.to_string(),
+                result => return result,
+            };
+            if error != noted || start.elapsed() > REFUSAL_PAUSE {
+                note(&format!(
+                    "{error} (it keeps its files, reads --token-file and --ca-file again, and keeps trying)"
+                ));
+            }
+            noted = error;
+            sleep(REFUSAL_PAUSE).await;
+        }
+    }
+
     async fn run(&self, statuses: watch::Sender<Option<Status>>) -> Result<(), Failure> {
         loop {
-            let Output { report, heartbeat, grace_until, .. } = self.step().await?;
-            if let Some(report) = report {
-                let soaks = self.roster.borrow().peers(self.args).soaks.unwrap_or_default();
-                statuses.send_replace(Some(Status { report, heartbeat, soaks }));
-            }
-            let pause = STEP_EVERY.min(self.args.health_every);
-            _ = timeout(pause, self.inbox.has_news.notified()).await;
-            sleep_until(grace_until.into()).await;
+            let Output { status, pause, grace, .. } = self.step().await?;
+            statuses.send_replace(status);
+            _ = tokio::join!(timeout(pause, self.inbox.has_news.notified()), sleep(grace));
             if !self.inbox.news.borrow().is_empty() {
                 self.gather().await;
             }
@@ -161,19 +171,16 @@ impl Driver<'_> {
 
     async fn step(&self) -> Result<Output, Failure> {
         let (news, source) = (self.inbox.news.take(), self.inbox.source.borrow().clone());
-        let input = Input { news, source, peers: self.roster.borrow().peers(self.args) };
-        let agent = self.agent.clone();
-        let step = move || agent.lock().expect("a panic ends the command").step(input);
-        Ok(spawn_blocking(step).await?)
+        let output = self.host.step(news, source).await?;
+        self.is_filled.set(output.is_filled);
+        Ok(output)
     }
 
     /// `--once`. Only a node that has caught up can say that all files are in place.
     async fn once(&self) -> Result<(), Failure> {
         let (patience, topic) = (self.args.client.timeout, &self.args.topic);
-        let is_informed = || {
-            self.inbox.source.borrow().is_caught_up
-                && (self.args.after.is_none() || self.roster.borrow().is_informed())
-        };
+        let is_informed =
+            || self.inbox.source.borrow().is_caught_up && self.others.peers().is_complete();
         let (report, is_filled, is_loaded) = loop {
             let deadline = Instant::now() + patience;
             while !is_informed() {
@@ -183,16 +190,16 @@ impl Driver<'_> {
                         format!("no node that has caught up has answered within {time}").into()
                     );
                 }
-                sleep(self.args.gather.min(STEP_EVERY)).await;
+                sleep(ONCE_POLL).await;
             }
             let output = self.step().await?;
             // The next agent doesn't know of the grace period.
-            sleep_until(output.grace_until.into()).await;
-            match output.report {
-                Some(report) if !output.is_undecided => {
+            sleep(output.grace).await;
+            match output.status {
+                Some(Status { report, .. }) if !output.is_undecided => {
                     break (report, output.is_filled, output.is_loaded);
                 }
-                _ => sleep(STEP_EVERY).await,
+                _ => sleep(output.pause).await,
             }
         };
         let failure = report.problem.as_ref().or(report.errors.first());

@@ -29,7 +29,7 @@ pub(super) const FILE_MAX: u64 = 1 << 30;
 pub(super) const WRITES_AT_ONCE: usize = 16;
 
 /// Returns the values, and the keys whose values are damaged. `visit` gets each value's JSON.
-async fn fetch(
+pub(super) async fn fetch(
     node: &Remote,
     topic: &str,
     prefix: &str,
@@ -239,7 +239,11 @@ fn write<'a>(
     Ok(write)
 }
 
-fn describe(step: &ImportStep, before: &HashMap<&str, &ExportEntry>, has_diff: bool) -> String {
+pub(super) fn describe(
+    step: &ImportStep,
+    before: &HashMap<&str, &ExportEntry>,
+    has_diff: bool,
+) -> String {
     let name = |key| Format::Terminal.name(key);
     let value = |entry: &ExportEntry| match entry.lifetime {
         Some(ttl) => format!("{} (TTL {})", preview(&entry.value), humantime::format_duration(ttl)),

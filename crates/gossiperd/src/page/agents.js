@@ -1,7 +1,7 @@
 // The `sync` agents of the open topic, and which changes they have applied. `client/sync/report.rs` has
 // the format of their reports.
 
-/* global $, ROWS, action, api, byName, clock, count, duration, el, num, permissionsFor, say, shortened, showKeyHistory, showTopic, topic, update, valueList */
+/* global $, ROWS, action, api, byName, clock, count, duration, el, num, permissionsFor, refreshRollout, rolloutSummary, say, shortened, showKeyHistory, showTopic, stageRevision, topic, update, valueList */
 
 /** The key that `gossiperd override` sets. It is no file. */
 const OVERRIDE_KEY = ".gossiper-sync/override";
@@ -53,14 +53,14 @@ export async function refreshAgents() {
   const hasNews = newestId !== known.newestId;
   const all = hasNews ? (await allKeys(`${known.topic}.applied`)).map(parseReport) : known.agents;
   const wantsHeartbeats = known.seesHeartbeats && all.some((it) => it.heartbeats);
-  if (wantsHeartbeats && (hasNews || Date.now() - known.heartbeatsAt >= HEARTBEATS_EVERY)) {
+  if (!hasNews && (!all.length || Date.now() - known.heartbeatsAt < HEARTBEATS_EVERY)) return;
+  if (wantsHeartbeats) {
     // The keys are `STAGE/NAME/HASH`.
     const names = (await allKeys(`${known.topic}.alive`)).map(({ key }) => key.slice(key.indexOf("/") + 1, key.lastIndexOf("/")));
-    Object.assign(known, { alive: Map.groupBy(names, (it) => it), heartbeatsAt: Date.now() });
-  } else if (!hasNews) {
-    return;
+    known.alive = Map.groupBy(names, (it) => it);
   }
-  Object.assign(known, { newestId, agents: all });
+  Object.assign(known, { newestId, agents: all, heartbeatsAt: Date.now() });
+  await refreshRollout(known);
   showTopic();
   showKeyHistory();
 }
@@ -112,7 +112,7 @@ function stageHeading(stage, rows) {
 }
 
 /** In each stage, lists the agents in trouble first, and leaves out the end of a long list. */
-function agentRows(fate, more = () => []) {
+function agentRows(fate, more = () => [], overview = null) {
   const hasStages = agents().some((it) => it.rollout.stage);
   return stages().flatMap(([stage, members]) => {
     const all = members.map((agent) => ({ agent, ...fate(agent) }));
@@ -122,7 +122,7 @@ function agentRows(fate, more = () => []) {
       return el("li", { class: "agent", "data-key": agent.name }, name, el("span", { class: "fate" }, shortened(text, 1200)), more(agent));
     });
     if (all.length > ROWS) rows.push(el("li", { class: "agent small" }, `and ${count(all.length - ROWS, "more agent")}`));
-    return hasStages ? [stageHeading(stage, all), ...rows] : rows;
+    return [...(hasStages ? [stageHeading(stage, all)] : []), ...stageRevision(overview, stage), ...rows];
   });
 }
 
@@ -158,9 +158,10 @@ async function removeAgent(name) {
 
 export function showAgents() {
   $("agents").hidden = !agents().length;
+  update($("rollout"), rolloutSummary(reports.overview));
   update($("agent-list"), agentRows(stateOf, ({ name, time_ms }) => [
     time_ms && el("span", { class: "small" }, `reported ${clock(time_ms)}`),
     reports.permissions.includes("write") &&
       el("button", { "aria-label": `Remove the agent: ${name}`, onclick: action("topic-error", () => removeAgent(name)) }, "Remove"),
-  ]));
+  ], reports.overview));
 }

@@ -1,5 +1,8 @@
 //! One node of `--url`, and the HTTP client for it.
 
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use reqwest::redirect::Policy;
@@ -9,6 +12,7 @@ use super::cause;
 use super::credentials::authorities;
 use crate::cli::Client;
 use crate::guard::is_local;
+use crate::memory::lock;
 use crate::{Failure, note};
 
 /// Servers close a connection that was idle for some seconds or more. A message that is sent at this
@@ -16,8 +20,24 @@ use crate::{Failure, note};
 const IDLE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Node {
-    pub(super) client: reqwest::Client,
+    connector: Arc<Connector>,
     url: Url,
+}
+
+/// An HTTP client that follows `--ca-file`, so that a command that runs for long outlasts a new authority.
+struct Connector {
+    args: Client,
+    redirects: fn() -> Policy,
+    is_loopback: bool,
+    current: Mutex<(Option<Fingerprint>, reqwest::Client)>,
+}
+
+type Fingerprint = (u64, u64, i64, i64);
+
+/// Changes with the file of `--ca-file`. A pipe has none, because it can be read only once.
+fn fingerprint(args: &Client) -> Option<Fingerprint> {
+    let file = fs::metadata(args.ca_file.as_ref()?).ok().filter(fs::Metadata::is_file)?;
+    Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
 }
 
 impl Node {
@@ -32,13 +52,31 @@ impl Node {
             }
             // Making a client reads all root certificates.
             let is_loopback = is_local(url.authority());
-            let client = match nodes.iter().find(|it| is_local(it.url.authority()) == is_loopback) {
-                Some(similar) => similar.client.clone(),
-                None => client(args, redirects, is_loopback)?,
-            };
-            nodes.push(Self { client, url });
+            let connector =
+                match nodes.iter().find(|it| is_local(it.url.authority()) == is_loopback) {
+                    Some(similar) => similar.connector.clone(),
+                    None => {
+                        let current =
+                            Mutex::new((fingerprint(args), client(args, redirects, is_loopback)?));
+                        Arc::new(Connector { args: args.clone(), redirects, is_loopback, current })
+                    }
+                };
+            nodes.push(Self { connector, url });
         }
         Ok(nodes)
+    }
+
+    pub(super) fn client(&self) -> reqwest::Client {
+        let Connector { args, redirects, is_loopback, current } = &*self.connector;
+        let (found, mut current) = (fingerprint(args), lock(current));
+        if found.is_some() && found != current.0 {
+            current.0 = found;
+            match client(args, *redirects, *is_loopback) {
+                Ok(client) => current.1 = client,
+                Err(error) => note(&format!("keeps the authorities that it has: {error}")),
+            }
+        }
+        current.1.clone()
     }
 
     /// Unlike the URL, its origin has no password.
@@ -55,7 +93,7 @@ impl Node {
                 url.query_pairs_mut().append_pair(&name, &value);
             }
         }
-        let copy = self.client.request(request.method().clone(), url);
+        let copy = self.client().request(request.method().clone(), url);
         let mut copy = copy.headers(request.headers().clone()).build()?;
         *copy.body_mut() = request.try_clone().and_then(|mut it| it.body_mut().take());
         Ok(copy)

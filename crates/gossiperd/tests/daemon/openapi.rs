@@ -115,12 +115,16 @@ fn the_description_matches_the_routes_and_their_answers() {
             }
             let sent = api.expect(200, &format!("PUT /v1/topics/{name}/keys/k?lifetime=1h"), "v");
             let page = api.get(&format!("/v1/topics/{name}/messages?reader={name}"));
+            let revision = api.get(&format!("/v1/topics/{name}/rollout"))["revision"].take();
+            let claim = json!({ "stage": "s", "good": [revision, 1] }).to_string();
+            api.expect(200, &format!("POST /v1/topics/{name}/revisions"), &claim);
             let body = operation
                 .get("requestBody")
                 .map(|_| json!({ "position": page["next"] }).to_string());
             let request = format!("{method} {path}?{}", description.query(operation))
                 .replace("{name}", "{topic}")
                 .replace("{key}", "k")
+                .replace("{revision}", revision.as_str().unwrap())
                 .replace("{id}", sent["id"].as_str().unwrap());
             let call = |name| {
                 description.call(

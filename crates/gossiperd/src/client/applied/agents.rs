@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -12,45 +12,65 @@ use crate::client::state::each_key;
 use crate::client::sync::report::{
     Report, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
-use crate::client::sync::stage::Heartbeat;
+use crate::client::sync::stage::{Departure, Heartbeat};
 use crate::client::text;
-use crate::remote::Remote;
+use crate::remote::{Remote, refusal};
 
-/// The values of a topic that can be parsed. It asks for the token's permissions first, because a denied
+/// The values of a topic that can be parsed, if the token may read them. It asks for the token's permissions first, because a denied
 /// request counts toward an alert.
 async fn read<T: DeserializeOwned>(
     node: &Remote,
     topic: &str,
-) -> Result<Vec<(String, T)>, Failure> {
+    prefix: &str,
+) -> Result<Option<Vec<(String, T)>>, Failure> {
     let request = node.request(Method::GET, &["v1", "token"])?.query(&[("topic", topic)]);
-    let token = node.call(request, "permissions").await?;
-    let mut values = Vec::new();
-    if token["permissions"].as_array().into_iter().flatten().any(|it| it == "read") {
-        let collect = |entry: &Value| {
-            let value = payload(entry).ok().and_then(|it| serde_json::from_slice(&it).ok());
-            values.extend(value.map(|value| (text(&entry["key"]).to_owned(), value)));
-            Ok(())
-        };
-        each_key(node, topic, "", collect).await?;
+    let token = match node.call(request, "permissions").await {
+        // Version 0.4.0 lacks the route.
+        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(None),
+        token => token?,
+    };
+    if !token["permissions"].as_array().into_iter().flatten().any(|it| it == "read") {
+        return Ok(None);
     }
-    Ok(values)
+    let mut values = Vec::new();
+    let collect = |entry: &Value| {
+        let value = payload(entry).ok().and_then(|it| serde_json::from_slice(&it).ok());
+        values.extend(value.map(|value| (text(&entry["key"]).to_owned(), value)));
+        Ok(())
+    };
+    each_key(node, topic, prefix, collect).await?;
+    Ok(Some(values))
 }
 
-/// The reports that name a failure. There are none if they can't be read.
-pub(super) async fn failures(node: &Remote, topic: &str) -> Vec<Report> {
-    let reports = read::<Report>(node, &topic_of_reports(topic)).await.unwrap_or_default();
-    reports.into_iter().map(|(_, it)| it).filter(|it| !it.errors.is_empty()).collect()
+pub(in crate::client) async fn reports(
+    node: &Remote,
+    topic: &str,
+) -> Result<Vec<(String, Report)>, Failure> {
+    Ok(read(node, &topic_of_reports(topic), "").await?.unwrap_or_default())
 }
 
-/// The names that several running agents have, with their folders.
-pub(super) async fn namesakes(node: &Remote, topic: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let heartbeats = read::<Heartbeat>(node, &topic_of_heartbeats(topic)).await.unwrap_or_default();
-    let mut folders = BTreeMap::<String, BTreeSet<String>>::new();
-    for (key, heartbeat) in heartbeats {
+/// The failures that agents have left behind, in one stage or in all.
+pub(in crate::client) async fn departures(
+    node: &Remote,
+    topic: &str,
+    stage: Option<&str>,
+) -> Result<Vec<Departure>, Failure> {
+    let prefix = stage.map(Departure::prefix).unwrap_or_default();
+    let all = read(node, &topic_of_heartbeats(topic), &prefix).await?;
+    Ok(all.into_iter().flatten().map(|(_, it)| it).collect())
+}
+
+/// The names of the agents that have a heartbeat, with their folders. Namesakes have several.
+pub(super) type Running = BTreeMap<String, BTreeSet<String>>;
+
+pub(super) async fn running(node: &Remote, topic: &str) -> Option<Running> {
+    let mut folders = Running::new();
+    for (key, heartbeat) in
+        read::<Heartbeat>(node, &topic_of_heartbeats(topic), "").await.ok()??
+    {
         if let Some(name) = agent_of_heartbeat(&key) {
             folders.entry(name.into()).or_default().insert(heartbeat.folder);
         }
     }
-    folders.retain(|_, folders| folders.len() > 1);
-    folders
+    Some(folders)
 }

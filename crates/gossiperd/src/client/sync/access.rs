@@ -19,6 +19,7 @@ const NOT_CARRIED: [&str; 3] = ["security.capability", "security.evm", "security
 /// The owner, the mode, and the extended attributes of a file or a folder. ACLs and security labels are
 /// among those attributes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(Default))]
 pub(super) struct Access {
     uid: u32,
     gid: u32,

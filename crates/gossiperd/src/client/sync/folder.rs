@@ -1,22 +1,31 @@
 //! Changes several files as one transaction, and remembers which files the agent has written.
 
+mod copies;
+mod manifest;
+mod patrol;
 mod state;
+mod store;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hasher as _};
 use std::io;
 
-use self::state::Undo;
-pub(super) use self::state::{Bar, Record, State};
+pub(super) use self::manifest::Diff;
+use self::manifest::Manifest;
+use self::patrol::Patrol;
+pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
+use self::state::{Edit, State, Undo};
+use self::store::Store;
 use super::access::Access;
+use super::disk::Disk;
+use super::report::Stamp;
 use super::stage::SetId;
-use super::tree::{Found, Layout, Origin, PRIVATE, Tree, ancestors, hash};
+use super::tree::{Found, Origin, ancestors};
 
-/// The names of the private files. `NEW` and `OLD` get the number of their step, and `KEPT` a hash.
-const STATE: &str = "state";
+const START_OVER: &str =
+    "To start over, delete .gossiper-sync in it or in --state-dir, and use --take-over";
+/// The names of private files, before the number of their step.
 const NEW: &str = "new-";
 const OLD: &str = "old-";
-const KEPT: &str = "kept-";
 
 /// One file to write or delete.
 pub(super) struct Step<'a> {
@@ -34,193 +43,166 @@ pub(super) struct Step<'a> {
 /// check. One atomic write of the state then commits it: that empties the journal, and records the new
 /// files and the reload that they need. Whatever ends a transaction earlier, [`Self::recover`] brings the
 /// previous files back. It can itself be interrupted and repeated.
+///
+/// Except for opening it, each operation costs what it changes, however many files there are.
 pub(super) struct Folder {
-    tree: Tree,
-    /// Equal to the file `STATE`.
+    tree: Box<dyn Disk>,
+    /// Equal to what the store has on disk.
     state: State,
+    store: Store,
+    /// The files of the records.
+    manifest: Manifest,
+    patrol: Patrol,
 }
 
 impl Folder {
-    pub(super) fn open(layout: Layout, topic: &str) -> io::Result<Self> {
-        if !layout.folder.try_exists()? {
-            return Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "it doesn't exist. Create it first",
-            ));
-        }
-        let home = if layout.state_dir.is_some() { "--state-dir" } else { "it" };
-        let start_over = format!("To start over, delete {PRIVATE} in {home}, and use --take-over");
-        let tree = Tree::open(layout)?;
-        let mut state: State = match tree.read_private(STATE)? {
-            Some(text) => serde_json::from_slice(&text).map_err(|error| {
-                io::Error::other(format!("{PRIVATE}/{STATE} is damaged: {error}. {start_over}"))
-            })?,
-            None => State::default(),
-        };
-        let has_files = state.records.values().any(|it| it.hash.is_some());
-        if state.topic != topic {
-            if has_files || !state.journal.is_empty() {
-                let other = state.topic;
+    pub(super) fn open(tree: Box<dyn Disk>, topic: &str) -> io::Result<Self> {
+        let (mut store, mut state) = Store::load(&*tree)?;
+        if state.meta.topic != topic {
+            if state.records.values().any(|it| it.hash.is_some()) || !state.meta.journal.is_empty()
+            {
+                let other = state.meta.topic;
                 return Err(io::Error::other(format!(
-                    "it has the files of the topic {other:?}. {start_over}"
+                    "it has the files of the topic {other:?}. {START_OVER}"
                 )));
             }
-            state = State { topic: topic.into(), ..State::default() };
+            (store, state) = Default::default();
+            state.meta.topic = topic.into();
         }
-        state.is_unfilled |= state.records.is_empty();
-        let mut folder = Self { tree, state };
+        state.meta.is_unfilled |= state.records.is_empty();
+        let manifest = Manifest::of(&state.records);
+        let mut folder = Self { tree, state, store, manifest, patrol: Patrol::default() };
         folder.recover()?;
+        let folders = folder.vanished(folder.state.folders.iter().map(String::as_str));
+        folder.edit(Edit { folders, ..Edit::default() })?;
         Ok(folder)
     }
 
-    /// Follows the path if someone has replaced the folder, and finishes a rollback that has failed.
-    pub(super) fn prepare(&mut self) -> io::Result<()> {
-        if !self.tree.is_in_place() {
-            // The new folder can share its state folder with the old one.
-            self.tree.unlock()?;
-            *self = Self::open(self.tree.layout.clone(), &self.state.topic)?;
+    /// Follows the path if someone has replaced the folder, and returns whether that has happened.
+    pub(super) fn follow_path(&mut self) -> io::Result<bool> {
+        let is_replaced = !self.tree.is_in_place();
+        if is_replaced {
+            *self = Self::open(self.tree.reopen()?, &self.state.meta.topic)?;
         }
-        self.tree.lock()?;
-        self.recover()
+        self.tree.lock().map(|()| is_replaced)
+    }
+
+    /// Finishes a rollback that has failed.
+    pub(super) fn prepare(&mut self) -> io::Result<()> {
+        if self.state.meta.journal.is_empty() { Ok(()) } else { self.recover() }
+    }
+
+    /// Leaves the state in the form that all releases read.
+    pub(super) fn close(mut self) -> io::Result<()> {
+        self.store.compact(&*self.tree, &self.state)
     }
 
     pub(super) fn look(&self, key: &str) -> io::Result<Found> {
         self.tree.look(key)
     }
 
-    pub(super) fn records(&self) -> &BTreeMap<String, Record> {
+    pub(super) fn records(&self) -> &Records {
         &self.state.records
+    }
+
+    /// The recorded hash of a key's file.
+    pub(super) fn content(&self, key: &str) -> Option<&str> {
+        self.state.records.get(key)?.content()
     }
 
     pub(super) fn has_created(&self, folder: &str) -> bool {
         self.state.folders.contains(folder)
     }
 
-    pub(super) fn unloaded(&self) -> &BTreeSet<String> {
-        &self.state.unloaded
+    pub(super) fn meta(&self) -> &Meta {
+        &self.state.meta
     }
 
-    pub(super) fn state(&self) -> &State {
-        &self.state
+    pub(super) fn file_count(&self) -> usize {
+        self.manifest.len()
     }
 
-    /// A number that changes if someone touches the file of a key. It is much cheaper than a plan.
-    pub(super) fn fingerprint(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u8(self.tree.is_in_place().into());
-        for key in self.state.files().into_keys() {
-            self.tree.fingerprint(key, &mut hasher);
-        }
-        hasher.finish()
+    /// The revision that the recorded files form.
+    pub(super) fn revision(&mut self) -> SetId {
+        self.manifest.id()
     }
 
-    /// Whether the files are as recorded, and the service has been told to read them.
-    pub(super) fn is_intact(&self) -> bool {
-        let is_as_recorded = |(key, hash): (&str, &str)| {
-            self.look(key).is_ok_and(|found| found == Found::File(hash.into()))
-        };
-        self.state.unloaded.is_empty() && self.state.files().into_iter().all(is_as_recorded)
-    }
-
-    /// Notes who may use each file and subfolder, for the day when it has to be created again.
-    pub(super) fn remember_access(&mut self) -> io::Result<()> {
-        let mut paths = BTreeMap::new();
-        for (key, record) in &self.state.records {
-            paths.extend(ancestors(key).map(|folder| (folder, true)));
-            paths.entry(key).or_insert(record.content().is_some());
-        }
-        let access = BTreeMap::from_iter(paths.into_iter().filter_map(|(path, may_exist)| {
-            let present = may_exist.then(|| self.tree.access(path)).flatten();
-            Some((path.to_owned(), present.or_else(|| self.state.access.get(path).cloned())?))
-        }));
-        self.save(|state| state.access = access)
-    }
-
-    /// Keeps what the steps are about to replace, so that the folder can go back to any of these sets. It
-    /// forgets all other sets.
-    pub(super) fn keep_for(&mut self, sets: &[SetId], steps: &[Step<'_>]) -> io::Result<()> {
-        let mut earlier = self.state.earlier.clone();
-        earlier.retain(|set, _| sets.contains(set));
-        for set in sets {
-            let files = earlier.entry(set.clone()).or_default();
-            for step in steps {
-                let record = self.state.records.get(step.key);
-                let is_repair = record.and_then(Record::content) == step.record.content();
-                if is_repair || files.contains_key(step.key) {
-                    continue;
-                }
-                let hash = match &step.old {
-                    Found::Nothing => None,
-                    Found::File(hash) => {
-                        self.tree.copy_to_private(step.key, &format!("{KEPT}{hash}"))?;
-                        Some(hash.clone())
-                    }
-                    // No copy has this name, so the set can't be brought back.
-                    _ => Some("link".into()),
-                };
-                let stamp = record.map(|it| it.stamp.clone()).unwrap_or_default();
-                files.insert(step.key.into(), Record { stamp, hash, ..Record::default() });
-            }
-        }
-        self.save(|state| state.earlier = earlier)?;
-        let records = self.state.earlier.values().flat_map(BTreeMap::values);
-        let needed = BTreeSet::from_iter(records.filter_map(Record::content));
-        self.tree.clear_private(|it| it.strip_prefix(KEPT).is_some_and(|it| !needed.contains(it)))
-    }
-
-    /// The bytes that [`Self::keep_for`] has kept under a hash.
-    pub(super) fn kept(&self, wanted: &str) -> io::Result<Option<Vec<u8>>> {
-        Ok(self.tree.read_private(&format!("{KEPT}{wanted}"))?.filter(|it| hash(it) == wanted))
+    /// The revision that they would form after a change.
+    pub(super) fn revision_with(&mut self, diff: &Diff) -> SetId {
+        self.manifest.id_with(diff)
     }
 
     /// Changes the state without touching a file.
-    pub(super) fn save(&mut self, edit: impl FnOnce(&mut State)) -> io::Result<()> {
-        let mut state = self.state.clone();
-        edit(&mut state);
-        if state != self.state {
-            self.tree.write_private(STATE, &serde_json::to_vec(&state)?)?;
-            self.state = state;
+    pub(super) fn save(&mut self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
+        self.edit(self.edit_of(change))
+    }
+
+    /// Replaces records without touching their files. `None` forgets a key.
+    pub(super) fn record(
+        &mut self,
+        records: impl IntoIterator<Item = (String, Option<Record>)>,
+    ) -> io::Result<()> {
+        self.edit(Edit { records: records.into_iter().collect(), ..Edit::default() })
+    }
+
+    /// Forgets all that another cluster has said, but still owns the files.
+    pub(super) fn disown_cluster(&mut self) -> io::Result<()> {
+        let records = BTreeMap::from_iter(self.state.records.iter().map(|(key, it)| {
+            (
+                key.clone(),
+                it.hash.is_some().then(|| Record { stamp: Stamp::default(), ..it.clone() }),
+            )
+        }));
+        let edit = self.edit_of(|meta| {
+            meta.strays =
+                records.iter().filter(|it| it.1.is_some()).map(|it| it.0.clone()).collect();
+            meta.is_unfilled = true;
+            meta.forget_revisions();
+        });
+        self.edit(Edit { records, ..edit })
+    }
+
+    fn edit_of(&self, change: impl FnOnce(&mut Meta)) -> Edit {
+        let mut meta = self.state.meta.clone();
+        change(&mut meta);
+        Edit { meta: Some(meta), ..Edit::default() }
+    }
+
+    fn edit(&mut self, mut edit: Edit) -> io::Result<()> {
+        self.state.reduce(&mut edit);
+        if edit == Edit::default() {
+            return Ok(());
         }
+        let contents =
+            edit.records.iter().map(|(key, it)| (key, it.as_ref().and_then(Record::content)));
+        let diff = self.diff(contents);
+        self.store.save(&*self.tree, &mut self.state, edit)?;
+        self.manifest.apply(&diff, &self.state.records);
         Ok(())
     }
 
-    /// Takes all steps, and keeps them if `check` passes. The inner error is that of the check.
-    pub(super) fn transact(
-        &mut self,
-        steps: &[Step<'_>],
-        check: impl FnOnce() -> Result<(), String>,
-    ) -> io::Result<Result<(), String>> {
-        self.recover()?;
-        let outcome = self.begin(steps).and_then(|()| {
-            let verdict = check();
-            if verdict.is_ok() {
-                self.commit(steps)?;
-            }
-            Ok(verdict)
-        });
-        match self.recover() {
-            Err(error) if !self.state.journal.is_empty() => {
-                Err(io::Error::other(format!("the previous files can't be restored: {error}")))
-            }
-            // The next transaction deletes the temporary files.
-            _ => outcome,
-        }
+    /// Those of these keys and hashes that differ from the records.
+    pub(super) fn diff<'a>(
+        &self,
+        files: impl Iterator<Item = (&'a String, Option<&'a str>)>,
+    ) -> Diff {
+        let different = files.filter(|(key, hash)| self.content(key) != *hash);
+        different.map(|(key, hash)| (key.clone(), hash.map(Into::into))).collect()
     }
 
-    fn begin(&mut self, steps: &[Step<'_>]) -> io::Result<()> {
-        let (mut journal, mut folders) = (Vec::new(), BTreeSet::new());
+    /// Takes all steps. Whatever the result, the caller must then call [`Self::end`].
+    pub(super) fn begin(&mut self, steps: &[Step<'_>]) -> io::Result<()> {
+        self.recover()?;
+        let (mut journal, mut folders) = (Vec::new(), BTreeMap::new());
         for (number, step) in steps.iter().enumerate() {
             journal.push(self.stage(number, step).map_err(about(step.key))?);
             for folder in ancestors(step.key) {
                 if self.tree.look(folder)? != Found::Folder {
-                    folders.insert(folder.to_owned());
+                    folders.insert(folder.to_owned(), true);
                 }
             }
         }
-        self.save(|state| {
-            state.journal = journal;
-            state.folders.append(&mut folders);
-        })?;
+        self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal = journal) })?;
         // Deletions come first, so that `a` can replace `a/b`, and the other way round.
         for step in steps.iter().filter(|step| step.bytes.is_none()) {
             self.expect(step).and_then(|()| self.tree.delete(step.key)).map_err(about(step.key))?;
@@ -283,41 +265,61 @@ impl Folder {
         Ok(())
     }
 
-    fn commit(&mut self, steps: &[Step<'_>]) -> io::Result<()> {
-        self.save(|state| {
-            state.journal.clear();
-            for step in steps {
-                state.records.insert(step.key.into(), step.record.clone());
-                state.unloaded.insert(step.key.into());
+    /// Keeps the steps. `settled` has further records of the same change, whose files needed no step.
+    pub(super) fn commit(&mut self, steps: &[Step<'_>], settled: &Records) -> io::Result<()> {
+        let records = steps.iter().map(|it| (it.key.to_owned(), it.record.clone()));
+        let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
+        let edit = self.edit_of(|meta| {
+            meta.journal.clear();
+            meta.unloaded.extend(steps.iter().map(|it| it.key.into()));
+        });
+        self.edit(Edit { records, folders: self.vanished(self.affected_folders()), ..edit })
+    }
+
+    /// Ends a transaction, and rolls it back unless it is committed.
+    pub(super) fn end(&mut self) -> io::Result<()> {
+        match self.recover() {
+            Err(error) if !self.state.meta.journal.is_empty() => {
+                Err(io::Error::other(format!("the previous files can't be restored: {error}")))
             }
-        })
+            // The next transaction deletes the temporary files.
+            _ => Ok(()),
+        }
     }
 
     /// Rolls back what isn't committed, and deletes the temporary files. A file that someone has edited
     /// since the transaction stays.
     fn recover(&mut self) -> io::Result<()> {
-        if !self.state.journal.is_empty() {
-            for undo in self.state.journal.iter().filter(|undo| !undo.has_backup) {
+        if !self.state.meta.journal.is_empty() {
+            for undo in self.state.meta.journal.iter().filter(|undo| !undo.has_backup) {
                 if self.is_as_written(undo)? {
                     self.tree.delete(&undo.key).map_err(about(&undo.key))?;
                 }
             }
             self.delete_empty_folders();
-            for (number, undo) in self.state.journal.iter().enumerate() {
+            for (number, undo) in self.state.meta.journal.iter().enumerate() {
                 let backup = format!("{OLD}{number}");
                 if self.tree.has_private(&backup)? && self.is_as_written(undo)? {
                     self.tree.touch_private(&backup);
                     self.place(&backup, &undo.key).map_err(about(&undo.key))?;
                 }
             }
+            let folders = self.vanished(self.affected_folders());
+            self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal.clear()) })?;
         }
-        let mut folders = self.state.folders.clone();
-        folders.retain(|folder| self.tree.look(folder).is_ok_and(|it| it == Found::Folder));
-        self.save(|state| {
-            state.journal.clear();
-            state.folders = folders;
-        })?;
-        self.tree.clear_private(|name| name.starts_with(NEW) || name.starts_with(OLD))
+        self.tree.clear_private(&|name| name.starts_with(NEW) || name.starts_with(OLD))
+    }
+
+    /// The agent's own subfolders that contain a file of the journal.
+    fn affected_folders(&self) -> BTreeSet<&str> {
+        let all = self.state.meta.journal.iter().flat_map(|undo| ancestors(&undo.key));
+        all.filter(|folder| self.has_created(folder)).collect()
+    }
+
+    /// The edit that forgets those of these subfolders that no longer exist.
+    fn vanished<'a>(&self, folders: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, bool> {
+        let is_gone = |folder: &&str| !self.tree.look(folder).is_ok_and(|it| it == Found::Folder);
+        folders.into_iter().filter(is_gone).map(|folder| (folder.into(), false)).collect()
     }
 
     /// Whether a path has what its step has put there.
@@ -328,7 +330,7 @@ impl Folder {
 
     fn delete_empty_folders(&self) {
         // A folder sorts before its subfolders. Those that aren't empty refuse.
-        for folder in self.state.folders.iter().rev() {
+        for folder in self.affected_folders().into_iter().rev() {
             _ = self.tree.delete_folder(folder);
         }
     }

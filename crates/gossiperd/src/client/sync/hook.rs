@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 use humantime::format_duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 
+use super::agent::Hook;
+
 /// An error has this many bytes from the end of the output.
 const OUTPUT_MAX: usize = 1_000;
 /// How often the agent looks whether a hook has ended.
@@ -29,23 +31,28 @@ pub(super) struct Hooks {
 }
 
 impl Hooks {
-    pub(super) fn check(&self) -> Result<(), String> {
-        self.run("check", self.check.as_deref())
-    }
-
-    pub(super) fn reload(&self) -> Result<(), String> {
-        self.run("reload", self.reload.as_deref())
-    }
-
-    pub(super) fn health(&self) -> Result<(), String> {
-        self.run("health", self.health.as_deref())
-    }
-
     pub(super) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    fn run(&self, name: &str, command: Option<&str>) -> Result<(), String> {
+    fn command(&self, hook: Hook) -> (&str, Option<&str>) {
+        match hook {
+            Hook::Check => ("check", self.check.as_deref()),
+            Hook::Reload => ("reload", self.reload.as_deref()),
+            Hook::Health => ("health", self.health.as_deref()),
+        }
+    }
+
+    /// The hooks that have a command.
+    pub(super) fn given(&self) -> Vec<Hook> {
+        [Hook::Check, Hook::Reload, Hook::Health]
+            .into_iter()
+            .filter(|it| self.command(*it).1.is_some())
+            .collect()
+    }
+
+    pub(super) fn run(&self, hook: Hook) -> Result<(), String> {
+        let (name, command) = self.command(hook);
         let Some(command) = command else { return Ok(()) };
         let broken = |error| format!("{name}: can't run it: {error}");
         let (mut child, output) = start(command).map_err(broken)?;

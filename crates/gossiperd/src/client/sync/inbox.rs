@@ -5,10 +5,9 @@ use std::cell::RefCell;
 use gossiper_net::literal;
 use reqwest::{Method, StatusCode};
 use serde_json::Value as Json;
-use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use super::agent::{History, News, Source};
+use super::agent::{News, Source};
 use super::plan::{Change, Value};
 use super::report::Stamp;
 use super::stage::OVERRIDE_KEY;
@@ -35,14 +34,14 @@ impl Inbox {
         Self { source: RefCell::new(Source { cluster, ..Source::default() }), ..Self::default() }
     }
 
-    /// It only returns if trying again can't help.
+    /// It only returns if a node refuses the agent.
     pub(super) async fn follow(&self, args: &SyncArgs) -> Result<(), Failure> {
         loop {
             let first_answer_within = args.once.then_some(args.client.timeout);
             let options =
                 Options { has_tombstones: true, first_answer_within, ..Options::default() };
             let view = View::open(&args.client, vec![literal(&args.topic)], options)?;
-            self.follow_cluster(view, args.take_over).await?;
+            let ended = self.follow_cluster(view, args.take_over).await;
             // A view never goes back, so another cluster needs another view.
             self.news.borrow_mut().clear();
             self.source.replace_with(|old| Source {
@@ -51,6 +50,7 @@ impl Inbox {
                 is_foreign: old.is_foreign,
                 ..Source::default()
             });
+            ended?;
             self.has_reconnected.notify_one();
         }
     }
@@ -131,16 +131,11 @@ pub(super) fn change(json: &Json, bytes: Option<Vec<u8>>) -> Change {
     Change { stamp, value }
 }
 
-/// The function blocks, so only a round may call it.
-pub(super) fn history(args: &SyncArgs) -> Result<History, Failure> {
-    let (node, topic, runtime) =
-        (Remote::for_reads(&args.client)?, args.topic.clone(), Handle::current());
-    Ok(Box::new(move |key| {
-        runtime.block_on(fetch_history(&node, &topic, key)).map_err(|error| error.to_string())
-    }))
-}
-
-async fn fetch_history(node: &Remote, topic: &str, key: &str) -> Result<Vec<Change>, Failure> {
+pub(super) async fn fetch_history(
+    node: &Remote,
+    topic: &str,
+    key: &str,
+) -> Result<Vec<Change>, Failure> {
     let (mut changes, mut after) = (Vec::new(), None);
     loop {
         let request = node.request(Method::GET, &["v1", "topics", topic, "history", key])?;

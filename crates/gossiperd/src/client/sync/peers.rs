@@ -1,121 +1,139 @@
 //! Follows the other agents of a topic, for an agent with `--stage`.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use gossiper_net::literal;
+use tokio::sync::Notify;
+use tokio::time::sleep;
 
-use super::report::{
-    Differences, Report, Rollout, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
-};
-use super::stage::{Heartbeat, SetId, Witnesses};
+use super::report::{Report, topic_of_heartbeats, topic_of_reports};
+use super::stage::{Peers, Roster};
 use crate::Failure;
 use crate::cli::SyncArgs;
 use crate::client::view::{Options, Update, View};
+use crate::memory::lock;
 
-/// The state of the stages before and after an agent's own stage.
-#[derive(Clone, Default, PartialEq)]
-pub(super) struct Peers {
-    pub(super) witnesses: Witnesses,
-    /// How the earlier stage's sets differ from the topic.
-    pub(super) earlier: BTreeMap<SetId, Differences>,
-    /// The milliseconds that later stages wait for this one, once a node has sent the reports.
-    pub(super) soaks: Option<BTreeSet<u64>>,
+/// Reports come in bursts, and the order of the stages is worked out at most this often.
+const ORDER_PAUSE: Duration = Duration::from_millis(200);
+/// Each earlier stage takes a connection. Behind more stages than these, the gate stays closed.
+const STAGES_MAX: usize = 64;
+
+pub(super) struct Others {
+    name: String,
+    stage: Option<String>,
+    after: Option<String>,
+    /// The roster, and what follows from it until it changes.
+    known: Mutex<(Roster, Option<Arc<Peers>>)>,
+    has_new_reports: Notify,
 }
 
-/// The reports of all agents, and the heartbeats of the earlier stage.
-#[derive(Default)]
-pub(super) struct Roster {
-    /// `None` stands for a value that can't be read. It may be from any stage.
-    reports: BTreeMap<String, Option<Rollout>>,
-    heartbeats: BTreeMap<String, Heartbeat>,
-    has_reports: bool,
-    has_heartbeats: bool,
-    is_caught_up: bool,
-}
-
-impl Roster {
-    /// Whether the gate's verdict is about the earlier stage, and not about the agent's own start.
-    pub(super) fn is_informed(&self) -> bool {
-        self.is_caught_up && self.has_heartbeats
+impl Others {
+    pub(super) fn new(args: &SyncArgs) -> Self {
+        let (name, stage, after) = (args.name.clone(), args.stage.clone(), args.after.clone());
+        Self { name, stage, after, known: Mutex::default(), has_new_reports: Notify::new() }
     }
 
-    pub(super) fn peers(&self, args: &SyncArgs) -> Peers {
-        let is_complete = self.is_informed();
-        let mut peers = Peers::default();
-        let mut soaks = BTreeSet::new();
-        let mut agents = BTreeMap::new();
-        for (name, rollout) in &self.reports {
-            if args.after.is_some() && rollout.as_ref().is_none_or(|it| it.stage == args.after) {
-                agents.insert(name.clone(), Vec::new());
-                for (set, differences) in rollout.iter().flat_map(|it| &it.earlier) {
-                    peers.earlier.entry(set.clone()).or_insert_with(|| differences.clone());
+    pub(super) fn peers(&self) -> Arc<Peers> {
+        let (roster, peers) = &mut *lock(&self.known);
+        let derive =
+            || roster.peers(&self.name, self.stage.as_deref(), self.after.as_deref()).into();
+        peers.get_or_insert_with(derive).clone()
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Roster)) {
+        let (roster, peers) = &mut *lock(&self.known);
+        change(roster);
+        *peers = None;
+    }
+
+    /// It only returns if a node refuses the agent.
+    pub(super) async fn follow(&self, args: &SyncArgs) -> Result<(), Failure> {
+        if args.stage.is_none() {
+            return pending().await;
+        }
+        let result = tokio::select! {
+            result = self.follow_reports(args) => result,
+            result = self.follow_earlier_stages(args) => result,
+        };
+        // Without its view, a heartbeat would never expire.
+        self.update(|roster| {
+            forget_heartbeats(roster);
+            roster.has_reports = roster.has_reports.and(Some(false));
+        });
+        result.map_err(|error| format!("--stage needs to read the other agents: {error}").into())
+    }
+
+    async fn follow_reports(&self, args: &SyncArgs) -> Result<(), Failure> {
+        let options = Options { has_tombstones: true, ..Options::default() };
+        let mut view =
+            View::open(&args.client, vec![literal(&topic_of_reports(&args.topic))], options)?;
+        let mut is_live = false;
+        loop {
+            let update = view.next().await?;
+            self.update(|roster| {
+                match update {
+                    Update::Set(entry) => {
+                        let report = serde_json::from_slice::<Report>(&entry.value);
+                        roster.reports.insert(entry.key.clone(), report.ok().map(|it| it.rollout));
+                    }
+                    Update::Damaged { key, .. } => _ = roster.reports.entry(key).or_default(),
+                    // A cluster that has lost its data must not make a stage smaller.
+                    Update::Removed(it) if !it.is_inferred => _ = roster.reports.remove(&it.key),
+                    Update::Live => is_live = true,
+                    _ => {}
                 }
-            }
-            soaks.extend(rollout.iter().filter(|it| it.after == args.stage).map(|it| it.soak_ms));
+                roster.has_reports = is_live.then(|| view.is_caught_up()).or(roster.has_reports);
+            });
+            self.has_new_reports.notify_one();
         }
-        for (key, heartbeat) in &self.heartbeats {
-            if let Some(heartbeats) = agent_of_heartbeat(key).and_then(|it| agents.get_mut(it)) {
-                heartbeats.push(heartbeat.clone());
+    }
+
+    async fn follow_earlier_stages(&self, args: &SyncArgs) -> Result<(), Failure> {
+        let awaited = || {
+            let stages = lock(&self.known).0.awaited(args.after.as_deref());
+            Vec::from_iter(stages.into_iter().map(|it| it.0).take(STAGES_MAX))
+        };
+        loop {
+            let stages = awaited();
+            let has_new_order = async {
+                while awaited() == stages {
+                    tokio::join!(self.has_new_reports.notified(), sleep(ORDER_PAUSE));
+                }
+            };
+            tokio::select! {
+                Err(error) = try_join_all(stages.iter().map(|it| self.follow_heartbeats(args, it))) => return Err(error),
+                () = has_new_order => self.update(forget_heartbeats),
             }
         }
-        let soaks = self.has_reports.then_some(soaks);
-        Peers { witnesses: Witnesses { is_complete, agents }, soaks, ..peers }
+    }
+
+    async fn follow_heartbeats(&self, args: &SyncArgs, stage: &str) -> Result<(), Failure> {
+        let options = Options { prefix: format!("{stage}/"), ..Options::default() };
+        let mut view =
+            View::open(&args.client, vec![literal(&topic_of_heartbeats(&args.topic))], options)?;
+        loop {
+            let update = view.next().await?;
+            self.update(|roster| {
+                match update {
+                    Update::Set(entry) => roster.hear(&entry.key, &entry.value),
+                    Update::Removed(removal) => {
+                        roster.heartbeats.remove(&removal.key);
+                        roster.departures.remove(&removal.key);
+                    }
+                    Update::Live => _ = roster.has_heartbeats.insert(stage.into(), false),
+                    _ => {}
+                }
+                if let Some(is_caught_up) = roster.has_heartbeats.get_mut(stage) {
+                    *is_caught_up = view.is_caught_up();
+                }
+            });
+        }
     }
 }
 
-/// It only returns if the token lacks a permission.
-pub(super) async fn follow(args: &SyncArgs, roster: &RefCell<Roster>) -> Result<(), Failure> {
-    if args.stage.is_none() {
-        return pending().await;
-    }
-    let result = tokio::select! {
-        result = follow_reports(args, roster) => result,
-        result = follow_heartbeats(args, roster) => result,
-    };
-    result.map_err(|error| format!("--stage needs to read the other agents: {error}").into())
-}
-
-async fn follow_reports(args: &SyncArgs, roster: &RefCell<Roster>) -> Result<(), Failure> {
-    let options = Options { has_tombstones: true, ..Options::default() };
-    let mut view =
-        View::open(&args.client, vec![literal(&topic_of_reports(&args.topic))], options)?;
-    loop {
-        let update = view.next().await?;
-        let mut roster = roster.borrow_mut();
-        match update {
-            Update::Set(entry) => {
-                let report = serde_json::from_slice::<Report>(&entry.value);
-                roster.reports.insert(entry.key.clone(), report.ok().map(|it| it.rollout));
-            }
-            Update::Damaged { key, .. } => _ = roster.reports.entry(key).or_default(),
-            // A cluster that has lost its data must not make a stage smaller.
-            Update::Removed(it) if !it.is_inferred => _ = roster.reports.remove(&it.key),
-            Update::Live => roster.has_reports = true,
-            _ => {}
-        }
-        roster.is_caught_up = view.is_caught_up();
-    }
-}
-
-async fn follow_heartbeats(args: &SyncArgs, roster: &RefCell<Roster>) -> Result<(), Failure> {
-    let Some(after) = &args.after else { return pending().await };
-    let options = Options { prefix: format!("{after}/"), ..Options::default() };
-    let topic = literal(&topic_of_heartbeats(&args.topic));
-    let mut view = View::open(&args.client, vec![topic], options)?;
-    loop {
-        let update = view.next().await?;
-        let mut roster = roster.borrow_mut();
-        match update {
-            // One that can't be read vouches for nothing.
-            Update::Set(entry) => {
-                let heartbeat = serde_json::from_slice(&entry.value).unwrap_or_default();
-                roster.heartbeats.insert(entry.key.clone(), heartbeat);
-            }
-            Update::Removed(removal) => _ = roster.heartbeats.remove(&removal.key),
-            _ => {}
-        }
-        roster.has_heartbeats = view.is_caught_up();
-    }
+fn forget_heartbeats(roster: &mut Roster) {
+    (roster.heartbeats, roster.departures, roster.has_heartbeats) = Default::default();
 }

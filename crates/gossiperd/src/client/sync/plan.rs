@@ -9,18 +9,18 @@ use super::stage::SetId;
 use super::tree::{Found, ancestors, check_name, hash};
 
 /// The newest change of each key.
-pub(super) type Changes = BTreeMap<String, Change>;
+pub(crate) type Changes = BTreeMap<String, Change>;
 
 /// A change of a key.
 #[derive(Clone, Default)]
-pub(super) struct Change {
-    pub(super) stamp: Stamp,
+pub(crate) struct Change {
+    pub(crate) stamp: Stamp,
     /// `None` if the key has ended.
-    pub(super) value: Option<Value>,
+    pub(crate) value: Option<Value>,
 }
 
 #[derive(Clone)]
-pub(super) struct Value {
+pub(crate) struct Value {
     bytes: Arc<[u8]>,
     hash: String,
     /// If it has, writing the same bytes again is a renewal, and no decision of a person.
@@ -30,6 +30,11 @@ pub(super) struct Value {
 impl Value {
     pub(super) fn new(bytes: Vec<u8>) -> Self {
         Self { hash: hash(&bytes), bytes: bytes.into(), has_ttl: false }
+    }
+
+    /// For those who only compare values.
+    pub(crate) fn without_bytes(hash: String, has_ttl: bool) -> Self {
+        Self { hash, bytes: Arc::default(), has_ttl }
     }
 }
 
@@ -52,12 +57,16 @@ impl Change {
         Record { stamp: self.stamp.clone(), hash: self.hash().map(Into::into), ..Record::default() }
     }
 
-    pub(super) fn hash(&self) -> Option<&str> {
+    pub(crate) fn has_ttl(&self) -> bool {
+        self.value.as_ref().is_some_and(|it| it.has_ttl)
+    }
+
+    pub(crate) fn hash(&self) -> Option<&str> {
         self.value.as_ref().map(|it| &*it.hash)
     }
 }
 
-/// Each key of the topic is in exactly one of these maps.
+/// Each of the planned keys is in exactly one of these maps.
 #[derive(Default)]
 pub(super) struct Plan {
     /// The keys that the folder reflects already.
@@ -81,17 +90,23 @@ impl Plan {
         Step { key, old: self.steps[key].clone(), bytes, record: change.record() }
     }
 
-    pub(super) fn new(changes: &Changes, folder: &Folder, takes_over: bool) -> Self {
+    /// Plans those of the sorted `keys` that have a change.
+    pub(super) fn new<'a>(
+        keys: impl IntoIterator<Item = &'a String>,
+        changes: &Changes,
+        folder: &Folder,
+        takes_over: bool,
+    ) -> Self {
         let mut planner = Planner { plan: Self::default(), changes, folder, takes_over };
         // A removal can make way for a value. Among the values, `a` comes before `a/b`.
-        let (removals, values): (Vec<_>, Vec<_>) =
-            changes.iter().partition(|(_, change)| change.value.is_none());
+        let (removals, values): (Vec<_>, Vec<_>) = keys
+            .into_iter()
+            .filter_map(|key| changes.get_key_value(key))
+            .partition(|(_, change)| change.value.is_none());
         for (key, change) in removals.into_iter().chain(values) {
-            let bar = folder.state().barred.get(key).filter(|it| it.covers(change));
-            let decision = match (bar, &change.value) {
-                (Some(bar), _) => Err(bar.error.clone()),
-                (None, Some(value)) => planner.value(key, change, value),
-                (None, None) => planner.removal(key, change),
+            let decision = match &change.value {
+                Some(value) => planner.value(key, change, value),
+                None => planner.removal(key, change),
             };
             let (plan, key) = (&mut planner.plan, key.clone());
             match decision {

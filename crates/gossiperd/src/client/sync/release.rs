@@ -5,25 +5,36 @@ use std::time::Duration;
 
 use gossiper_net::literal;
 
-use super::inbox::change;
+use super::inbox::{change, fetch_history};
 use super::plan::{Change, Changes, release_id};
 use super::report::Stamp;
 use super::stage::OVERRIDE_KEY;
-use crate::Failure;
 use crate::cli::OverrideArgs;
+use crate::client::applied::agents::reports;
 use crate::client::applied::{Waiter, Written};
 use crate::client::change::Write;
+use crate::client::format::Format;
+use crate::client::rollout::{connection_flags, rejected_values};
 use crate::client::view::{Options, Update, View};
-use crate::client::{confirm, warn_if_pattern, writer};
+use crate::client::{confirm, some_of, warn_if_pattern, writer};
+use crate::remote::Remote;
+use crate::rollout::{RejectedValue, command};
+use crate::{Failure, note};
 
 /// The key then leaves the topic by itself. An agent that is down for longer meets the gate again.
 const OVERRIDE_TTL: Duration = Duration::from_secs(60 * 60);
+
+/// A refusal names this many values.
+const NAMED_MAX: usize = 100;
 
 pub(crate) async fn override_stages(args: OverrideArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = writer(&args.client, args.reach)?;
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
     let (changes, awaited) = read_topic(&args).await?;
+    if !args.force {
+        refuse_rejected(&args, &node, &changes).await?;
+    }
     let write = Write {
         value: Some(override_value(&changes).into()),
         lifetime: Some(OVERRIDE_TTL),
@@ -34,6 +45,61 @@ pub(crate) async fn override_stages(args: OverrideArgs) -> Result<(), Failure> {
         Some(waiter) => waiter.wait_for_override(awaited).await,
         None => Ok(()),
     }
+}
+
+/// Fails if an agent has rejected some of the values, and says how to restore or force them.
+async fn refuse_rejected(
+    args: &OverrideArgs,
+    node: &Remote,
+    changes: &Changes,
+) -> Result<(), Failure> {
+    let (topic, flags) = (&args.topic, connection_flags(&args.client));
+    let force = command("override", &[topic], &[&["--force".into()], &flags[..]].concat());
+    let rejected = rejected_values(node, topic, changes).await.map_err(|error| {
+        format!("nothing is changed, because the agents' reports can't be read: {error}. To go on without them: {force}")
+    })?;
+    if rejected.is_empty() {
+        // The override may be the cure, so this is no reason to refuse.
+        let reports = reports(node, topic).await.unwrap_or_default().into_iter();
+        let unhealthy =
+            Vec::from_iter(reports.filter(|it| it.1.rollout.unhealthy.is_some()).map(|it| it.0));
+        if !unhealthy.is_empty() {
+            note(&format!(
+                "warning: these agents are unhealthy, and keep their files: {}",
+                some_of(unhealthy.into_iter())
+            ));
+        }
+        return Ok(());
+    }
+    let (mut names, mut undo) = (String::new(), String::new());
+    for RejectedValue { key, instead, reason } in rejected.iter().take(NAMED_MAX) {
+        names += &format!("\n  {}", Format::Terminal.name(key));
+        names.extend(reason.iter().map(|it| format!(": {}", it.replace('\n', "; "))));
+        let is_meant = |it: &Change| match instead {
+            Some(hash) => it.hash() == hash.as_deref(),
+            None => it.hash() != changes.get(key).and_then(Change::hash),
+        };
+        let earlier = fetch_history(node, topic, key).await?.into_iter().find(is_meant);
+        let line = match earlier.filter(|it| it.value.is_some()).and_then(|it| it.stamp.id) {
+            Some(id) => command("restore", &[topic, key, &id], &flags),
+            // The value has left the history, but the agent still has its file.
+            None if matches!(instead, Some(Some(_))) => {
+                command("set", &[topic, key], &flags) + " < THE-AGENTS-FILE"
+            }
+            None => command("remove", &[topic, key], &flags),
+        };
+        undo += &format!("\n  {line}");
+    }
+    if rejected.len() > NAMED_MAX {
+        names += &format!("\n  and {} more", rejected.len() - NAMED_MAX);
+        undo = format!("\n  {}", command("rollback", &[topic], &flags));
+    }
+    Err(format!(
+        "nothing is changed, because the override would release values that an agent has rejected:{names}\n\
+         To restore them, and release the rest:{undo}\n  {}\nTo release them anyway:\n  {force}",
+        command("override", &[topic], &flags)
+    )
+    .into())
 }
 
 /// Returns the topic's values and removals as an agent sees them, and the values once more for waiting.
@@ -50,7 +116,8 @@ async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Fail
             }
             Update::Removed(removal) if removal.key != OVERRIDE_KEY => {
                 awaited.remove(&removal.key);
-                let stamp = Stamp { id: None, version: removal.version };
+                let stamp =
+                    Stamp { id: removal.id.map(|it| it.to_string()), version: removal.version };
                 changes.insert(removal.key, Change { stamp, value: None });
             }
             Update::Damaged { key, .. } => {

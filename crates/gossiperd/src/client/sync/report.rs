@@ -1,6 +1,8 @@
 //! An agent's report: which change of each key it has applied, or why not. The dashboard reads the same
 //! format, in `page/agents.js`.
 
+mod tally;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
@@ -8,7 +10,8 @@ use std::ops::Not;
 use gossiper_net::MessageId;
 use serde::{Deserialize, Serialize};
 
-use super::stage::SetId;
+pub(super) use self::tally::Tally;
+use super::stage::{Rejection, SetId, Undone};
 use crate::api::PAYLOAD_MAX;
 
 /// A report has room for at least this many changes, and an agent remembers as many removals.
@@ -19,9 +22,11 @@ const NAMED_BYTES: usize = 128 << 10;
 const NAMED_APPLIED: usize = 100;
 /// The room for [`Rollout::earlier`].
 pub(super) const EARLIER_BYTES: usize = 128 << 10;
+/// The room for [`Rollout::rejections`].
+pub(super) const REJECTIONS_BYTES: usize = 48 << 10;
 /// The room for the fields that [`Report::new`] doesn't fill. `folder` has at most `PATH_MAX` bytes before
 /// JSON escapes them.
-const RESERVED_BYTES: usize = EARLIER_BYTES + (64 << 10);
+const RESERVED_BYTES: usize = EARLIER_BYTES + REJECTIONS_BYTES + (64 << 10);
 /// Stands for the errors that have no room.
 const SEE_LOG: &str = "many keys have failed; the agent's log says why";
 
@@ -154,7 +159,7 @@ pub(crate) struct Report {
 }
 
 /// For each key in which a set differs from the topic, the start of its file's hash, if it has a file.
-pub(super) type Differences = BTreeMap<String, Option<String>>;
+pub(crate) type Differences = BTreeMap<String, Option<String>>;
 
 /// The part of a report that is about `--stage` and `--health`. A change that is held has no entry among
 /// the keys, so older commands go on waiting for it.
@@ -185,7 +190,21 @@ pub(crate) struct Rollout {
     pub(crate) restarts: u32,
     /// Tells a new machine of the next stage how to find this agent's sets in the keys' histories.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) earlier: BTreeMap<SetId, Differences>,
+    pub(crate) earlier: BTreeMap<SetId, Differences>,
+    /// The revision in the folder. Version 0.5.0 has neither this field nor the following ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) revision: Option<SetId>,
+    /// The last revision that has passed its soak here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) good: Option<SetId>,
+    /// The revisions that have failed since then, newest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rejections: Vec<Rejection>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) undone: Undone,
+    /// Why the cluster refuses to keep the agent's revision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unkept: Option<String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -1,16 +1,17 @@
 //! Keeps an agent's report and its heartbeat in the cluster. The files stay current even if no node takes
 //! them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use reqwest::Method;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::agent::Status;
+use super::claims::Claims;
 use super::report::{Report, key_of_heartbeat, topic_of_heartbeats, topic_of_reports};
 use super::stage::Heartbeat;
-use crate::cli::{ReachArgs, SyncArgs};
+use crate::cli::{Client, ReachArgs, SyncArgs};
 use crate::client::RETRY_PAUSE;
 use crate::client::change::Write;
 use crate::remote::{Remote, refusal};
@@ -20,30 +21,10 @@ use crate::{Failure, note, system};
 const BEATS: u32 = 3;
 /// How long an agent that is stopping tries to remove its heartbeat.
 const FAREWELL_TIME: Duration = Duration::from_secs(1);
-
-/// The status that an agent reports after a step.
-#[derive(Clone)]
-pub(super) struct Status {
-    pub(super) report: Report,
-    pub(super) heartbeat: Heartbeat,
-    /// The milliseconds that later stages wait for.
-    pub(super) soaks: BTreeSet<u64>,
-}
-
-impl Status {
-    /// The healthy time grows all the time. That is only worth a write when it opens or closes a gate.
-    fn differs_from(&self, sent: &Heartbeat) -> bool {
-        let rounded = |heartbeat: &Heartbeat| {
-            let mut heartbeat = heartbeat.clone();
-            if let Some(proof) = &mut heartbeat.runs {
-                proof.healthy_ms = self.soaks.range(..=proof.healthy_ms).last().map_or(0, |it| *it);
-            }
-            heartbeat
-        };
-        let time = |heartbeat: &Heartbeat| heartbeat.runs.as_ref().map(|it| it.healthy_ms);
-        rounded(&self.heartbeat) != rounded(sent) || time(&self.heartbeat) < time(sent)
-    }
-}
+/// The same for `--deregister`. The unit for systemd allows ten seconds for a stop.
+const DEREGISTER_TIME: Duration = Duration::from_secs(5);
+/// How long the failure of an agent that has left stays in the cluster. A tombstone stays as long.
+const DEPARTURE_TTL: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
 pub(super) struct Reporter<'a> {
     args: &'a SyncArgs,
@@ -62,7 +43,9 @@ pub(super) struct Reporter<'a> {
 
 impl<'a> Reporter<'a> {
     pub(super) fn new(args: &'a SyncArgs) -> Result<Self, Failure> {
-        let (node, reports) = (Remote::for_writes(&args.client)?, topic_of_reports(&args.topic));
+        // This only checks the flags. Files can be repaired while the agent runs, so `run` reads those.
+        let client = Client { token_file: None, ca_file: None, ..args.client.clone() };
+        let (node, reports) = (Remote::for_writes(&client)?, topic_of_reports(&args.topic));
         let path = ["v1", "topics", &reports, "keys", &args.name];
         _ = node.request(Method::PUT, &path).map_err(|error| format!("--name: {error}"))?;
         // If there is no such folder, opening it says so.
@@ -82,8 +65,24 @@ impl<'a> Reporter<'a> {
         })
     }
 
+    /// It only returns if the credentials are unusable.
     pub(super) async fn run(
         &mut self,
+        statuses: watch::Receiver<Option<Status>>,
+        has_reconnected: &Notify,
+    ) -> Result<(), Failure> {
+        self.node = Remote::for_writes(&self.args.client)?;
+        (self.sent_report, self.sent_heartbeat) = (None, None);
+        let claims = Claims::new(self.args)?;
+        tokio::select! {
+            result = claims.run() => result,
+            result = self.keep_reporting(&claims, statuses, has_reconnected) => result,
+        }
+    }
+
+    async fn keep_reporting(
+        &mut self,
+        claims: &Claims<'_>,
         mut statuses: watch::Receiver<Option<Status>>,
         has_reconnected: &Notify,
     ) -> Result<(), Failure> {
@@ -92,9 +91,10 @@ impl<'a> Reporter<'a> {
         _ = self.warn_of_namesake().await;
         let mut noted = String::new();
         loop {
-            let Some(status) = statuses.borrow_and_update().clone() else { continue };
+            let Some(mut status) = statuses.borrow_and_update().clone() else { continue };
             // The heartbeat comes first, so that a new agent never looks dead.
             let beaten = self.beat(&status).await?;
+            status.report.rollout.unkept = claims.make(status.claim.take()).await;
             if let Err(error) = self.report(status.report).await.and(beaten) {
                 if noted != error.to_string() {
                     noted = error.to_string();
@@ -109,12 +109,13 @@ impl<'a> Reporter<'a> {
                 () = sleep_until(self.next_heartbeat), if !self.is_refused => {}
                 () = has_reconnected.notified() => {
                     (self.sent_report, self.sent_heartbeat, self.is_refused) = (None, None, false);
+                    claims.repeat();
                 }
             }
         }
     }
 
-    /// The outer error ends the agent, and the inner one may pass.
+    /// The outer error needs another token, and the inner one may pass.
     async fn beat(&mut self, status: &Status) -> Result<Result<(), Failure>, Failure> {
         let is_due = Instant::now() >= self.next_heartbeat
             || self.sent_heartbeat.as_ref().is_none_or(|sent| status.differs_from(sent));
@@ -187,8 +188,29 @@ impl<'a> Reporter<'a> {
         Ok(())
     }
 
+    /// The report goes only after the cluster has the agent's failures.
+    async fn deregister(&self, last: Option<Status>) -> Result<(), Failure> {
+        let (name, reach) = (&self.args.name, ReachArgs::default());
+        for departure in last.ok_or("no node has answered")?.departures(name) {
+            let (key, value) = (departure.key(), Some(serde_json::to_vec(&departure)?));
+            let write = Write::new(&self.heartbeats, &key, reach);
+            Write { value, lifetime: Some(DEPARTURE_TTL), ..write }.send(&self.node).await?;
+        }
+        Write::new(&self.reports, name, reach).send(&self.node).await.map(drop)
+    }
+
     /// Ends the heartbeat, so that the agent's word doesn't outlast it.
-    pub(super) async fn finish(self) {
+    pub(super) async fn finish(self, last: Option<Status>) {
+        if self.args.deregister {
+            let outcome = timeout(DEREGISTER_TIME, self.deregister(last)).await;
+            note(&match outcome.unwrap_or_else(|_| Err("no node has answered".into())) {
+                Ok(()) => "deregistered".into(),
+                Err(error) => format!(
+                    "can't deregister: {error}. If this agent is gone for good: {}",
+                    crate::rollout::command("remove", &[&self.reports, &self.args.name], &[])
+                ),
+            });
+        }
         if self.sent_heartbeat.is_some() {
             // A tombstone would stay for a year, and machines come and go.
             let (value, lifetime) = (Some(Vec::new()), Some(Duration::from_millis(1)));

@@ -1,28 +1,41 @@
 //! The rules of staged rollouts, as state machines without I/O.
 //!
-//! Agents talk about whole *sets* of files, which [`SetId`] names by their contents. Each agent has a
-//! [`Trial`], which counts how long its set has been healthy, and says so in its [`Heartbeat`]. An agent
-//! with `--after` also has a [`Gate`], which reads the heartbeats of the earlier stage. Together they keep
-//! this rule, which `stage/tests.rs` tries to break:
+//! A *revision* is a topic's whole set of files, which a [`SetId`] names by its contents. Each agent has a
+//! [`Trial`], which counts how long its revision has been healthy, and knows which revision to go back to. An
+//! agent with `--after` also has a [`Gate`], which judges what the [`Roster`] says about all earlier stages. A
+//! revision that has failed leaves a [`Rejection`].
 //!
-//! > A later stage only runs a whole set that all agents of the earlier stage have run healthy for the
-//! > soak time, or an override, or its own previous healthy set.
+//! `docs/internals/agents.md` numbers the rules, and `simulation.rs` tries to break them.
 //!
 //! No agent compares its clock with another one. Heartbeats are keys with a TTL, so the word of a dead
 //! agent expires by itself.
 
 mod gate;
-#[cfg(test)]
-mod tests;
+mod rejection;
+mod roster;
 mod trial;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Not;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::gate::{Gate, Witnesses};
-pub(super) use self::trial::{Trial, TrialState};
+pub(super) use self::gate::Gate;
+pub(crate) use self::rejection::{Departure, RejectedFile, Rejection};
+pub(super) use self::roster::Peers;
+pub(crate) use self::roster::{Order, Roster};
+pub(super) use self::trial::{ReleasedTrial, Trial, TrialState};
+
+/// The soak time if neither `--soak` nor a later stage gives one.
+pub(super) const SOAK: Duration = Duration::from_secs(60);
+/// Agents and nodes remember this many undone revisions.
+pub(crate) const UNDONE_MAX: usize = 16;
+
+/// The revisions that writers have undone, each with the topic's version at its last undo.
+pub(crate) type Undone = BTreeMap<SetId, u64>;
 
 /// The key that lets one change pass every gate. It is in the configuration's own topic, so writing it
 /// needs the permission to write the configuration. No file can have this name.
@@ -40,11 +53,26 @@ impl SetId {
                 hasher.update(&(text.len() as u64).to_le_bytes()).update(text.as_bytes());
             }
         }
+        Self::finish(&hasher)
+    }
+
+    pub(super) fn finish(hasher: &blake3::Hasher) -> Self {
         Self(hasher.finalize().to_hex()[..24].into())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        *self == Self::default()
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+        (text.len() == 24 && text.bytes().all(is_digit)).then(|| Self(text.into()))
+    }
+
+    /// Enough digits for a person.
+    pub(crate) fn short(&self) -> &str {
+        self.0.get(..8).unwrap_or(&self.0)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        static EMPTY: LazyLock<SetId> = LazyLock::new(SetId::default);
+        *self == *EMPTY
     }
 }
 
@@ -64,8 +92,11 @@ impl fmt::Display for SetId {
 /// An agent has run this set, and has found it healthy for this long without a break.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Proof {
-    pub(super) set: SetId,
+    pub(crate) set: SetId,
     pub(super) healthy_ms: u64,
+    /// The time counts from after this [undo](Undone) of the set, or 0. Version 0.5.0 doesn't say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) after_undo: Option<u64>,
 }
 
 /// The status that a running agent publishes periodically.
@@ -75,14 +106,49 @@ pub(crate) struct Heartbeat {
     pub(crate) folder: String,
     /// Only an agent with `--stage` has this field and the following ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) runs: Option<Proof>,
+    pub(crate) runs: Option<Proof>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) previous: Option<Proof>,
     /// One of the agent's errors, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) failure: Option<String>,
+    /// The agent has `--deregister`, so it counts until this heartbeat ends, even if its report is gone.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(super) deregisters: bool,
 }
 
 pub(super) fn millis(time: Duration) -> u64 {
     time.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// A part of a rule that tests take out, to prove that the simulation notices.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Rule {
+    AllEarlierStages,
+    ReturnSkipsGate,
+    FailureHoldsReturn,
+    ReturnSoaks,
+    UndoErasesProofs,
+    FailedProbeRollsBack,
+    FailingReloadRollsBack,
+    ServiceMayStart,
+    NewMachineInherits,
+    FailureOutlastsAgent,
+    FailureBarsRevision,
+    RepeatLiftsBar,
+}
+
+#[cfg(test)]
+thread_local! {
+    pub(super) static TAKEN_OUT: std::cell::Cell<Option<Rule>> = const { std::cell::Cell::new(None) };
+}
+
+impl Rule {
+    pub(super) fn holds(self) -> bool {
+        #[cfg(test)]
+        if TAKEN_OUT.get() == Some(self) {
+            return false;
+        }
+        true
+    }
 }

@@ -3,7 +3,7 @@
 mod staging;
 
 use std::fs::{self, File, Permissions};
-use std::hash::{Hash as _, Hasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -18,6 +18,7 @@ use rustix::io::Errno;
 
 pub(super) use self::staging::Origin;
 use super::access::Access;
+use super::disk::Disk;
 
 /// The largest value that a member can publish with the library. That is more than the API takes.
 const VALUE_MAX: u64 = 8 << 20;
@@ -35,7 +36,7 @@ const FILE: OFlags = OFlags::NOFOLLOW.union(OFlags::NONBLOCK).union(OFlags::CLOE
 const NEW_FILE: OFlags = FILE.union(OFlags::WRONLY).union(OFlags::CREATE).union(OFlags::EXCL);
 
 /// Identifies the contents of a file.
-pub(super) fn hash(bytes: &[u8]) -> String {
+pub(crate) fn hash(bytes: &[u8]) -> String {
     blake3::hash(bytes).to_string()
 }
 
@@ -92,12 +93,15 @@ pub(super) struct Layout {
 pub(super) struct Tree {
     root: OwnedFd,
     private: OwnedFd,
-    pub(super) layout: Layout,
+    layout: Layout,
 }
 
 impl Tree {
     /// Only the layout's own paths may be links, because the user has chosen them.
     pub(super) fn open(layout: Layout) -> io::Result<Self> {
+        if !layout.folder.try_exists()? {
+            return Err(io::Error::new(ErrorKind::NotFound, "it doesn't exist. Create it first"));
+        }
         let root = open_chosen(&layout.folder)?;
         let home = match &layout.state_dir {
             Some(path) => move_state(&root, path).map_err(|error| {
@@ -128,22 +132,8 @@ impl Tree {
         self.layout.state_dir.iter().map(|_| &self.root).chain([&self.private])
     }
 
-    pub(super) fn lock(&self) -> io::Result<()> {
-        self.locks().try_for_each(lock)
-    }
-
-    pub(super) fn unlock(&self) -> io::Result<()> {
+    fn unlock(&self) -> io::Result<()> {
         Ok(self.locks().try_for_each(|it| flock(it, FlockOperation::Unlock))?)
-    }
-
-    /// Whether the folder and its journal are still at their paths.
-    pub(super) fn is_in_place(&self) -> bool {
-        let Layout { folder, state_dir, .. } = &self.layout;
-        let private = state_dir.as_ref().unwrap_or(folder).join(PRIVATE);
-        [(folder, &self.root), (&private, &self.private)].into_iter().all(|(path, opened)| {
-            let found = stat(path).map(identity);
-            found.is_ok() && found == fstat(opened).map(identity)
-        })
     }
 
     /// Opens the folder that contains a key's file, and returns the file's name.
@@ -160,17 +150,6 @@ impl Tree {
         Ok((folder, name))
     }
 
-    /// Creates a subfolder again, with the access that it had when the agent deleted it.
-    pub(super) fn restore_folder(&self, path: &str, access: &Access) -> io::Result<()> {
-        let (parent, name) = self.parent(path, true)?;
-        match mkdirat(&parent, name, Mode::RWXU) {
-            Err(Errno::EXIST) => return Ok(()),
-            created => created?,
-        }
-        access.apply(&openat(&parent, name, FOLDER, Mode::empty())?.into())?;
-        Ok(fsync(parent)?)
-    }
-
     /// Those who may read the files may enter their folders.
     fn create_folder(&self, parent: &OwnedFd, name: &str) -> io::Result<OwnedFd> {
         let mode = self.layout.mode.map(|mode| 0o700 | mode | ((mode & 0o444) >> 2));
@@ -182,26 +161,6 @@ impl Tree {
         }
         fsync(parent)?;
         Ok(folder.into())
-    }
-
-    pub(super) fn look(&self, key: &str) -> io::Result<Found> {
-        for ancestor in ancestors(key) {
-            match self.kind(ancestor)? {
-                Some(FileType::Directory) => {}
-                Some(_) => return Ok(Found::Behind(ancestor.into())),
-                None => return Ok(Found::Nothing),
-            }
-        }
-        Ok(match self.kind(key)? {
-            None => Found::Nothing,
-            Some(FileType::Directory) => Found::Folder,
-            Some(FileType::Symlink) => Found::Link,
-            Some(FileType::RegularFile) => {
-                // One more byte is enough to differ from every value.
-                Found::File(hash(&read(self.open_file(key)?.take(VALUE_MAX + 1))?))
-            }
-            Some(_) => Found::Special,
-        })
     }
 
     fn kind(&self, key: &str) -> io::Result<Option<FileType>> {
@@ -221,9 +180,63 @@ impl Tree {
     fn create_private(&self, name: &str, mode: RawMode) -> io::Result<File> {
         Ok(openat(&self.private, name, NEW_FILE, Mode::from_raw_mode(mode))?.into())
     }
+}
 
-    /// The permissions of the file or the folder at a path. For a link, they are its target's.
-    pub(super) fn access(&self, path: &str) -> Option<Access> {
+impl Disk for Tree {
+    fn reopen(&self) -> io::Result<Box<dyn Disk>> {
+        // The new folder can share its state folder with the old one.
+        self.unlock()?;
+        Ok(Box::new(Self::open(self.layout.clone())?))
+    }
+
+    fn stage(&self, name: &str, key: &str, bytes: &[u8], origin: Origin<'_>) -> io::Result<()> {
+        self.write_staged(name, key, bytes, origin)
+    }
+
+    fn lock(&self) -> io::Result<()> {
+        self.locks().try_for_each(lock)
+    }
+
+    fn is_in_place(&self) -> bool {
+        let Layout { folder, state_dir, .. } = &self.layout;
+        let private = state_dir.as_ref().unwrap_or(folder).join(PRIVATE);
+        [(folder, &self.root), (&private, &self.private)].into_iter().all(|(path, opened)| {
+            let found = stat(path).map(identity);
+            found.is_ok() && found == fstat(opened).map(identity)
+        })
+    }
+
+    fn restore_folder(&self, path: &str, access: &Access) -> io::Result<()> {
+        let (parent, name) = self.parent(path, true)?;
+        match mkdirat(&parent, name, Mode::RWXU) {
+            Err(Errno::EXIST) => return Ok(()),
+            created => created?,
+        }
+        access.apply(&openat(&parent, name, FOLDER, Mode::empty())?.into())?;
+        Ok(fsync(parent)?)
+    }
+
+    fn look(&self, key: &str) -> io::Result<Found> {
+        for ancestor in ancestors(key) {
+            match self.kind(ancestor)? {
+                Some(FileType::Directory) => {}
+                Some(_) => return Ok(Found::Behind(ancestor.into())),
+                None => return Ok(Found::Nothing),
+            }
+        }
+        Ok(match self.kind(key)? {
+            None => Found::Nothing,
+            Some(FileType::Directory) => Found::Folder,
+            Some(FileType::Symlink) => Found::Link,
+            Some(FileType::RegularFile) => {
+                // One more byte is enough to differ from every value.
+                Found::File(hash(&read(self.open_file(key)?.take(VALUE_MAX + 1))?))
+            }
+            Some(_) => Found::Special,
+        })
+    }
+
+    fn access(&self, path: &str) -> Option<Access> {
         let (folder, name) = self.parent(path, false).ok()?;
         let kind = FileType::from_raw_mode(statat(&folder, name, AtFlags::empty()).ok()?.st_mode);
         if !matches!(kind, FileType::RegularFile | FileType::Directory) {
@@ -233,15 +246,14 @@ impl Tree {
         Access::of(&file.into()).ok()
     }
 
-    /// Feeds the hasher with what changes whenever someone touches a key's file. It reads no contents.
-    pub(super) fn fingerprint(&self, key: &str, hasher: &mut impl Hasher) {
+    fn fingerprint(&self, key: &str) -> u64 {
         let look = |(folder, name)| statat(folder, name, AtFlags::SYMLINK_NOFOLLOW).ok();
         let found = self.parent(key, false).ok().and_then(look);
-        found.map(|it| (it.st_ino, it.st_size, it.st_ctime, it.st_ctime_nsec)).hash(hasher);
+        let facts = found.map(|it| (it.st_ino, it.st_size, it.st_ctime, it.st_ctime_nsec));
+        BuildHasherDefault::<DefaultHasher>::new().hash_one(facts)
     }
 
-    /// Keeps a key's file under a private name, too.
-    pub(super) fn back_up(&self, key: &str, backup: &str) -> io::Result<()> {
+    fn back_up(&self, key: &str, backup: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, false)?;
         if linkat(folder, name, &self.private, backup, AtFlags::empty()).is_ok() {
             return Ok(());
@@ -254,43 +266,38 @@ impl Tree {
         copy.sync_all()
     }
 
-    /// Copies a key's file to a private one, unless that exists. A link would share later edits.
-    pub(super) fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()> {
+    fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()> {
         if self.has_private(name)? {
             return Ok(());
         }
         self.write_private(name, &read(self.open_file(key)?.take(VALUE_MAX))?)
     }
 
-    /// Gives a private file the present time, if the agent may. A program that has read an unchecked file
-    /// may only read it again if it looks newer.
-    pub(super) fn touch_private(&self, name: &str) {
+    fn touch_private(&self, name: &str) {
         let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
         let times = Timestamps { last_access: now, last_modification: now };
         _ = utimensat(&self.private, name, &times, AtFlags::SYMLINK_NOFOLLOW);
     }
 
-    /// Moves a private file to a key's path.
-    pub(super) fn place(&self, private: &str, key: &str) -> io::Result<()> {
+    fn place(&self, private: &str, key: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, true)?;
         renameat(&self.private, private, &folder, name)?;
         Ok(fsync(folder)?)
     }
 
-    pub(super) fn delete(&self, key: &str) -> io::Result<()> {
+    fn delete(&self, key: &str) -> io::Result<()> {
         let (folder, name) = self.parent(key, false)?;
         unlinkat(&folder, name, AtFlags::empty())?;
         Ok(fsync(folder)?)
     }
 
-    /// Fails unless the folder is empty.
-    pub(super) fn delete_folder(&self, path: &str) -> io::Result<()> {
+    fn delete_folder(&self, path: &str) -> io::Result<()> {
         let (folder, name) = self.parent(path, false)?;
         unlinkat(&folder, name, AtFlags::REMOVEDIR)?;
         Ok(fsync(folder)?)
     }
 
-    pub(super) fn has_private(&self, name: &str) -> io::Result<bool> {
+    fn has_private(&self, name: &str) -> io::Result<bool> {
         match statat(&self.private, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(_) => Ok(true),
             Err(Errno::NOENT) => Ok(false),
@@ -298,7 +305,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn read_private(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+    fn read_private(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         match openat(&self.private, name, FILE, Mode::empty()).map_err(io::Error::from) {
             Ok(file) => read(File::from(file)).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -306,8 +313,7 @@ impl Tree {
         }
     }
 
-    /// Replaces a private file atomically. All other private files are on disk before it is.
-    pub(super) fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         const TEMPORARY: &str = "next";
         _ = unlinkat(&self.private, TEMPORARY, AtFlags::empty());
         let mut file = self.create_private(TEMPORARY, 0o600)?;
@@ -318,13 +324,21 @@ impl Tree {
         Ok(fsync(&self.private)?)
     }
 
-    pub(super) fn clear_private(&self, is_obsolete: impl Fn(&str) -> bool) -> io::Result<()> {
+    fn clear_private(&self, is_obsolete: &dyn Fn(&str) -> bool) -> io::Result<()> {
         for entry in Dir::read_from(&self.private)?.collect::<Result<Vec<_>, _>>()? {
-            if entry.file_name().to_str().is_ok_and(&is_obsolete) {
+            if entry.file_name().to_str().is_ok_and(is_obsolete) {
                 unlinkat(&self.private, entry.file_name(), AtFlags::empty())?;
             }
         }
         Ok(())
+    }
+
+    fn append_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        fsync(&self.private)?;
+        let flags = FILE | OFlags::WRONLY | OFlags::APPEND;
+        let mut file = File::from(openat(&self.private, name, flags, Mode::empty())?);
+        file.write_all(bytes)?;
+        file.sync_data()
     }
 }
 

@@ -13,8 +13,8 @@ fn help(program: &str, arguments: &[&str]) -> String {
 /// The commands in the program's help.
 pub(crate) fn commands(program: &str) -> Vec<String> {
     let help = help(program, &["-h"]);
-    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let lines = lines.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   "));
+    let groups = help.split("\n\n").filter(|paragraph| paragraph.starts_with("Commands"));
+    let lines = groups.flat_map(|it| it.lines().skip(1)).filter(|line| !line.starts_with("   "));
     let names = lines.map(|line| line.split_whitespace().next().unwrap().to_owned());
     let names = Vec::from_iter(names.filter(|name| name != "help"));
     assert!(names.len() >= 6, "{help}");

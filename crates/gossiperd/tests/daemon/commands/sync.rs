@@ -4,6 +4,7 @@ mod clusters;
 mod new_machines;
 mod nginx;
 mod released;
+mod revisions;
 mod stages;
 mod upload;
 

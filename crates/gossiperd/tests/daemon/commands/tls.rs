@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use crate::skip;
-use crate::support::{Cluster, GOSSIPERD, error_of, stdout};
+use crate::support::{Cluster, GOSSIPERD, Process, error_of, stdout, wait_until};
 
 const CERTIFICATES: &str = "
     new() { name=$1; shift; openssl req -x509 -nodes -days 1 -newkey ed25519 -subj /CN=$name \
@@ -44,6 +44,17 @@ fn commands_trust_the_authorities_in_the_ca_file() {
     let output = command.env("GOSSIPERD_CA_FILE", path("ca.crt")).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(output.stdout, b"ca.crt\nca.cer\nwindows.crt\n");
+
+    // An agent reads the file again when it changes.
+    stdout(&["set", "t", "k", "1", "--url", &url, "--ca-file", &path("ca.crt")], "");
+    cluster.write("bundle.crt", &read("other.crt"));
+    fs::create_dir(path("web")).unwrap();
+    let mut agent = Command::new(GOSSIPERD);
+    agent.args(["sync", "t", &path("web"), "--url", &url, "--ca-file", &path("bundle.crt")]);
+    let _agent = Process(agent.stderr(fs::File::create(path("web.log")).unwrap()).spawn().unwrap());
+    wait_until("it has refused the node", || read("web.log").contains("is read again"));
+    cluster.write("bundle.crt", &read("ca.crt"));
+    wait_until("it has its file", || fs::exists(path("web/k")).unwrap());
 
     let error = error_of(&["members", "--url", &url]);
     assert!(error.contains("--ca-file names the authority"), "{error}");

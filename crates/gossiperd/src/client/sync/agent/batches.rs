@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::mem;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::client::RETRY_PAUSE;
+use crate::client::sync::folder::RejectedBatch;
 use crate::client::sync::report::Stamp;
 
 /// A round splits no more batches after this many checks. That finds one bad batch among thousands.
 pub(super) const CHECKS_MAX: usize = 32;
+/// The retries of a batch that gets no more.
+const EXHAUSTED: u32 = u32::MAX;
 
 /// Why a transaction has left the folder as it was.
 #[derive(Clone)]
@@ -32,11 +34,8 @@ pub(super) struct Batch {
     pub(super) setback: Option<Setback>,
     retries: u32,
     /// When `--check-retries` tries it again.
-    pub(super) retry_at: Option<Instant>,
+    pub(super) retry_at: Option<Duration>,
 }
-
-/// Runs a transaction with the changes of these keys.
-type Attempt<'a> = dyn FnMut(&[&str]) -> Result<(), Setback> + 'a;
 
 /// The changes that need a step, oldest first. A key is in at most one batch.
 ///
@@ -47,15 +46,11 @@ pub(super) struct Batches {
     list: Vec<Batch>,
     /// `--gather`. It also divides a backlog, whose versions count milliseconds.
     gather: Duration,
-    /// `--check-retries`.
-    retries_max: u32,
-    /// All changes form one batch, because a later stage must not run a part of a set.
-    is_whole: bool,
 }
 
 impl Batches {
-    pub(super) fn new(gather: Duration, retries_max: u32, is_whole: bool) -> Self {
-        Self { list: Vec::new(), gather, retries_max, is_whole }
+    pub(super) fn new(gather: Duration) -> Self {
+        Self { list: Vec::new(), gather }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Batch> {
@@ -67,8 +62,14 @@ impl Batches {
         self.list.clear();
     }
 
-    /// Takes replaced changes out of their batches, and puts the new ones into new batches.
-    pub(super) fn update(&mut self, mut needed: BTreeMap<&String, &Stamp>, now: Instant) {
+    /// Takes replaced changes out of their batches, and puts the new ones into new batches. A batch that was
+    /// `rejected` before a restart stays so.
+    pub(super) fn update(
+        &mut self,
+        mut needed: BTreeMap<&String, &Stamp>,
+        rejected: &[RejectedBatch],
+        now: Duration,
+    ) {
         for batch in &mut self.list {
             let count = batch.changes.len();
             batch.changes.retain(|key, stamp| needed.get(key) == Some(&&*stamp));
@@ -84,6 +85,14 @@ impl Batches {
             }
         }
         self.list.retain(|batch| !batch.changes.is_empty());
+        for RejectedBatch { changes, error, has_hung } in rejected {
+            if changes.iter().all(|(key, stamp)| needed.get(key) == Some(&stamp)) {
+                needed.retain(|key, _| !changes.contains_key(*key));
+                let setback = if *has_hung { Setback::Hung } else { Setback::Rejected };
+                let (changes, setback) = (changes.clone(), Some(setback(error.clone())));
+                self.list.push(Batch { changes, setback, retries: EXHAUSTED, retry_at: None });
+            }
+        }
 
         let mut new = Vec::from_iter(needed);
         new.sort_by_key(|(_, stamp)| stamp.version);
@@ -93,10 +102,24 @@ impl Batches {
             changes: changes.iter().map(|&(key, stamp)| (key.clone(), stamp.clone())).collect(),
             ..Batch::default()
         }));
-        if self.is_whole && self.list.len() > 1 {
-            let changes = self.list.drain(..).flat_map(|it| it.changes).collect();
-            self.list.push(Batch { changes, ..Batch::default() });
-        }
+    }
+
+    /// The batches that a restart must not forget.
+    pub(super) fn rejected(&self) -> Vec<RejectedBatch> {
+        let rejected = self.list.iter().filter(|it| it.retry_at.is_none()).filter_map(|batch| {
+            let (error, has_hung) = match batch.setback.clone()? {
+                Setback::Rejected(error) => (error, false),
+                Setback::Hung(error) => (error, true),
+                _ => return None,
+            };
+            Some(RejectedBatch { changes: batch.changes.clone(), error, has_hung })
+        });
+        rejected.collect()
+    }
+
+    /// Gives each batch one more try.
+    pub(super) fn retry_all(&mut self) {
+        self.list.iter_mut().for_each(|batch| batch.setback = None);
     }
 
     /// The folder has changed, and may now have what a rejected batch has lacked.
@@ -106,27 +129,40 @@ impl Batches {
         }
     }
 
-    /// Applies as many batches as it can, and keeps the others.
-    pub(super) fn apply(&mut self, attempt: &mut Attempt<'_>) {
-        let has_hung = |it: &mut Batch| matches!(it.setback, Some(Setback::Hung(_)));
-        let (mut checks, mut hung) = (0, Vec::new());
+    /// Applies as many batches as it can, and keeps the others. `attempt` runs a transaction with the changes of
+    /// some keys. Rejected batches only come along with a writer's change, and not with the repair of a file.
+    pub(super) async fn apply(
+        &mut self,
+        is_repair: bool,
+        attempt: &mut impl AsyncFnMut(&[&str]) -> Result<(), Setback>,
+    ) {
+        let stays_out = |it: &mut Batch| {
+            it.setback.as_ref().is_some_and(|it| is_repair || matches!(it, Setback::Hung(_)))
+        };
+        let (mut checks, mut left_out) = (0, Vec::new());
         loop {
-            hung.extend(self.list.extract_if(.., has_hung));
+            left_out.extend(self.list.extract_if(.., stays_out));
             let count = self.list.len();
-            self.list = bisect(mem::take(&mut self.list), attempt, &mut checks);
+            self.list = bisect(mem::take(&mut self.list), attempt, &mut checks).await;
             // An applied batch may be what another one has lacked. A last one has failed with all others.
             if self.list.len() == count || self.list.len() <= 1 || checks >= CHECKS_MAX {
                 break;
             }
             self.reconsider();
         }
-        self.list.splice(..0, hung);
+        self.list.splice(..0, left_out);
+    }
+
+    /// `--check-retries`.
+    pub(super) fn schedule_retries(&mut self, next_retry: impl Fn(u32) -> Option<Duration>) {
         for batch in &mut self.list {
             let is_rejected =
                 matches!(batch.setback, Some(Setback::Rejected(_) | Setback::Hung(_)));
-            if is_rejected && batch.retries < self.retries_max {
-                let pause = RETRY_PAUSE * (1 << batch.retries);
-                batch.retry_at.get_or_insert(Instant::now() + pause);
+            if is_rejected && batch.retry_at.is_none() {
+                batch.retry_at = next_retry(batch.retries);
+                if batch.retry_at.is_none() {
+                    batch.retries = EXHAUSTED;
+                }
             }
         }
     }
@@ -138,13 +174,17 @@ pub(super) fn are_together(a: Option<u64>, b: Option<u64>, gather: Duration) -> 
 }
 
 /// Returns the batches that it couldn't apply.
-fn bisect(mut batches: Vec<Batch>, attempt: &mut Attempt<'_>, checks: &mut usize) -> Vec<Batch> {
+async fn bisect(
+    mut batches: Vec<Batch>,
+    attempt: &mut impl AsyncFnMut(&[&str]) -> Result<(), Setback>,
+    checks: &mut usize,
+) -> Vec<Batch> {
     if batches.iter().all(|it| it.setback.is_some()) {
         return batches;
     }
     *checks += 1;
     let keys = Vec::from_iter(batches.iter().flat_map(|it| it.changes.keys().map(String::as_str)));
-    let Err(setback) = attempt(&keys) else { return Vec::new() };
+    let Err(setback) = attempt(&keys).await else { return Vec::new() };
     if batches.len() == 1 || *checks >= CHECKS_MAX || matches!(setback, Setback::Interrupted) {
         for batch in &mut batches {
             batch.setback.get_or_insert_with(|| setback.clone());
@@ -152,8 +192,8 @@ fn bisect(mut batches: Vec<Batch>, attempt: &mut Attempt<'_>, checks: &mut usize
         return batches;
     }
     // The newer half comes first, because someone may be waiting for it.
-    let newer = bisect(batches.split_off(batches.len() / 2), attempt, checks);
-    let mut rest = bisect(batches, attempt, checks);
+    let newer = Box::pin(bisect(batches.split_off(batches.len() / 2), attempt, checks)).await;
+    let mut rest = Box::pin(bisect(batches, attempt, checks)).await;
     rest.extend(newer);
     rest
 }

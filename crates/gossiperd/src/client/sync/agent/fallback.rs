@@ -1,4 +1,4 @@
-//! Fills the folder of a new machine from the keys' histories, while it can't have the newest values.
+//! Fills the folder of a new machine with earlier values, while it can't have the newest values.
 //!
 //! A machine that has files keeps them instead. So only a folder that was never filled comes here.
 
@@ -12,26 +12,28 @@ use crate::client::sync::plan::{Change, Changes};
 use crate::client::sync::report::Differences;
 use crate::client::sync::stage::SetId;
 
-/// Fetches the retained changes of a key, newest first.
-pub(in crate::client::sync) type History = Box<dyn Fn(&str) -> Result<Vec<Change>, String> + Send>;
-
 /// Its methods return whether they have changed the folder. After an error, a later attempt may work.
 pub(super) struct Fallback<'a> {
     pub(super) service: &'a mut Service,
-    pub(super) history: &'a History,
     pub(super) newest: &'a Changes,
+    /// Gets the keys whose files it changes.
+    pub(super) open: &'a mut BTreeSet<String>,
 }
 
 impl Fallback<'_> {
     /// Takes these keys back in time, one batch of changes after the other, until the check passes. So the
     /// files of one import stay together.
-    pub(super) fn walk_back(&mut self, keys: &[&String], gather: Duration) -> Result<bool, String> {
+    pub(super) async fn walk_back(
+        &mut self,
+        keys: &[&String],
+        gather: Duration,
+    ) -> Result<bool, String> {
         let mut histories = BTreeMap::new();
         for &key in keys {
             // A file that an earlier search has found only moves forward.
             let record = self.service.folder.records().get(key).filter(|it| it.content().is_some());
             let applied = record.and_then(|it| it.stamp.version);
-            let mut changes = self.fetch(key)?;
+            let mut changes = self.service.port.history(key).await?;
             changes.retain(|it| applied.is_none() || applied < it.stamp.version);
             histories.insert(key, changes);
         }
@@ -48,7 +50,7 @@ impl Fallback<'_> {
             }));
             if tried.len() < CHECKS_MAX
                 && tried.insert(contents(&earlier))
-                && self.install(&earlier)?
+                && self.install(&earlier).await?
             {
                 return Ok(true);
             }
@@ -57,7 +59,7 @@ impl Fallback<'_> {
     }
 
     /// Installs a set that the earlier stage has run, if the histories still have all its values.
-    pub(super) fn rebuild(
+    pub(super) async fn rebuild(
         &mut self,
         set: &SetId,
         differences: &Differences,
@@ -67,43 +69,47 @@ impl Fallback<'_> {
             let change = match start {
                 Some(start) => {
                     let is_meant = |it: &Change| it.hash().is_some_and(|it| it.starts_with(start));
-                    self.fetch(key)?.into_iter().find(is_meant)
+                    self.service.port.history(key).await?.into_iter().find(is_meant)
                 }
                 None => Some(Change::default()),
             };
             let Some(change) = change else { return Ok(false) };
             changes.insert(key.clone(), change);
         }
-        let is_the_set = SetId::of(self.service.folder.state().files_after(&changes)) == *set;
-        Ok(is_the_set && self.install(&changes)?)
+        self.install_revision(set, changes).await
     }
 
-    fn fetch(&self, key: &str) -> Result<Vec<Change>, String> {
-        if self.service.hooks.is_stopping() {
-            return Err("the agent is stopping".into());
+    /// Installs a revision, if these values are really all of its files.
+    pub(super) async fn install_revision(
+        &mut self,
+        revision: &SetId,
+        mut changes: Changes,
+    ) -> Result<bool, String> {
+        let folder = &mut self.service.folder;
+        for (key, _) in folder.records().iter().filter(|(_, it)| it.content().is_some()) {
+            changes.entry(key.clone()).or_default();
         }
-        (self.history)(key).map_err(|error| format!("can't read the history of {key}: {error}"))
+        let diff = folder.diff(changes.iter().map(|(key, it)| (key, it.hash())));
+        Ok(folder.revision_with(&diff) == *revision && self.install(&changes).await?)
     }
 
     /// Applies all of the changes, or none.
-    fn install(&mut self, changes: &Changes) -> Result<bool, String> {
-        let mut plan = self.service.plan(changes);
+    async fn install(&mut self, changes: &Changes) -> Result<bool, String> {
+        let mut plan = self.service.plan(changes.keys(), changes);
         if !plan.refused.is_empty() {
             return Ok(false);
         }
         let is_earlier =
             |key: &str| self.newest.get(key).and_then(Change::hash) != changes[key].hash();
+        plan.settled.iter_mut().for_each(|(key, record)| record.is_fallback = is_earlier(key));
         let mut steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, changes)));
         steps.iter_mut().for_each(|step| step.record.is_fallback = is_earlier(step.key));
-        match if steps.is_empty() { Ok(()) } else { self.service.transact(&steps) } {
-            Ok(()) => {}
-            Err(Setback::Rejected(_) | Setback::Hung(_)) => return Ok(false),
-            Err(Setback::Unwritten(error)) => return Err(format!("can't write: {error}")),
-            Err(Setback::Interrupted) => return Err("the agent is stopping".into()),
+        self.open.extend(changes.keys().cloned());
+        match self.service.transact(&steps, &plan.settled).await {
+            Ok(()) => Ok(true),
+            Err(Setback::Rejected(_) | Setback::Hung(_)) => Ok(false),
+            Err(Setback::Unwritten(error)) => Err(format!("can't write: {error}")),
+            Err(Setback::Interrupted) => Err("the agent is stopping".into()),
         }
-        drop(steps);
-        plan.settled.iter_mut().for_each(|(key, record)| record.is_fallback = is_earlier(key));
-        let saved = self.service.folder.save(|state| state.records.append(&mut plan.settled));
-        saved.map(|()| true).map_err(|error| format!("can't write: {error}"))
     }
 }

@@ -1,245 +1,233 @@
-//! Connects the state machines of `stage.rs` to a folder: it probes, rolls back, and asks the gate.
+//! Connects the trial to a folder: it probes, stores what the trial knows, and rolls back.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
-use super::Settings;
+use super::port::{Hook, Reply, Request};
+use super::revision::Retry;
 use super::service::Service;
-use crate::client::sync::folder::{Bar, State};
-use crate::client::sync::peers::Peers;
-use crate::client::sync::plan::{Change, Changes, Value};
-use crate::client::sync::report::{self, Differences, EARLIER_BYTES, json_len};
-use crate::client::sync::stage::{Gate, Heartbeat, SetId, Trial, millis};
-use crate::note;
+use super::status::Summary;
+use super::topic::Topic;
+use crate::client::sync::folder::{Bar, Folder, Record};
+use crate::client::sync::report::Differences;
+use crate::client::sync::stage::{
+    Gate, Peers, RejectedFile, Rejection, SOAK, SetId, Trial, TrialState,
+};
 
-/// The soak time if neither `--soak` nor a later stage gives one.
-const SOAK: Duration = Duration::from_secs(60);
-/// [`Differences`] have this many digits of each hash. The id of the whole set confirms them.
-const HASH_DIGITS: usize = 12;
+/// An agent remembers the failures of this many revisions.
+const REJECTIONS_MAX: usize = 8;
+pub(super) const GONE_BACK: &str = " (it has gone back to the previous files)";
 
 /// The state of an agent that has `--stage` or `--health`.
 pub(super) struct Rollout {
-    stage: Option<String>,
-    after: Option<String>,
-    soak: Option<Duration>,
-    health_every: Option<Duration>,
-    pub(super) peers: Peers,
-    trial: Trial,
-    gate: Option<Gate>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) trial: Trial,
+    pub(super) gate: Option<Gate>,
     /// Why the gate is closed.
-    held: Option<String>,
-    earlier: BTreeMap<SetId, Differences>,
-    started: Instant,
-    next_probe: Instant,
+    pub(super) held: Option<String>,
+    pub(super) retry: Option<Retry>,
+    pub(super) summary: Summary,
+    next_probe: Duration,
 }
 
 impl Rollout {
-    pub(super) fn new(settings: &Settings, service: &Service) -> Option<Self> {
-        let has_health = service.hooks.health.is_some();
-        let Settings { stage, after, health_every, .. } = settings.clone();
-        let soak = settings.soak.or(after.as_ref().map(|_| SOAK));
-        (has_health || stage.is_some()).then(|| {
-            let state = service.folder.state();
-            let mut trial = Trial::new(state.trial.clone(), has_health);
-            trial.observe(SetId::of(state.files()), service.folder.is_intact());
-            let gate = after.clone().zip(soak).map(|(after, soak)| Gate::new(after, soak));
-            let (started, next_probe) = (Instant::now(), Instant::now());
-            let (peers, held, earlier) = Default::default();
-            Self {
-                stage,
-                after,
-                soak,
-                health_every,
-                peers,
-                trial,
-                gate,
-                held,
-                earlier,
-                started,
-                next_probe,
-            }
-        })
+    pub(super) fn new(service: &mut Service, peers: Arc<Peers>) -> Option<Self> {
+        let Service { settings, folder, .. } = service;
+        if !settings.has(Hook::Health) && settings.stage.is_none() {
+            return None;
+        }
+        let meta = folder.meta();
+        let state = meta.revisions.clone().unwrap_or_else(|| meta.trial.clone().into());
+        let soak = settings.soak.unwrap_or(SOAK);
+        let gate = settings.after.clone().map(|after| Gate::new(meta.topic.clone(), after, soak));
+        let mut trial = Trial::new(state, settings.has(Hook::Health));
+        trial.observe(folder.revision());
+        trial.hear_of(&peers.undone);
+        let (held, retry, summary, next_probe) = Default::default();
+        Some(Self { peers, trial, gate, held, retry, summary, next_probe })
     }
 
     /// The longest soak time that this agent or a later stage asks for.
-    fn trial_time(&self) -> Option<Duration> {
-        let later = match &self.stage {
+    pub(super) fn trial_time(&self, Service { settings, .. }: &Service) -> Option<Duration> {
+        let later = match &settings.stage {
             Some(_) => self.peers.soaks.as_ref()?.last().copied().map(Duration::from_millis),
             None => None,
         };
-        Some(self.soak.max(later).unwrap_or(SOAK))
+        Some(settings.soak.or(settings.after.as_ref().map(|_| SOAK)).max(later).unwrap_or(SOAK))
     }
 
-    /// Runs `--health` if it is time to, and if the service has been told to read its files.
-    pub(super) fn probe(&mut self, service: &mut Service) {
-        let Some(pause) = self.health_every else { return };
-        if Instant::now() < self.next_probe || !service.folder.unloaded().is_empty() {
-            return;
+    /// Gets the latest word of the other agents, and returns whether it is new.
+    pub(super) async fn listen(&mut self, service: &mut Service) -> bool {
+        let Reply::Peers(peers) = service.port.ask(Request::Peers).await else { return false };
+        if Arc::ptr_eq(&peers, &self.peers) || peers == self.peers {
+            self.peers = peers;
+            return false;
         }
-        let (start, outcome) = (Instant::now(), service.hooks.health());
-        if service.hooks.is_stopping() {
-            return;
+        for mistake in peers.mistakes.iter().filter(|it| !self.peers.mistakes.contains(it)) {
+            service.port.note(format!("warning: {mistake}"));
         }
-        match (&outcome, self.trial.failure()) {
-            (Err(error), None) => note(error),
-            (Ok(()), Some(_)) => note("healthy again"),
-            _ => {}
-        }
-        self.trial.probe(start - self.started, outcome, self.trial_time());
-        self.next_probe = Instant::now() + pause;
+        self.trial.hear_of(&peers.undone);
+        self.peers = peers;
         // The next round stores it, or reports why it can't.
         _ = self.store(service);
+        true
     }
 
-    fn store(&self, service: &mut Service) -> io::Result<()> {
-        let previous = self.trial.previous().map(|it| it.set.clone());
-        service.kept_sets = previous.into_iter().chain([self.trial.set().clone()]).collect();
-        if service.folder.state().trial == *self.trial.state() {
-            return Ok(());
+    /// Runs `--health` if it is time to, and if the agent has tried to reload. Returns whether that calls for a round.
+    pub(super) async fn probe(&mut self, service: &mut Service) -> bool {
+        let start = service.port.now();
+        let awaits_reload =
+            !service.folder.meta().unloaded.is_empty() && !self.trial.has_failed_reload();
+        if service.settings.once || start < self.next_probe || awaits_reload {
+            return false;
         }
-        service.folder.save(|state| state.trial = self.trial.state().clone())
+        let Some((outcome, _)) = service.run(Hook::Health).await else { return false };
+        let facts = |it: &Trial| (it.state().unhealthy.is_some(), it.state().runs.is_proven);
+        let (before, could_wait) = (facts(&self.trial), self.trial.rollback().is_none());
+        self.trial.probe(start, outcome, self.trial_time(service));
+        match (&self.trial.state().unhealthy, before.0) {
+            (Some(error), false) => service.port.note(error),
+            (None, true) => service.port.note("healthy again"),
+            _ => {}
+        }
+        self.next_probe = service.port.now() + service.settings.health_every;
+        // The next round stores it, or reports why it can't.
+        _ = self.store(service);
+        facts(&self.trial) != before || could_wait && self.trial.rollback().is_some()
     }
 
-    /// Tells the trial if the folder's records have become another set.
+    pub(super) fn reloaded(
+        &mut self,
+        service: &Service,
+        outcome: Result<(), String>,
+        time: Duration,
+    ) {
+        if outcome.is_ok() || !self.trial.has_failed_reload() {
+            self.postpone_probe(service);
+        }
+        let now = service.port.now();
+        self.trial.reloaded(now.saturating_sub(time), now, outcome);
+    }
+
+    /// A probe says nothing about new files until the service has had time to read them.
+    fn postpone_probe(&mut self, service: &Service) {
+        self.next_probe =
+            service.grace_until.max(service.port.now() + service.settings.health_every);
+    }
+
+    pub(super) fn store(&self, service: &mut Service) -> io::Result<()> {
+        let state @ TrialState { runs, good, fallback, .. } = self.trial.state();
+        let kept = good.iter().chain([runs]).map(|it| &it.set).chain(fallback);
+        service.kept = kept.filter(|it| !it.is_empty()).cloned().collect();
+        let released = match &service.folder.meta().revisions {
+            Some(stored) if stored == state => return Ok(()),
+            Some(_) => None,
+            None => released_rejection(&mut service.folder),
+        };
+        service.folder.save(|meta| {
+            (meta.revisions, meta.trial) = (Some(state.clone()), state.into());
+            meta.rejections.extend(released);
+        })
+    }
+
+    /// Tells the trial if the folder's records have become another revision.
     pub(super) fn notice(&mut self, service: &mut Service) -> io::Result<()> {
-        let set = SetId::of(service.folder.state().files());
-        if set != *self.trial.set() {
-            self.trial.observe(set, true);
-            self.postpone_probe(service.grace_until);
-        }
-        // The files of another cluster are nothing to go back to.
-        if !service.folder.state().strays.is_empty() {
-            self.trial.forget_previous();
+        let revision = service.folder.revision();
+        if revision != *self.trial.set() {
+            self.trial.observe(revision);
+            self.postpone_probe(service);
         }
         self.store(service)
     }
 
     /// Ends a round.
-    pub(super) fn conclude(&mut self, service: &mut Service, changes: &Changes) -> io::Result<()> {
-        self.notice(service)?;
-        self.trial.observe(self.trial.set().clone(), service.folder.is_intact());
-        let state = service.folder.state();
-        self.earlier.clear();
-        for set in service.kept_sets.iter().rev().filter(|it| !it.is_empty()) {
-            let differences = differences(state, set, changes);
-            if json_len(&(&self.earlier, set, &differences)) <= EARLIER_BYTES {
-                self.earlier.insert(set.clone(), differences);
+    pub(super) fn conclude(&mut self, service: &mut Service, topic: &Topic) -> io::Result<()> {
+        let noticed = self.notice(service);
+        // The files of another cluster are no revision of this one.
+        let is_foreign = service.folder.meta().is_unfilled && service.folder.file_count() > 0;
+        self.trial.set_intact(!is_foreign && service.folder.is_intact(&topic.open));
+        self.summary = Summary::new(&self.trial, &service.folder, topic);
+        noticed.and(self.store(service))
+    }
+
+    pub(super) fn reject(service: &mut Service, rejection: Rejection) -> io::Result<()> {
+        service.folder.save(|meta| {
+            if rejection.has_run {
+                meta.barred = released_bars(&rejection);
             }
-        }
-        self.store(service)
+            meta.rejections.retain(|it| it.revision != rejection.revision);
+            meta.rejections.push(rejection);
+            meta.rejections.drain(..meta.rejections.len().saturating_sub(REJECTIONS_MAX));
+        })
     }
 
-    /// A probe says nothing about new files until the service has had time to read them.
-    pub(super) fn postpone_probe(&mut self, grace_until: Instant) {
-        self.next_probe = grace_until.max(Instant::now() + self.health_every.unwrap_or_default());
-    }
-
-    pub(super) fn must_roll_back(&self) -> bool {
-        self.trial.rollback().is_some()
-    }
-
-    /// Brings back the previous set if the present one has failed during its soak. These files have run
-    /// here, so no check stands in their way.
-    pub(super) fn roll_back(&mut self, service: &mut Service) -> io::Result<()> {
-        let Some(set) = self.trial.rollback() else { return Ok(()) };
-        let failure = self.trial.failure().unwrap_or_default();
-        let error = format!("{failure} (it has gone back to the previous files)");
-        if let Some(changes) = way_back(service, set)? {
-            // If the agent crashes after this, the trial still asks for the rollback.
-            service.folder.save(|State { records, barred, .. }| {
-                for (key, record) in records.iter().filter(|(key, _)| changes.contains_key(*key)) {
-                    barred
-                        .insert(key.clone(), Bar { record: record.clone(), error: error.clone() });
-                }
-            })?;
-            let mut plan = service.plan(&changes);
-            let steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, &changes)));
-            _ = service.folder.transact(&steps, || Ok(()))?;
-            steps.iter().for_each(|step| note(&format!("rolled back {}", step.key)));
-            drop(steps);
-            service.folder.save(|state| state.records.append(&mut plan.settled))?;
-        } else {
-            note("can't roll back, because there is no copy of the previous files");
-        }
+    /// Goes back if the folder's revision has failed its trial.
+    pub(super) fn roll_back(&mut self, service: &mut Service, topic: &mut Topic) -> io::Result<()> {
         self.notice(service)?;
-        if self.must_roll_back() {
-            self.trial.forget_previous();
+        let Some((fallback, error)) = self.trial.rollback() else { return Ok(()) };
+        if let Some(changes) = service.folder.way_back(fallback)? {
+            let files = BTreeMap::from_iter(changes.iter().map(|(key, earlier)| {
+                let record = service.folder.records().get(key).cloned().unwrap_or_default();
+                let (hash, instead) =
+                    (record.content().map(Into::into), earlier.hash().map(Into::into));
+                (key.clone(), RejectedFile { stamp: record.stamp, hash, instead })
+            }));
+            let (revision, error) = (self.trial.set().clone(), error.clone());
+            let version =
+                Some(self.trial.state().runs.version).filter(|it| *it > 0).unwrap_or(topic.written);
+            // If the agent crashes after this, the trial still asks for the rollback.
+            Self::reject(
+                service,
+                Rejection { revision, error, version, has_run: true, was_empty: false, files },
+            )?;
+            topic.open.extend(changes.keys().cloned());
+            service.restore(&changes)?;
+        } else {
+            service.port.note("can't roll back, because there is no copy of the previous files");
         }
+        self.trial.went_back(service.folder.revision());
+        self.postpone_probe(service);
         self.store(service)
     }
 
-    /// Whether the agent may apply the topic's newest set.
-    pub(super) fn admit(&mut self, wanted: &SetId, is_overridden: bool, topic: &str) -> bool {
-        let Some(gate) = &mut self.gate else { return true };
-        let verdict = gate.admit(wanted, is_overridden, &self.trial, &self.peers.witnesses);
-        self.held = verdict.err().map(|hold| gate.explain(&hold, topic));
-        self.held.is_none()
-    }
-
-    pub(super) fn held(&self) -> Option<&str> {
-        self.held.as_deref()
-    }
-
-    /// The earlier sets that the gate admits, newest first.
+    /// The earlier revisions that the gate admits for a new machine, newest first.
     pub(super) fn fallbacks(&self) -> Vec<(SetId, Differences)> {
-        let sets = self.gate.iter().flat_map(|gate| gate.fallbacks(&self.peers.witnesses));
+        let sets = self.gate.iter().flat_map(|gate| gate.fallbacks(&self.trial, &self.peers));
+        let sets = sets.filter(|set| Some(set) != self.trial.wanted());
         sets.filter_map(|set| Some((set.clone(), self.peers.earlier.get(&set)?.clone()))).collect()
     }
-
-    pub(super) fn report(&self, service: &Service) -> report::Rollout {
-        let has_health = service.hooks.health.is_some();
-        let has_fallen_back = service.folder.records().values().any(|it| it.is_fallback);
-        let fallback = if has_fallen_back { " (it has fallen back to earlier files)" } else { "" };
-        // The last stage is usually the largest, and no other one needs its differences.
-        let is_followed =
-            self.after.is_none() || self.peers.soaks.as_ref().is_some_and(|it| !it.is_empty());
-        report::Rollout {
-            stage: self.stage.clone(),
-            after: self.after.clone(),
-            soak_ms: self.after.as_ref().and(self.soak).map_or(0, millis),
-            trial_ms: if has_health { millis(self.trial_time().unwrap_or(SOAK)) } else { 0 },
-            soaking: self.trial.is_soaking(),
-            unhealthy: self.trial.failure().filter(|_| has_health).map(Into::into),
-            held: self.held.as_ref().map(|reason| format!("{reason}{fallback}")),
-            restarts: self.gate.as_ref().map_or(0, Gate::restarts),
-            earlier: if self.stage.is_some() && is_followed {
-                self.earlier.clone()
-            } else {
-                BTreeMap::new()
-            },
-        }
-    }
-
-    pub(super) fn heartbeat(&self, failure: Option<&str>) -> Heartbeat {
-        if self.stage.is_none() {
-            return Heartbeat::default();
-        }
-        let (runs, previous) = (Some(self.trial.proof()), self.trial.previous().cloned());
-        Heartbeat { runs, previous, failure: failure.map(Into::into), ..Heartbeat::default() }
-    }
 }
 
-/// The changes that lead back to a set, unless the copy of a file is missing.
-fn way_back(service: &Service, set: &SetId) -> io::Result<Option<Changes>> {
-    let (state, mut changes) = (service.folder.state(), Changes::new());
-    for (key, earlier) in state.earlier.get(set).into_iter().flatten() {
-        if earlier.content() == state.records.get(key).and_then(|it| it.content()) {
-            continue;
-        }
-        let value = match earlier.content().map(|hash| service.folder.kept(hash)).transpose()? {
-            Some(None) => return Ok(None),
-            bytes => bytes.flatten().map(Value::new),
-        };
-        changes.insert(key.clone(), Change { stamp: earlier.stamp.clone(), value });
-    }
-    Ok(Some(changes))
+/// The rollback that version 0.5.0 has stored.
+fn released_rejection(folder: &mut Folder) -> Option<Rejection> {
+    let bars = folder.meta().barred.clone();
+    let error = bars.values().next()?.error.trim_end_matches(GONE_BACK).into();
+    let revision =
+        folder.revision_with(&folder.diff(bars.iter().map(|(key, it)| (key, it.record.content()))));
+    let version = bars.values().filter_map(|it| it.record.stamp.version).max().unwrap_or(0);
+    let files = bars.into_iter().map(|(key, Bar { record, .. })| {
+        let (hash, instead) =
+            (record.content().map(Into::into), folder.content(&key).map(Into::into));
+        (key, RejectedFile { stamp: record.stamp, hash, instead })
+    });
+    Some(Rejection {
+        revision,
+        error,
+        version,
+        has_run: true,
+        was_empty: false,
+        files: files.collect(),
+    })
 }
 
-fn differences(state: &State, set: &SetId, changes: &Changes) -> Differences {
-    let files = state.files_of(set);
-    let differs = |key: &&str| files.get(key).copied() != changes.get(*key).and_then(Change::hash);
-    let keys = files.keys().copied().chain(changes.keys().map(String::as_str)).filter(differs);
-    let start = |hash: &&str| hash.chars().take(HASH_DIGITS).collect();
-    keys.map(|key| (key.into(), files.get(key).map(start))).collect()
+/// A rollback as version 0.5.0 reads it.
+fn released_bars(rejection: &Rejection) -> BTreeMap<String, Bar> {
+    let bars =
+        rejection.files.clone().into_iter().map(|(key, RejectedFile { stamp, hash, .. })| {
+            let error = format!("{}{GONE_BACK}", rejection.error);
+            (key, Bar { record: Record { stamp, hash, ..Record::default() }, error })
+        });
+    bars.collect()
 }

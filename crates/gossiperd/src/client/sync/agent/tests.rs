@@ -1,21 +1,25 @@
 //! Rounds on a real folder, with real hooks.
 
 mod access;
+mod costs;
+mod host;
 mod rollouts;
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tempfile::TempDir;
 
+use self::host::Host;
 use super::super::folder::Step;
+use super::super::hook::Hooks;
 use super::super::plan::{Change, Value};
 use super::super::report::Stamp;
-use super::super::tree::{Found, Layout, PRIVATE};
+use super::super::stage::{Peers, Roster};
+use super::super::tree::{Found, Layout, PRIVATE, Tree};
 use super::*;
 
 const GATHER_MS: u64 = 100;
@@ -23,7 +27,7 @@ const GATHER_MS: u64 = 100;
 /// An agent whose check refuses the word `bad`, and the word `needs` unless a file `base` exists.
 struct Machine {
     home: TempDir,
-    agent: Option<Agent>,
+    agent: Option<Host>,
     version: u64,
     /// Every change that [`Self::news`] has made, oldest first.
     history: Arc<Mutex<Vec<(String, Change)>>>,
@@ -32,7 +36,7 @@ struct Machine {
     health: Option<String>,
     state_dir: Option<PathBuf>,
     source: Source,
-    peers: Peers,
+    roster: Roster,
 }
 
 impl Machine {
@@ -42,15 +46,15 @@ impl Machine {
             agent: None,
             version: 0,
             history: Arc::default(),
-            settings: Settings {
-                gather: Duration::from_millis(GATHER_MS),
-                health_every: Some(Duration::ZERO),
-                ..Settings::default()
-            },
+            settings: Settings { gather: Duration::from_millis(GATHER_MS), ..Settings::default() },
             health: None,
             state_dir: None,
             source: Source { has_values: true, ..Source::default() },
-            peers: Peers::default(),
+            roster: Roster {
+                has_reports: Some(true),
+                has_heartbeats: [("canary".into(), true)].into(),
+                ..Roster::default()
+            },
         };
         fs::create_dir(machine.path("")).unwrap();
         machine.restart(false, None);
@@ -76,21 +80,22 @@ impl Machine {
             timeout: Duration::from_secs(120),
             is_stopping: Arc::default(),
         };
-        // A hook of another test shares the lock from its fork to its exec.
-        let folder = loop {
-            let layout = Layout { folder: self.path(""), state_dir: self.state_dir.clone(), mode };
-            match Folder::open(layout, "t") {
-                Err(error) if error.to_string().contains("uses it") => std::thread::yield_now(),
-                folder => break folder.unwrap(),
-            }
-        };
-        let all = self.history.clone();
-        let history = Box::new(move |key: &str| {
-            let all = all.lock().unwrap();
-            Ok(all.iter().rev().filter(|it| it.0 == key).map(|it| it.1.clone()).collect())
-        });
         let settings = Settings { take_over: takes_over, ..self.settings.clone() };
-        self.agent = Some(Agent::new(folder, hooks, history, settings));
+        self.agent = Some(Host::new(self.open(mode), hooks, settings));
+    }
+
+    fn open(&self, mode: Option<u32>) -> Folder {
+        // A hook of another test shares the lock from its fork to its exec.
+        loop {
+            match Tree::open(Layout {
+                folder: self.path(""),
+                state_dir: self.state_dir.clone(),
+                mode,
+            }) {
+                Err(error) if error.to_string().contains("uses it") => std::thread::yield_now(),
+                tree => return Folder::open(Box::new(tree.unwrap()), "t").unwrap(),
+            }
+        }
     }
 
     /// Changes that are made together, after a pause. `a=1` sets a key, and `a` removes it.
@@ -110,13 +115,15 @@ impl Machine {
     /// A step with a round.
     fn step(&mut self, news: News) -> Output {
         let agent = self.agent.as_mut().unwrap();
-        agent.next_round = Instant::now();
-        agent.step(Input { news, source: self.source.clone(), peers: self.peers.clone() })
+        agent.now += ROUND_EVERY;
+        let peers =
+            self.roster.peers("me", self.settings.stage.as_deref(), self.settings.after.as_deref());
+        agent.step(Reply::Step(news, self.source.clone()), &peers, &self.history.lock().unwrap())
     }
 
     /// Returns the keys that aren't applied, with their errors.
     fn round(&mut self, news: News) -> BTreeMap<String, String> {
-        let Report { keys, errors, .. } = self.step(news).report.unwrap();
+        let Report { keys, errors, .. } = self.step(news).status.unwrap().report;
         keys.into_iter().filter_map(|(key, it)| Some((key, errors[it.error?].clone()))).collect()
     }
 
@@ -336,13 +343,15 @@ fn a_rollback_after_a_crash_spares_a_file_that_was_repaired_by_hand() {
     let mut it = Machine::new();
     it.apply(&["a=1", "b=1", "c=1"]);
     let news = it.news(&["a=2", "b=2", "c", "d/e=2"]);
-    let folder = &mut it.agent.as_mut().unwrap().service.folder;
+    it.agent = None;
+    let mut folder = it.open(None);
     let steps = Vec::from_iter(news.iter().map(|(key, change)| {
         let (change, old): (_, Found) = (change.as_ref().unwrap(), folder.look(key).unwrap());
         let bytes = change.value.as_ref().map(|_| &b"2"[..]);
         Step { key, old, bytes, record: change.record() }
     }));
-    catch_unwind(AssertUnwindSafe(|| folder.transact(&steps, || panic!("a crash")))).unwrap_err();
+    folder.begin(&steps).unwrap();
+    drop(folder);
     assert_eq!(it.files(), ["a=2", "b=2", "d/e=2"]);
     fs::write(it.path("b"), "repaired").unwrap();
     it.restart(false, None);
@@ -358,9 +367,11 @@ fn a_hook_that_hangs_is_killed_and_its_output_is_bounded() {
         timeout,
         is_stopping: Arc::default(),
     };
-    let error = hooks("sleep 600 & sleep 600", Duration::from_millis(50)).check().unwrap_err();
-    assert_eq!(error, "check: killed after 50ms");
     let error =
-        hooks("seq 100000; echo why >&2; exit 3", Duration::from_secs(120)).check().unwrap_err();
+        hooks("sleep 600 & sleep 600", Duration::from_millis(50)).run(Hook::Check).unwrap_err();
+    assert_eq!(error, "check: killed after 50ms");
+    let error = hooks("seq 100000; echo why >&2; exit 3", Duration::from_secs(120))
+        .run(Hook::Check)
+        .unwrap_err();
     assert!(error.len() < 1_100 && error.ends_with("100000\nwhy"), "{error}");
 }

@@ -1,7 +1,8 @@
 //! The file `.gossiper-sync/state`.
 //!
-//! Version 0.4.1 reads the fields up to `journal`, ignores the others, and drops them when it writes the
-//! file. So each later field has a default, with which the agent is still correct.
+//! Version 0.4.1 reads `topic`, `records`, `folders`, `unloaded`, and `journal`. Each release ignores the fields
+//! that it doesn't know, and drops them when it writes the file. So each later field has a default, with which
+//! the agent is still correct.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Not;
@@ -9,10 +10,12 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 use crate::client::sync::access::Access;
-use crate::client::sync::plan::{Change, Changes};
 use crate::client::sync::report::Stamp;
-use crate::client::sync::stage::{SetId, TrialState};
+use crate::client::sync::stage::{Rejection, ReleasedTrial, SetId, TrialState};
+use crate::client::sync::tree::ancestors;
 use crate::client::view::ClusterIds;
+
+pub(in crate::client::sync) type Records = BTreeMap<String, Record>;
 
 /// The last change of a key that the folder reflects.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,20 +40,11 @@ impl Record {
     }
 }
 
-/// A change that was rolled back because the machine became unhealthy.
+/// How version 0.5.0 stores one file of a [`Rejection`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(in crate::client::sync) struct Bar {
     pub(crate) record: Record,
     pub(crate) error: String,
-}
-
-impl Bar {
-    /// Only writing the key again lifts a bar, and the renewal of a TTL doesn't count as that.
-    pub(crate) fn covers(&self, change: &Change) -> bool {
-        let has_ttl = change.value.as_ref().is_some_and(|it| it.has_ttl);
-        change.hash() == self.record.content()
-            && (has_ttl || change.stamp.is_same(&self.record.stamp))
-    }
 }
 
 /// The undo record of a step.
@@ -62,11 +56,21 @@ pub(super) struct Undo {
 }
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::client::sync) struct State {
-    pub(crate) topic: String,
-    pub(crate) records: BTreeMap<String, Record>,
+pub(super) struct State {
+    pub(super) records: Records,
     /// The subfolders that the agent has created. It deletes them when they are empty.
     pub(super) folders: BTreeSet<String>,
+    /// The last known access of the records' files and subfolders, also of those that are deleted.
+    #[serde(default)]
+    pub(super) access: BTreeMap<String, Access>,
+    #[serde(flatten)]
+    pub(super) meta: Meta,
+}
+
+/// The part of the state whose size follows the latest changes, and not the number of files.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::client::sync) struct Meta {
+    pub(crate) topic: String,
     /// The keys whose files have changed since the last successful reload.
     pub(crate) unloaded: BTreeSet<String>,
     /// Not empty while the folder may have files that haven't passed the check.
@@ -81,57 +85,84 @@ pub(in crate::client::sync) struct State {
     /// The folder has never had a complete set of files.
     #[serde(default)]
     pub(crate) is_unfilled: bool,
-    /// The last known access of the records' files and subfolders, also of those that are deleted.
+    /// For each of the trial's revisions, its versions of the files that later transactions touch.
     #[serde(default)]
-    pub(super) access: BTreeMap<String, Access>,
+    pub(crate) earlier: BTreeMap<SetId, Records>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) revisions: Option<TrialState>,
+    /// The revisions that have failed here, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rejections: Vec<Rejection>,
+    /// The batches that the check has rejected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rejected_batches: Vec<RejectedBatch>,
+
+    /// These two repeat `revisions` and `rejections` for version 0.5.0. They count only if that has written the file.
     #[serde(default)]
-    pub(crate) trial: TrialState,
-    /// For each of the trial's sets, its versions of the files that later transactions touch.
-    #[serde(default)]
-    pub(crate) earlier: BTreeMap<SetId, BTreeMap<String, Record>>,
+    pub(crate) trial: ReleasedTrial,
     #[serde(default)]
     pub(crate) barred: BTreeMap<String, Bar>,
 }
 
-/// Keys, with the hashes of their files.
-type Files<'a> = BTreeMap<&'a str, &'a str>;
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(in crate::client::sync) struct RejectedBatch {
+    pub(crate) changes: BTreeMap<String, Stamp>,
+    pub(crate) error: String,
+    pub(crate) has_hung: bool,
+}
+
+impl Meta {
+    pub(crate) fn forget_revisions(&mut self) {
+        (self.revisions, self.rejections, self.earlier, self.trial, self.barred) =
+            Default::default();
+    }
+}
+
+/// One atomic change of the [`State`].
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Edit {
+    /// `None` forgets a key.
+    pub(super) records: BTreeMap<String, Option<Record>>,
+    /// Whether each of these subfolders is the agent's.
+    pub(super) folders: BTreeMap<String, bool>,
+    pub(super) access: BTreeMap<String, Access>,
+    pub(super) meta: Option<Meta>,
+}
 
 impl State {
-    pub(crate) fn files(&self) -> Files<'_> {
-        self.records.iter().filter_map(|(key, it)| Some((&**key, it.content()?))).collect()
+    /// Takes out of an edit what wouldn't change anything.
+    pub(super) fn reduce(&self, edit: &mut Edit) {
+        edit.records.retain(|key, it| self.records.get(key) != it.as_ref());
+        edit.folders.retain(|path, is_own| self.folders.contains(path) != *is_own);
+        edit.access.retain(|path, it| self.access.get(path) != Some(it));
+        edit.meta.take_if(|it| *it == self.meta);
     }
 
-    /// The files that the folder would have after these changes.
-    pub(crate) fn files_after<'a>(&'a self, changes: &'a Changes) -> Files<'a> {
-        self.files_with(changes.iter().map(|(key, it)| (key, it.hash())))
-    }
-
-    /// The files of one of the trial's sets.
-    pub(crate) fn files_of(&self, set: &SetId) -> Files<'_> {
-        let earlier = self.earlier.get(set).into_iter().flatten();
-        self.files_with(earlier.map(|(key, it)| (key, it.content())))
-    }
-
-    fn files_with<'a>(
-        &'a self,
-        others: impl Iterator<Item = (&'a String, Option<&'a str>)>,
-    ) -> Files<'a> {
-        let mut files = self.files();
-        for (key, hash) in others {
-            match hash {
-                Some(hash) => files.insert(key, hash),
-                None => files.remove(&**key),
-            };
+    pub(super) fn apply(&mut self, edit: Edit) {
+        for (key, record) in edit.records {
+            match record {
+                Some(record) => _ = self.records.insert(key, record),
+                None => self.forget(&key),
+            }
         }
-        files
+        for (path, is_own) in edit.folders {
+            _ = if is_own { self.folders.insert(path) } else { self.folders.remove(&path) };
+        }
+        self.access.extend(edit.access);
+        if let Some(meta) = edit.meta {
+            self.meta = meta;
+        }
     }
 
-    /// Forgets all that another cluster has said, but still owns the files.
-    pub(crate) fn disown_cluster(&mut self) {
-        self.records.retain(|_, it| it.hash.is_some());
-        self.records.values_mut().for_each(|it| it.stamp = Stamp::default());
-        self.strays = self.records.keys().cloned().collect();
-        self.is_unfilled = true;
-        (self.trial, self.earlier, self.barred) = Default::default();
+    fn forget(&mut self, key: &str) {
+        self.records.remove(key);
+        for path in ancestors(key).chain([key]) {
+            let prefix = format!("{path}/");
+            let next = self.records.range(prefix.clone()..).next();
+            if !self.records.contains_key(path) && next.is_none_or(|it| !it.0.starts_with(&prefix))
+            {
+                self.access.remove(path);
+            }
+        }
     }
 }

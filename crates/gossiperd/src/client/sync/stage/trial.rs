@@ -1,52 +1,82 @@
-//! Counts how long a machine's files have been healthy, and decides when they must be rolled back.
+//! Counts how long a machine's revision has been healthy, and decides when the machine must go back.
+
+mod released;
 
 use std::mem;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Proof, SetId, millis};
+pub(crate) use self::released::ReleasedTrial;
+use super::{Proof, Rule, SetId, UNDONE_MAX, Undone, millis};
 
-/// The result of the last probe of the present set.
-#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-enum Health {
-    #[default]
-    Unknown,
-    Passing,
-    Failing(String),
-}
+/// A reload that has failed for this long counts like a failed probe. It is the default of `--hook-timeout`, so one
+/// reload that hangs is enough.
+const RELOAD_PATIENCE: Duration = Duration::from_secs(20);
 
-/// The part of a [`Trial`] that outlasts the process. It changes a few times for each set.
+/// A revision, and what the machine has found out about it.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct TrialState {
-    set: SetId,
-    health: Health,
-    /// The set has passed its soak. From then on, a failure is no reason to roll it back.
-    is_proven: bool,
-    /// The healthy time that the set keeps after a restart of the agent. A failure takes it away.
+#[serde(default)]
+pub(crate) struct Tried {
+    pub(crate) set: SetId,
+    /// Orders revisions: the topic's version when it had this one. It is 0 if the machine hasn't seen that.
+    pub(crate) version: u64,
+    /// It has passed its soak. From then on, a failure is no reason to roll it back.
+    pub(crate) is_proven: bool,
+    /// The healthy time that it keeps after a restart of the agent.
     credit_ms: u64,
-    /// The service doesn't run exactly this set: someone has edited a file, or the reload has failed.
-    is_disturbed: bool,
-    /// The set to go back to. It was healthy when the machine left it.
-    previous: Option<Proof>,
+    /// A writer has undone it. It proves nothing until it is written again.
+    is_undone: bool,
 }
 
-/// The health of the set of files that one machine runs.
+/// The part of a [`Trial`] that outlasts the process. It changes a few times for each revision.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct TrialState {
+    /// The revision in the folder.
+    pub(crate) runs: Tried,
+    /// The error of `--health`, while it fails with that revision.
+    pub(crate) unhealthy: Option<String>,
+    /// The last good revision, which may be the one in the folder, and the good one before it. Neither is empty.
+    pub(crate) good: Option<Tried>,
+    pub(crate) previous: Option<Tried>,
+    /// Where the machine goes if its revision fails. Invariant: a proven revision has none.
+    pub(crate) fallback: Option<SetId>,
+    /// The revision has failed with this error, and the machine hasn't gone back yet.
+    verdict: Option<String>,
+    pub(crate) undone: Undone,
+}
+
+/// The life of the revisions on one machine.
 ///
-/// The caller says which set is in the folder with [`Self::observe`], and passes on the results of
-/// `--health` with [`Self::probe`]. It stores [`Self::state`] after each, and rolls back whenever
-/// [`Self::rollback`] names a set. Times count from any fixed moment of this process.
+/// The caller says which revision the topic has with [`Self::want`], and which is in the folder with
+/// [`Self::observe`]. It passes on the results of reloads and probes, stores [`Self::state`] after each call, and goes
+/// back whenever [`Self::rollback`] names a revision. Times count from the start of the process.
+#[derive(Default)]
 pub(crate) struct Trial {
     state: TrialState,
-    /// Without `--health`, every probe passes, so there is nothing to prove.
+    /// Without `--health`, a revision is good as soon as the service has loaded it.
     has_health: bool,
+    /// The topic's revision and version.
+    wanted: Option<(SetId, u64)>,
+    /// The service doesn't run exactly the revision: someone has edited a file, or a reload is due.
+    is_disturbed: bool,
     /// The first and the last of the probes that have passed without a break.
     streak: Option<(Duration, Duration)>,
+    /// The last probe of this revision has passed.
+    runs_well: bool,
+    /// This process has seen the service fail, and not recover. What an earlier one saw may have been a shutdown.
+    is_failing: bool,
+    /// Until then, or until the service first works, failures only mean that it is starting.
+    starts_until: Duration,
+    /// Since when each reload has failed, and the error once it counts.
+    reload_fails: Option<(Duration, Option<String>)>,
 }
 
 impl Trial {
-    pub(crate) fn new(state: TrialState, has_health: bool) -> Self {
-        Self { state, has_health, streak: None }
+    pub(crate) fn new(mut state: TrialState, has_health: bool) -> Self {
+        state.unhealthy.take_if(|_| !has_health);
+        Self { state, has_health, ..Self::default() }
     }
 
     pub(crate) fn state(&self) -> &TrialState {
@@ -54,104 +84,280 @@ impl Trial {
     }
 
     pub(crate) fn set(&self) -> &SetId {
-        &self.state.set
+        &self.state.runs.set
     }
 
-    /// The folder has this set. It is `is_intact` if the service runs exactly these files.
-    pub(crate) fn observe(&mut self, set: SetId, is_intact: bool) {
-        if set != self.state.set {
-            self.change_to(set);
-        }
-        if mem::replace(&mut self.state.is_disturbed, !is_intact) == is_intact {
-            (self.streak, self.state.credit_ms) = (None, 0);
+    pub(crate) fn wanted(&self) -> Option<&SetId> {
+        self.wanted.as_ref().map(|it| &it.0)
+    }
+
+    /// The service may be starting now, and has until then.
+    pub(crate) fn allow_start(&mut self, until: Duration) {
+        if Rule::ServiceMayStart.holds() {
+            self.starts_until = until;
         }
     }
 
-    fn change_to(&mut self, set: SetId) {
-        let before = self.state.previous.take();
-        let returned = before.clone().filter(|it| it.set == set && !set.is_empty());
-        // Someone has undone this set, so no new machine should get it.
-        let healthy_ms = if returned.is_some() { 0 } else { self.healthy_ms() };
-        let left = Proof { set: self.state.set.clone(), healthy_ms };
-        let has_none = before.as_ref().is_none_or(|it| it.set.is_empty());
-        let previous = match self.state.health {
-            // The machine wasn't healthy before the new set, so a failure doesn't speak against that set.
-            Health::Failing(_) => None,
-            // The service has never loaded the set.
-            Health::Unknown if self.state.is_disturbed => before.filter(|it| it.set != set),
-            _ if self.state.is_proven => Some(left),
-            Health::Passing if has_none => Some(left),
-            // A set that is replaced during its soak may yet be the cause of a failure.
-            _ => before.filter(|it| it.set != set),
+    /// Whether this is one of the machine's good revisions, and nobody has undone it.
+    pub(crate) fn is_return(&self, set: &SetId) -> bool {
+        self.state.good.iter().chain(&self.state.previous).any(|it| it.set == *set && !it.is_undone)
+    }
+
+    pub(crate) fn undone_at(&self, set: &SetId) -> u64 {
+        self.state.undone.get(set).copied().unwrap_or(0)
+    }
+
+    /// The topic has this revision. If that is a return, it undoes all that came after it.
+    pub(crate) fn want(&mut self, set: SetId, version: u64) {
+        let before = self.wanted.replace((set.clone(), version)).map(|it| it.0);
+        if before.as_ref() != Some(&set) && self.is_return(&set) {
+            let own = self.state.good.iter().chain([&self.state.runs]);
+            let own = own.map(|it| (it.set.clone(), it.version.max(version)));
+            let later = Vec::from_iter(own.chain(before.map(|it| (it, version))));
+            for (undone, version) in later.into_iter().filter(|it| it.0 != set) {
+                self.undo(undone, version);
+            }
+        }
+        self.date();
+    }
+
+    /// Other agents have seen these undos, which this one may have missed.
+    pub(crate) fn hear_of(&mut self, undone: &Undone) {
+        for (set, &version) in undone {
+            let known = &self.state.undone;
+            let is_recent =
+                known.len() < UNDONE_MAX || known.iter().any(|it| (it.1, it.0) < (&version, set));
+            if version > self.undone_at(set) && is_recent {
+                self.undo(set.clone(), version);
+            }
+        }
+        self.date();
+    }
+
+    fn undo(&mut self, set: SetId, version: u64) {
+        if set.is_empty() || !Rule::UndoErasesProofs.holds() {
+            return;
+        }
+        let TrialState { runs, good, previous, undone, .. } = &mut self.state;
+        self.streak.take_if(|_| runs.set == set);
+        previous.take_if(|it| it.set == set);
+        for it in good.iter_mut().chain([runs]).filter(|it| it.set == set) {
+            *it = Tried { set: set.clone(), is_undone: true, ..Tried::default() };
+        }
+        let known = undone.entry(set).or_default();
+        *known = version.max(*known);
+        if undone.len() > UNDONE_MAX {
+            let oldest = undone.iter().min_by_key(|it| (it.1, it.0)).map(|it| it.0.clone());
+            undone.retain(|set, _| Some(set) != oldest.as_ref());
+        }
+    }
+
+    /// If the machine runs the topic's revision, that gets its version. Writers' clocks differ, so this makes sure
+    /// that the version is above those of earlier events.
+    fn date(&mut self) {
+        let Some((set, version)) = self.wanted.as_ref().filter(|it| it.0 == *self.set()) else {
+            return;
         };
-        self.streak = None;
-        self.state = TrialState {
-            set,
-            is_proven: returned.is_some() || !self.has_health,
-            credit_ms: returned.map_or(0, |it| it.healthy_ms),
-            previous,
-            ..TrialState::default()
+        if self.state.runs.version == 0 {
+            let earlier =
+                self.state.good.as_ref().map_or(0, |it| it.version).max(self.undone_at(set));
+            self.state.runs.version = earlier.saturating_add(1).max(*version);
+            self.state.runs.is_undone = false;
+            if self.state.runs.is_proven {
+                self.prove(0);
+            }
+        }
+    }
+
+    /// The folder has this revision. If it is another one than before, its trial begins.
+    pub(crate) fn observe(&mut self, set: SetId) {
+        if set == *self.set() {
+            return;
+        }
+        if self.state.verdict.is_some() {
+            return self.went_back(set);
+        }
+        // If the service was failing before, a failure doesn't speak against the new revision.
+        let is_excused = self.is_failing && self.state.fallback.is_none();
+        let is_return = self.is_return(&set);
+        let ran = Some(self.set()).filter(|it| is_return && self.runs_well && !it.is_empty());
+        let fallback = ran.or(self.state.good.as_ref().map(|it| &it.set));
+        let fallback = fallback.filter(|it| **it != set && !is_excused).cloned();
+        self.begin(Tried { set, ..Tried::default() }, fallback);
+        if is_return && !Rule::ReturnSoaks.holds() {
+            self.prove(0);
+        }
+    }
+
+    /// The rollback is over. If copies were missing, the folder has another revision than the fallback.
+    pub(crate) fn went_back(&mut self, set: SetId) {
+        let (_, fallback) = (self.state.verdict.take(), self.state.fallback.take());
+        if set == *self.set() {
+            return;
+        }
+        self.is_failing = false;
+        match self.state.good.clone() {
+            Some(good) if good.set == set => self.begin(good, None),
+            // A return has failed, and the machine runs again what the writer wanted to undo.
+            good => {
+                let good = good
+                    .map(|it| it.set)
+                    .filter(|it| it != self.set() && fallback.as_ref() == Some(&set));
+                self.begin(Tried { set, is_undone: true, ..Tried::default() }, good);
+            }
+        }
+    }
+
+    fn begin(&mut self, runs: Tried, fallback: Option<SetId>) {
+        (self.state.runs, self.state.fallback, self.state.unhealthy) = (runs, fallback, None);
+        (self.streak, self.runs_well, self.reload_fails, self.is_disturbed) =
+            (None, false, None, true);
+        self.date();
+    }
+
+    /// The machine is new, and its stage vouches for the revision in the folder.
+    pub(crate) fn inherit(&mut self) {
+        self.state.good = Some(Tried { set: self.set().clone(), ..Tried::default() });
+        self.state.fallback = None;
+    }
+
+    /// Says whether the service runs exactly the folder's revision.
+    pub(crate) fn set_intact(&mut self, is_intact: bool) {
+        self.is_disturbed = !is_intact;
+        if !is_intact {
+            self.break_streak();
+        } else if !self.has_health && !self.state.runs.is_undone {
+            self.prove(0);
+        }
+    }
+
+    fn break_streak(&mut self) {
+        (self.streak, self.runs_well, self.state.runs.credit_ms) = (None, false, 0);
+        if self.state.runs.is_proven {
+            self.prove(0);
+        }
+    }
+
+    fn prove(&mut self, healthy_ms: u64) {
+        let TrialState { runs, good, previous, fallback, .. } = &mut self.state;
+        (runs.is_proven, runs.credit_ms, *fallback) = (true, runs.credit_ms.max(healthy_ms), None);
+        // Every machine begins without files. Going back to that would take the service down.
+        let before = mem::replace(good, Some(runs.clone()).filter(|it| !it.set.is_empty()));
+        let mut candidates = [before, previous.take()].into_iter().flatten();
+        *previous = candidates.find(|it| it.set != runs.set && !it.is_undone);
+    }
+
+    /// A reload has run from `start` until `now`.
+    pub(crate) fn reloaded(&mut self, start: Duration, now: Duration, outcome: Result<(), String>) {
+        let Err(error) = outcome else {
+            self.reload_fails = None;
+            if !self.has_health {
+                (self.is_failing, self.starts_until) = (false, Duration::ZERO);
+            }
+            return;
         };
+        let (since, reported) = self.reload_fails.get_or_insert((start, None));
+        if start >= self.starts_until {
+            reported.get_or_insert_with(|| error.clone());
+            self.is_failing |= !self.has_health;
+            if now >= *since + RELOAD_PATIENCE && Rule::FailingReloadRollsBack.holds() {
+                self.fail(error);
+            }
+        }
+    }
+
+    /// When one more failed reload would end the trial.
+    pub(crate) fn reload_deadline(&self) -> Option<Duration> {
+        let (since, _) = self.reload_fails.as_ref().filter(|_| self.state.fallback.is_some())?;
+        Some(self.starts_until.max(*since + RELOAD_PATIENCE))
+    }
+
+    pub(crate) fn has_failed_reload(&self) -> bool {
+        self.reload_fails.is_some()
     }
 
     /// `soak` is `None` until the agent knows how long the later stages want it to be.
     pub(crate) fn probe(
         &mut self,
-        now: Duration,
+        start: Duration,
         outcome: Result<(), String>,
         soak: Option<Duration>,
     ) {
-        if let Err(error) = outcome {
-            (self.streak, self.state.credit_ms) = (None, 0);
-            // The output can differ each time, as with a timestamp, and each new one would be reported.
-            if self.failure().is_none() {
-                self.state.health = Health::Failing(error);
+        match outcome {
+            Err(_) if start < self.starts_until => {}
+            Err(error) => {
+                self.break_streak();
+                self.is_failing = true;
+                // The output can differ each time, as with a timestamp, and each new one would be reported.
+                self.state.unhealthy.get_or_insert_with(|| error.clone());
+                if Rule::FailedProbeRollsBack.holds() {
+                    self.fail(error);
+                }
             }
-            return;
-        }
-        let first = self.streak.map_or(now, |(first, _)| first);
-        (self.streak, self.state.health) = (Some((first, now)), Health::Passing);
-        if let Some(soak) = soak.filter(|soak| now - first >= *soak) {
-            self.state.is_proven = true;
-            self.state.credit_ms = self.state.credit_ms.max(millis(soak));
+            Ok(()) => self.pass(start, soak),
         }
     }
 
-    fn healthy_ms(&self) -> u64 {
-        let streak = self.streak.map_or(0, |(first, last)| millis(last - first));
-        if self.state.is_disturbed { 0 } else { streak.max(self.state.credit_ms) }
+    fn pass(&mut self, now: Duration, soak: Option<Duration>) {
+        if self.has_health {
+            (self.state.unhealthy, self.is_failing, self.starts_until) =
+                (None, false, Duration::ZERO);
+        }
+        self.runs_well = !self.is_disturbed;
+        if self.runs_well && !self.state.runs.is_undone && self.state.verdict.is_none() {
+            let first = self.streak.map_or(now, |(first, _)| first);
+            self.streak = Some((first, now));
+            if let Some(soak) = soak.filter(|soak| now - first >= *soak) {
+                self.prove(millis(soak).max(1));
+            }
+        }
     }
 
-    /// The agent vouches for its present set only once this process has seen it healthy.
+    fn fail(&mut self, error: String) {
+        if self.state.fallback.is_some() {
+            self.state.verdict.get_or_insert(error);
+        }
+    }
+
+    /// The machine may leave its revision now, which then keeps all the time that it has been healthy.
+    pub(crate) fn settle_credit(&mut self) {
+        if self.state.runs.is_proven {
+            self.prove(self.proof().healthy_ms);
+        }
+    }
+
+    /// The agent vouches for its revision only once this process has seen it healthy.
     pub(crate) fn proof(&self) -> Proof {
-        let healthy_ms = if self.streak.is_some() { self.healthy_ms() } else { 0 };
-        Proof { set: self.state.set.clone(), healthy_ms }
+        let proof = self.proof_of(&self.state.runs);
+        let healthy_ms =
+            self.streak.map_or(0, |(first, last)| millis(last - first).max(proof.healthy_ms));
+        Proof { healthy_ms, ..proof }
     }
 
-    pub(crate) fn previous(&self) -> Option<&Proof> {
-        self.state.previous.as_ref()
+    /// The proof of the last good revision before the present trial.
+    pub(crate) fn previous_proof(&self) -> Option<Proof> {
+        let TrialState { runs, good, previous, .. } = &self.state;
+        let mut earlier = good.iter().filter(|_| !runs.is_proven).chain(previous);
+        earlier.find(|it| it.is_proven).map(|it| self.proof_of(it))
     }
 
-    pub(crate) fn failure(&self) -> Option<&str> {
-        match &self.state.health {
-            Health::Failing(error) => Some(error),
-            _ => None,
-        }
+    fn proof_of(&self, Tried { set, credit_ms, .. }: &Tried) -> Proof {
+        Proof { set: set.clone(), healthy_ms: *credit_ms, after_undo: Some(self.undone_at(set)) }
     }
 
-    /// Whether the set is still on trial.
+    /// Why the service doesn't work with the folder's revision.
+    pub(crate) fn failure(&self) -> Option<&String> {
+        self.state.unhealthy.as_ref().or_else(|| self.reload_fails.as_ref()?.1.as_ref())
+    }
+
+    /// Whether the revision is still on trial.
     pub(crate) fn is_soaking(&self) -> bool {
-        self.has_health && !self.state.is_proven && self.failure().is_none()
+        let TrialState { runs, unhealthy, .. } = &self.state;
+        self.has_health && !runs.is_proven && !runs.is_undone && unhealthy.is_none()
     }
 
-    /// The set that the machine must go back to now.
-    pub(crate) fn rollback(&self) -> Option<&SetId> {
-        let has_failed = self.has_health && self.failure().is_some() && !self.state.is_proven;
-        self.previous().filter(|_| has_failed).map(|it| &it.set)
-    }
-
-    /// The files of the previous set can't be brought back.
-    pub(crate) fn forget_previous(&mut self) {
-        self.state.previous = None;
+    /// The revision that the machine must go back to now, and why.
+    pub(crate) fn rollback(&self) -> Option<(&SetId, &String)> {
+        self.state.fallback.as_ref().zip(self.state.verdict.as_ref())
     }
 }

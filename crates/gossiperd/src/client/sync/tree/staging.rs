@@ -21,8 +21,7 @@ pub(in crate::client::sync) enum Origin<'a> {
 }
 
 impl Tree {
-    /// Writes a private file that [`Self::place`] can move to a key's path.
-    pub(in crate::client::sync) fn stage(
+    pub(super) fn write_staged(
         &self,
         name: &str,
         key: &str,

@@ -110,12 +110,15 @@ fn an_agent_whose_token_is_older_than_heartbeats_works_and_only_lags_when_it_die
     set(&node, "k", "2");
     wait_for_state(&node, "", "lagging", 1);
 
-    let (folder, token) = (cluster.path("web"), cluster.path("agent.token"));
+    let (folder, token) = (cluster.path("new"), cluster.path("agent.token"));
+    fs::create_dir(&folder).unwrap();
     let error = error_of(&[
         "sync",
         "t",
         &folder,
         "--stage=a",
+        // An agent that has files would keep trying.
+        "--check=false",
         "--token-file",
         &token,
         "--url",

@@ -149,7 +149,7 @@ fn the_state_moves_to_its_own_folder_and_still_owns_the_files() {
     assert_eq!(it.apply(&["a=2", "b=1"]), NONE);
     assert_eq!(it.apply(&["a=bad"]), ["a"]);
     assert_eq!((it.files(), it.path(PRIVATE).exists()), (vec!["a=2".into(), "b=1".into()], false));
-    let second = Folder::open(Layout { folder: it.path(""), state_dir: None, mode: None }, "t");
+    let second = Tree::open(Layout { folder: it.path(""), state_dir: None, mode: None });
     assert!(second.is_err() && !it.path(PRIVATE).exists());
     // Someone replaces the folder.
     fs::rename(it.home.path().join("folder"), it.home.path().join("old")).unwrap();

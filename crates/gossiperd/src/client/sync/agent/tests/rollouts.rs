@@ -1,4 +1,6 @@
-//! Health, the gate, and new machines, on real folders. `stage/tests.rs` has the rules themselves.
+//! Health, the gate, and new machines, on real folders. `simulation.rs` has the rules themselves.
+
+use futures_util::FutureExt as _;
 
 use super::super::super::release::override_value;
 use super::*;
@@ -9,7 +11,7 @@ impl Machine {
         let mut it = Self::new();
         it.health = Some(format!("! grep -rq --exclude-dir={PRIVATE} sick folder"));
         (it.settings.stage, it.settings.soak) = (Some("canary".into()), Some(Duration::ZERO));
-        (it.peers.soaks, it.source.is_caught_up) = (Some(BTreeSet::new()), true);
+        it.source.is_caught_up = true;
         it.restart(false, None);
         it
     }
@@ -26,8 +28,8 @@ impl Machine {
     fn soak(&mut self) -> Output {
         loop {
             let output = self.step(News::new());
-            let Report { rollout, .. } = output.report.as_ref().unwrap();
-            if rollout.unhealthy.is_some() || output.heartbeat.runs.as_ref().unwrap().healthy_ms > 0
+            let Status { report, heartbeat, .. } = output.status.as_ref().unwrap();
+            if report.rollout.unhealthy.is_some() || heartbeat.runs.as_ref().unwrap().healthy_ms > 0
             {
                 return output;
             }
@@ -35,14 +37,14 @@ impl Machine {
     }
 
     fn hear(&mut self, canary: Output) {
-        self.peers.witnesses.is_complete = true;
-        self.peers.witnesses.agents.insert("web1".into(), vec![canary.heartbeat]);
-        self.peers.earlier = canary.report.unwrap().rollout.earlier;
+        let Status { report, heartbeat, .. } = canary.status.unwrap();
+        self.roster.reports.insert("web1".into(), Some(report.rollout));
+        self.roster.heartbeats.insert("canary/web1/0".into(), heartbeat);
     }
 
     /// `gossiperd override`.
     fn release(&mut self, version: u64) {
-        let value = override_value(&self.agent.as_ref().unwrap().topic.changes);
+        let value = override_value(&self.history.lock().unwrap().iter().cloned().collect());
         (self.source.release, self.source.released_at) = (Some(value.into()), Some(version));
     }
 
@@ -75,15 +77,16 @@ fn an_unhealthy_set_is_rolled_back_after_a_crash_and_stays_out_until_it_is_writt
     // No node answers.
     it.source.has_values = false;
     it.step(News::new());
+    it.step(News::new());
     assert_eq!((it.files(), it.hooks()), (vec!["a=1".into(), "d/b=1".into()], "reload".into()));
 
     it.restart(false, None);
     it.source.has_values = true;
     let errors = it.round(it.values());
     assert!(errors["a"].ends_with("(it has gone back to the previous files)"), "{errors:?}");
-    assert_eq!(it.apply(&["other=1"]), ["a", "c", "d/b"]);
-    assert_eq!(it.apply(&["a=2", "d/b", "c=1"]), NONE);
-    assert_eq!(it.files(), ["a=2", "c=1", "other=1"]);
+    // Only that revision is barred, so its innocent files come with the correction.
+    assert_eq!(it.apply(&["a=2"]), NONE);
+    assert_eq!(it.files(), ["a=2", "c=1"]);
 }
 
 #[test]
@@ -102,31 +105,33 @@ fn the_renewal_of_a_ttl_does_not_bring_an_unhealthy_value_back() {
 }
 
 #[test]
-fn files_that_were_taken_over_come_back_if_the_topic_makes_the_machine_unhealthy() {
+fn files_that_were_taken_over_come_back_with_the_last_good_revision() {
     let mut it = Machine::canary();
+    it.apply(&["b=1"]);
+    it.soak();
     fs::write(it.path("a"), "by hand").unwrap();
     it.restart(true, None);
-    it.apply(&["a=sick"]);
-    it.soak();
-    assert_eq!(it.files(), ["a=by hand"]);
+    it.apply(&["a=sick", "b=1"]);
+    it.apply(&[]);
+    assert_eq!(it.files(), ["a=by hand", "b=1"]);
 }
 
 #[test]
 fn a_later_stage_takes_whole_sets_and_an_override_counts_for_one_change() {
     let (mut canary, mut fleet) = (Machine::canary(), Machine::fleet());
     canary.apply(&["a=1", "b=1"]);
-    let report = fleet.join(&canary).report.unwrap();
+    let report = fleet.join(&canary).status.unwrap().report;
     assert!(report.keys.is_empty() && report.rollout.held.is_some() && fleet.files().is_empty());
     fleet.hear(canary.soak());
     fleet.join(&canary);
     assert_eq!(fleet.files(), ["a=1", "b=1"]);
 
-    // The canary runs a part of the topic, so the fleet takes nothing. It still repairs its own set.
+    // The canary rejects the revision, so the fleet takes nothing. It still repairs its own set.
     canary.apply(&["c=bad"]);
     canary.apply(&["b"]);
     fleet.hear(canary.soak());
     fs::remove_file(fleet.path("a")).unwrap();
-    let held = fleet.join(&canary).report.unwrap().rollout.held.unwrap();
+    let held = fleet.join(&canary).status.unwrap().report.rollout.held.unwrap();
     assert!(held.starts_with("the stage canary has failed at web1: check: "), "{held}");
     assert_eq!(fleet.files(), ["a=1", "b=1"]);
 
@@ -182,7 +187,7 @@ fn a_canary_whose_file_was_edited_vouches_for_nothing() {
     it.apply(&["a=1"]);
     it.soak();
     fs::write(it.path("a"), "edited").unwrap();
-    let heartbeat = it.step(News::new()).heartbeat;
+    let heartbeat = it.step(News::new()).status.unwrap().heartbeat;
     assert_eq!((heartbeat.runs.unwrap().healthy_ms, heartbeat.failure.is_some()), (0, true));
 }
 
@@ -199,7 +204,7 @@ fn a_new_machine_takes_the_set_that_the_earlier_stage_has_soaked() {
         fleet.hear(output);
         let output = fleet.join(&canary);
         assert_eq!((fleet.files(), output.is_filled), (vec!["a=2".into(), "b=1".into()], true));
-        let held = output.report.unwrap().rollout.held.unwrap();
+        let held = output.status.unwrap().report.rollout.held.unwrap();
         assert!(held.ends_with("(it has fallen back to earlier files)"), "{held}");
     }
 }
@@ -261,15 +266,90 @@ fn a_folder_for_which_no_value_passes_is_not_filled_and_is_not_searched_again() 
 
 #[test]
 fn a_change_whose_check_has_hung_does_not_delay_other_changes() {
-    let mut batches = Batches::new(Duration::ZERO, 0, false);
+    let mut batches = Batches::new(Duration::ZERO);
     let keys = ["hangs".to_owned(), "other".to_owned()];
     let (stamp, mut attempts) = (Stamp::default(), Vec::new());
     for count in 1..=2 {
-        batches.update(keys[..count].iter().map(|key| (key, &stamp)).collect(), Instant::now());
-        batches.apply(&mut |keys| {
+        batches.update(
+            keys[..count].iter().map(|key| (key, &stamp)).collect(),
+            &[],
+            Duration::ZERO,
+        );
+        let mut attempt = async |keys: &[&str]| {
             attempts.push(keys.join(" "));
             if keys == ["other"] { Ok(()) } else { Err(batches::Setback::Hung(String::new())) }
-        });
+        };
+        batches.apply(false, &mut attempt).now_or_never().unwrap();
     }
     assert_eq!(attempts, keys);
+}
+
+#[test]
+fn a_rejected_value_is_checked_again_only_before_the_agent_is_ready() {
+    for mut it in [Machine::new(), Machine::canary()] {
+        it.source.is_caught_up = true;
+        it.apply(&["a=1", "b=1"]);
+        it.apply(&["a=bad"]);
+        (it.health, it.settings.check_retries) = (None, 3);
+        for (is_node_late, expected) in [(false, "Check Ready"), (true, "Ready")] {
+            it.restart(false, None);
+            if is_node_late {
+                let source = std::mem::take(&mut it.source);
+                it.step(News::new());
+                it.source = source;
+            }
+            assert!(it.round(it.values())["a"].starts_with("check: "));
+            assert_eq!(it.apply(&[]), ["a"]);
+            assert_eq!(it.agent.as_ref().unwrap().events.join(" "), expected);
+        }
+        // Nor does the repair of another file bring it along.
+        it.hooks();
+        fs::remove_file(it.path("b")).unwrap();
+        assert_eq!((it.apply(&[]).len(), it.hooks()), (1, "check reload".into()));
+    }
+}
+
+#[test]
+fn without_a_health_command_a_reload_that_keeps_failing_is_rolled_back() {
+    let mut it = Machine::canary();
+    it.health = None;
+    it.restart(false, None);
+    it.apply(&["a=1"]);
+    fs::write(it.path("../stopped"), "").unwrap();
+    it.apply(&["a=2"]);
+    it.apply(&[]);
+    assert_eq!(it.files(), ["a=2"]);
+    assert!(it.round(News::new())["a"].ends_with("(it has gone back to the previous files)"));
+    assert_eq!(it.files(), ["a=1"]);
+}
+
+#[test]
+fn a_revision_gets_its_check_retries_and_is_barred_after_the_last() {
+    let mut it = Machine::canary();
+    it.settings.check_retries = 2;
+    it.restart(false, None);
+    it.apply(&["a=1"]);
+    it.hooks();
+    assert_eq!(
+        [&["a=bad"][..], &[], &[], &[]].map(|changes| it.apply(changes).len()),
+        [0, 0, 1, 1]
+    );
+    assert_eq!(it.hooks(), "check check check");
+}
+
+#[test]
+fn the_retries_of_a_first_check_end_before_the_agent_is_ready() {
+    for mut it in [Machine::new(), Machine::canary()] {
+        it.source.is_caught_up = true;
+        it.apply(&["a=1"]);
+        (it.health, it.settings.check_retries) = (None, 10);
+        it.restart(false, None);
+        let (mut news, host) = (it.news(&["a=bad"]), it.agent.as_mut().unwrap());
+        for _ in 0..60 {
+            let reply = Reply::Step(std::mem::take(&mut news), it.source.clone());
+            host.step(reply, &Peers { is_known: true, ..Peers::default() }, &[]);
+            host.now += STEP_EVERY;
+        }
+        assert_eq!(host.events.join(" "), "Check Check Check Check Ready");
+    }
 }

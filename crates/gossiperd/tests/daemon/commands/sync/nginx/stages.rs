@@ -56,7 +56,7 @@ fn a_value_that_passes_the_check_and_breaks_the_site_stops_at_the_canary() {
         let script = scripts[at.min(1)]
             .replace("--soak 1m", "--soak 2s")
             .replace("--health '", &format!("--health '{PAUSE}; "));
-        let script = format!("exec {script} --health-every 300ms --dead-after 4s");
+        let script = format!("exec {script} --health-every 300ms --dead-after 4s --start-grace 1s");
         Machine::new(&cluster, &nginx, &format!("web{}", at + 1), &nodes[at].api.url(), &script)
     });
     nodes.iter().for_each(|node| wait_for_agents(node, "nginx", 3));

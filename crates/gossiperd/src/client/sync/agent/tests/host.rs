@@ -1,0 +1,50 @@
+//! Answers an agent at once, with a clock that only the test moves.
+
+use super::*;
+
+pub(super) struct Host {
+    agent: Agent,
+    hooks: Hooks,
+    pub(super) now: Duration,
+    /// `ready`, and the hooks that the agent has asked for.
+    pub(super) events: Vec<String>,
+}
+
+impl Host {
+    pub(super) fn new(folder: Folder, hooks: Hooks, settings: Settings) -> Self {
+        let settings = Settings { hooks: hooks.given(), hook_timeout: hooks.timeout, ..settings };
+        Self { agent: Agent::new(folder, settings), hooks, now: Duration::ZERO, events: Vec::new() }
+    }
+
+    /// `history` has all changes, oldest first.
+    pub(super) fn step(
+        &mut self,
+        mut reply: Reply,
+        peers: &Peers,
+        history: &[(String, Change)],
+    ) -> Output {
+        loop {
+            let (notices, request) = self.agent.handle(self.now, reply);
+            self.events.extend(
+                notices.iter().filter(|it| matches!(it, Notice::Ready)).map(|_| "Ready".into()),
+            );
+            reply = match request.unwrap() {
+                Request::Step(output) => return *output,
+                Request::Peers => Reply::Peers(peers.clone().into()),
+                Request::Run(hook) => {
+                    self.events.push(format!("{hook:?}"));
+                    Reply::Run(self.hooks.run(hook), Duration::ZERO)
+                }
+                Request::History(key) => Reply::History(
+                    history.iter().rev().filter(|it| it.0 == key).map(|it| it.1.clone()).collect(),
+                ),
+                Request::Record => Reply::Record(StageRecord::default()),
+                Request::Files(_) => unreachable!("the cluster keeps no revision"),
+            };
+        }
+    }
+
+    pub(super) fn stop(mut self) {
+        assert!(self.agent.handle(self.now, Reply::Stop).1.is_none());
+    }
+}

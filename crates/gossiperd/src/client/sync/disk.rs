@@ -1,0 +1,61 @@
+//! What the agent needs of a file system. `tree.rs` has the real one, and the simulation has one in memory.
+
+use std::io;
+
+use super::access::Access;
+use super::tree::{Found, Origin};
+
+/// The files of keys, and the agent's private files. Each change is atomic, and durable when its method returns.
+pub(super) trait Disk: Send {
+    /// Opens whichever folder is at the path now.
+    fn reopen(&self) -> io::Result<Box<dyn Disk>>;
+
+    /// Writes a private file that [`Self::place`] can move to a key's path.
+    fn stage(&self, name: &str, key: &str, bytes: &[u8], origin: Origin<'_>) -> io::Result<()>;
+
+    fn lock(&self) -> io::Result<()>;
+
+    /// Whether the folder and its journal are still at their paths.
+    fn is_in_place(&self) -> bool;
+
+    /// Creates a subfolder again, with the access that it had when the agent deleted it.
+    fn restore_folder(&self, path: &str, access: &Access) -> io::Result<()>;
+
+    fn look(&self, key: &str) -> io::Result<Found>;
+
+    /// The permissions of the file or the folder at a path. For a link, they are its target's.
+    fn access(&self, path: &str) -> Option<Access>;
+
+    /// A number that changes whenever someone touches a key's file. It reads no contents.
+    fn fingerprint(&self, key: &str) -> u64;
+
+    /// Keeps a key's file under a private name, too.
+    fn back_up(&self, key: &str, backup: &str) -> io::Result<()>;
+
+    /// Copies a key's file to a private one, unless that exists. A link would share later edits.
+    fn copy_to_private(&self, key: &str, name: &str) -> io::Result<()>;
+
+    /// Gives a private file the present time, if the agent may. A program that has read an unchecked file
+    /// may only read it again if it looks newer.
+    fn touch_private(&self, name: &str);
+
+    /// Moves a private file to a key's path.
+    fn place(&self, private: &str, key: &str) -> io::Result<()>;
+
+    fn delete(&self, key: &str) -> io::Result<()>;
+
+    /// Fails unless the folder is empty.
+    fn delete_folder(&self, path: &str) -> io::Result<()>;
+
+    fn has_private(&self, name: &str) -> io::Result<bool>;
+
+    fn read_private(&self, name: &str) -> io::Result<Option<Vec<u8>>>;
+
+    /// Replaces a private file atomically. All other private files are on disk before it is.
+    fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+
+    fn clear_private(&self, is_obsolete: &dyn Fn(&str) -> bool) -> io::Result<()>;
+
+    /// Extends a private file, after all others are on disk. A crash or an error can leave a part of the bytes.
+    fn append_private(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+}

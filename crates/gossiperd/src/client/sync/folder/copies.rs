@@ -1,0 +1,81 @@
+//! Keeps the files of earlier revisions, so that a rollback needs no node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use super::{Folder, Record, Records, Step};
+use crate::client::sync::plan::{Change, Changes, Value};
+use crate::client::sync::stage::SetId;
+use crate::client::sync::tree::{Found, hash};
+
+/// The name of a copy, before its hash.
+const KEPT: &str = "kept-";
+
+impl Folder {
+    /// Keeps what a transaction is about to replace, so that the folder can go back to any of these revisions. It
+    /// forgets all other revisions.
+    pub(in crate::client::sync) fn keep_for(
+        &mut self,
+        revisions: &[SetId],
+        steps: &[Step<'_>],
+        settled: &Records,
+    ) -> io::Result<()> {
+        let mut earlier = BTreeMap::new();
+        for revision in revisions {
+            let mut files = match self.state.meta.earlier.get(revision).cloned() {
+                _ if *revision == self.revision() => Records::new(),
+                Some(files) => files,
+                None => continue,
+            };
+            let changes = steps.iter().map(|it| (it.key, &it.record, Some(&it.old)));
+            for (key, new, old) in changes.chain(settled.iter().map(|(key, it)| (&**key, it, None)))
+            {
+                let is_repair = self.content(key) == new.content();
+                if !is_repair && !files.contains_key(key) {
+                    files.insert(key.into(), self.keep(key, old)?);
+                }
+            }
+            earlier.insert(revision.clone(), files);
+        }
+        self.save(|meta| meta.earlier = earlier)?;
+        let records = self.state.meta.earlier.values().flat_map(BTreeMap::values);
+        let needed = BTreeSet::from_iter(records.filter_map(Record::content));
+        self.tree.clear_private(&|it| it.strip_prefix(KEPT).is_some_and(|it| !needed.contains(it)))
+    }
+
+    fn keep(&self, key: &str, old: Option<&Found>) -> io::Result<Record> {
+        let hash = match old {
+            None | Some(Found::Nothing) => None,
+            Some(Found::File(hash)) => {
+                self.tree.copy_to_private(key, &format!("{KEPT}{hash}"))?;
+                Some(hash.clone())
+            }
+            // No copy has this name, so the revision can't be brought back.
+            Some(_) => Some("link".into()),
+        };
+        let Record { stamp, is_fallback, .. } =
+            self.state.records.get(key).cloned().unwrap_or_default();
+        Ok(Record { stamp, hash, is_fallback, ..Record::default() })
+    }
+
+    /// The changes that lead back to a revision, unless the copy of a file is missing.
+    pub(in crate::client::sync) fn way_back(
+        &self,
+        revision: &SetId,
+    ) -> io::Result<Option<Changes>> {
+        let Some(files) = self.state.meta.earlier.get(revision) else { return Ok(None) };
+        let mut changes = Changes::new();
+        for (key, earlier) in files.iter().filter(|(key, it)| it.content() != self.content(key)) {
+            let value = match earlier.content().map(|hash| self.kept(hash)).transpose()? {
+                Some(None) => return Ok(None),
+                bytes => bytes.flatten().map(Value::new),
+            };
+            changes.insert(key.clone(), Change { stamp: earlier.stamp.clone(), value });
+        }
+        Ok(Some(changes))
+    }
+
+    fn kept(&self, wanted: &str) -> io::Result<Option<Vec<u8>>> {
+        Ok(self.tree.read_private(&format!("{KEPT}{wanted}"))?.filter(|it| hash(it) == wanted))
+    }
+}

@@ -1,0 +1,218 @@
+//! Whole agents in three stages go through generated changes, slow failures, flapping probes, hanging reloads,
+//! reboots, scaling, and partitions. The same seed gives the same run.
+//!
+//! | what | file |
+//! | --- | --- |
+//! | the replicated keys, and the writer | `cluster.rs` |
+//! | a machine with its agent and its service | `machine.rs`, `disk.rs` |
+//! | the rules, judged by the files that each service runs | `checker.rs` |
+//!
+//! `SEEDS=0..10000 cargo test -p gossiperd --bin gossiperd seeds_keep` runs more seeds. A single seed prints its trace.
+
+mod checker;
+mod cluster;
+pub(super) mod disk;
+mod machine;
+
+use std::collections::BTreeMap;
+use std::env;
+
+use gossiper_member::model::random::{Random, hash};
+
+use self::cluster::Cluster;
+use self::machine::Machine;
+use super::stage::{Rule, TAKEN_OUT};
+
+const STAGES: [&str; 3] = ["canary", "early", "fleet"];
+const KEYS: [&str; 3] = ["a", "b", "c"];
+/// The flags of all agents. All times are in seconds.
+const SOAK: u64 = 4;
+const START_GRACE: u64 = 8;
+const DEAD_AFTER: u64 = 15;
+const HOOK_TIMEOUT: u64 = 20;
+
+/// Keys with their values. The first word of a value says how a service takes it.
+type Files = BTreeMap<String, String>;
+/// The error names the broken rule.
+type Judged = Result<(), String>;
+
+struct World {
+    random: Random,
+    cluster: Cluster,
+    machines: Vec<Machine>,
+    /// Numbers values and machines.
+    count: u32,
+}
+
+impl World {
+    fn pick(&mut self, count: usize) -> usize {
+        self.random.below(count as u32) as usize
+    }
+
+    fn add_machine(&mut self, stage: usize) {
+        self.count += 1;
+        let (name, random) =
+            (format!("{}{}", STAGES[stage], self.count), Random(self.random.bits().into()));
+        self.machines.push(Machine::new(name, stage, random));
+    }
+
+    fn wait(&mut self, seconds: u64) -> Judged {
+        for _ in 0..seconds {
+            self.cluster.tick();
+            let first = self.pick(self.machines.len());
+            self.machines.rotate_left(first);
+            self.machines.iter_mut().try_for_each(|it| it.tick(&mut self.cluster))?;
+        }
+        Ok(())
+    }
+
+    /// Changes one or two files, and usually corrects the bad ones.
+    fn change(&mut self, kind: &str) {
+        let mut files = self.cluster.shared.files.clone();
+        if !self.random.chance(5) {
+            files.retain(|_, it| it.starts_with("fine"));
+        }
+        for kind in ["fine", kind].into_iter().skip(self.pick(2)) {
+            self.count += 1;
+            files.insert(KEYS[self.pick(KEYS.len())].into(), format!("{kind} {}", self.count));
+        }
+        self.cluster.upload(files, false);
+    }
+
+    fn event(&mut self) -> Judged {
+        let (at, until) =
+            (self.pick(self.machines.len()), self.cluster.now + 1 + self.pick(25) as u64);
+        let back = 1 + usize::from(self.random.chance(4));
+        let earlier = self.cluster.revisions.iter().rev().nth(back).cloned();
+        match self.pick(26) {
+            0..5 => self.change("fine"),
+            5..9 => {
+                let kind = self.pick(6);
+                self.change(["rejected", "sick", "leaks", "drips", "hangs", "refused"][kind]);
+            }
+            choice @ 9..13 => {
+                let Some(files) = earlier else { return Ok(()) };
+                if choice == 9 {
+                    // The backend that the old files name is gone.
+                    self.machines.iter_mut().for_each(|it| it.fails_with.push(files.clone()));
+                }
+                self.cluster.upload(files, false);
+            }
+            13 => self.cluster.upload(self.cluster.shared.files.clone(), true),
+            14 => self.cluster.override_gates(),
+            15 | 16 => {
+                self.machines[at].outage_until =
+                    until.min(self.cluster.now + 1 + self.pick(8) as u64)
+            }
+            17 | 18 => self.machines[at].crash(&self.cluster, until, true),
+            19 => self.machines[at].crash(&self.cluster, until, false),
+            20 | 21 => self.machines[at].partition(&self.cluster, until + 10),
+            22 | 23 => self.add_machine(self.machines[at].stage),
+            _ if self.machines.len() == 1 => {}
+            choice => {
+                let name = self.machines[at].name.clone();
+                if choice == 24 {
+                    // An autoscaler ends the one machine that fails with a change.
+                    self.change("fine");
+                    self.machines[at].fails_with.push(self.cluster.shared.files.clone());
+                    self.wait(5)?;
+                }
+                let at =
+                    self.machines.iter().position(|it| it.name == name).expect("it is still there");
+                self.machines.remove(at).shut_down(&mut self.cluster);
+            }
+        }
+        Ok(())
+    }
+
+    /// No history leaves a rollout stuck: once all is well, repeating the upload reaches every machine.
+    fn recover(&mut self) -> Judged {
+        for stage in 0..STAGES.len() {
+            if self.machines.iter().all(|it| it.stage != stage) {
+                self.add_machine(stage);
+            }
+        }
+        self.machines.iter_mut().for_each(Machine::heal);
+        self.cluster.remove_agents_except(&self.machines);
+        self.wait(3)?;
+        let mut files = self.cluster.shared.files.clone();
+        files
+            .values_mut()
+            .filter(|it| !it.starts_with("fine"))
+            .for_each(|it| it.insert_str(0, "fine "));
+        self.cluster.upload(files.clone(), true);
+        for _ in 0..150 {
+            self.wait(1)?;
+            if self.machines.iter().all(|it| it.runs() == Some(&files)) {
+                return Ok(());
+            }
+        }
+        Err("rule 5: a repeated upload hasn't reached all machines".into())
+    }
+}
+
+fn simulate(seed: u64, is_traced: bool) -> Judged {
+    let mut world = World {
+        random: Random(hash(seed, 1)),
+        cluster: Cluster::new(is_traced),
+        machines: Vec::new(),
+        count: 0,
+    };
+    for stage in [0, 1, 2, world.pick(2)] {
+        world.add_machine(stage);
+    }
+    world.change("fine");
+    let start = if world.random.chance(8) { 3 } else { 28 };
+    world.wait(start)?;
+    for _ in 0..12 {
+        world.event()?;
+        let pause = [0, 1, 2, 4, 7, 10, 16, 28][world.pick(8)];
+        world.wait(pause)?;
+    }
+    world.recover()
+}
+
+#[test]
+fn seeds_keep_the_rules() {
+    let seeds = env::var("SEEDS").unwrap_or("100..120".into());
+    let number =
+        |text: &str| text.parse::<u64>().expect("SEEDS is a number, or a range such as 0..100");
+    let seeds = seeds.split_once("..").map_or_else(
+        || number(&seeds)..number(&seeds) + 1,
+        |(first, end)| number(first)..number(end),
+    );
+    let failures = seeds.clone().filter_map(|seed| {
+        let error = simulate(seed, seeds.end - seeds.start == 1).err()?;
+        Some(format!(
+            "{error}\n  SEEDS={seed} cargo test -p gossiperd --bin gossiperd seeds_keep\n"
+        ))
+    });
+    let failures = String::from_iter(failures.take(8));
+    assert!(failures.is_empty(), "{failures}");
+}
+
+#[test]
+fn the_simulation_notices_each_rule_that_is_taken_out() {
+    // The search begins at a seed that is known to work, which only saves time.
+    for (part, rule, first_seed) in [
+        (Rule::AllEarlierStages, "rule 1", 1),
+        (Rule::ReturnSkipsGate, "rule 2", 75),
+        (Rule::FailureHoldsReturn, "rule 2", 52),
+        (Rule::ReturnSoaks, "rule 2", 5),
+        (Rule::UndoErasesProofs, "rule 2", 88),
+        (Rule::FailedProbeRollsBack, "rule 3", 1),
+        (Rule::FailingReloadRollsBack, "rule 3", 0),
+        (Rule::ServiceMayStart, "rule 3", 0),
+        (Rule::NewMachineInherits, "rule 4", 7),
+        (Rule::FailureOutlastsAgent, "rule 4", 14),
+        (Rule::FailureBarsRevision, "rule 5", 0),
+        (Rule::RepeatLiftsBar, "rule 5", 5),
+    ] {
+        TAKEN_OUT.set(Some(part));
+        let seed = (first_seed..first_seed + 500)
+            .find(|&seed| simulate(seed, false).is_err_and(|it| it.starts_with(rule)));
+        TAKEN_OUT.set(None);
+        println!("{part:?}: seed {seed:?}");
+        assert_eq!(seed.map(|seed| simulate(seed, false)), Some(Ok(())), "{part:?}");
+    }
+}

@@ -1,0 +1,346 @@
+//! Judges one machine by its files, and by what its hooks have really found. It believes nothing that an agent says.
+//!
+//! The numbers are those of the rules in `docs/internals/agents.md`. An agent learns of an undo from other agents, at
+//! a moment that no rule fixes. So what a machine *must* do is judged by the soaks that no undo can have erased, and
+//! what it *may* do by all soaks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::cluster::{Cluster, Shared};
+use super::{Files, Judged, SOAK, STAGES, START_GRACE};
+
+/// Rule 3 says "about 20 s".
+const RELOAD_FAILS: u64 = 20;
+/// What an agent must do, it does within this many steps.
+const STEPS: u32 = 4;
+
+/// What has happened anywhere.
+#[derive(Default)]
+pub(super) struct Facts {
+    /// The topic has had these before it returned to another revision.
+    pub(super) maybe_undone: BTreeSet<Files>,
+    failed: BTreeSet<Files>,
+    /// For each stage: the revisions that a machine has soaked, and the last one that was reported while the topic had it.
+    soaked: [BTreeSet<Files>; STAGES.len()],
+    recorded: [Option<Files>; STAGES.len()],
+}
+
+impl Facts {
+    fn is_spotless(&self, files: &Files) -> bool {
+        !self.maybe_undone.contains(files) && !self.failed.contains(files)
+    }
+}
+
+/// The truth about a machine.
+#[derive(Clone, Default)]
+pub(super) struct Evidence {
+    stage: usize,
+    /// The checked files in its folder, and when its service was last seen to have run them healthy for a whole soak.
+    files: Files,
+    soaked_at: Option<u64>,
+    is_unhealthy: bool,
+    /// The last revision that has failed here, and the number of the upload that has brought it.
+    failure: Option<(Files, usize)>,
+}
+
+impl Evidence {
+    fn fails_with(&self, files: &Files, upload: usize) -> bool {
+        self.failure.as_ref().is_some_and(|it| it.0 == *files && it.1 == upload)
+    }
+}
+
+/// What is known about the agent's present process.
+#[derive(Default)]
+struct Run {
+    /// The topic as the agent has got it, the number of that upload, and whether that has an override.
+    topic: Option<Files>,
+    upload: usize,
+    is_overridden: bool,
+    /// The number of the upload at the end of its last step.
+    handled: usize,
+    /// Once the agent is ready: failures count from then on.
+    counts_from: Option<u64>,
+    is_failing: bool,
+    healthy_since: Option<u64>,
+    reload_fails_since: Option<u64>,
+    /// For how many steps it has owed something.
+    overdue: u32,
+}
+
+/// The revision in the folder hasn't surely passed its soak.
+#[derive(Default)]
+struct Attempt {
+    ran: Files,
+    is_return: bool,
+    was_failing: bool,
+    /// The machine has a good revision, and this one surely hasn't passed its soak.
+    has_duty: bool,
+    has_failed: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Checker {
+    pub(super) evidence: Evidence,
+    run: Run,
+    attempt: Option<Attempt>,
+    awaits_reload: bool,
+    /// The revisions that may be good here, each with the end of its last soak.
+    maybe_good: BTreeMap<Files, u64>,
+    /// The last good revisions, oldest first, as far back as they are sure.
+    good: Vec<Files>,
+    /// The undos that this machine has seen, with their times.
+    undone: BTreeMap<Files, u64>,
+}
+
+fn ensure(holds: bool, rule: u8, what: &str, files: &Files) -> Judged {
+    if holds { Ok(()) } else { Err(format!("rule {rule}: {what}: {files:?}")) }
+}
+
+impl Checker {
+    pub(super) fn new(stage: usize) -> Self {
+        Self { evidence: Evidence { stage, ..Evidence::default() }, ..Self::default() }
+    }
+
+    pub(super) fn on_start(&mut self) {
+        self.run = Run::default();
+    }
+
+    pub(super) fn on_ready(&mut self, now: u64) {
+        self.run.counts_from = Some(now + START_GRACE);
+    }
+
+    fn is_sure_return(&self, files: &Files, facts: &Facts) -> bool {
+        self.good.iter().rev().take(2).any(|it| it == files) && !facts.maybe_undone.contains(files)
+    }
+
+    pub(super) fn on_news(&mut self, shared: &Shared, facts: &Facts) {
+        self.run.is_overridden = shared.release.as_ref().is_some_and(|it| it.1 == shared.uploads);
+        if self.run.upload == shared.uploads {
+            return;
+        }
+        (self.run.upload, self.run.overdue) = (shared.uploads, 0);
+        let before = self.run.topic.replace(shared.files.clone());
+        // The probe of this very step may still end a soak, and so make another revision the previous one.
+        let is_settled = self.attempt.is_none() || self.good.last() == Some(&shared.files);
+        if before.as_ref() != Some(&shared.files)
+            && is_settled
+            && self.is_sure_return(&shared.files, facts)
+        {
+            let later = before
+                .into_iter()
+                .chain(self.good.last().cloned())
+                .filter(|it| *it != shared.files);
+            self.undone.extend(later.map(|it| (it, shared.uploaded_at)));
+        }
+    }
+
+    /// The agent pauses, and its folder has these files.
+    pub(super) fn on_folder(
+        &mut self,
+        files: &Files,
+        is_checking: bool,
+        shared: &Shared,
+        facts: &Facts,
+    ) -> Judged {
+        if is_checking {
+            self.judge_taking(files, shared, facts)
+        } else if *files != self.evidence.files {
+            self.judge_rollback(files)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn judge_taking(&self, files: &Files, shared: &Shared, facts: &Facts) -> Judged {
+        let (stage, upload) = (self.evidence.stage, self.run.upload);
+        let is_new = self.evidence.files.is_empty();
+        if is_new
+            && (stage == 0 || facts.soaked[stage - 1..=stage].iter().any(|it| it.contains(files)))
+            && self.run.topic.as_ref() != Some(files)
+            || is_new && facts.soaked[stage].contains(files)
+        {
+            return Ok(());
+        }
+        ensure(
+            self.run.topic.as_ref() == Some(files),
+            4,
+            "it takes what the topic doesn't have",
+            files,
+        )?;
+        let is_first_check =
+            self.run.counts_from.is_none() && files.values().any(|it| it.starts_with("rejected"));
+        ensure(
+            is_first_check || !self.evidence.fails_with(files, upload),
+            5,
+            "it tries again by itself",
+            files,
+        )?;
+        if self.run.is_overridden {
+            return Ok(());
+        }
+        // Without an agent of the stage in between, nothing says which stages come before that one.
+        let has_agents = |stage| shared.evidence.values().any(|it| it.stage == stage);
+        let known = (0..stage).rev().find(|it| !has_agents(*it)).unwrap_or(0)..stage;
+        let mut left = shared.left.iter().filter(|it| known.contains(&it.stage));
+        ensure(
+            !left.any(|it| it.fails_with(files, upload)),
+            4,
+            "a failure has left with its agent",
+            files,
+        )?;
+        let mut earlier = shared.evidence.values().filter(|it| known.contains(&it.stage));
+        let is_failing = earlier
+            .clone()
+            .any(|it| it.files == *files && it.is_unhealthy || it.fails_with(files, upload));
+        let is_fresh =
+            |soaked_at: u64| self.undone.get(files).is_none_or(|at| soaked_at >= at + SOAK);
+        if self.maybe_good.get(files).is_some_and(|at| is_fresh(*at)) {
+            return ensure(!is_failing, 2, "it returns to what an earlier stage fails with", files);
+        }
+        let rule = if self.undone.contains_key(files) { 2 } else { 1 };
+        ensure((0..stage).all(has_agents), 4, "it passes a stage without agents", files)?;
+        ensure(!is_failing, 1, "it takes what an earlier stage fails with", files)?;
+        let is_proven = earlier.all(|it| it.files == *files && it.soaked_at.is_some_and(is_fresh));
+        ensure(is_proven, rule, "it takes what an earlier stage hasn't proven", files)
+    }
+
+    fn judge_rollback(&mut self, files: &Files) -> Judged {
+        let attempt = self.attempt.take().unwrap_or_default();
+        ensure(attempt.has_failed, 3, "it goes back without a failure during a soak", files)?;
+        ensure(
+            !attempt.was_failing,
+            3,
+            "it goes back although the service was failing before",
+            files,
+        )?;
+        let is_good =
+            self.good.last().map_or(self.maybe_good.contains_key(files), |it| it == files);
+        ensure(
+            is_good || attempt.is_return && attempt.ran == *files,
+            3,
+            "this isn't its last good revision",
+            files,
+        )?;
+        self.evidence.failure = Some((self.evidence.files.clone(), self.run.handled));
+        self.attempt = (self.good.last() != Some(files)).then(Attempt::default);
+        self.run.is_failing = false;
+        self.change_to(files);
+        self.evidence.soaked_at = self.maybe_good.get(files).copied();
+        Ok(())
+    }
+
+    fn change_to(&mut self, files: &Files) {
+        (self.evidence.files, self.evidence.soaked_at, self.evidence.is_unhealthy) =
+            (files.clone(), None, false);
+        (self.run.healthy_since, self.run.reload_fails_since, self.run.overdue) = (None, None, 0);
+        self.awaits_reload = true;
+    }
+
+    pub(super) fn on_check(&mut self, files: &Files, passes: bool, facts: &mut Facts) {
+        if !passes {
+            facts.failed.insert(files.clone());
+            if self.run.topic.as_ref() == Some(files) {
+                self.evidence.failure = Some((files.clone(), self.run.upload));
+            }
+            return;
+        }
+        let (ran, was_failing) = (self.evidence.files.clone(), self.run.is_failing);
+        let has_duty = !was_failing && self.good.last().is_some_and(|it| it != files);
+        let is_return = self.maybe_good.contains_key(files);
+        if ran.is_empty() && facts.soaked[self.evidence.stage].contains(files) {
+            self.maybe_good.insert(files.clone(), 0);
+        }
+        self.attempt = Some(Attempt { ran, is_return, was_failing, has_duty, has_failed: false });
+        self.change_to(files);
+    }
+
+    fn counts(&self, start: u64) -> bool {
+        self.run.counts_from.is_some_and(|it| start >= it)
+    }
+
+    fn fail(&mut self) {
+        self.attempt.iter_mut().for_each(|it| it.has_failed = true);
+    }
+
+    pub(super) fn on_reload(&mut self, start: u64, now: u64, passes: bool, facts: &mut Facts) {
+        if passes {
+            (self.awaits_reload, self.run.reload_fails_since) = (false, None);
+            return;
+        }
+        let since = *self.run.reload_fails_since.get_or_insert(start);
+        if self.counts(start) {
+            facts.failed.insert(self.evidence.files.clone());
+            if now >= since + RELOAD_FAILS {
+                self.fail();
+            }
+        }
+    }
+
+    /// `healthy` has the files of the service if the probe has passed.
+    pub(super) fn on_probe(&mut self, healthy: Option<&Files>, now: u64, facts: &mut Facts) {
+        let Some(files) = healthy else {
+            if self.counts(now) {
+                (self.run.is_failing, self.evidence.is_unhealthy) = (true, true);
+                (self.run.healthy_since, self.evidence.soaked_at) = (None, None);
+                facts.failed.insert(self.evidence.files.clone());
+                self.fail();
+            }
+            return;
+        };
+        (self.run.is_failing, self.evidence.is_unhealthy, self.run.counts_from) =
+            (false, false, Some(0));
+        let is_on_trial = *files == self.evidence.files && !files.is_empty() && !self.awaits_reload;
+        if !is_on_trial || now < *self.run.healthy_since.get_or_insert(now) + SOAK {
+            return;
+        }
+        self.evidence.soaked_at = Some(now);
+        self.maybe_good.insert(files.clone(), now);
+        // Without a node, an agent doesn't know how long the later stages want its soak to be.
+        let is_sure = !facts.maybe_undone.contains(files) && self.run.handled > 0;
+        self.attempt.take_if(|_| is_sure);
+        self.attempt.iter_mut().for_each(|it| it.has_duty = false);
+        if self.good.last() != Some(files) {
+            facts.soaked[self.evidence.stage].insert(files.clone());
+            if is_sure { self.good.push(files.clone()) } else { self.good.clear() }
+        }
+    }
+
+    /// Fails if the agent has owed something for too long.
+    pub(super) fn on_step(&mut self, is_connected: bool, cluster: &mut Cluster) -> Judged {
+        let (Cluster { facts, shared, .. }, Evidence { stage, files, .. }) =
+            (cluster, &self.evidence);
+        self.run.handled = self.run.upload;
+        if is_connected
+            && self.evidence.soaked_at.is_some()
+            && facts.recorded[*stage].as_ref() != Some(files)
+        {
+            let is_sure = self.attempt.is_none()
+                && *files == shared.files
+                && self.run.upload == shared.uploads;
+            facts.recorded[*stage] = is_sure.then(|| files.clone());
+        }
+        let topic = self.run.topic.as_ref().filter(|it| is_connected && *it != files);
+        let owed = if let Some(attempt) =
+            self.attempt.as_ref().filter(|it| it.has_duty && it.has_failed)
+        {
+            ensure(
+                false,
+                if attempt.is_return { 2 } else { 3 },
+                "it keeps what has failed during its soak",
+                files,
+            )
+        } else if let Some(topic) =
+            topic.filter(|it| self.is_sure_return(it, facts) && facts.is_spotless(it))
+        {
+            ensure(false, 2, "it waits with a return", topic)
+        } else if let Some(good) =
+            facts.recorded[*stage].as_ref().filter(|_| files.is_empty() && topic.is_some())
+        {
+            ensure(!facts.is_spotless(good), 4, "a new machine lacks its stage's files", good)
+        } else {
+            Ok(())
+        };
+        self.run.overdue = if owed.is_ok() { 0 } else { self.run.overdue + 1 };
+        if self.run.overdue > STEPS { owed } else { Ok(()) }
+    }
+}

@@ -1,0 +1,47 @@
+// The rollout of the open topic, as `gossiperd rollout` prints it. `rollout/overview.rs` has the format.
+
+/* global ROWS, api, count, el, shortened */
+
+/** The node reads the whole topic for an answer. The page spends at most one part in this many of its time on that. */
+const ROLLOUT_FACTOR = 20;
+/** The revision of an empty folder. */
+const NO_FILES = "af1349b9f5f9a1a6a0404dea";
+
+const revisionName = (id) => el("code", { title: id }, id.slice(0, 8));
+
+/** Puts the node's overview into `known`. An older node has none, and neither has a topic beyond the limits. */
+export async function refreshRollout(known) {
+  const start = performance.now();
+  if (start < known.nextOverview) return;
+  const hasRevisions = known.agents.some((it) => it.rollout.stage || it.rollout.revision);
+  known.overview = hasRevisions ? await api("GET", ["topics", known.topic, "rollout"]).catch(() => null) : null;
+  known.nextOverview = start + (performance.now() - start) * ROLLOUT_FACTOR;
+}
+
+/** The topic's revision, the stages without agents, mistakes in the flags, and the commands that help. */
+export function rolloutSummary(overview) {
+  if (!overview) return [];
+  const { revision, files, stages, warnings, remedies } = overview;
+  const left = stages.flatMap((stage) => stage.machines.filter((it) => it.state === "left")
+    .map((it) => `${it.name} has left the stage ${stage.name} after this revision failed there: ${it.reason}`));
+  const empty = stages.filter((it) => it.machines.every(({ state }) => state === "left")).map((it) => `The stage ${it.name} has no agent.`);
+  return [
+    el("p", {}, "The topic has the revision ", revisionName(revision), `, with ${count(files, "file")}.`),
+    ...[...empty, ...left, ...warnings.map((it) => `Warning: ${it}.`)].map((it) => el("p", { class: "dot trouble" }, shortened(it, 1200))),
+    ...remedies.map(({ advice, command }) => el("p", { class: "remedy" }, `${advice}:`, el("code", {}, command))),
+  ];
+}
+
+/** A row with a stage's revision, and the files in which the topic differs from it. */
+export function stageRevision(overview, name) {
+  const stage = overview?.stages.find((it) => it.name === name);
+  if (!stage?.revision) return [];
+  const isRejected = (key) => overview.rejected.some((it) => it.key === key);
+  const shown = stage.differences.slice(0, ROWS);
+  const files = shown.map(({ key, change }, at) => [at > 0 && ", ", el("code", {}, key), ` (${change}${isRejected(key) ? ", rejected" : ""})`]);
+  const more = stage.different_files - shown.length;
+  return [el("li", { class: "revision small", "data-key": `/${name}/revision` },
+    "Runs ", stage.revision === NO_FILES ? "no files" : revisionName(stage.revision),
+    stage.good.length > 0 && [" · last good ", revisionName(stage.good[0])],
+    shown.length > 0 && [" · the topic differs in ", files, more > 0 && `, and ${count(more, "more file")}`])];
+}

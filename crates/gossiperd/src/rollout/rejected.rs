@@ -1,0 +1,90 @@
+//! Finds the values of a topic that an agent has rejected. It has no I/O.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::client::sync::plan::{Change, Changes};
+use crate::client::sync::report::{Report, Verdict};
+use crate::client::sync::stage::{Departure, RejectedFile, Rejection, SetId};
+
+/// The errors of hooks begin like this. Others, such as a full disk, say nothing about a value.
+const HOOKS: [&str; 3] = ["check: ", "reload: ", "health: "];
+
+#[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RejectedValue {
+    pub(crate) key: String,
+    /// If the agent says so: the hash of the file that it has instead, or that it has none.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    pub(crate) instead: Option<Option<String>>,
+    /// The agent and its error.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+}
+
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>, D::Error> {
+    Option::deserialize(field).map(Some)
+}
+
+/// Values count by their contents, whichever revision they have failed in. `is_cleared` says whether a stage has
+/// proven a revision after a version, which ends the say of its agents that have left.
+pub(crate) fn rejected_values(
+    changes: &Changes,
+    reports: &[(String, Report)],
+    departures: &[Departure],
+    is_cleared: impl Fn(&str, u64) -> bool,
+) -> Vec<RejectedValue> {
+    let current = SetId::of(changes.iter().filter_map(|(key, it)| Some((key, it.hash()?))));
+    let mut found = BTreeMap::new();
+    let mut add = |key: &String, instead, agent: &str, error: &str| {
+        let value = || RejectedValue {
+            key: key.clone(),
+            instead,
+            reason: Some(format!("at {agent}, {error}")),
+        };
+        found.entry(key.clone()).or_insert_with(value);
+    };
+    let mut by_agent = BTreeMap::<&str, Vec<&Rejection>>::new();
+    for it in departures.iter().filter(|it| !is_cleared(&it.stage, it.rejection.version)) {
+        by_agent.entry(&it.agent).or_default().push(&it.rejection);
+    }
+    for (agent, report) in reports {
+        by_agent.entry(agent).or_default().extend(&report.rollout.rejections);
+    }
+    let is_present = |(key, it): &(&String, &RejectedFile)| {
+        changes.get(*key).and_then(Change::hash) == it.hash.as_deref()
+    };
+    for (agent, all) in &by_agent {
+        // If a bad file has failed alone, that explains why it has also failed together with an innocent one.
+        let whole = all
+            .iter()
+            .filter(|it| !it.files.is_empty() && it.files.iter().all(|it| is_present(&it)));
+        let smallest = whole.min_by_key(|it| it.files.len());
+        for rejection in smallest.map_or(&all[..], std::slice::from_ref) {
+            for (key, file) in rejection.files.iter().filter(is_present) {
+                add(
+                    key,
+                    (!rejection.was_empty).then(|| file.instead.clone()),
+                    agent,
+                    &rejection.error,
+                );
+            }
+        }
+    }
+    // Older agents, those without stages, and those whose reload fails only have errors of single keys.
+    let is_explained = |it: &Rejection| it.revision == current && !it.files.is_empty();
+    for (agent, report) in reports
+        .iter()
+        .filter(|it| !it.1.errors.is_empty() && !it.1.rollout.rejections.iter().any(is_explained))
+    {
+        for (key, change) in report.keys.keys().filter_map(|key| changes.get_key_value(key)) {
+            if let Verdict::Failed(error) = report.verdict(key, &change.stamp)
+                && HOOKS.iter().any(|hook| error.starts_with(hook))
+            {
+                add(key, None, agent, error);
+            }
+        }
+    }
+    found.into_values().collect()
+}
