@@ -202,6 +202,9 @@ impl Driver<'_> {
                 Output::Line(line) | Output::TooLong(line) => {
                     self.run.on_line(now, place, &line);
                     self.run.on_unfinished_line(place, &[]);
+                    if let Some(until) = self.host.idle_until(place) {
+                        self.run.on_idle(place, until);
+                    }
                 }
                 Output::Unfinished => {
                     self.run.on_unfinished_line(place, self.host.unfinished_line(place))

@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | stdin | `SEED EPOCH RACES\n` | The settings, once. |
 //! | stdin | `NOW BYTES CLOSED\n` and the bytes | A turn: the time, a batch of lines, and whether stdin ends. |
-//! | stderr | `\0gossiper:idle FREE TIMER\n` | All threads wait. The work lasts until `FREE`, and the next timer is due at `TIMER`. |
+//! | stderr | `\0gossiper:idle FREE TIMER POLLS\n` | All threads wait. The work lasts until `FREE`, and the next timer is due at `TIMER`. `POLLS` counts the turn's looks at the clock and at files. |
 //! | stderr | `\0gossiper:escape REASON\n` | The node has ended, because it would have left virtual time. |
 //!
 //! A node writes nothing between a report and its next turn, so a report is always at the end of
@@ -39,6 +39,8 @@ pub(super) struct Turns {
     /// The node is busy until this time.
     pub(super) free: Instant,
     timer: Instant,
+    /// Whether the last turn had one line, no timer, and no look at the clock.
+    was_plain: bool,
 }
 
 impl Turns {
@@ -52,6 +54,7 @@ impl Turns {
             is_paused: false,
             free: start,
             timer: start,
+            was_plain: false,
         }
     }
 
@@ -73,11 +76,17 @@ impl Turns {
         (!self.is_paused && due != NEVER).then_some(due)
     }
 
+    /// See [`Host::idle_until`](super::Host::idle_until).
+    pub(super) fn idle_until(&self) -> Option<Instant> {
+        (self.was_plain && self.lines.is_empty()).then_some(self.timer)
+    }
+
     /// The message that begins a turn.
     pub(super) fn begin(&mut self, now: Instant) -> Vec<u8> {
         let count = self.lines.len().min(BATCH_LINES_MAX);
         let bytes: usize = self.lines.iter().take(count).map(|line| line.len()).sum();
         self.waiting_bytes -= bytes;
+        self.was_plain = count == 1 && now < self.timer;
         self.is_closed = self.is_closing && count == self.lines.len();
         let mut turn = Vec::with_capacity(bytes + count + 48);
         let _ = writeln!(turn, "{} {} {}", now.0, bytes + count, u8::from(self.is_closed));
@@ -94,11 +103,14 @@ impl Turns {
         if let Some(reason) = report.strip_prefix("escape ") {
             return Err(Escape::new(reason.replace(char::is_control, " ")));
         }
-        let times = report.strip_prefix("idle ").and_then(|times| times.split_once(' '));
-        let Some((Ok(free), Ok(timer))) = times.map(|it| (it.0.parse(), it.1.parse())) else {
+        let mut numbers = report.strip_prefix("idle ").unwrap_or_default().split(' ');
+        let [Some(free), Some(timer), Some(polls)] =
+            [(); 3].map(|()| numbers.next()?.parse::<u64>().ok())
+        else {
             return Ok(false);
         };
         (self.free, self.timer) = (Instant(free), Instant(timer));
+        self.was_plain &= polls == 0;
         stderr.truncate(start);
         Ok(true)
     }

@@ -94,6 +94,7 @@ fn a_missing_flush_shows() {
 fn a_program_starts_and_ends_as_it_does_by_itself() {
     let source = "
 import atexit
+assert sys.stdin.mode == 'r'
 say(__name__, *sys.argv, sys.path[0] == os.getcwd(), any('GOSSIPER_MOD' in it for it in os.environ))
 atexit.register(print, 'last')
 threading.Timer(7, say, ['awaited']).start()

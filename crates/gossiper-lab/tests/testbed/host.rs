@@ -93,3 +93,15 @@ fn the_reserve_reaches_a_node_without_a_write() {
     host.reserve(0, vec![b"a"[..].into(), b"b"[..].into()]);
     assert_eq!(until(&mut host, "b"), ["a"]);
 }
+
+#[test]
+fn a_node_is_idle_until_its_timer_unless_it_looks_at_the_clock() {
+    let script = Script::new("threading.Timer(60, int).start()\nwhile True: eval(input())");
+    let mut host = started(script.programs(Clock::Virtual).remove(0));
+    for (line, seconds) in [("'with the start'", None), ("1", Some(60)), ("time.time()", None)] {
+        host.write(0, line.as_bytes());
+        assert_eq!(host.idle_until(0), None);
+        pass(&mut host, Duration::from_secs(1)).unwrap();
+        assert_eq!(host.idle_until(0).map(|at| (at - Instant::START).as_secs()), seconds, "{line}");
+    }
+}

@@ -33,3 +33,15 @@ fn an_escape_in_the_middle_of_a_run_is_a_refusal_and_no_verdict() {
     assert!(run.stderr.contains("because it starts another process"), "{}", run.stderr);
     assert!(!run.out().join("results.json").exists());
 }
+
+#[test]
+fn an_idle_node_gets_fewer_probes_and_the_same_figures() {
+    let flags = "--virtual --seed 1 --time-limit 10 --rate 2 --latency 50 --nemesis partition";
+    let restless = HYBRID.replace("json.loads(line)", "time.time() and json.loads(line)");
+    let Some((idle, polled)) = start(HYBRID, flags).zip(start(&restless, flags)) else { return };
+    let (idle, polled) = (idle.finish(), polled.finish());
+    assert!(idle.count("host/probes") < polled.count("host/probes"));
+    assert_eq!(idle.results()["set"], polled.results()["set"]);
+    let slowest = [idle, polled].map(|run| run.results()["propagation_ms"]["1"].as_f64().unwrap());
+    assert!((slowest[0] - slowest[1]).abs() < 1.0, "{slowest:?}");
+}

@@ -6,7 +6,8 @@
 //! with the first one that contains its number, or else with the last one.
 //!
 //! Nodes may also handle messages later, in a thread or by a timer. So a node that lacks a value is
-//! asked repeatedly. A value that appears without a message counts from the answer.
+//! asked repeatedly. A value that appears without a message counts from the answer. In virtual time,
+//! the host may know that a node hasn't run since its last answer, and then it isn't asked again.
 //!
 //! Some nodes contact their peers whenever they are asked to `read`. Probes would cause messages,
 //! and these would cause more probes. So each node is first put on **trial**: it is asked twice at
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
+use super::Run;
 use crate::lines::integers;
 
 /// The time from a message to the probe, so that a node with several threads has handled the
@@ -71,6 +73,8 @@ struct Probed {
     is_asked: bool,
     /// When it last listed its values, also to a client.
     told_at: Option<Instant>,
+    /// That list stays current until this time, unless the node receives a line.
+    idle_until: Instant,
     /// When the node last received a line that wasn't a probe.
     given_at: Instant,
     /// When it last sent a message to a node.
@@ -119,6 +123,17 @@ pub(super) struct Probes {
     broadcasts: u32,
 }
 
+impl Run {
+    /// The node that has just printed a line does nothing until this time, unless it gets a line.
+    pub(crate) fn on_idle(&mut self, node: usize, until: Instant) {
+        let probed = &mut self.probes.nodes[node];
+        // A `read` that makes a node contact its peers has an effect, so it is never left out.
+        if probed.told_at == Some(self.now) && probed.given_at.max(probed.contacted_at) < self.now {
+            probed.idle_until = until;
+        }
+    }
+}
+
 impl Probes {
     /// Without `is_on`, no probes are sent, and only the clients' reads show values.
     pub(super) fn new(nodes: usize, is_on: bool) -> Self {
@@ -160,11 +175,13 @@ impl Probes {
     /// The node has received a line that isn't a probe.
     pub(super) fn on_given(&mut self, node: usize, at: Instant) {
         self.nodes[node].given_at = at;
+        self.nodes[node].idle_until = Instant::START;
     }
 
     /// The node has sent a message to a node.
     pub(super) fn on_contact(&mut self, node: usize, at: Instant) {
         self.nodes[node].contacted_at = at;
+        self.nodes[node].idle_until = Instant::START;
         if let Some(trial) = self.trial.as_mut().filter(|trial| trial.node == node) {
             trial.has_contacted = true;
             // A line that it has received since then may be the reason.
@@ -196,6 +213,12 @@ impl Probes {
             let (_, node) = self.due.pop_first()?;
             let probed = &mut self.nodes[node];
             probed.due = None;
+            if probed.is_tried && probed.paused_since.is_none() && now < probed.idle_until {
+                // The answer is known, so everything goes on as if the node had given it.
+                (probed.asked_at, probed.told_at) = (Some(now), Some(now));
+                self.plan_next(node, now);
+                continue;
+            }
             let quiet_at = probed.given_at + QUIET;
             if probed.is_tried || quiet_at <= now {
                 break node;

@@ -57,6 +57,13 @@ impl Host {
         self.is_frozen
     }
 
+    /// Until when a node does nothing, unless it gets a line. That is known only in virtual time, and
+    /// only if the node has last handled a single line without looking at its clock. So its answer to
+    /// that line stays current until then, and needn't be asked for again.
+    pub fn idle_until(&self, place: usize) -> Option<Instant> {
+        self.slots[place].node.as_ref()?.turns.as_ref()?.idle_until()
+    }
+
     /// Gives a new node its settings, and the time of its first turn.
     pub(super) fn enroll(&self, place: usize, node: &mut Node) {
         let mut chance = Stream::new(self.seed, "nodes");

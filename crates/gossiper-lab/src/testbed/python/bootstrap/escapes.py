@@ -42,7 +42,7 @@ def audit(event: str, arguments: tuple[Any, ...]) -> None:
     elif event == "import":
         name, file = arguments[:2]
         if name == "_multiprocessing":
-            SCHEDULER.escape("uses multiprocessing")
+            SCHEDULER.escape("imports multiprocessing")
         if file and os.path.basename(os.path.dirname(file)) not in OWN_EXTENSIONS:
             SCHEDULER.escape(f"imports the C extension {name}")
 

@@ -132,7 +132,7 @@ class Scheduler:
             heappop(timers)
         self.now += self.work
         due = timers[0][0] if timers else NEVER
-        write(self.reports, b"\0gossiper:idle %d %d\n" % (self.now, due))
+        write(self.reports, b"\0gossiper:idle %d %d %d\n" % (self.now, due, self.polls))
 
     def take_turn(self) -> None:
         head = self.turns.readline()

@@ -134,6 +134,7 @@ class Stalling:
 
 def install() -> None:
     stdin = io.TextIOWrapper(io.BufferedReader(Stdin()), sys.stdin.encoding, sys.stdin.errors, "\n")
+    vars(stdin)["mode"] = "r"
     patch(sys, stdin=stdin, __stdin__=stdin)
     patch(os, read=read)
     patch(select, select=wait_for_files)
