@@ -102,7 +102,7 @@ pub(crate) struct CompareArgs {
     pub(super) seed: u64,
 
     /// The most runs at a time [default: 8, or fewer if they would have more than 100 nodes; with
-    /// --virtual, one per core, up to 400 nodes]
+    /// --virtual, one per core, up to 300 nodes]
     #[arg(long, value_name = "N", value_parser = whole::<1, 64>, help_heading = RESULTS)]
     pub(super) jobs: Option<u64>,
 

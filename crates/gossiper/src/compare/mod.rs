@@ -23,8 +23,8 @@ use crate::test::interrupts;
 /// By default, at most this many runs take place at a time, with at most this many nodes in all.
 const JOBS: usize = 8;
 const NODES_AT_A_TIME: usize = 100;
-/// In virtual time, only memory limits the nodes.
-const VIRTUAL_NODES_AT_A_TIME: usize = 400;
+/// In virtual time, only memory limits the nodes. So many take less than 1 GB.
+const VIRTUAL_NODES_AT_A_TIME: usize = 300;
 
 /// Runs the command.
 pub(crate) fn run(args: &CompareArgs) -> ExitCode {
