@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 pub use gossiper_member::format::census::{Kind, NAME_BYTES_MAX, NAMES_MAX};
+pub use gossiper_member::format::topic_filter::TopicFilter;
 use gossiper_member::log::{self, Log, Taken};
 pub use gossiper_member::log::{Affected, Lagged};
 use gossiper_member::model::selection::INTERNAL;
@@ -32,7 +33,7 @@ pub const PAYLOAD_MAX: usize = 8 << 20;
 /// The longest name of a channel. Each of its messages carries it.
 pub const CHANNEL_BYTES_MAX: usize = 64 << 10;
 /// The topics that stand for other names begin with this. The hash follows in 64 hex digits.
-const HASHED: &str = "sha256.";
+pub const HASHED: &str = "sha256.";
 
 /// The topic of a channel, which no other channel has, and which is never internal.
 ///

@@ -2,16 +2,17 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::sync::Arc;
 
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
-use super::fields::{Field, Malformed, Reader, put_bytes, put_list, put_number, put_with};
-use super::record::TOPIC_BYTES_MAX;
+use super::fields::{Field, Malformed, Reader, put_bytes, put_ids, put_list, put_number, put_with};
+use super::topic_filter::{TopicFilter, take_topic};
 use crate::model::progress::Progress;
 use crate::model::ranges::StreamId;
 
-/// How many topics an attribution names at most.
+/// How many topics an attribution names at most. Further ones are in its [`Crowd`].
 pub const ATTRIBUTED_TOPICS_MAX: usize = 4_096;
 /// How many ids its topics have at most, and how many streams it names.
 pub const ATTRIBUTED_IDS_MAX: usize = 65_536;
@@ -19,9 +20,66 @@ pub const ATTRIBUTED_IDS_MAX: usize = 65_536;
 /// The tags of its fields, which follow those of [`Searched`](super::packet::Packet::Searched).
 const STREAM: u64 = 5;
 const TOPIC: u64 = 6;
+/// Replaces [`STREAM`] if there is a crowd. Version 0.5 skips the crowd, and must not take the other topics for all.
+const CROWDED_STREAM: u64 = 8;
+const CROWD_TOPICS: u64 = 9;
+const CROWD_LOST: u64 = 10;
 
-/// Each topic that may have lost messages, with the last such message of each publisher.
-pub type TopicLosses = BTreeMap<Arc<str>, Progress>;
+/// The topics that may have lost messages.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TopicLosses {
+    /// Each of these has the last such message of each publisher.
+    pub named: BTreeMap<Arc<str>, Progress>,
+    /// The others.
+    pub crowd: Crowd,
+}
+
+impl<const N: usize> From<[(Arc<str>, Progress); N]> for TopicLosses {
+    fn from(named: [(Arc<str>, Progress); N]) -> Self {
+        Self { named: named.into(), crowd: Crowd::default() }
+    }
+}
+
+/// Topics that share one record of their losses, because they are too many to have one each.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Crowd {
+    /// The topics.
+    pub topics: Arc<TopicFilter>,
+    /// Covers the messages that any of them has lost.
+    pub lost: Progress,
+}
+
+impl Crowd {
+    /// Whether it has lost nothing.
+    pub fn is_empty(&self) -> bool {
+        self.lost.is_empty()
+    }
+
+    /// Adds the topics and the losses of another one.
+    pub fn merge(&mut self, other: &Self) {
+        if !other.is_empty() {
+            Arc::make_mut(&mut self.topics).merge(&other.topics);
+            self.lost.merge(&other.lost);
+        }
+    }
+
+    /// The same crowd with only some of its losses. See [`Extent::clip`].
+    pub fn clipped(&self, clip: impl Fn(RumorId) -> Option<RumorId>) -> Self {
+        let lost = Progress::from_iter(self.lost.ids().iter().copied().filter_map(clip));
+        if lost.is_empty() { Self::default() } else { Self { topics: self.topics.clone(), lost } }
+    }
+}
+
+impl FromIterator<(Arc<str>, Progress)> for Crowd {
+    fn from_iter<I: IntoIterator<Item = (Arc<str>, Progress)>>(topics: I) -> Self {
+        let mut lost = Progress::default();
+        let names = topics.into_iter().map(|(name, own)| {
+            own.ids().iter().for_each(|&id| _ = lost.advance(id));
+            name
+        });
+        Self { topics: Arc::new(names.collect()), lost }
+    }
+}
 
 /// Says which topics some missing messages may have had.
 ///
@@ -84,10 +142,11 @@ impl Attribution {
     pub fn topics_of(&self, rumors: &[StreamDigest]) -> TopicLosses {
         let extents = Extent::by_publisher(rumors.iter().filter(|it| self.explains(it)));
         let clip = |id: &RumorId| extents.get(&id.origin)?.clip(*id);
-        let clipped = self.topics.iter().map(|(topic, lost)| {
+        let clipped = self.topics.named.iter().map(|(topic, lost)| {
             (topic.clone(), Progress::from_iter(lost.ids().iter().filter_map(clip)))
         });
-        clipped.filter(|(_, lost)| !lost.is_empty()).collect()
+        let named = clipped.filter(|(_, lost)| !lost.is_empty()).collect();
+        TopicLosses { named, crowd: self.topics.crowd.clipped(|id| clip(&id)) }
     }
 
     /// Digests leave out retired streams, so a node can lack messages that it has never heard of. They lie
@@ -105,7 +164,7 @@ impl Attribution {
         let is_unheard_of = |id: RumorId, first: RumorId| {
             first.sequence == 1 && id < first && ends.range(id..first).next().is_none()
         };
-        for lost in self.topics.values_mut() {
+        for lost in self.topics.named.values_mut().chain([&mut self.topics.crowd.lost]) {
             let firsts = lost.ids().iter().filter_map(|&id| {
                 let first = extents.get(&id.origin)?.first;
                 is_unheard_of(id, first).then_some(first)
@@ -118,25 +177,33 @@ impl Attribution {
     pub fn complete_with(&mut self, other: &Self, question: &[StreamDigest]) {
         let is_new = |rumors: &&StreamDigest| !self.explains(rumors) && other.explains(rumors);
         let new = Vec::from_iter(question.iter().filter(is_new).cloned());
-        for (topic, lost) in other.topics_of(&new) {
-            self.topics.entry(topic).or_default().merge(&lost);
+        let TopicLosses { named, crowd } = other.topics_of(&new);
+        self.topics.crowd.merge(&crowd);
+        for (topic, lost) in named {
+            self.topics.named.entry(topic).or_default().merge(&lost);
         }
         self.streams.extend(new.iter().map(|rumors| (rumors.origin, rumors.incarnation)));
     }
 
     /// Whether it is small enough for a packet.
     pub fn is_within_limits(&self) -> bool {
-        self.topics.len() <= ATTRIBUTED_TOPICS_MAX
+        self.topics.named.len() <= ATTRIBUTED_TOPICS_MAX
             && self.streams.len() <= ATTRIBUTED_IDS_MAX
-            && self.topics.values().map(Progress::len).sum::<usize>() <= ATTRIBUTED_IDS_MAX
+            && self.topics.named.values().map(Progress::len).sum::<usize>() <= ATTRIBUTED_IDS_MAX
     }
 
     /// Appends its fields to a packet.
     pub fn put(&self, out: &mut Vec<u8>) {
+        let TopicLosses { named, crowd } = &self.topics;
+        let tag = if crowd.is_empty() { STREAM } else { CROWDED_STREAM };
         for &(origin, incarnation) in &self.streams {
-            put_list(out, STREAM, [origin.0, incarnation]);
+            put_list(out, tag, [origin.0, incarnation]);
         }
-        for (topic, lost) in &self.topics {
+        if !crowd.is_empty() {
+            put_with(out, CROWD_TOPICS, |out| crowd.topics.put(out));
+            put_ids(out, CROWD_LOST, crowd.lost.ids());
+        }
+        for (topic, lost) in named {
             put_with(out, TOPIC, |out| {
                 put_bytes(out, topic.as_bytes());
                 for id in lost.ids() {
@@ -153,24 +220,27 @@ impl Attribution {
         let (mut attribution, mut id_count) = (Self::default(), 0);
         while !reader.is_empty() {
             match reader.field()? {
-                Field::Bytes(STREAM, mut stream) => {
+                Field::Bytes(STREAM | CROWDED_STREAM, mut stream) => {
                     attribution.streams.insert((NodeId(stream.number()?), stream.number()?));
                 }
                 Field::Bytes(TOPIC, mut loss) => {
-                    let topic = Reader(loss.bytes()?).text()?;
-                    if topic.len() > TOPIC_BYTES_MAX {
-                        return Err(Malformed);
-                    }
+                    let topic = take_topic(&mut loss)?;
                     let mut ids = Vec::new();
                     while !loss.is_empty() && id_count <= ATTRIBUTED_IDS_MAX {
                         ids.push(loss.id()?);
                         id_count += 1;
                     }
-                    attribution.topics.insert(topic.into(), ids.into_iter().collect());
+                    attribution.topics.named.insert(topic, ids.into_iter().collect());
+                }
+                Field::Bytes(CROWD_TOPICS, filter) => {
+                    attribution.topics.crowd.topics = Arc::new(TopicFilter::take(filter)?);
+                }
+                Field::Bytes(CROWD_LOST, ids) => {
+                    attribution.topics.crowd.lost = take_progress(ids)?
                 }
                 _ => {}
             }
-            if attribution.topics.len() > ATTRIBUTED_TOPICS_MAX
+            if attribution.topics.named.len() > ATTRIBUTED_TOPICS_MAX
                 || attribution.streams.len().max(id_count) > ATTRIBUTED_IDS_MAX
             {
                 return Ok(Self::default());
@@ -178,6 +248,11 @@ impl Attribution {
         }
         Ok(attribution)
     }
+}
+
+/// Reads a list of ids.
+pub(crate) fn take_progress(mut ids: Reader) -> Result<Progress, Malformed> {
+    iter::from_fn(|| (!ids.is_empty()).then(|| ids.id())).collect()
 }
 
 #[cfg(test)]
@@ -194,7 +269,9 @@ mod tests {
     }
 
     fn topics(topics: &[(&str, RumorId)]) -> TopicLosses {
-        topics.iter().map(|&(topic, id)| (topic.into(), Progress::from_iter([id]))).collect()
+        let named =
+            topics.iter().map(|&(topic, id)| (topic.into(), Progress::from_iter([id]))).collect();
+        TopicLosses { named, crowd: Crowd::default() }
     }
 
     fn answer(origin: u64, lost: &[(&str, RumorId)]) -> Attribution {
@@ -225,11 +302,23 @@ mod tests {
     }
 
     #[test]
+    fn a_reader_that_skips_the_crowd_finds_no_stream() {
+        let (mut sent, mut out) = (answer(1, &[("named", id(1, 1))]), Vec::new());
+        sent.topics.crowd = topics(&[("other", id(1, 2))]).named.into_iter().collect();
+        sent.put(&mut out);
+        let mut reader = Reader(out.into());
+        assert_eq!(Attribution::take(reader.clone()), Ok(sent));
+        while !reader.is_empty() {
+            assert!(!matches!(reader.field().unwrap(), Field::Bytes(STREAM, _)));
+        }
+    }
+
+    #[test]
     fn an_attribution_beyond_the_limits_says_nothing() {
         for (count, fits) in [(ATTRIBUTED_TOPICS_MAX, true), (ATTRIBUTED_TOPICS_MAX + 1, false)] {
             let mut sent = answer(1, &[]);
             let loss = |it: usize| (it.to_string().into(), Progress::from_iter([id(1, 1)]));
-            sent.topics.extend((0..count).map(loss));
+            sent.topics.named.extend((0..count).map(loss));
             let mut out = Vec::new();
             sent.put(&mut out);
             assert_eq!(sent.is_within_limits(), fits);

@@ -16,5 +16,6 @@ pub mod reader;
 pub mod record;
 pub mod source;
 pub mod survey;
+pub mod topic_filter;
 pub mod values;
 pub mod zone;

@@ -94,7 +94,14 @@ impl FanOut {
 
     /// Subscribers can't learn that they have missed messages, except by losing their connection.
     async fn disconnect(&mut self, affected: Affected, cut: Cut) {
-        let Affected::Topics(topics) = affected else { return self.subscriptions.cut_all(cut) };
+        let topics = match affected {
+            Affected::Topics(topics) => topics,
+            Affected::Crowd(crowd, topics) => {
+                self.subscriptions.cut_crowd(&crowd, cut);
+                topics
+            }
+            Affected::All => return self.subscriptions.cut_all(cut),
+        };
         for topic in topics {
             let outlets = self.subscriptions.read().concerned(&self.subscriptions.meter, &topic);
             for outlet in outlets.iter().filter(|outlet| outlet.may_read(&topic)) {

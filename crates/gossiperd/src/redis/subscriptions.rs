@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::{Bytes, BytesMut};
-use gossiper_net::channels::{Door, Kind, Subscribers, TailHandle, topic_of};
+use gossiper_net::channels::{Door, HASHED, Kind, Subscribers, TailHandle, TopicFilter, topic_of};
 use tokio::sync::watch;
 
 use super::Cut;
@@ -89,6 +89,25 @@ impl Subscriptions {
     pub(super) fn cut_all(&self, cut: Cut) {
         let listeners = Vec::from_iter(self.read().listeners.values().cloned());
         for outlet in listeners {
+            outlet.cut(cut);
+        }
+    }
+
+    /// The same for the subscribers that may have missed a message in any of very many topics.
+    pub(super) fn cut_crowd(&self, crowd: &TopicFilter, cut: Cut) {
+        let table = self.read();
+        let channels =
+            table.channels.iter().chain(&table.shards).filter(|(topic, _)| crowd.may_have(topic));
+        // A hashed topic doesn't show its channel, so any pattern may match.
+        let has_hashed = crowd.may_have_prefix(HASHED.as_bytes());
+        let patterns = table
+            .patterns
+            .values()
+            .filter(|it| has_hashed || crowd.may_have_prefix(&glob::prefix(&it.name)));
+        let audiences = channels.map(|(_, audience)| audience).chain(patterns);
+        let outlets = Vec::from_iter(audiences.flat_map(|it| it.outlets.values()).cloned());
+        drop(table);
+        for outlet in outlets {
             outlet.cut(cut);
         }
     }

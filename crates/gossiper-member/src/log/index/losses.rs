@@ -3,14 +3,15 @@
 //! | record | says | note on disk |
 //! | --- | --- | --- |
 //! | [`TopicLoss`] | which messages a topic may have missed, and where its notices are | `topic missed …` |
-//! | [`anywhere`](Losses::anywhere) | where the notices for all topics are | `any topic missed` |
+//! | [`broad`](Losses::broad) | where the notices for unknown topics are, and for which messages | `any topic missed` |
+//! | [`crowd`](Losses::crowd) | which messages are gone from topics without a record of their own | the same, and `any topic among` |
 //! | [`unattributed`](Losses::unattributed) | which messages are gone from unknown topics | the same |
-//! | [`unnoted`](Losses::unnoted) | whose topics a restart will forget | the same |
+//! | [`unnoted`](Losses::unnoted) | which topics a restart will add to the crowd | the same |
 //! | [`Gaps`] | which missing messages may still come | `gaps` |
 //!
 //! A message that a topic has had and then discarded stays in that topic's record, because subscribers of one topic must
 //! not pay for all others. Only `topic/loss.rs` and the topic's [origins](super::origins) change that record, and they
-//! hand an id to [`Losses::forget`] when they drop it.
+//! hand an id to [`Losses::forget`] or [`Losses::join_crowd`] when they drop it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -18,26 +19,31 @@ use std::sync::Arc;
 
 use gossiper_core::{NodeId, RumorId};
 
+use self::broad::{Broad, BroadNotices, Scope};
 use self::gaps::Gaps;
-use crate::format::attribution::TopicLosses;
+use crate::format::attribution::{Crowd, TopicLosses};
+use crate::format::topic_filter::TopicFilter;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 
+pub(crate) mod broad;
 pub(crate) mod gaps;
 
 /// How many recent losses get a notice of their own. With only one notice at the last loss, a subscriber
 /// could change nodes before it gets there.
 const NOTICES_MAX: usize = 16;
-/// How many topics have notices of their own. Beyond that, the oldest notices go to all topics.
+/// How many topics have notices of their own. Beyond that, those with the oldest notices join the crowd.
 const TOPICS_MAX: usize = if cfg!(test) { 64 } else { 16_384 };
 
 /// Messages that later ones no longer wait for.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Loss {
     /// The topics that are known to be concerned.
     pub(crate) topics: TopicLosses,
-    /// Whether any other topic may be concerned, too.
-    pub(crate) is_anywhere: bool,
+    /// Whether there are messages of which not even the ids are known.
+    pub(crate) is_unknown: bool,
+    /// Covers those of an unknown topic that may still come.
+    pub(crate) awaited: Progress,
     /// Covers those of an unknown topic that are given up for good.
     pub(crate) unattributed: Progress,
 }
@@ -92,6 +98,7 @@ pub(crate) struct TopicLoss {
 #[derive(Debug, Default)]
 pub(crate) struct Concerned {
     pub(crate) is_everyone: bool,
+    pub(crate) crowd: Option<Arc<TopicFilter>>,
     pub(crate) topics: Vec<Arc<str>>,
 }
 
@@ -101,18 +108,24 @@ pub(crate) struct Concerned {
 /// which those are. The writer [adds](Self::add) it, and [shows](Self::show) it when all messages before it
 /// are visible, because subscribers never go back.
 ///
+/// A notice for all topics ends when its messages have arrived, or when the node learns their topics. It then
+/// [stays](Self::narrow) only in the topics that have lost one of them, or have got one out of order.
+///
 /// **Invariant:** each message that the log has removed or given up is covered by the removed messages of
-/// its topic, by its topic's loss here, or by `unattributed`. So a part that forgets such an id passes it
+/// its topic, by its topic's loss here, by the `crowd`, or by `unattributed`. So a part that forgets such an id passes it
 /// to [`forget`](Self::forget), and the node can tell peers the topics of all later ones.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
-    anywhere: Notices,
+    pub(crate) broad: BroadNotices,
+    crowd: Crowd,
+    /// Whether the note with the crowd's topics is out of date.
+    is_crowd_unstored: bool,
     topics: BTreeMap<Arc<str>, TopicLoss>,
     /// The last notices of both kinds. Earlier releases give them to all topics.
     latest: Notices,
     unattributed: Progress,
-    /// Covers the discarded messages whose ids didn't fit into the notes. After a restart, they are unattributed.
-    unnoted: Progress,
+    /// The topics whose discarded ids didn't fit into the notes. After a restart, they are in the crowd.
+    unnoted: Crowd,
     pub(crate) gaps: Gaps,
     /// Subscribers get the notices up to this position.
     shown: Position,
@@ -127,15 +140,28 @@ impl Losses {
     /// After a restart: takes in the content of the notes. All notices are shown.
     pub(crate) fn load(
         &mut self,
-        anywhere: Notices,
+        broad: BroadNotices,
+        crowd: Crowd,
         topics: BTreeMap<Arc<str>, TopicLoss>,
         latest: Notices,
         unattributed: Progress,
     ) {
         let lasts = topics.values().map(|topic| topic.notices.last());
-        let shown = lasts.fold(anywhere.last().max(latest.last()), Position::max);
+        let shown = lasts
+            .chain(broad.all().iter().map(|it| it.position))
+            .fold(latest.last(), Position::max);
         let gaps = mem::take(&mut self.gaps);
-        *self = Self { anywhere, topics, latest, unattributed, gaps, shown, ..Self::default() };
+        *self = Self {
+            broad,
+            crowd,
+            is_crowd_unstored: true,
+            topics,
+            latest,
+            unattributed,
+            gaps,
+            shown,
+            ..Self::default()
+        };
     }
 
     /// The core has given up these messages. Peers can ask for their topics at once, although the notice only comes when
@@ -143,7 +169,8 @@ impl Losses {
     pub(crate) fn announce(&mut self, loss: Loss) {
         self.announced += 1;
         self.unattributed.merge(&loss.unattributed);
-        for (name, lost) in loss.topics {
+        self.join_crowd(&loss.topics.crowd);
+        for (name, lost) in loss.topics.named {
             self.topics.entry(name).or_default().lost.merge(&lost);
         }
     }
@@ -156,15 +183,46 @@ impl Losses {
     /// Adds a notice at a position that nothing else has.
     pub(crate) fn add(&mut self, position: Position, loss: Loss) {
         debug_assert!(position > self.latest.last(), "positions rise");
-        let topics = Vec::from_iter(loss.topics.keys().cloned());
-        self.unstored.extend(topics.iter().cloned());
-        self.unshown.push((position, Concerned { is_everyone: loss.is_anywhere, topics }));
+        let topics = Vec::from_iter(loss.topics.named.keys().cloned());
+        let is_everyone =
+            loss.is_unknown || !loss.awaited.is_empty() || !loss.unattributed.is_empty();
+        let crowd =
+            Some(&loss.topics.crowd).filter(|it| !it.is_empty()).map(|it| it.topics.clone());
+        self.unshown.push((position, Concerned { is_everyone, crowd, topics }));
         self.latest.add(position, self.shown);
-        if loss.is_anywhere {
-            self.anywhere.add(position, self.shown);
+        self.place(position, loss);
+    }
+
+    /// Whether a notice waits for this message.
+    pub(crate) fn awaits(&self, id: RumorId) -> bool {
+        self.broad.all().iter().any(|it| it.awaits(id))
+    }
+
+    /// Messages from these ids on have come out of order, or are given up. The notices that wait for them will end, so
+    /// this gives their positions to the topics concerned.
+    pub(crate) fn narrow(&mut self, firsts: &[RumorId], loss: &Loss) {
+        let waiting = self.broad.all().iter().filter(|it| firsts.iter().any(|&id| it.awaits(id)));
+        for position in Vec::from_iter(waiting.map(|it| it.position)) {
+            self.place(position, loss.clone());
         }
-        self.unattributed.merge(&loss.unattributed);
-        for (name, lost) in loss.topics {
+    }
+
+    fn place(&mut self, position: Position, loss: Loss) {
+        let Loss { topics: TopicLosses { named, crowd }, is_unknown, awaited, unattributed } = loss;
+        self.unstored.extend(named.keys().cloned());
+        self.unattributed.merge(&unattributed);
+        self.join_crowd(&crowd);
+        if is_unknown {
+            self.broad.add(Broad::unknown(position), self.shown);
+        }
+        for (scope, lost) in
+            [(Scope::Crowd, crowd.lost), (Scope::Awaited, awaited), (Scope::All, unattributed)]
+        {
+            if !lost.is_empty() {
+                self.broad.add(Broad { position, scope, lost: Some(lost) }, self.shown);
+            }
+        }
+        for (name, lost) in named {
             let topic = self.topics.entry(name).or_default();
             topic.notices.add(position, self.shown);
             topic.lost.merge(&lost);
@@ -174,23 +232,26 @@ impl Losses {
         }
     }
 
-    /// Turns the oldest notices of single topics into notices for all.
+    /// Turns the oldest notices of single topics into notices for the crowd.
     fn forget_oldest(&mut self) {
         let by_age = self.topics.iter().map(|(name, topic)| (topic.notices.last(), name.clone()));
         let mut by_age = Vec::from_iter(by_age);
         by_age.sort_unstable();
         by_age.truncate(by_age.len() - TOPICS_MAX * 7 / 8);
+        let mut joining = Vec::new();
         for (_, name) in by_age {
-            let topic = self.topics.remove(&name).expect("it was just listed");
-            for &notice in topic.notices.positions() {
-                self.anywhere.add(notice, self.shown);
+            let TopicLoss { notices, lost } =
+                self.topics.remove(&name).expect("it was just listed");
+            for &position in notices.positions() {
+                self.broad.add(
+                    Broad { position, scope: Scope::Crowd, lost: Some(lost.clone()) },
+                    self.shown,
+                );
             }
-            self.unattributed.merge(&topic.lost);
-            self.unstored.insert(name);
+            self.unstored.insert(name.clone());
+            joining.push((name, lost));
         }
-        if let Some((_, concerned)) = self.unshown.last_mut() {
-            concerned.is_everyone = true;
-        }
+        self.join_crowd(&joining.into_iter().collect());
     }
 
     /// Shows the notices before a position. Returns whom to wake, if there are any.
@@ -201,6 +262,9 @@ impl Losses {
             self.shown = position;
             let all = all.get_or_insert_default();
             all.is_everyone |= concerned.is_everyone;
+            if let Some(crowd) = concerned.crowd {
+                Arc::make_mut(all.crowd.get_or_insert_default()).merge(&crowd);
+            }
             all.topics.extend(concerned.topics);
         }
         all
@@ -211,9 +275,14 @@ impl Losses {
         self.shown
     }
 
-    /// The notices for all topics.
-    pub(crate) fn anywhere(&self) -> &Notices {
-        &self.anywhere
+    /// The topics that have lost messages, and have no record of their own for those.
+    pub(crate) fn crowd(&self) -> &Crowd {
+        &self.crowd
+    }
+
+    pub(crate) fn join_crowd(&mut self, others: &Crowd) {
+        self.is_crowd_unstored |= !others.is_empty();
+        self.crowd.merge(others);
     }
 
     pub(crate) fn topics(&self) -> &BTreeMap<Arc<str>, TopicLoss> {
@@ -236,21 +305,31 @@ impl Losses {
         }
     }
 
-    /// The notes have no room for the ids of these discarded messages.
-    pub(crate) fn leave_unnoted(&mut self, ids: impl IntoIterator<Item = RumorId>) {
-        self.unnoted.merge(&ids.into_iter().collect());
+    /// The notes have no room for the ids that these topics have discarded.
+    pub(crate) fn leave_unnoted(&mut self, topics: &Crowd) {
+        self.is_crowd_unstored |= !topics.is_empty();
+        self.unnoted.merge(topics);
     }
 
-    /// Covers the messages that a start would find [unattributed](Self::unattributed).
+    /// Covers the messages that a start would find in the crowd.
     pub(crate) fn unnoted(&self) -> Progress {
-        self.unattributed.ids().iter().chain(self.unnoted.ids()).copied().collect()
+        self.crowd.lost.ids().iter().chain(self.unnoted.lost.ids()).copied().collect()
+    }
+
+    /// The topics of those messages, if they may have changed since the last call.
+    pub(crate) fn take_unstored_crowd(&mut self) -> Option<TopicFilter> {
+        mem::take(&mut self.is_crowd_unstored).then(|| {
+            let mut topics = TopicFilter::clone(&self.crowd.topics);
+            topics.merge(&self.unnoted.topics);
+            topics
+        })
     }
 
     /// Drops the publishers of which the node holds no stream. It attributes only what it has held.
     pub(crate) fn keep_publishers(&mut self, is_held: impl Fn(NodeId) -> bool) {
         // The writer doesn't hold the streams of announced losses yet.
         if self.announced == 0 {
-            for record in [&mut self.unattributed, &mut self.unnoted] {
+            for record in [&mut self.unattributed, &mut self.crowd.lost, &mut self.unnoted.lost] {
                 *record = record.ids().iter().copied().filter(|id| is_held(id.origin)).collect();
             }
         }

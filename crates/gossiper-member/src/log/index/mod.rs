@@ -314,7 +314,9 @@ impl Log {
         index.sweep_outline();
         index.tails.push(concerned.as_ref(), entries, live, &mut sources);
         match concerned {
-            Some(concerned) if concerned.is_everyone => index.wake_all(),
+            Some(concerned) if concerned.is_everyone || concerned.crowd.is_some() => {
+                index.wake_all()
+            }
             Some(concerned) => index.topics.announce(&concerned.topics),
             None => {}
         }

@@ -146,10 +146,12 @@ impl Log {
         is_missing: impl Fn(RumorId) -> bool,
     ) -> Option<RumorId> {
         let index = self.lock();
-        let notice = index.losses.anywhere().positions().last().map(|it| it.offset());
-        *explained = notice.unwrap_or_default().max(*explained);
         for offset in index.messages.previews_after(*explained).take(AT_ONCE) {
-            if let Some(id) = index.messages.id_of(offset).filter(|&id| is_missing(id)) {
+            let mut later =
+                index.losses.broad.all().iter().filter(|it| it.position.offset() > offset);
+            if let Some(id) = index.messages.id_of(offset).filter(|&id| is_missing(id))
+                && !later.any(|notice| notice.reports(id))
+            {
                 return Some(id);
             }
             *explained = offset;

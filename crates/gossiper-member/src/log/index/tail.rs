@@ -12,6 +12,7 @@ use tokio::sync::futures::OwnedNotified;
 use super::losses::Concerned;
 use super::messages::OVERHEAD_BYTES;
 use crate::format::record::{Lifetime, Record};
+use crate::format::topic_filter::TopicFilter;
 use crate::model::selection::INTERNAL;
 use crate::model::time::{Clock, LogTime};
 
@@ -25,7 +26,7 @@ pub(crate) use feed::Tails;
 const QUEUED_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 128 << 20 };
 /// A message can seem older by this much before the node corrects the reading of its publisher's clock.
 const DRIFT_MS: i64 = 200;
-/// How many topics a notice names. Beyond that, it concerns all.
+/// How many topics a notice names. Beyond that, it has them in a filter.
 const AFFECTED_MAX: usize = if cfg!(test) { 64 } else { 65_536 };
 
 /// A message from a [`Tail`].
@@ -49,6 +50,8 @@ pub struct Lagged;
 pub enum Affected {
     /// Only these, none of which is internal.
     Topics(BTreeSet<Arc<str>>),
+    /// Those that pass a filter, and these.
+    Crowd(Arc<TopicFilter>, BTreeSet<Arc<str>>),
     /// Any topic may have had them.
     All,
 }
@@ -67,12 +70,21 @@ impl Affected {
     }
 
     fn add(&mut self, topic: &str) {
-        let Self::Topics(topics) = self else { return };
+        let (Self::Topics(topics) | Self::Crowd(_, topics)) = self else { return };
         if !topic.starts_with(INTERNAL) && !topics.contains(topic) {
             topics.insert(topic.into());
         }
         if topics.len() > AFFECTED_MAX {
-            *self = Self::All;
+            let crowd = mem::take(topics).into_iter().collect();
+            self.add_crowd(&Arc::new(crowd));
+        }
+    }
+
+    fn add_crowd(&mut self, crowd: &Arc<TopicFilter>) {
+        match self {
+            Self::Topics(topics) => *self = Self::Crowd(crowd.clone(), mem::take(topics)),
+            Self::Crowd(own, _) => Arc::make_mut(own).merge(crowd),
+            Self::All => {}
         }
     }
 }
@@ -179,6 +191,7 @@ impl Shared {
     fn push(&self, concerned: Option<&Concerned>, messages: &[Visible<'_>], now: LogTime) {
         let mut queue = self.queue();
         concerned.iter().flat_map(|it| &it.topics).for_each(|topic| queue.lost.add(topic));
+        concerned.iter().flat_map(|it| &it.crowd).for_each(|crowd| queue.lost.add_crowd(crowd));
         for message @ &Visible { record, published, .. } in messages {
             let limit_ms = record.lifetime().map_or(self.max_age, |it| it.min(self.max_age)).ms();
             let received = message.received();

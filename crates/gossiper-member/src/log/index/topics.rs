@@ -5,7 +5,6 @@ use std::ops::Bound::{self, Excluded, Unbounded};
 use std::sync::{Arc, MutexGuard};
 use std::{iter, mem};
 
-use gossiper_core::RumorId;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
@@ -17,6 +16,7 @@ use super::sizes::{Measure, Sizes};
 use super::space::Pinned;
 use super::timeline::Amount;
 use super::topic::{Effects, Lists, Topic};
+use crate::format::attribution::Crowd;
 use crate::model::numbers::Position;
 use crate::model::retention::Retentions;
 use crate::model::selection::{INTERNAL, Selection};
@@ -287,15 +287,16 @@ impl Topics {
     }
 
     /// Forgets the surplus topics that have neither messages nor subscribers, the longest unused first.
-    /// Returns the last ids of their publishers.
-    fn forget_unused(&mut self) -> Vec<RumorId> {
+    /// Returns them with the last ids of their publishers.
+    fn forget_unused(&mut self) -> Crowd {
         self.audiences.retain(|_, audience| Arc::strong_count(&audience.news) > 1);
-        let (surplus, mut ids) = (self.unused.len().saturating_sub(TOPICS_MAX), Vec::new());
+        let surplus = self.unused.len().saturating_sub(TOPICS_MAX);
         let unused = self.unused.iter().filter(|(_, name)| !self.audiences.contains_key(name));
-        for (_, name) in Vec::from_iter(unused.take(surplus).cloned()) {
-            ids.extend(self.forget(&name).origins.last_ids());
-        }
-        ids
+        let names = Vec::from_iter(unused.take(surplus).map(|(_, name)| name.clone()));
+        names
+            .iter()
+            .map(|name| (name.clone(), self.forget(name).origins.last_ids().collect()))
+            .collect()
     }
 
     /// Takes a topic without messages out of all lists.
@@ -485,7 +486,7 @@ impl Index {
                 self.topics.schedule(&name, next);
             }
         }
-        self.losses.forget(self.topics.forget_unused());
+        self.losses.join_crowd(&self.topics.forget_unused());
         self.outline.tick();
         self.sweep_outline();
         if self.topics.garbage.is_empty() {

@@ -1,10 +1,13 @@
 //! Tells a peer the topics of messages that this node no longer has.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gossiper_core::{RumorId, StreamDigest};
 
-use crate::format::attribution::{ATTRIBUTED_TOPICS_MAX, Attribution, Extent, TopicLosses};
+use crate::format::attribution::{
+    ATTRIBUTED_IDS_MAX, ATTRIBUTED_TOPICS_MAX, Attribution, Crowd, Extent, TopicLosses,
+};
 use crate::log::index::Index;
 use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::log::{Log, Sources};
@@ -22,7 +25,7 @@ impl Log {
     /// because the peer can't ask for those. See [`Attribution::include_retired`].
     ///
     /// It releases the lock between its steps. A topic that changes meanwhile only moves further back in the
-    /// walk. Whatever the log forgets meanwhile becomes unattributed, so the last step checks that again.
+    /// walk. Whatever the log forgets meanwhile joins its crowd or becomes unattributed, so the last step looks at those.
     pub fn attribute<'a>(&self, rumors: impl Iterator<Item = &'a StreamDigest>) -> Attribution {
         let sources = self.sources();
         let mut index = self.lock();
@@ -42,18 +45,15 @@ impl Log {
         let mut after = index
             .outline
             .passes_upto(|before| !extents.values().any(|extent| before.covers(extent.first)));
-        let mut topics = TopicLosses::new();
+        let mut topics = Candidates::new();
         loop {
             let mut count = 0;
             for (name, topic) in index.topics.lossy_after(after).take(AT_ONCE) {
                 (after, count) = (topic.last, count + 1);
                 let lasts = topic.origins.last_removed().map(|mark| mark.id);
-                add(&mut topics, name, lasts.filter_map(clip));
+                add(&mut topics, name, !topic.is_empty(), lasts.filter_map(clip));
             }
             index.count_steps(count);
-            if topics.len() > ATTRIBUTED_TOPICS_MAX {
-                return Attribution::default();
-            }
             if count < AT_ONCE {
                 break;
             }
@@ -62,14 +62,14 @@ impl Log {
             index = self.lock();
         }
         for (name, loss) in index.losses.topics() {
-            add(&mut topics, name, loss.lost.ids().iter().copied().filter_map(clip));
-            if topics.len() > ATTRIBUTED_TOPICS_MAX {
-                return Attribution::default();
-            }
+            let is_in_use = index.topics.get(name).is_some_and(|topic| !topic.is_empty());
+            add(&mut topics, name, is_in_use, loss.lost.ids().iter().copied().filter_map(clip));
         }
         known.retain(|rumors| index.knows_topics_of(rumors));
         let streams = known.iter().map(|rumors| (rumors.origin, rumors.incarnation)).collect();
-        let attribution = Attribution { streams, topics };
+        let crowd = index.losses.crowd().clipped(clip);
+        drop(index);
+        let attribution = Attribution { streams, topics: fit(topics, crowd) };
         if attribution.is_within_limits() { attribution } else { Attribution::default() }
     }
 }
@@ -87,10 +87,37 @@ fn may_follow_retired(sources: &Sources, id: RumorId) -> bool {
     id.sequence == 1 && sources.previous(stream_of(id)).is_none_or(|it| has_retired(it.incarnation))
 }
 
-/// Names a topic if it has lost anything.
-fn add(topics: &mut TopicLosses, name: &Arc<str>, lost: impl Iterator<Item = RumorId>) {
+/// The topics that have lost anything, and whether each still has messages.
+type Candidates = BTreeMap<Arc<str>, (Progress, bool)>;
+
+fn add(
+    topics: &mut Candidates,
+    name: &Arc<str>,
+    is_in_use: bool,
+    lost: impl Iterator<Item = RumorId>,
+) {
     let lost = Progress::from_iter(lost);
     if !lost.is_empty() {
-        topics.entry(name.clone()).or_default().merge(&lost);
+        topics.entry(name.clone()).or_insert((Progress::default(), is_in_use)).0.merge(&lost);
     }
+}
+
+/// Names as many topics as a packet takes, and adds the others to the crowd.
+///
+/// A subscriber that changes nodes is spared a notice if it has read all that its topic has lost, but it has hardly
+/// ever read all that a crowd has lost. So the topics that still have messages are named first.
+fn fit(topics: Candidates, mut crowd: Crowd) -> TopicLosses {
+    let mut topics = Vec::from_iter(topics);
+    topics.sort_by_key(|(_, (_, is_in_use))| !is_in_use);
+    let (mut named, mut others, mut id_count) = (BTreeMap::new(), Vec::new(), 0);
+    for (name, (lost, _)) in topics {
+        if named.len() < ATTRIBUTED_TOPICS_MAX && id_count + lost.len() <= ATTRIBUTED_IDS_MAX {
+            id_count += lost.len();
+            named.insert(name, lost);
+        } else {
+            others.push((name, lost));
+        }
+    }
+    crowd.merge(&others.into_iter().collect());
+    TopicLosses { named, crowd }
 }

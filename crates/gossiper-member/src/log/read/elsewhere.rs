@@ -71,7 +71,8 @@ impl<'a> ReadElsewhere<'a> {
 
     /// A position up to which it has read all messages that any topic has or has removed.
     pub(super) fn log_upto(&self) -> Position {
-        if self.is_empty() || !self.before_forks().covers_all(self.index.losses.unattributed()) {
+        let forgotten = [self.index.losses.unattributed(), &self.index.losses.crowd().lost];
+        if self.is_empty() || !forgotten.iter().all(|it| self.before_forks().covers_all(it)) {
             return Position::START;
         }
         self.index.outline.passes_upto(|before| self.before_forks().covers_all(before))

@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | a topic has removed messages | that of a removed message | the subscriber has read them elsewhere |
 //! | a topic may have [missed](crate::log::index::losses) messages | its own | the same |
-//! | messages of an unknown topic were missed | its own | the selected topics have removed all before it |
+//! | messages of an unknown topic were missed | its own | the same, they have arrived, or the selected topics have removed all before it |
 //!
 //! A topic keeps only the last positions that it has removed. Its values, and messages of other topics, can lie before
 //! those positions. A bookmark that covers such a message also covers the removed messages in front of it. So a subscriber
@@ -20,6 +20,7 @@ use super::window::{Named, Window};
 use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::losses::TopicLoss;
+use crate::log::index::losses::broad::Scope;
 use crate::log::index::outline::BLOCK_POSITIONS;
 use crate::log::index::topic::Topic;
 use crate::model::numbers::Position;
@@ -48,7 +49,16 @@ pub(super) fn notices(
         }
         let all_removed = window.topics.iter().map(|(_, topic)| topic.lasting_notice()).min();
         let superseded = all_removed.filter(|_| window.end.is_none()).unwrap_or_default();
-        missed.extend(index.losses.anywhere().positions().iter().filter(|&&it| it > superseded));
+        for notice in
+            index.losses.broad.all().iter().filter(|it| it.position > superseded.max(after))
+        {
+            let is_selected =
+                notice.scope != Scope::Crowd || index.losses.crowd().topics.may_have_any(selection);
+            if is_selected && !notice.lost.as_ref().is_some_and(|lost| elsewhere.covers_loss(lost))
+            {
+                missed.push(notice.position);
+            }
+        }
         notices.extend(missed.into_iter().filter(|&notice| notice <= shown));
     }
     notices.retain(|&notice| notice > after && window.reaches(notice));

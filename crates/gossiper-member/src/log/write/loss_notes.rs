@@ -8,13 +8,14 @@ use std::sync::Arc;
 use std::{io, mem};
 
 use bytes::{Buf as _, Bytes};
-use gossiper_core::{RumorId, StreamDigest};
+use gossiper_core::StreamDigest;
 
 use super::Writer;
 use super::notes::{EPOCHS, NEWEST, decode_ids, encode_id};
-use crate::format::attribution::Extent;
+use crate::format::attribution::{Extent, take_progress};
 use crate::format::fields::{Field, Malformed, Reader, put, put_ids, put_number};
 use crate::format::meaning::hash;
+use crate::log::index::losses::broad::Broad;
 use crate::log::index::losses::{Notices, TopicLoss};
 use crate::log::index::topic::PreviousValues;
 use crate::log::{Discarded, Expiry};
@@ -23,6 +24,10 @@ use crate::model::progress::Progress;
 use crate::model::ranges::Ranges;
 use crate::store::Store;
 
+mod unnamed;
+
+use unnamed::Unnamed;
+
 /// The positions of the last notices, the last one first, whichever topics they are for.
 const MISSED: &str = "missed";
 /// Each topic's [`TopicLoss`] is in a note whose name begins with this.
@@ -30,6 +35,8 @@ const TOPIC_MISSED: &str = "topic missed ";
 /// The notices for all topics, and the messages that are gone and whose topics are unknown. It sorts before
 /// the notes that drop such knowledge, because a new segment repeats the notes in that order.
 const ANY_MISSED: &str = "any topic missed";
+/// The topics of the log's crowd. It sorts before [`ANY_MISSED`], which refers to it.
+const CROWD: &str = "any topic among";
 /// The hashes of the last two values that this release has given the note with the epochs. Every start
 /// changes that note.
 const CHECKED: &str = "any topic checked";
@@ -54,6 +61,8 @@ const REMOVED_IDS_MAX: usize = 4_096;
 pub(super) struct LossNotes {
     /// How many ids the [`REMOVED`] notes have.
     id_count: usize,
+    /// The topics whose ids didn't fit, until the log learns of them.
+    unnoted: Vec<(Arc<str>, Progress)>,
 }
 
 impl Writer {
@@ -71,8 +80,12 @@ impl Writer {
                 self.loss_notes.id_count += id_count(note);
             }
         }
-        let TopicLoss { notices: mut anywhere, lost: mut unattributed } =
-            decode(store.note(ANY_MISSED))?;
+        let [note, crowd] =
+            [ANY_MISSED, CROWD].map(|name| store.note(name).cloned().unwrap_or_default());
+        let Unnamed { mut broad, crowd, mut unattributed } =
+            Unnamed::decode(note, crowd).map_err(io::Error::other)?;
+        self.awaited =
+            broad.all().iter().flat_map(|it| &it.lost).flat_map(Progress::ids).copied().collect();
         let missed = store.note(MISSED).map_or(&[][..], |note| note);
         let latest =
             Notices::from_iter(missed.chunks_exact(8).map(|mut it| Position(it.get_u64_le())));
@@ -82,7 +95,9 @@ impl Writer {
         if has_earlier_release_run(store) {
             let lists = store.notes().map(|it| it.0).filter(|name| name.starts_with(PREVIOUS));
             outdated.extend(lists.map(str::to_owned));
-            anywhere = anywhere.positions().iter().chain(latest.positions()).copied().collect();
+            for &position in latest.positions() {
+                broad.add(Broad::unknown(position), Position::END);
+            }
             let lacks_any = |held: &&StreamDigest| {
                 let count: u64 = held.ranges().map(|(first, last)| last - first + 1).sum();
                 count > index.messages.count_of((held.origin, held.incarnation)) as u64
@@ -90,11 +105,11 @@ impl Writer {
             let gone = held.iter().filter(lacks_any).filter_map(Extent::of);
             unattributed.merge(&gone.map(|extent| extent.last).collect());
         }
-        index.losses.load(anywhere, topics, latest, unattributed);
+        index.losses.load(broad, crowd, topics, latest, unattributed);
         index.outline.extend_streams(held.iter().filter_map(Extent::of).map(|it| it.last));
         let ends = index.losses.topics().values().flat_map(|topic| topic.lost.ids());
         let ends = Vec::from_iter(ends.copied());
-        index.outline.extend_streams(ends);
+        index.outline.extend_streams(ends.into_iter().chain(self.awaited.ids().iter().copied()));
         self.newest = self.newest.max(index.losses.shown());
         drop(index);
         outdated.iter().for_each(|name| self.set_note(name, Bytes::new()));
@@ -115,12 +130,15 @@ impl Writer {
         let notes = {
             let losses = &mut self.log.lock().losses;
             let changed = losses.take_unstored();
-            let unattributed = losses.unnoted();
+            let mut notes = Vec::new();
+            if let Some(topics) = losses.take_unstored_crowd() {
+                let mut note = Vec::new();
+                topics.put(&mut note);
+                notes.push((CROWD.to_owned(), note.into()));
+            }
             let latest = losses.latest().positions().iter().rev();
-            let mut notes = vec![
-                (ANY_MISSED.to_owned(), encode_loss(losses.anywhere(), &unattributed)),
-                (MISSED.to_owned(), latest.flat_map(|it| it.0.to_le_bytes()).collect()),
-            ];
+            notes.push((ANY_MISSED.to_owned(), Unnamed::encode(losses)));
+            notes.push((MISSED.to_owned(), latest.flat_map(|it| it.0.to_le_bytes()).collect()));
             for topic in changed {
                 let note = losses.topics().get(&topic).map(|it| encode_loss(&it.notices, &it.lost));
                 notes.push((format!("{TOPIC_MISSED}{topic}"), note.unwrap_or_default()));
@@ -136,6 +154,8 @@ impl Writer {
     pub(super) fn note_removals(&mut self) {
         let names = self.log.lock().topics.take_unnoted();
         let notes = Vec::from_iter(names.iter().flat_map(|topic| self.notes_of(topic)));
+        let unnoted = mem::take(&mut self.loss_notes.unnoted).into_iter().collect();
+        self.log.lock().losses.leave_unnoted(&unnoted);
         let held = BTreeSet::from_iter(self.order.held().iter().map(|held| held.origin));
         self.log.lock().losses.keep_publishers(|publisher| held.contains(&publisher));
         // This has the ids that the other notes are about to drop.
@@ -184,14 +204,18 @@ impl Writer {
         self.loss_notes.id_count -= self.note(&name).map_or(0, |note| id_count(note));
         let mut index = self.log.lock();
         let mut note = Vec::new();
-        if let Some(topic) = index.topics.get(topic).filter(|it| it.needs_note(&index.messages)) {
+        if let Some((name, topic)) =
+            index.topics.get_key_value(topic).filter(|it| it.1.needs_note(&index.messages))
+        {
             note.extend([topic.removed.all.0, topic.removed.last.0].map(u64::to_le_bytes).concat());
             let marks = Vec::from_iter(topic.origins.last_removed());
             if self.loss_notes.id_count + marks.len() <= REMOVED_IDS_MAX {
                 self.loss_notes.id_count += marks.len();
                 note.extend(marks.iter().flat_map(|mark| encode_id(mark.id, mark.position)));
             } else {
-                index.losses.leave_unnoted(marks.iter().map(|mark| mark.id));
+                self.loss_notes
+                    .unnoted
+                    .push((name.clone(), marks.iter().map(|mark| mark.id).collect()));
             }
         }
         // Values that are only too old need no note, and a node can have very many topics with such values.
@@ -283,17 +307,13 @@ fn encode_loss(notices: &Notices, lost: &Progress) -> Bytes {
 }
 
 fn decode_loss(note: Bytes) -> Result<TopicLoss, Malformed> {
-    let (mut reader, mut notices, mut lost) = (Reader(note), Vec::new(), Vec::<RumorId>::new());
+    let (mut reader, mut notices, mut lost) = (Reader(note), Vec::new(), Progress::default());
     while !reader.is_empty() {
         match reader.field()? {
             Field::Number(1, position) => notices.push(Position(position)),
-            Field::Bytes(2, mut ids) => {
-                while !ids.is_empty() {
-                    lost.push(ids.id()?);
-                }
-            }
+            Field::Bytes(2, ids) => lost = take_progress(ids)?,
             _ => {}
         }
     }
-    Ok(TopicLoss { notices: notices.into_iter().collect(), lost: lost.into_iter().collect() })
+    Ok(TopicLoss { notices: notices.into_iter().collect(), lost })
 }

@@ -1,11 +1,14 @@
 //! Stops waiting for messages that the node lacks, and tells the subscribers concerned.
 
-use gossiper_core::StreamDigest;
+use gossiper_core::{RumorId, StreamDigest};
 
 use super::Writer;
 use crate::format::attribution::{Attribution, Extent};
+use crate::format::record::Record;
 use crate::log::Log;
 use crate::log::index::losses::Loss;
+use crate::model::id_set::IdSet;
+use crate::model::progress::Progress;
 use crate::model::ranges::Ranges;
 
 /// Messages that no reachable member offers.
@@ -28,11 +31,11 @@ pub enum Outlook {
 
 fn loss_of(rumors: &[StreamDigest], attribution: &Attribution, outlook: Outlook) -> Loss {
     let unknown = rumors.iter().filter(|rumors| !attribution.explains(rumors));
-    let unknown = Vec::from_iter(unknown.filter_map(Extent::of).map(|it| it.last));
-    Loss {
-        topics: attribution.topics_of(rumors),
-        is_anywhere: !unknown.is_empty(),
-        unattributed: unknown.into_iter().filter(|_| outlook == Outlook::Never).collect(),
+    let unknown = unknown.filter_map(Extent::of).map(|it| it.last).collect();
+    let loss = Loss { topics: attribution.topics_of(rumors), ..Loss::default() };
+    match outlook {
+        Outlook::MayCome => Loss { awaited: unknown, ..loss },
+        Outlook::Never => Loss { unattributed: unknown, ..loss },
     }
 }
 
@@ -80,7 +83,14 @@ impl Writer {
             self.log.pass_over(&awaited);
             let lasts = rumors.iter().filter_map(Extent::of).map(|it| it.last);
             self.log.lock().outline.extend_streams(lasts);
-            self.report(loss_of(&rumors, &attribution, outlook));
+            let loss = loss_of(&rumors, &attribution, outlook);
+            if is_final {
+                let firsts =
+                    Vec::from_iter(rumors.iter().filter_map(Extent::of).map(|it| it.first));
+                self.log.lock().losses.narrow(&firsts, &loss);
+            }
+            self.report(loss);
+            self.end_notices();
         }
         if is_final {
             self.log.lock().losses.on_given_up();
@@ -90,12 +100,52 @@ impl Writer {
 
     /// The subscribers of all topics learn that messages may be missing.
     pub(super) fn miss(&mut self) {
-        self.report(Loss { is_anywhere: true, ..Loss::default() });
+        self.report(Loss { is_unknown: true, ..Loss::default() });
+    }
+
+    /// The same for messages that may still come, if there are any. The notice ends when they have.
+    pub(super) fn report_awaited(&mut self, awaited: Progress) {
+        if !awaited.is_empty() {
+            self.report(Loss { awaited, ..Loss::default() });
+        }
+    }
+
+    /// Reports the messages that the keys reflect, but that the log has never held.
+    pub(super) fn report_orphans(&mut self) {
+        let (held, covered) = (IdSet::from_iter(&self.order.held()), self.log.coverage());
+        let missing = covered.iter().filter(|it| !held.contains_all(it));
+        self.report_awaited(missing.filter_map(Extent::of).map(|it| it.last).collect());
+    }
+
+    /// Returns whether a notice waits for a new message. If the message comes out of order, its topic keeps that notice.
+    pub(super) fn on_arrival(&mut self, id: RumorId, record: &Record) -> bool {
+        let is_awaited = self.awaited.covers(id) && self.log.lock().losses.awaits(id);
+        if is_awaited && self.order.is_overtaken(id) {
+            let topics = [(record.topic().into(), Progress::from_iter([id]))].into();
+            self.log.lock().losses.narrow(&[id], &Loss { topics, ..Loss::default() });
+            self.note_losses();
+        }
+        is_awaited
+    }
+
+    /// Ends the notices whose messages have all arrived, or are given up.
+    pub(super) fn end_notices(&mut self) {
+        let sources = self.log.sources();
+        let has_ended = self.log.lock().losses.broad.end(|lost| {
+            let is_before_end = |gap: &RumorId| Some(*gap) < lost.last_of(gap.origin);
+            lost.ids().iter().all(|&last| self.order.has_passed(last))
+                && !self.order.gaps(|stream| sources.previous(stream)).iter().any(is_before_end)
+        });
+        drop(sources);
+        if has_ended {
+            self.note_losses();
+        }
     }
 
     /// The notice takes the next position, and is on disk before any message that follows it.
     fn report(&mut self, loss: Loss) {
         self.has_new_gaps = true;
+        self.awaited.merge(&loss.awaited);
         let position = self.next_position();
         self.log.lock().losses.add(position, loss);
         self.note_losses();

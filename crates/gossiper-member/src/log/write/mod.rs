@@ -12,6 +12,7 @@ use crate::log::write::reorder::{Pending, ReorderBuffer};
 use crate::log::{Freed, Log};
 use crate::model::bugs::Bug;
 use crate::model::numbers::{Offset, Position};
+use crate::model::progress::Progress;
 use crate::model::random::Random;
 use crate::model::retention::Retentions;
 use crate::model::time::Now;
@@ -67,6 +68,8 @@ pub struct Writer {
     newest: Position,
     /// Whether gaps may have opened or closed since the log last heard of them.
     has_new_gaps: bool,
+    /// Covers the messages for which notices wait, and maybe more. Other messages need no look at the notices.
+    awaited: Progress,
     /// Whether the node has given up messages that its notes still count as missing.
     has_given_up: bool,
 }
@@ -114,6 +117,7 @@ impl Writer {
             newest: Position::START,
             has_new_gaps: false,
             has_given_up: false,
+            awaited: Progress::default(),
         }
     }
 
@@ -158,6 +162,7 @@ impl Writer {
     pub fn add(&mut self, id: RumorId, record: Record, since: Instant) {
         let offset = self.next_position().offset();
         self.log.arrive(offset, id, record.clone());
+        let is_awaited = self.on_arrival(id, &record);
         if self.order.arrive(&Pending::new(id, offset, &record, since)) {
             self.stage(Staged {
                 offset,
@@ -167,6 +172,9 @@ impl Writer {
             });
         } else {
             self.log.on_hidden(id, &record);
+        }
+        if is_awaited {
+            self.end_notices();
         }
         self.show_ready();
     }
@@ -191,9 +199,8 @@ impl Writer {
     /// Shows the messages that have waited too long for earlier ones, after a notice.
     fn give_up(&mut self, now: Instant) {
         let is_impatient = Bug::FullBufferGivesUp.is_back() && self.log.overflow().is_some();
-        if self.order.give_up(if is_impatient { now + reorder::PATIENCE } else { now }) {
-            self.miss();
-        }
+        let skipped = self.order.give_up(if is_impatient { now + reorder::PATIENCE } else { now });
+        self.report_awaited(skipped);
         self.show_ready();
     }
 

@@ -109,7 +109,7 @@ impl Writer {
         }
         match step {
             Step::Add(changes) => self.add_previews(changes),
-            Step::Orphaned => self.miss(),
+            Step::Orphaned => self.report_orphans(),
             Step::Commit(coverage) => {
                 let previews = &mut self.previews;
                 if let (Some(first), Some(last)) = (previews.open.first(), previews.open.last()) {

@@ -50,6 +50,7 @@ impl Writer {
         writer.log.number();
         writer.load_coverage();
         writer.note_gaps();
+        writer.end_notices();
         writer.set_quota();
         Ok(writer)
     }

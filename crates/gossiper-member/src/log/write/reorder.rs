@@ -165,13 +165,14 @@ impl ReorderBuffer {
         self.waited_since = Some(now);
     }
 
-    /// Stops waiting where it takes too long. Returns whether it did.
-    pub fn give_up(&mut self, now: Instant) -> bool {
-        let hidden = self.hidden.len();
+    /// Stops waiting where it takes too long. The result covers the messages that it no longer waits for.
+    pub fn give_up(&mut self, now: Instant) -> Progress {
+        let mut skipped = Progress::default();
         let mut from = RumorId { origin: NodeId(0), incarnation: 0, sequence: 0 };
         while let Some((&id, first)) = self.hidden.range_mut(from..).next() {
             let since = self.waited_since.map_or(first.since, |at| at.max(first.since));
             if now.saturating_duration_since(since) >= PATIENCE {
+                skipped.advance(first.predecessor());
                 first.previous = None;
                 self.restore(id);
                 self.advance(id.origin);
@@ -179,7 +180,22 @@ impl ReorderBuffer {
                 from = RumorId { incarnation: u64::MAX, sequence: u64::MAX, ..id };
             }
         }
-        self.hidden.len() < hidden
+        skipped
+    }
+
+    /// Whether a later message of its publisher didn't wait for this one.
+    pub fn is_overtaken(&self, id: RumorId) -> bool {
+        self.streams.range(stream_of(id)..=(id.origin, u64::MAX)).any(|(&other, stream)| {
+            let first = if other == stream_of(id) { id.sequence.saturating_add(1) } else { 1 };
+            first <= stream.settled && stream.held.overlaps(first, stream.settled)
+        })
+    }
+
+    /// Whether the stream of a message is complete up to it, and no earlier message of its publisher is hidden.
+    pub fn has_passed(&self, last: RumorId) -> bool {
+        let held = self.streams.get(&stream_of(last)).map_or(0, |it| it.held.gap_from(1) - 1);
+        let first = RumorId { incarnation: 0, sequence: 0, ..last };
+        held >= last.sequence && self.hidden.range(first..=last).next().is_none()
     }
 
     /// Whether the hidden messages have reached one of these limits.

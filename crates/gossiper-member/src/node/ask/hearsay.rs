@@ -9,7 +9,7 @@
 //! | a bookmark of an unknown stream | that stream's predecessor | subscribers with that bookmark get a notice |
 //!
 //! An absent member may have the message, so the node concludes nothing until that member returns or leaves the
-//! list. It never gives up on the message: a member that was forgotten can come back with it.
+//! list. It never gives up on the message: a member that was forgotten can come back with it, which ends the notice.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ use gossiper_core::{NodeId, StreamDigest};
 use super::{ANSWERS_IN, CONNECTS_IN, LAST_CALL};
 use crate::format::packet::{Packet, Searched};
 use crate::log::write::commit::Task;
+use crate::log::write::previews::Step;
 use crate::model::bugs::Bug;
 use crate::model::numbers::Offset;
 use crate::model::ranges::digests_of;
@@ -78,7 +79,7 @@ impl Hearsay {
         {
             // One notice stands for all previews so far.
             self.explained = cx.log.last_preview().unwrap_or(self.explained);
-            cx.batch.tasks.push(Task::Notice);
+            cx.batch.tasks.push(Task::Preview(Step::Orphaned));
         }
 
         let sought = cx.log.sought_streams();

@@ -86,6 +86,7 @@ impl Cluster {
                 Affected::Topics(topics) => {
                     all.extend(topics.iter().map(|it| format!("{cause} {it}")))
                 }
+                Affected::Crowd(..) => all.push(format!("{cause} many")),
                 Affected::All => all.push(format!("{cause} *")),
             }
         }

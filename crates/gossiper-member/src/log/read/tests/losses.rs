@@ -5,10 +5,13 @@ use gossiper_core::StreamDigest;
 
 use super::*;
 use crate::format::attribution::Attribution;
-use crate::format::meaning::MEANINGS;
+use crate::format::meaning::{MEANINGS, Meaning};
 use crate::log::write::missed::{Missed, Outlook};
+use crate::log::write::previews;
+use crate::log::write::reorder::PATIENCE;
 use crate::log::write::tests::{FILE_BYTES, disk};
 use crate::model::numbers::Version;
+use crate::model::time::Now;
 use crate::store::Store;
 use crate::store::faulty::Faulty;
 
@@ -25,7 +28,8 @@ fn range(first: u64, last: u64) -> StreamDigest {
 /// The topics that a node names for some messages, if it knows them.
 fn named(writer: &Writer, rumors: &StreamDigest) -> Option<Vec<String>> {
     let attribution = writer.log().attribute([rumors].into_iter());
-    let topics = attribution.topics.keys().map(|topic| topic.to_string());
+    let topics = attribution.topics.named.keys().map(|topic| topic.to_string());
+    let topics = topics.chain((!attribution.topics.crowd.is_empty()).then(|| "crowd".into()));
     attribution.explains(rumors).then(|| topics.collect())
 }
 
@@ -86,12 +90,12 @@ fn a_subscriber_that_has_read_the_lost_messages_elsewhere_gets_no_notice() {
 }
 
 #[test]
-fn a_node_attributes_nothing_to_topics_or_publishers_that_it_has_forgotten() {
+fn a_node_attributes_nothing_to_publishers_that_it_has_forgotten() {
     let mut writer = open(&disk(), 1);
     add(&mut writer, (1..=100).map(|it| (id(1, it), it.to_string())));
     add(&mut writer, (2..=30).map(|it| (id(it, 1), "crowded")));
     writer.tick(now());
-    assert_eq!(named(&writer, &range(1, 100)), None);
+    assert!(named(&writer, &range(1, 100)).unwrap().contains(&"crowd".into()));
     assert_eq!(named(&writer, &range(100, 100)), Some(vec!["100".into()]));
     let of = |origin| StreamDigest { origin: NodeId(origin), ..range(1, 1) };
     assert_eq!([2, 30].map(|it| named(&writer, &of(it))), [None, Some(vec!["crowded".into()])]);
@@ -115,7 +119,7 @@ fn messages_that_are_given_up_leave_no_gap_after_a_power_failure() {
 }
 
 #[test]
-fn the_oldest_notices_go_to_all_topics_if_too_many_topics_have_one() {
+fn the_oldest_notices_go_to_the_crowd_if_too_many_topics_have_one() {
     let (mut teller, mut writer) = (open(&disk(), 1), open(&disk(), 2));
     for sequence in 1..=70 {
         add(&mut teller, [(id(1, sequence), sequence.to_string())]);
@@ -123,7 +127,9 @@ fn the_oldest_notices_go_to_all_topics_if_too_many_topics_have_one() {
         give_up(&mut writer, range(sequence, sequence), Some(&teller));
     }
     assert!((1..=70).all(|topic| read_all(writer.log(), &topic.to_string()) == [None]));
-    assert_eq!([1, 70].map(|it| named(&writer, &range(it, it))), [None, Some(vec!["70".into()])]);
+    assert_eq!(read_all(writer.log(), "quiet"), []);
+    assert!(writer.log().attribute([range(1, 1)].iter()).topics.crowd.topics.may_have("1"));
+    assert_eq!(named(&writer, &range(70, 70)), Some(vec!["70".into()]));
 }
 
 #[test]
@@ -183,4 +189,106 @@ fn a_pattern_reports_a_loss_before_a_later_message_of_its_publisher_in_another_t
         assert_eq!(items[..2], [None, Some(id(1, 2))]);
         assert_eq!(items.len() as u64, 2 + fillers, "the notice comes once");
     }
+}
+
+fn restart(writer: Writer, folder: &Faulty) -> Writer {
+    drop(writer);
+    open(folder, 9)
+}
+
+#[test]
+fn expiry_in_very_many_topics_disturbs_no_other_topic_across_restarts_and_nodes() {
+    const USERS: u64 = 5_000;
+    let folder = disk();
+    let mut teller = open(&folder, 1);
+    // These keep the topics from being forgotten, so that they exceed the limits of packets and notes.
+    let names = Vec::from_iter((1..=USERS).map(|it| format!("user.{it}")));
+    let audiences = Vec::from_iter(
+        names.iter().skip(100).map(|it| teller.log().lock().topics.news(&it.as_str().into())),
+    );
+    add(&mut teller, (1..).map(|it| id(1, it)).zip(&names));
+    teller.tick(now());
+    let learn_from = |teller: &Writer| {
+        let folder = disk();
+        let mut writer = open(&folder, 2);
+        give_up(&mut writer, range(1, USERS), Some(teller));
+        let writer = restart(writer, &folder);
+        for lossy in names.iter().map(String::as_str).step_by(7).chain(["user.*", ">"]) {
+            assert_eq!(read_all(writer.log(), lossy), [None], "{lossy}");
+        }
+        for intact in ["audit", "audit.>", "user.5001", "user.77.orders"] {
+            assert_eq!(read_all(writer.log(), intact), [], "{intact}");
+        }
+        writer
+    };
+    learn_from(&learn_from(&teller));
+    drop(audiences);
+    learn_from(&restart(teller, &folder));
+}
+
+/// A node that has stopped waiting for messages 2 and 3.
+fn impatient(folder: &Faulty) -> Writer {
+    let mut writer = open(folder, 2);
+    add(&mut writer, [(id(1, 1), "audit"), (id(1, 4), "audit")]);
+    writer.tick(Now { at: now().at + 2 * PATIENCE, time: now().time + 2 * PATIENCE });
+    writer.commit().unwrap();
+    writer
+}
+
+#[test]
+fn a_notice_ends_with_its_last_message_and_stays_where_the_order_is_broken() {
+    let folder = disk();
+    let mut writer = impatient(&folder);
+    for sequence in [3, 2] {
+        writer = restart(writer, &folder);
+        assert_eq!(reports(&writer), [true; 5]);
+        add(&mut writer, [(id(1, sequence), "audit")]);
+    }
+    for _ in 0..2 {
+        assert_eq!(reports(&writer), [false, false, true, false, true]);
+        assert_eq!(read_all(writer.log(), "audit")[..3], [Some(id(1, 1)), None, Some(id(1, 4))]);
+        writer = restart(writer, &folder);
+    }
+}
+
+#[test]
+fn a_notice_for_all_topics_narrows_when_a_member_names_the_topics() {
+    let teller = teller(&disk());
+    for (teller, expected) in [(Some(&teller), [true, true, false, false, true]), (None, [true; 5])]
+    {
+        let mut writer = impatient(&disk());
+        give_up(&mut writer, range(2, 3), teller);
+        assert_eq!(reports(&writer), expected);
+        assert_eq!(read_all(writer.log(), "*")[..3], [Some(id(1, 1)), None, Some(id(1, 4))]);
+    }
+}
+
+#[test]
+fn a_notice_for_all_topics_spares_a_subscriber_that_has_its_messages() {
+    let (writer, mut other) = (impatient(&disk()), Writer::in_memory(keeping(9), 3, now()));
+    add(&mut other, (1..=4).map(|it| (id(1, it), "audit")));
+    for (count, is_told) in [(2, true), (3, false)] {
+        let (_, bookmark) = read(other.log(), "audit", None, count);
+        assert_eq!(read(writer.log(), "audit", Some(&bookmark), 9).0.contains(&None), is_told);
+    }
+}
+
+#[test]
+fn the_notice_of_a_lost_history_ends_when_the_history_arrives() {
+    let folder = disk();
+    let mut writer = open(&folder, 2);
+    let fields = Meaning::versioned("k", Version(1), None).encode();
+    let value = Record::new("audit", TIME_MS, b"").with_fields(MEANINGS, &fields);
+    let copy = previews::Step::Add(vec![(id(1, 2), value.clone())]);
+    for step in [copy, previews::Step::Commit(vec![range(1, 2)]), previews::Step::Orphaned] {
+        writer.carry_out_preview(step);
+        writer.commit().unwrap();
+    }
+    writer = restart(writer, &folder);
+    add(&mut writer, [(id(1, 1), "audit")]);
+    assert_eq!(reports(&writer), [true; 5]);
+    writer.add(id(1, 2), value, now().at);
+    writer.commit().unwrap();
+    assert_eq!(reports(&writer), [false; 5]);
+    assert_eq!(reports(&restart(writer, &folder)), [false; 5]);
 }
