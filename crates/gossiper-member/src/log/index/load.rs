@@ -1,7 +1,7 @@
 //! Builds the index of the log at the start, from the heads of all entries.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
 
@@ -15,16 +15,20 @@ use super::messages::{Messages, Slot};
 use super::names::Names;
 use super::origins::Mark;
 use super::outline::{Outline, OutlineLoader};
+use super::packed::PackedSet;
 use super::previews::Preview;
 use super::sources::Sources;
 use super::topic::{Discarded, Lists, Shown, Topic};
 use super::{Index, Log};
 use crate::format::meaning::Meaning;
-use crate::format::record::Lifetime;
 use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::{Ranges, stream_of};
 use crate::model::time::WallTime;
 use crate::store::Location;
+
+mod spool;
+
+use spool::{KeyNames, Spool, Spooled};
 
 /// Collects what is on disk.
 #[derive(Debug, Default)]
@@ -34,19 +38,16 @@ pub struct Loader {
     /// In the order of writing.
     slots: Vec<Slot>,
     names: Names,
-    topics: Vec<(Arc<str>, Vec<Visible>)>,
+    topics: Vec<(Arc<str>, Spool)>,
     topic_numbers: HashMap<Arc<str>, usize>,
     last_topic: usize,
-    /// The exact times of the messages that have a meaning, that meaning, and their bare sizes, by position.
-    meanings: BTreeMap<Position, (WallTime, Meaning, u32)>,
-    /// Of the short-lived messages.
-    lifetimes: Vec<(Position, Lifetime)>,
+    keys: KeyNames,
     /// See [`Messages`].
-    delayed: BTreeMap<Position, Offset>,
+    delayed: PackedSet<(Position, Offset)>,
     /// The offsets of the hidden messages.
     hidden: BTreeSet<Offset>,
     /// The offsets in `delayed`.
-    shown: HashSet<Offset>,
+    shown: PackedSet<(Offset, ())>,
     /// The entries that others replace.
     surplus: Vec<Location>,
     newest: Position,
@@ -54,15 +55,6 @@ pub struct Loader {
     found_previews: Vec<(Preview, Location)>,
     previews: BTreeSet<Offset>,
     coverage: Coverage,
-}
-
-/// A visible message.
-#[derive(Clone, Copy, Debug)]
-struct Visible {
-    position: Position,
-    /// In seconds, by its publisher's clock.
-    time: u32,
-    bytes: u32,
 }
 
 impl Log {
@@ -101,11 +93,11 @@ impl Loader {
             let preview = Preview::new(head, record_bytes(place), last);
             return self.found_previews.extend(preview.map(|preview| (preview, place)));
         }
-        if position.is_none() && self.shown.contains(&offset) {
+        if position.is_none() && self.shown.get(&offset).is_some() {
             // A write has failed halfway, and so has its repetition.
             return self.surplus.push(place);
         }
-        self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
+        self.add_slot(offset, place, id);
         self.newest = self.newest.max(position.unwrap_or(offset.position()));
         let Some(position) = position else {
             self.hidden.insert(offset);
@@ -116,17 +108,19 @@ impl Loader {
             self.coverage.add_change(id);
         }
         if position != offset.position() {
-            self.delayed.insert(position, offset);
-            self.shown.insert(offset);
+            self.delayed.add((position, offset));
+            self.shown.add((offset, ()));
         }
-        let time = u32::try_from((head.published.0 as u64).div_ceil(1000)).unwrap_or(u32::MAX);
-        self.topic(head.topic).push(Visible { position, time, bytes: record_bytes(place) });
-        if let Some(lifetime) = head.lifetime {
-            self.lifetimes.push((position, lifetime));
+        let topic = self.number_of(head.topic);
+        self.topics[topic].1.add(position, head, record_bytes(place), &mut self.keys);
+    }
+
+    fn add_slot(&mut self, offset: Offset, place: Location, id: RumorId) {
+        // Doubling the list would take three times its memory for a moment.
+        if self.slots.len() == self.slots.capacity() {
+            self.slots.reserve_exact(self.slots.len() / 8 + 64);
         }
-        self.meanings.extend(
-            head.meaning.map(|meaning| (position, (head.published, meaning, head.bare_bytes))),
-        );
+        self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
     }
 
     /// After all entries: keeps the previews with these offsets, and returns them in order.
@@ -136,9 +130,9 @@ impl Loader {
         found.sort_unstable_by_key(|&(ref preview, place)| (preview.offset, Reverse(place)));
         let mut kept = Vec::new();
         for (preview, place) in found {
-            let Preview { offset, id, .. } = preview;
+            let (offset, id) = (preview.offset, preview.id());
             if committed.gap_from(offset.0) > offset.0 && self.previews.insert(offset) {
-                self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
+                self.add_slot(offset, place, id);
                 kept.push(preview);
             } else {
                 self.surplus.push(place);
@@ -147,18 +141,19 @@ impl Loader {
         kept
     }
 
-    fn topic(&mut self, name: &str) -> &mut Vec<Visible> {
+    fn number_of(&mut self, name: &str) -> usize {
         if self.topics.get(self.last_topic).is_none_or(|topic| *topic.0 != *name) {
             self.last_topic = match self.topic_numbers.get(name) {
                 Some(&number) => number,
                 None => {
-                    self.topics.push((name.into(), Vec::new()));
-                    self.topic_numbers.insert(name.into(), self.topics.len() - 1);
+                    let name = Arc::<str>::from(name);
+                    self.topics.push((name.clone(), Spool::default()));
+                    self.topic_numbers.insert(name, self.topics.len() - 1);
                     self.topics.len() - 1
                 }
             };
         }
-        &mut self.topics[self.last_topic].1
+        self.last_topic
     }
 
     /// Ends the loading. Also returns the offsets of the hidden messages.
@@ -168,6 +163,8 @@ impl Loader {
         sources: &Sources,
         each_visible: impl FnMut(RumorId),
     ) -> (Index, Vec<Offset>) {
+        drop((self.topic_numbers, self.shown));
+        self.keys.close();
         let mut surplus = self.surplus;
         if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
@@ -181,6 +178,7 @@ impl Loader {
                 is_same
             });
         }
+        self.slots.shrink_to_fit();
         let visible = self.slots.iter().filter(|slot| {
             !self.hidden.contains(&slot.offset) && !self.previews.contains(&slot.offset)
         });
@@ -204,32 +202,28 @@ impl Loader {
         index.topics.keep_notes();
         let listed = Vec::from_iter(expiry.previous.keys().cloned());
         index.topics.listed_previous = expiry.previous;
-        self.lifetimes.sort_unstable();
-        for (name, mut items) in self.topics {
+        for (name, spool) in self.topics {
             let note = expiry.topics.remove(&*name);
             if let Some(removed) = note {
                 index.change_topic(&name, times.now, |topic, _| topic.removed = removed);
                 index.topics.set_noted(&name, true);
             }
-            items.sort_unstable_by_key(|item| item.position);
-            items.dedup_by_key(|item| item.position);
             let passed = expiry.passed.get(&*name);
             index.change_topic(&name, times.now, |topic, fx| {
-                for Visible { position, time, bytes } in items {
+                for head in spool.drain(&mut self.keys) {
+                    let Spooled {
+                        position,
+                        published,
+                        bytes,
+                        bare_bytes,
+                        meaning,
+                        attempt,
+                        lifetime,
+                    } = head;
                     let Some(id) = fx.messages.id(position) else { continue };
-                    let (published, meaning, bare_bytes) = match self.meanings.remove(&position) {
-                        Some((published, meaning, bytes)) => {
-                            (Some(published), Some(meaning), bytes)
-                        }
-                        None => (None, None, 0),
-                    };
-                    // A time after the year 2106 didn't fit. Such a message counts as new.
-                    let rough =
-                        WallTime(if time == u32::MAX { 1 << 60 } else { i64::from(time) * 1000 });
-                    let (published, ahead_ms) =
-                        (published.unwrap_or(rough), sources.ahead_ms(stream_of(id)));
-                    let at = self.lifetimes.binary_search_by_key(&position, |it| it.0);
-                    let lifetime = at.ok().map(|at| self.lifetimes[at].1);
+                    let published =
+                        if meaning.is_some() { published } else { rounded_up(published) };
+                    let ahead_ms = sources.ahead_ms(stream_of(id));
                     let shown = Shown {
                         position,
                         id,
@@ -238,6 +232,7 @@ impl Loader {
                         published,
                         ahead_ms,
                         meaning,
+                        attempt,
                         lifetime,
                     };
                     let was_passed = passed.is_some_and(|it| it.overlaps(position.0, position.0));
@@ -249,6 +244,7 @@ impl Loader {
                 restore_losses(topic, expiry.origins.remove(&*name));
             });
         }
+        drop(self.keys);
         while !index.topics.garbage.is_empty() {
             index.topics.garbage.step(&mut index.messages, &mut index.attempts);
         }
@@ -266,6 +262,12 @@ impl Loader {
         index.outline = outline_of(&index);
         (index, hidden)
     }
+}
+
+/// The time that a plain message has after a start: the next whole second. One from after the year 2106 counts as new.
+fn rounded_up(time: WallTime) -> WallTime {
+    let seconds = (time.0 as u64).div_ceil(1000);
+    WallTime(if seconds >= u32::MAX.into() { 1 << 60 } else { seconds as i64 * 1000 })
 }
 
 /// After a topic's messages: takes in each publisher's last removed one.

@@ -184,15 +184,11 @@ impl Messages {
     /// After a restart: the messages on disk. They get their places later.
     pub(crate) fn load(
         slots: VecDeque<Slot>,
-        delayed: BTreeMap<Position, Offset>,
+        delayed: PackedSet<(Position, Offset)>,
         names: Names,
         previews: BTreeSet<Offset>,
     ) -> Self {
-        let mut messages = Self { slots: slots.into(), names, previews, ..Self::default() };
-        for entry in delayed {
-            messages.delayed.add(entry);
-        }
-        messages
+        Self { slots: slots.into(), delayed, names, previews, ..Self::default() }
     }
 
     /// Gives all messages consecutive places. Earlier places, also of removed messages, no longer count.

@@ -288,6 +288,7 @@ impl Log {
                         published,
                         ahead_ms,
                         bare_bytes: record.bare_len(meaning.as_ref()),
+                        attempt: meaning.as_ref().and_then(|it| it.attempt(record.topic())),
                         meaning,
                         lifetime: record.lifetime(),
                     };

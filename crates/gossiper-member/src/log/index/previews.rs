@@ -6,9 +6,11 @@
 //! (`node/ask/hearsay.rs`).
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 
 use super::Log;
@@ -17,35 +19,84 @@ use super::entry::{Entry, Head};
 use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
 use super::topics::wake;
-use crate::format::meaning::Meaning;
+use crate::format::fields::Reader;
+use crate::format::meaning::{Meaning, hash};
 use crate::format::record::Record;
-use crate::model::numbers::{Offset, Position};
+use crate::model::numbers::{Offset, Position, Version};
 use crate::model::ranges::stream_of;
 use crate::model::time::WallTime;
 
 /// How many previews a question looks at while it holds the log's lock.
 const AT_ONCE: usize = 8_192;
 
+/// How many previews are unpacked at a time.
+const SHOWN_AT_ONCE: usize = if cfg!(test) { 4 } else { 256 };
+
 /// A preview that has no effect yet. The record itself may be on disk only.
+///
+/// A new node has one for each key of the cluster. So it takes less memory than its key will take in the index, and gives
+/// nearly all of that back as it takes effect.
 #[derive(Debug)]
 pub(crate) struct Preview {
     pub(crate) offset: Offset,
-    pub(crate) id: RumorId,
+    head: Box<PackedHead>,
+}
+
+#[derive(Debug)]
+struct PackedHead {
+    id: RumorId,
     topic: Arc<str>,
     published: WallTime,
     bytes: u32,
     bare_bytes: u32,
-    meaning: Meaning,
+    /// The index will share this name. The removal of a topic has none.
+    key: Option<Arc<str>>,
+    version: Version,
+    /// The encoded meaning, without the key's name.
+    fields: Box<[u8]>,
 }
 
 impl Preview {
     /// Returns `None` if the message changes no keys. Previews of one topic share its name with the `last`.
     pub(crate) fn new(head: Head<'_>, bytes: u32, last: Option<&Self>) -> Option<Self> {
         let Head { offset, id, topic, published, meaning, bare_bytes, .. } = head;
-        let meaning = meaning.filter(Meaning::changes_keys)?;
-        let shared = last.filter(|last| *last.topic == *topic).map(|last| last.topic.clone());
-        let topic = shared.unwrap_or_else(|| topic.into());
-        Some(Self { offset, id, topic, published, bytes, bare_bytes, meaning })
+        let mut meaning = meaning?;
+        let (key, version) = match &mut meaning {
+            Meaning::Value { key, version, .. } => (Some(mem::take(key)), *version),
+            Meaning::Clear { version, .. } => (None, *version),
+            Meaning::Request { .. } => return None,
+        };
+        let shared = last.map(|last| &last.head.topic).filter(|last| ***last == *topic);
+        let (topic, fields) =
+            (shared.map_or_else(|| topic.into(), Arc::clone), meaning.encode().as_slice().into());
+        let head = PackedHead { id, topic, published, bytes, bare_bytes, key, version, fields };
+        Some(Self { offset, head: Box::new(head) })
+    }
+
+    pub(crate) fn id(&self) -> RumorId {
+        self.head.id
+    }
+
+    fn into_shown(self, position: Position, ahead_ms: Option<i64>) -> Shown {
+        let PackedHead { id, topic, published, bytes, bare_bytes, key: name, fields, .. } =
+            *self.head;
+        let mut meaning =
+            Meaning::decode(Reader(Bytes::from(fields))).expect("`new` has encoded it");
+        if let (Some(Meaning::Value { key, .. }), Some(name)) = (&mut meaning, name) {
+            *key = name;
+        }
+        let attempt = meaning.as_ref().and_then(|it| it.attempt(&topic));
+        Shown {
+            position,
+            id,
+            bytes,
+            bare_bytes,
+            published,
+            ahead_ms,
+            meaning,
+            attempt,
+            lifetime: None,
+        }
     }
 
     /// The same for a message in memory.
@@ -60,25 +111,29 @@ impl Preview {
 
     /// About how much memory or disk it takes.
     pub(crate) fn size(&self) -> usize {
-        self.bytes as usize + OVERHEAD_BYTES
+        self.head.bytes as usize + OVERHEAD_BYTES
     }
 
     /// Takes out the previews that lose against another one for the same key. The rest keep their order.
     pub(crate) fn take_replaced(previews: &mut Vec<Self>) -> Vec<Self> {
         let mut is_replaced = vec![false; previews.len()];
-        // The order of this map has no effect.
-        let mut winners = HashMap::with_capacity(previews.len());
-        for (at, preview) in previews.iter().enumerate() {
-            let Meaning::Value { key, version, .. } = &preview.meaning else { continue };
-            let rank = (*version, preview.id, at);
-            let winner = winners.entry((&*preview.topic, &**key)).or_insert(rank);
-            if *winner != rank {
-                let (_, _, loser) = rank.min(*winner);
-                is_replaced[loser] = true;
-                *winner = rank.max(*winner);
-            }
+        // Sorting by hashes first is faster, because it rarely has to read a name.
+        let mut sorted = Vec::with_capacity(previews.len());
+        for (at, Self { head, .. }) in previews.iter().enumerate() {
+            sorted.extend(
+                head.key
+                    .as_ref()
+                    .map(|key| (hash(head.topic.as_bytes()) ^ hash(key.as_bytes()), at)),
+            );
         }
-        drop(winners);
+        let name = |at: usize| (&previews[at].head.topic, &previews[at].head.key);
+        let rank = |at: usize| (name(at), previews[at].head.version, previews[at].id(), at);
+        sorted.sort_unstable_by(|it, other| {
+            it.0.cmp(&other.0).then_with(|| rank(it.1).cmp(&rank(other.1)))
+        });
+        for (it, next) in sorted.iter().zip(sorted.iter().skip(1)) {
+            is_replaced[it.1] = it.0 == next.0 && name(it.1) == name(next.1);
+        }
         let mut is_replaced = is_replaced.into_iter();
         previews.extract_if(.., |_| is_replaced.next() == Some(true)).collect()
     }
@@ -87,13 +142,14 @@ impl Preview {
 /// A batch arrives topic by topic, but a watcher of several topics must get each publisher's changes in order.
 /// So the previews of one publisher swap places among themselves.
 fn in_publishers_order(previews: Vec<Preview>) -> impl Iterator<Item = Preview> {
-    let turns = Vec::from_iter(previews.iter().map(|preview| preview.id.origin));
+    let turns = Vec::from_iter(previews.iter().map(|preview| preview.id().origin));
     let mut left: BTreeMap<NodeId, Vec<Preview>> = BTreeMap::new();
     for preview in previews {
-        left.entry(preview.id.origin).or_default().push(preview);
+        left.entry(preview.id().origin).or_default().push(preview);
     }
     for own in left.values_mut() {
-        own.sort_unstable_by_key(|preview| Reverse(preview.id));
+        own.sort_unstable_by_key(|preview| Reverse(preview.id()));
+        own.shrink_to_fit();
     }
     turns.into_iter().filter_map(move |origin| left.get_mut(&origin)?.pop())
 }
@@ -197,24 +253,18 @@ impl Log {
         index.coverage.vouch_for(vouched);
         index.batches_shown += batches;
         let (mut previews, mut position) = (previews.peekable(), after);
-        while let Some(name) = previews.peek().map(|first| first.topic.clone()) {
+        while let Some(name) = previews.peek().map(|first| first.head.topic.clone()) {
             let mut run = Vec::new();
-            while let Some(preview) = previews.next_if(|it| it.topic == name) {
-                let Preview { offset, id, published, bytes, bare_bytes, meaning, .. } = preview;
+            while run.len() < SHOWN_AT_ONCE
+                && let Some(preview) = previews.next_if(|it| it.head.topic == name)
+            {
+                let (offset, id, published) =
+                    (preview.offset, preview.id(), preview.head.published);
                 position = position.next();
                 index.messages.show(offset, position);
                 index.coverage.add(id, true);
                 let ahead_ms = sources.on_message(stream_of(id), published, times.now);
-                run.push(Shown {
-                    position,
-                    id,
-                    bytes,
-                    bare_bytes,
-                    published,
-                    ahead_ms,
-                    meaning: Some(meaning),
-                    lifetime: None,
-                });
+                run.push(preview.into_shown(position, ahead_ms));
             }
             index.newest = index.newest.max(position);
             let has_expired = index.change_topic(&name, times.now, |topic, effects| {

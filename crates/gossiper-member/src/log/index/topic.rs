@@ -17,7 +17,7 @@ use super::removal::TopicRemoval;
 use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
 use super::topics::garbage::Garbage;
-use crate::format::meaning::Meaning;
+use crate::format::meaning::{Attempt, Meaning};
 use crate::format::record::Lifetime;
 use crate::model::bugs::Bug;
 use crate::model::numbers::Position;
@@ -99,6 +99,8 @@ pub(crate) struct Shown {
     pub(crate) published: WallTime,
     pub(crate) ahead_ms: Option<i64>,
     pub(crate) meaning: Option<Meaning>,
+    /// Its idempotency key. A start keeps only this digest, and leaves the name in the meaning empty.
+    pub(crate) attempt: Option<Attempt>,
     pub(crate) lifetime: Option<Lifetime>,
 }
 
@@ -134,13 +136,14 @@ pub(crate) struct Effects<'a> {
     pub(super) steps: usize,
 }
 
-impl Effects<'_> {
-    /// The idempotency key of a message that was published at this time.
-    fn attempt_of(&self, shown: &Shown, time: LogTime) -> Option<Write> {
-        let attempt = shown.meaning.as_ref()?.attempt(self.topic)?;
-        Some(Write { attempt, id: shown.id, time: Second::of(time) })
+impl Shown {
+    /// Its idempotency key, if it was published at this time.
+    fn write_at(&self, time: LogTime) -> Option<Write> {
+        Some(Write { attempt: self.attempt?, id: self.id, time: Second::of(time) })
     }
+}
 
+impl Effects<'_> {
     pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
         let (time, end, topic) = (self.now, self.end, self.topic);
         self.journal.record(|| Logged { time, end, topic: topic.clone(), event: event() });
@@ -206,7 +209,7 @@ impl Topic {
             }
             None => self.removal.covers(id),
         };
-        match (fx.attempt_of(&shown, dated.exact), &shown.meaning) {
+        match (shown.write_at(dated.exact), &shown.meaning) {
             (Some(write), Some(Meaning::Request { removed, .. })) => {
                 item.set_silent(self.add_request(write, removed, position, fx));
             }
@@ -241,7 +244,7 @@ impl Topic {
         }
         self.last = self.last.max(shown.position);
         let time = self.date_alone(&shown, times).exact;
-        if let Some(write) = fx.attempt_of(&shown, time) {
+        if let Some(write) = shown.write_at(time) {
             fx.attempts.on_change(write, fx.now);
         }
         let outcome = Offer::of(&shown, time, times.now, true).map(|offer| self.offer(offer, fx));
