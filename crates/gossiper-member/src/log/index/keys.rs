@@ -1,6 +1,5 @@
 //! The newest change of each key of a topic.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::num::NonZeroU32;
 use std::ops::Bound::{self, Excluded, Unbounded};
@@ -10,7 +9,7 @@ use gossiper_core::RumorId;
 
 use super::age::{Due, Needed, Second};
 use super::messages::Messages;
-use super::packed::PackedNames;
+use super::packed::{Keyed, PackedNames, PackedSet};
 use super::space::Pinned;
 use super::topics::garbage::Garbage;
 use crate::model::numbers::{Position, Version};
@@ -155,7 +154,19 @@ struct Sweep {
     /// When the next round must begin.
     due: Option<LogTime>,
     /// During a round: the last key that it has looked at.
-    after: Option<String>,
+    after: Option<Box<str>>,
+}
+
+/// A value with its key.
+#[derive(Debug)]
+struct Named(Arc<str>, Value);
+
+impl Keyed for Named {
+    type Key = str;
+
+    fn key(&self) -> &str {
+        &self.0
+    }
 }
 
 /// The keys of a topic.
@@ -169,13 +180,15 @@ struct Sweep {
 /// never has to skip them.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
-    values: BTreeMap<Arc<str>, Value>,
+    values: PackedSet<Named>,
     /// The keys of the values, by [`Value::since`].
-    by_position: BTreeMap<Position, Arc<str>>,
+    by_position: PackedSet<(Position, Arc<str>)>,
     /// When each TTL ends, with [`Value::since`].
-    ttls: BTreeSet<(LogTime, Position)>,
+    ttls: PackedSet<((LogTime, Position), ())>,
     tombstones: PackedNames<Tombstone>,
     sweep: Sweep,
+    /// The length of all keys together.
+    name_bytes: u64,
     value_bytes: u64,
     tombstone_bytes: u64,
     /// The highest version of the forgotten keys. Other nodes may still remember them.
@@ -200,6 +213,10 @@ impl Keys {
         }
     }
 
+    pub(crate) fn name_bytes(&self) -> u64 {
+        self.name_bytes
+    }
+
     pub(crate) fn value_count(&self) -> usize {
         self.values.len()
     }
@@ -219,7 +236,7 @@ impl Keys {
     }
 
     pub(crate) fn get(&self, key: &str) -> Option<Key> {
-        let value = self.values.get(key).copied().map(Key::Value);
+        let value = self.values.get(key).map(|it| Key::Value(it.1));
         value.or_else(|| self.tombstones.get(key).copied().map(Key::Tombstone))
     }
 
@@ -228,7 +245,7 @@ impl Keys {
         &'a self,
         start: Bound<&str>,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Value)> + use<'a> {
-        self.values.range::<str, _>((start, Unbounded))
+        self.values.from(start).map(|(_, Named(key, value))| (key, value))
     }
 
     /// The tombstones from a key on, sorted by key.
@@ -241,27 +258,28 @@ impl Keys {
 
     /// The next position after this one at which a current value took effect.
     pub(crate) fn next_since(&self, after: Position) -> Option<Position> {
-        self.by_position.range(after.next()..).next().map(|(&since, _)| since)
+        self.by_position.from(Excluded(&after)).next().map(|(&since, _)| since)
     }
 
     /// The current value that took effect at a position.
     pub(crate) fn value_since(&self, since: Position) -> Option<(&Arc<str>, &Value)> {
-        self.values.get_key_value(self.by_position.get(&since)?)
+        self.values.get(&self.by_position.get(&since)?.1).map(|Named(key, value)| (key, value))
     }
 
     /// Sets the state of a key, whatever it was.
     pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
         self.remove(key);
+        self.name_bytes += key.len() as u64;
         self.highest = self.highest.max(state.change().version);
         self.longest = self.longest.max(Some(state.change().needed));
         match state {
             Key::Value(value) => {
                 self.value_bytes += u64::from(value.change.bytes());
-                self.by_position.insert(value.since, key.clone());
+                self.by_position.add((value.since, key.clone()));
                 if let Some(ends) = value.ends() {
-                    self.ttls.insert((ends, value.since));
+                    self.ttls.add(((ends, value.since), ()));
                 }
-                self.values.insert(key.clone(), value);
+                self.values.insert(key, Named(key.clone(), value));
             }
             Key::Tombstone(tombstone) => {
                 self.tombstone_bytes += u64::from(tombstone.change.bytes());
@@ -274,7 +292,7 @@ impl Keys {
 
     /// Makes a key stay at least as long as a change that has lost against it.
     pub(crate) fn extend(&mut self, key: &str, needed: Needed) {
-        let value = self.values.get_mut(key).map(|it| &mut it.change);
+        let value = self.values.get_mut(key).map(|it| &mut it.1.change);
         if let Some(change) = value.or_else(|| Some(&mut self.tombstones.get_mut(key)?.change)) {
             change.needed = change.needed.max(needed);
             self.longest = self.longest.max(Some(needed));
@@ -282,20 +300,22 @@ impl Keys {
     }
 
     pub(crate) fn remove(&mut self, key: &str) {
-        if let Some(value) = self.values.remove(key) {
+        if let Some(Named(_, value)) = self.values.remove(key) {
+            self.name_bytes -= key.len() as u64;
             self.value_bytes -= u64::from(value.change.bytes());
             self.by_position.remove(&value.since);
             if let Some(ends) = value.ends() {
                 self.ttls.remove(&(ends, value.since));
             }
         } else if let Some(tombstone) = self.tombstones.remove(key) {
+            self.name_bytes -= key.len() as u64;
             self.tombstone_bytes -= u64::from(tombstone.change.bytes());
         }
     }
 
     /// All keys: first the values, and then the tombstones.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Key)> {
-        let values = self.values.iter().map(|(key, it)| (&**key, Key::Value(*it)));
+        let values = self.values.iter().map(|(key, it)| (key, Key::Value(it.1)));
         values.chain(self.tombstones.iter().map(|(key, it)| (key, Key::Tombstone(*it))))
     }
 
@@ -332,20 +352,23 @@ impl Keys {
 
     /// Frees the keys, in steps if they are many.
     pub(crate) fn discard(self, garbage: &mut Garbage) {
-        garbage.add_entries(self.values);
-        garbage.add_entries(self.by_position);
-        garbage.add_entries(self.ttls);
+        garbage.add_entries(self.values.len(), self.values.into_values());
+        garbage.add_entries(self.by_position.len(), self.by_position.into_values());
     }
 
     /// The keys of the values whose TTLs end by this time.
     pub(crate) fn ending_by(&self, time: LogTime) -> impl Iterator<Item = &Arc<str>> {
-        let ending = self.ttls.iter().take_while(move |(ends, _)| *ends <= time);
-        ending.filter_map(|(_, since)| self.by_position.get(since))
+        let ending = self.ttls.iter().take_while(move |((ends, _), _)| *ends <= time);
+        ending.filter_map(|((_, since), _)| Some(&self.by_position.get(since)?.1))
+    }
+
+    fn first_ttl(&self) -> Option<&(LogTime, Position)> {
+        self.ttls.iter().next().map(|(first, _)| first)
     }
 
     /// Turns the next value whose TTL has ended into a tombstone, and returns that.
     pub(crate) fn expire_next(&mut self, now: LogTime) -> Option<(Arc<str>, Tombstone)> {
-        let &(_, since) = self.ttls.first().filter(|(ends, _)| *ends <= now)?;
+        let &(_, since) = self.first_ttl().filter(|(ends, _)| *ends <= now)?;
         let (key, value) = self.value_since(since).expect("each TTL belongs to a value");
         let bare_bytes = value.ttl.expect("it has ended").bare_bytes.get();
         let (key, change) = (key.clone(), value.change.with_bytes(bare_bytes));
@@ -385,7 +408,7 @@ impl Keys {
                 staying -= 1;
             }
             if staying == 0 || old.len() == SWEEP_MAX {
-                *after = Some(key.to_owned());
+                *after = Some(key.into());
                 break;
             }
         }
@@ -401,12 +424,6 @@ impl Keys {
         if self.sweep.after.is_some() {
             return Some(Due::Now);
         }
-        self.ttls
-            .first()
-            .map(|&(ends, _)| ends)
-            .into_iter()
-            .chain(self.sweep.due)
-            .min()
-            .map(Due::At)
+        self.first_ttl().map(|&(ends, _)| ends).into_iter().chain(self.sweep.due).min().map(Due::At)
     }
 }

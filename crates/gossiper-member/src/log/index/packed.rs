@@ -3,6 +3,8 @@
 use std::mem;
 use std::ops::Bound;
 
+use smallvec::SmallVec;
+
 /// The most entries in a chunk. An insertion moves up to so many.
 const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
@@ -10,11 +12,15 @@ const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 ///
 /// A `BTreeMap` leaves up to half of each node empty, and allocates each name by itself. This map is a
 /// list of chunks whose capacity follows their length, so it wastes about a twentieth.
+/// A topic with keys has eleven such maps, and most stay empty. So an empty one takes only a pointer.
 ///
 /// Invariant: no chunk is empty, and keys rise within and across chunks.
 #[derive(Debug)]
-pub(crate) struct Packed<C> {
-    chunks: Vec<C>,
+pub(crate) struct Packed<C>(Option<Box<Filled<C>>>);
+
+#[derive(Debug, Default)]
+struct Filled<C> {
+    chunks: SmallVec<[C; 1]>,
     len: usize,
 }
 
@@ -43,7 +49,7 @@ pub(crate) trait Chunk: Default {
 
 /// A value that contains its key.
 pub(crate) trait Keyed {
-    type Key: Ord + Clone;
+    type Key: Ord + ?Sized;
 
     fn key(&self) -> &Self::Key;
 }
@@ -65,24 +71,32 @@ struct Spot {
 
 impl<C> Default for Packed<C> {
     fn default() -> Self {
-        Self { chunks: Vec::new(), len: 0 }
+        Self(None)
     }
 }
 
 impl<C: Chunk> Packed<C> {
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.0.as_ref().map_or(0, |it| it.len)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.len == 0
+        self.0.is_none()
+    }
+
+    fn chunks(&self) -> &[C] {
+        self.0.as_ref().map_or(&[], |it| &it.chunks)
+    }
+
+    fn chunks_mut(&mut self) -> &mut [C] {
+        self.0.as_mut().map_or(&mut [], |it| &mut it.chunks)
     }
 
     /// The spot of the first entry that isn't `before`. It can be the end of the last chunk.
     fn seek(&self, before: impl Fn(&C::Key) -> bool) -> Spot {
-        let chunk = self.chunks.partition_point(|it| before(it.key(it.count() - 1)));
-        let Some(entries) = self.chunks.get(chunk) else {
-            let at = self.chunks.last().map_or(0, C::count);
+        let chunk = self.chunks().partition_point(|it| before(it.key(it.count() - 1)));
+        let Some(entries) = self.chunks().get(chunk) else {
+            let at = self.chunks().last().map_or(0, C::count);
             return Spot { chunk: chunk.saturating_sub(1), at };
         };
         let (mut low, mut high) = (0, entries.count());
@@ -95,81 +109,86 @@ impl<C: Chunk> Packed<C> {
 
     fn find(&self, key: &C::Key) -> Result<Spot, Spot> {
         let spot = self.seek(|it| it < key);
-        match self.chunks.get(spot.chunk) {
+        match self.chunks().get(spot.chunk) {
             Some(chunk) if spot.at < chunk.count() && chunk.key(spot.at) == key => Ok(spot),
             _ => Err(spot),
         }
     }
 
     pub(crate) fn get(&self, key: &C::Key) -> Option<&C::Value> {
-        self.find(key).ok().map(|it| &self.chunks[it.chunk].values()[it.at])
+        self.find(key).ok().map(|it| &self.chunks()[it.chunk].values()[it.at])
     }
 
     /// The caller must not change the key.
     pub(crate) fn get_mut(&mut self, key: &C::Key) -> Option<&mut C::Value> {
-        self.find(key).ok().map(|it| &mut self.chunks[it.chunk].values_mut()[it.at])
+        self.find(key).ok().map(|it| &mut self.chunks_mut()[it.chunk].values_mut()[it.at])
     }
 
     /// Adds an entry, or replaces the one with this key.
     pub(crate) fn insert(&mut self, key: &C::Key, value: C::Value) {
         let Spot { mut chunk, mut at } = match self.find(key) {
-            Ok(it) => return self.chunks[it.chunk].values_mut()[it.at] = value,
+            Ok(it) => return self.chunks_mut()[it.chunk].values_mut()[it.at] = value,
             Err(spot) => spot,
         };
-        if self.chunks.is_empty() {
-            self.chunks = vec![C::default()];
-        } else if self.chunks[chunk].count() >= CHUNK_MAX {
+        let Filled { chunks, len } = &mut **self.0.get_or_insert_default();
+        if chunks.is_empty() {
+            chunks.push(C::default());
+        } else if chunks[chunk].count() >= CHUNK_MAX {
             // Rising keys leave full chunks behind.
-            let cut = if at == self.chunks[chunk].count() { at } else { CHUNK_MAX / 2 };
-            let next = self.chunks[chunk].split_at(cut);
-            self.chunks.insert(chunk + 1, next);
+            let cut = if at == chunks[chunk].count() { at } else { CHUNK_MAX / 2 };
+            let next = chunks[chunk].split_at(cut);
+            chunks.insert(chunk + 1, next);
             if at >= cut {
                 (chunk, at) = (chunk + 1, at - cut);
             }
         }
-        self.chunks[chunk].insert_at(at, key, value);
-        self.len += 1;
+        chunks[chunk].insert_at(at, key, value);
+        *len += 1;
     }
 
     pub(crate) fn remove(&mut self, key: &C::Key) -> Option<C::Value> {
         let Spot { chunk, at } = self.find(key).ok()?;
-        let value = self.chunks[chunk].remove_at(at);
-        self.len -= 1;
-        let fit_together = |first: usize| match self.chunks.get(first..first + 2) {
+        let Filled { chunks, len } = self.0.as_deref_mut()?;
+        let value = chunks[chunk].remove_at(at);
+        *len -= 1;
+        let fit_together = |first: usize| match chunks.get(first..first + 2) {
             Some([first, next]) => first.count() + next.count() <= CHUNK_MAX / 2,
             _ => false,
         };
-        if self.chunks[chunk].count() == 0 {
-            self.chunks.remove(chunk);
+        if chunks[chunk].count() == 0 {
+            chunks.remove(chunk);
         } else if let Some(first) = (chunk.saturating_sub(1)..=chunk).find(|&it| fit_together(it)) {
-            let next = self.chunks.remove(first + 1);
-            self.chunks[first].join(next);
+            let next = chunks.remove(first + 1);
+            chunks[first].join(next);
         }
-        if self.chunks.len() <= self.chunks.capacity() / 4 {
-            self.chunks.shrink_to_fit();
+        if chunks.len() <= chunks.capacity() / 4 {
+            chunks.shrink_to_fit();
         }
+        self.0.take_if(|it| it.len == 0);
         Some(value)
     }
 
     /// Removes the entries that fail a test, in one pass.
     pub(crate) fn retain(&mut self, mut is_kept: impl FnMut(&C::Value) -> bool) {
+        let Some(Filled { chunks, len }) = self.0.as_deref_mut() else { return };
         let mut failed = Vec::new();
-        for mut chunk in mem::take(&mut self.chunks) {
+        for mut chunk in mem::take(chunks) {
             failed.clear();
             failed.extend((0..chunk.count()).filter(|&at| !is_kept(&chunk.values()[at])));
-            self.len -= failed.len();
+            *len -= failed.len();
             if failed.len() == chunk.count() {
                 continue;
             }
             for &at in failed.iter().rev() {
                 chunk.remove_at(at);
             }
-            match self.chunks.last_mut() {
+            match chunks.last_mut() {
                 Some(last) if last.count() + chunk.count() <= CHUNK_MAX / 2 => last.join(chunk),
-                _ => self.chunks.push(chunk),
+                _ => chunks.push(chunk),
             }
         }
-        self.chunks.shrink_to_fit();
+        chunks.shrink_to_fit();
+        self.0.take_if(|it| it.len == 0);
     }
 
     fn seek_start(&self, start: Bound<&C::Key>) -> Spot {
@@ -186,7 +205,7 @@ impl<C: Chunk> Packed<C> {
         start: Bound<&C::Key>,
     ) -> impl Iterator<Item = (&'a C::Key, &'a C::Value)> + use<'a, C> {
         let start = self.seek_start(start);
-        self.chunks.iter().enumerate().skip(start.chunk).flat_map(move |(number, chunk)| {
+        self.chunks().iter().enumerate().skip(start.chunk).flat_map(move |(number, chunk)| {
             let first = if number == start.chunk { start.at } else { 0 };
             (first..chunk.count()).map(|at| (chunk.key(at), &chunk.values()[at]))
         })
@@ -202,26 +221,29 @@ impl<C: Chunk> Packed<C> {
         end: &C::Key,
     ) -> impl Iterator<Item = &'a C::Value> + use<'a, C> {
         let end = self.seek(|key| key < end);
-        let earlier = self.chunks[..end.chunk].iter().map(C::values);
-        let last = self.chunks.get(end.chunk).map(|chunk| &chunk.values()[..end.at]);
+        let earlier = self.chunks()[..end.chunk].iter().map(C::values);
+        let last = self.chunks().get(end.chunk).map(|chunk| &chunk.values()[..end.at]);
         earlier.chain(last).rev().flat_map(|values| values.iter().rev())
     }
 
     /// How many entries come after a key.
     pub(crate) fn count_after(&self, key: &C::Key) -> usize {
         let start = self.seek_start(Bound::Excluded(key));
-        self.chunks[start.chunk..].iter().map(C::count).sum::<usize>() - start.at
+        self.chunks()[start.chunk..].iter().map(C::count).sum::<usize>() - start.at
     }
 }
 
 impl<T: Keyed> PackedSet<T> {
     /// Adds a value, or replaces the one with its key.
-    pub(crate) fn add(&mut self, value: T) {
+    pub(crate) fn add(&mut self, value: T)
+    where
+        T::Key: Clone,
+    {
         self.insert(&value.key().clone(), value);
     }
 
     pub(crate) fn into_values(self) -> impl Iterator<Item = T> {
-        self.chunks.into_iter().flatten()
+        self.0.into_iter().flat_map(|it| it.chunks).flatten()
     }
 }
 

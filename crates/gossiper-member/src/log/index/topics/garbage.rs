@@ -70,13 +70,13 @@ impl Garbage {
         }
     }
 
-    /// Drops a collection, at once if it is small.
+    /// Drops a collection, at once if its `count` is small.
     pub(crate) fn add_entries(
         &mut self,
-        entries: impl IntoIterator<Item: 'static, IntoIter: ExactSizeIterator + Send + 'static>,
+        count: usize,
+        entries: impl Iterator<Item: 'static> + Send + 'static,
     ) {
-        let entries = entries.into_iter();
-        if entries.len() > AT_ONCE {
+        if count > AT_ONCE {
             self.entries.push(Box::new(entries.map(drop)));
         }
     }
