@@ -47,7 +47,7 @@ impl Page {
 
     pub(super) fn push(&mut self, message: &Message) {
         let json = message_json(message);
-        let texts = ["key", "payload", "payload_base64"].map(|name| json[name].as_str());
+        let texts = ["key", "request", "payload", "payload_base64"].map(|name| json[name].as_str());
         self.bytes += texts.into_iter().flatten().map(escaped_len).sum::<usize>();
         self.items.push(json);
     }
@@ -79,6 +79,9 @@ pub(super) fn message_json(message: &Message) -> Value {
     }
     if let Some(author) = message.author.as_deref() {
         json["author"] = author.into();
+    }
+    if let Some(request) = message.request.as_deref() {
+        json["request"] = request.into();
     }
     if let Some(key) = message.key.as_deref() {
         json["key"] = key.into();

@@ -263,9 +263,6 @@ impl Source {
                 let mut data = message_json(&message);
                 if !self.form.is_plain {
                     data["topic"] = (*message.topic).into();
-                    if let Some(request) = message.request.as_deref() {
-                        data["request"] = request.into();
-                    }
                 }
                 (None, data)
             }
