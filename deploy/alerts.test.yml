@@ -79,3 +79,14 @@ tests:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
         exp_samples: [{labels: '{}', value: 22}]
+  - name: keys and messages count toward the memory budget together
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_memory_used_bytes{kind="keys"}', values: 50x20}
+      - {series: 'gossiper_memory_used_bytes{kind="messages"}', values: 20x10 40x10}
+      - {series: gossiper_memory_budget_bytes, values: 100x20}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="GossiperMemoryHigh"})', eval_time: 10m, exp_samples: []}
+      - expr: count(ALERTS{alertname="GossiperMemoryHigh",alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{}', value: 1}]

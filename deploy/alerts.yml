@@ -38,6 +38,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Values, tombstones, and readers hold over half of the node's space.
+      - alert: GossiperMemoryHigh
+        expr: sum without (kind) (gossiper_memory_used_bytes) > 0.8 * gossiper_memory_budget_bytes
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The node has used over 80% of its memory budget. At 100%, it refuses new keys.
       - alert: GossiperMemberUnreachable
         expr: gossiper_member_unreachable_seconds > 300
         for: 0m

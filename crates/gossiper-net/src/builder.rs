@@ -53,6 +53,7 @@ pub struct Builder {
     payload_max: usize,
     retentions: Retentions,
     retained_patterns: Vec<(String, Retention)>,
+    memory_budget: Option<u64>,
     merges_clusters: bool,
 }
 
@@ -99,6 +100,7 @@ impl Builder {
             addresses: Vec::new(),
             payload_max: PAYLOAD_MAX,
             retentions: Retentions::default(),
+            memory_budget: None,
             retained_patterns: Vec::new(),
             merges_clusters: false,
         }
@@ -217,6 +219,17 @@ impl Builder {
         self
     }
 
+    /// Limits the memory for keys and for the index of messages. The default is no limit.
+    ///
+    /// At the limit, the node [refuses](crate::PublishError::NoMemory) new topics with keys, and new keys in large topics.
+    /// Small topics share a reserve of another tenth. Publishes, overwrites, removals, and replication go on, and a folder
+    /// opens whatever it holds. So give all nodes the same budget.
+    #[must_use]
+    pub fn memory_budget(mut self, bytes: u64) -> Self {
+        self.memory_budget = Some(bytes);
+        self
+    }
+
     /// Starts the node with an endpoint of its own, and joins these nodes. Everyone with the `secret`
     /// belongs to the cluster. The port is free again when the node and all its topics and
     /// subscriptions are dropped.
@@ -295,6 +308,9 @@ impl Builder {
         let (writer, past) = opened?;
 
         let log = writer.log().clone();
+        if let Some(bytes) = self.memory_budget {
+            log.set_memory_budget(bytes);
+        }
         let counters = Arc::new(Counters::default());
         let (events_in, events) = mpsc::channel(EVENTS_MAX);
         let (commands_in, commands) = mpsc::unbounded_channel();

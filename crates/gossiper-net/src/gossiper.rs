@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use gossiper_member::log::Log;
 use gossiper_member::log::write::commit::Backlog;
+use gossiper_member::log::{Log, MemoryUsage};
 use iroh::endpoint::Connection;
 use iroh::protocol::{AcceptError, ProtocolHandler, Router};
 use tokio::sync::{Mutex, Semaphore, mpsc, oneshot};
@@ -56,6 +56,13 @@ impl fmt::Debug for Gossiper {
 pub struct Closed;
 
 impl Gossiper {
+    /// About how much of the [budget](crate::Builder::memory_budget) the node's data takes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory(&self) -> MemoryUsage {
+        self.0.log.memory()
+    }
+
     /// Returns a builder for a node.
     #[must_use]
     pub fn builder() -> Builder {

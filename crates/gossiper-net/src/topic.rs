@@ -10,6 +10,7 @@ use bytes::Bytes;
 use gossiper_core::RumorId;
 use gossiper_member::format::meaning::{Draft, KEY_BYTES_MAX, MEANINGS};
 use gossiper_member::log::Found;
+use gossiper_member::log::OverBudget;
 use gossiper_member::log::write::commit::Publisher;
 use gossiper_member::model::numbers;
 use gossiper_member::model::selection::INTERNAL;
@@ -85,6 +86,19 @@ pub enum PublishError {
     NoSpace {
         /// How many pinned bytes the topic has.
         pinned_bytes: u64,
+    },
+    /// The node's [memory budget](crate::Builder::memory_budget) is used up, and the key is new. Existing keys can
+    /// still be set and removed.
+    #[error(
+        "this node's memory budget of {budget} bytes is used up, so it takes new keys only in small topics that \
+         have keys already (this topic's take {topic_bytes} bytes): remove topics, keep fewer messages, or raise the budget"
+    )]
+    #[non_exhaustive]
+    NoMemory {
+        /// The budget in bytes.
+        budget: u64,
+        /// How much memory the keys of the topic take.
+        topic_bytes: u64,
     },
     /// 128 MiB of messages wait for the node. [`Topic::send`] hasn't accepted this one.
     #[error("too many messages wait for the disk: await a receipt, and try again")]
@@ -339,6 +353,8 @@ fn outcome(
         PublishError::Conflict
     } else if let Some(&OverQuota { pinned_bytes }) = reason(&error) {
         PublishError::NoSpace { pinned_bytes }
+    } else if let Some(&OverBudget { budget, topic_bytes }) = reason(&error) {
+        PublishError::NoMemory { budget, topic_bytes }
     } else if let Some(&Unmet { value, .. }) = reason(&error) {
         PublishError::Unmet { current: value.map(MessageId) }
     } else {

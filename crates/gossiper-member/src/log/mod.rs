@@ -10,6 +10,7 @@ mod tests;
 pub mod write;
 
 pub use index::attempts::blocks::AttemptsUsage;
+pub use index::budget::{MemoryUsage, OverBudget};
 pub use index::damage::Damage;
 pub use index::entry::{Entry, Head};
 pub use index::journal::Ending;

@@ -179,6 +179,9 @@ impl Changes {
                 seen
             }
         };
+        if let Err(refusal) = cx.log.check_budget(topic, key) {
+            return refuse(publisher, refusal);
+        }
         self.time = Some(time);
         *version = lowest_winner(cx, &seen).max(*version);
         let is_removal = *lifetime_ms == Some(0);

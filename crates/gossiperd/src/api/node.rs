@@ -182,6 +182,7 @@ pub(super) async fn metrics(
     }
     blocking(move || {
         metrics.usage(&gossiper.usage());
+        metrics.memory(gossiper.memory());
         metrics.conflicts(gossiper.write_conflicts());
         if let Some(data) = &lifecycle.data {
             metrics.disk(data);

@@ -103,6 +103,13 @@ pub(crate) struct ServeArgs {
     #[arg(long, value_name = "SIZE", value_parser = http_memory, default_value_t = memory::DEFAULT)]
     pub(crate) http_memory: u64,
 
+    /// How much memory keys and the index of messages may take, such as 2GB
+    ///
+    /// Beyond that, new topics with keys, and new keys in large topics, get 507. The default lets a
+    /// full node restart within its cgroup's limit, `ulimit -d`, and the machine's memory.
+    #[arg(long, value_name = "SIZE", value_parser = memory_budget)]
+    pub(crate) memory_budget: Option<u64>,
+
     /// Close idle HTTP connections after this time; make it longer than a load balancer's
     #[arg(long, value_name = "TIME", value_parser = idle_timeout, default_value = "30s")]
     pub(crate) http_idle_timeout: Duration,
@@ -130,6 +137,11 @@ pub(crate) enum LogFormat {
 fn http_memory(text: &str) -> Result<u64, String> {
     let bytes = Some(values::size(text)?).filter(|&bytes| bytes >= memory::MINIMUM);
     bytes.ok_or_else(|| format!("write a size of at least {}MB", memory::MINIMUM / 1_000_000))
+}
+
+fn memory_budget(text: &str) -> Result<u64, String> {
+    let bytes = Some(values::size(text)?).filter(|&bytes| bytes >= 1_000_000);
+    bytes.ok_or_else(|| "write a size of at least 1MB, such as 2GB".into())
 }
 
 fn nodes(text: &str) -> Result<u16, &'static str> {

@@ -1,8 +1,10 @@
-//! The metrics of the HTTP server, and of the files that SIGHUP reloads.
+//! The metrics of the HTTP server, of memory, and of the files that SIGHUP reloads.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use gossiper_member::log::MemoryUsage;
 
 use super::Metrics;
 use crate::connections::Shared;
@@ -13,6 +15,17 @@ use crate::memory::lock;
 const WATCHED_STATUSES: [u16; 4] = [401, 403, 503, 507];
 
 impl Metrics {
+    pub(crate) fn memory(&mut self, memory: MemoryUsage) {
+        let kinds = [("keys".into(), memory.keys), ("messages".into(), memory.messages)];
+        let help = "About how much memory the node's data takes.";
+        self.gauges("gossiper_memory_used_bytes", help, "kind", kinds);
+        if let Some(budget) = memory.budget {
+            self.gauge("gossiper_memory_budget_bytes", "The value of --memory-budget.", budget);
+        }
+        let help = "New keys that were refused because the memory budget was used up.";
+        self.figure("counter", "gossiper_memory_refusals_total", help, memory.refusals);
+    }
+
     pub(crate) fn server(&mut self, server: &Shared, lifecycle: &Lifecycle) {
         let help = "When the process started, as Unix time.";
         self.gauge("process_start_time_seconds", help, unix_time(server.started));

@@ -67,3 +67,32 @@ fn the_patterns_of_a_new_reader_are_limited() {
     assert!(error["error"].as_str().unwrap().contains("4096 bytes"), "{error}");
     assert_eq!(node.api.get("/v1/readers")["readers"], serde_json::json!([]));
 }
+
+#[test]
+fn the_memory_budget_refuses_only_new_keys_outside_small_topics() {
+    let cluster = Cluster::new();
+    let other = cluster.node("a", &[]);
+    let mut node = cluster.node("b", &["--memory-budget", "1MB", "--join", &other.address]);
+    node.api.wait_for_members(2);
+    let key = |number: usize| format!("/v1/topics/large/keys/{number:01000}");
+    node.api.expect(200, "PUT /v1/topics/switch/keys/first", "on");
+    node.api.expect(201, "POST /v1/topics/orders/batch", &"x\n".repeat(10_000));
+    let is_refused =
+        |&it: &usize| node.api.call(&format!("PUT {}", key(it)), "v").unwrap().0 == 507;
+    let refused = (0..500).find(is_refused).expect("the budget ends");
+    assert_eq!(node.api.metric("gossiper_memory_refusals_total"), 1.0);
+    other.api.expect(200, &format!("PUT {}?reach=2&timeout=100s", key(999)), "v");
+    for round in 0..2 {
+        node.api.expect(507, &format!("PUT {}", key(refused)), "v");
+        let error = node.api.expect(507, "PUT /v1/topics/new/keys/k", "v");
+        assert!(error["error"].as_str().unwrap().contains("memory budget"), "{error}");
+        node.api.expect(200, &format!("PUT /v1/topics/switch/keys/{round}"), "on");
+        node.api.expect(200, &format!("PUT {}", key(999)), "a longer value");
+        node.api.expect(200, &format!("DELETE {}", key(round)), "");
+        node.api.publish("new", "a message");
+        node.kill();
+        node.start();
+    }
+    node.api.expect(200, "DELETE /v1/topics/large", "");
+    node.api.expect(200, "PUT /v1/topics/new/keys/k", "v");
+}

@@ -205,6 +205,11 @@ impl Messages {
         }
     }
 
+    /// The memory that the records take.
+    pub(crate) fn bytes_in_memory(&self) -> u64 {
+        self.recent_bytes as u64
+    }
+
     pub(crate) fn arrived(&self) -> usize {
         self.arrived
     }

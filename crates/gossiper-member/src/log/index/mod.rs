@@ -18,6 +18,7 @@ use crate::store::{Location, Read};
 
 pub(super) mod age;
 pub(super) mod attempts;
+pub(super) mod budget;
 pub(super) mod changes;
 pub(super) mod coverage;
 pub(super) mod damage;
@@ -369,6 +370,7 @@ impl Log {
             // Otherwise, a key whose TTL has ended could come back after a start without the time of day.
             sources.clock.note_soon();
         }
+        self.review_budget(&mut index);
         let removed = mem::take(&mut index.messages.removed);
         drop(sources);
         wake(index);

@@ -10,6 +10,7 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::Index;
 use super::age::{Due, Second};
+use super::budget::{Budget, Footprint};
 use super::journal::{Event, Serial};
 use super::packed::PackedSet;
 use super::sizes::{Measure, Sizes};
@@ -68,6 +69,7 @@ struct Audience {
 /// A topic as the lists and sums know it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Figures {
+    memory: Footprint,
     held: Held,
     last: Position,
     /// Its messages, if lists show it.
@@ -79,11 +81,12 @@ struct Figures {
 }
 
 impl Figures {
-    fn of(topic: &Topic) -> Self {
+    fn of(name: &str, topic: &Topic) -> Self {
         let held = Held { pinned: topic.pinned(), evictable: topic.evictable_bytes() };
         let is_unused = held == Held::default() && topic.last > Position::START;
         let amount = Amount { count: topic.len(), bytes: held.evictable + held.pinned.bytes() };
         Self {
+            memory: Footprint::of(name, topic),
             held,
             last: topic.last,
             listed: (!topic.is_empty()).then_some(amount),
@@ -146,6 +149,7 @@ pub(crate) struct Topics {
     /// The subscribers that have news, until [`wake`] tells them.
     woken: Vec<Arc<Notify>>,
     has_news: bool,
+    pub(super) budget: Budget,
     pub(crate) discards: Discards,
     pub(super) garbage: Garbage,
     /// How many conditional writes have arrived in a conflict since the start.
@@ -239,6 +243,7 @@ impl Topics {
     }
 
     fn update(&mut self, name: &Arc<str>, before: Figures, after: Figures) {
+        self.budget.update(before.memory, after.memory);
         let sum =
             if name.starts_with(INTERNAL) { &mut self.held_internally } else { &mut self.held };
         sum.pinned += after.held.pinned;
@@ -309,7 +314,9 @@ impl Topics {
             Some(unnoted) => _ = unnoted.remove(name),
             None => {}
         }
-        self.active.list_of(Figures::of(&topic)).remove(&topic.last);
+        let figures = Figures::of(name, &topic);
+        self.budget.update(figures.memory, Footprint::default());
+        self.active.list_of(figures).remove(&topic.last);
         self.keyed.remove(name);
         self.unused.remove(&(topic.last, name.clone()));
         topic
@@ -384,7 +391,7 @@ impl Index {
         let name = topics.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
         let Scheduled { topic, is_due_now, has_note, .. } =
             &mut **topics.by_name.entry(name.clone()).or_default();
-        let (before, journal_end) = (Figures::of(topic), journal.end());
+        let (before, journal_end) = (Figures::of(&name, topic), journal.end());
         let measure = topics.sizes.is_some().then(|| Measure::of(topic));
         let mut fx = Effects {
             messages,
@@ -406,7 +413,7 @@ impl Index {
         };
         change(topic, &mut fx);
         debug_assert!(fx.released.is_empty(), "each operation discards what it has released");
-        let (after, has_expired, steps) = (Figures::of(topic), fx.has_expired, fx.steps);
+        let (after, has_expired, steps) = (Figures::of(&name, topic), fx.has_expired, fx.steps);
         if let (Some(sizes), Some(before)) = (&mut topics.sizes, measure)
             && let after = Measure::of(topic)
             && after != before

@@ -264,7 +264,7 @@ fn naming_the_topics_of_a_loss_ignores_those_that_have_lost_nothing() {
         let cost = steps(log, || {
             let attribution = log.attribute([&lost].into_iter());
             assert!(attribution.explains(&lost));
-            assert_eq!(attribution.topics.len() as u64, lossy);
+            assert_eq!(attribution.topics.named.len() as u64, lossy);
         });
         assert_eq!(cost, lossy);
     }

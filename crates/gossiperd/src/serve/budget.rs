@@ -1,0 +1,108 @@
+//! The default of `--memory-budget`.
+
+use std::fs;
+use std::path::Path;
+
+use gossiper_net::Builder;
+use rustix::process::{Resource, getrlimit};
+
+/// What a node needs whatever it stores: stacks, caches, queues, and the segment that a start reads.
+const FIXED_BYTES: u64 = 128_000_000;
+
+/// Gives a node the `chosen` budget, or its part of the default for a process with so many `nodes`.
+pub(super) fn apply(builder: Builder, chosen: Option<u64>, nodes: u16) -> Builder {
+    let read = |path: &Path| fs::read_to_string(path).ok();
+    let limits = [
+        (cgroup_limit(read), "the cgroup's limit"),
+        (getrlimit(Resource::Data).current, "RLIMIT_DATA"),
+        (machine_memory(), "the machine's memory"),
+    ];
+    let Some((limit, name)) = limits.into_iter().filter_map(|(it, name)| Some((it?, name))).min()
+    else {
+        return match chosen {
+            Some(bytes) => builder.memory_budget(bytes),
+            None => {
+                tracing::warn!("can't tell how much memory this machine has: set --memory-budget");
+                builder
+            }
+        };
+    };
+    let default = default_for(limit / u64::from(nodes));
+    let [limit_mb, default_mb] = [limit, default].map(|bytes| bytes / 1_000_000);
+    match chosen {
+        None => tracing::info!("--memory-budget is {default_mb}MB, because {name} is {limit_mb}MB"),
+        Some(bytes) if bytes > default => tracing::warn!(
+            "{name} is {limit_mb}MB, so a node with a --memory-budget above {default_mb}MB may run out of memory"
+        ),
+        Some(_) => {}
+    }
+    builder.memory_budget(chosen.unwrap_or(default))
+}
+
+/// A full node holds 1.1 times its budget, and its start takes up to 1.3 times as much.
+fn default_for(limit: u64) -> u64 {
+    (limit.saturating_sub(FIXED_BYTES) / 3 * 2).max(limit / 8)
+}
+
+fn machine_memory() -> Option<u64> {
+    #[cfg(target_os = "linux")]
+    {
+        // systemd's `ProcSubset=pid` hides /proc/meminfo.
+        let info = rustix::system::sysinfo();
+        u64::try_from(u128::from(info.totalram) * u128::from(info.mem_unit)).ok()
+    }
+    #[cfg(not(target_os = "linux"))]
+    {
+        let name = if cfg!(target_os = "macos") { "hw.memsize" } else { "hw.physmem" };
+        let mut sysctl = std::process::Command::new("sysctl");
+        let output = sysctl.env("PATH", "/usr/sbin:/sbin").args(["-n", name]).output().ok()?;
+        str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+    }
+}
+
+/// The lowest limit of the process's cgroup and its ancestors; see cgroups(7).
+///
+/// A container without a cgroup namespace sees the host's path, but has its own group at the root of the mount. That
+/// is among the ancestors, too.
+fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let mut limits = Vec::<u64>::new();
+    for line in read(Path::new("/proc/self/cgroup"))?.lines() {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        let (root, files) = if controllers.is_empty() {
+            // Above `memory.high`, the kernel all but stops a process without swap.
+            ("/sys/fs/cgroup", &["memory.max", "memory.high"][..])
+        } else if controllers.split(',').any(|it| it == "memory") {
+            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..])
+        } else {
+            continue;
+        };
+        for folder in Path::new(group.trim_start_matches('/')).ancestors() {
+            let texts = files.iter().filter_map(|it| read(&Path::new(root).join(folder).join(it)));
+            limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(groups: &str, files: &[(&str, &str)]) -> Option<u64> {
+        cgroup_limit(|path| match path.strip_prefix("/sys/fs/cgroup") {
+            Ok(path) => files.iter().find(|it| Path::new(it.0) == path).map(|it| it.1.into()),
+            Err(_) => Some(groups.into()),
+        })
+    }
+
+    #[test]
+    fn the_lowest_limit_of_a_cgroup_and_its_ancestors_counts() {
+        let files =
+            [("a/b/memory.max", "max\n"), ("a/memory.max", "700\n"), ("memory.max", "900\n")];
+        assert_eq!(limit("0::/a/b\n", &files), Some(700));
+        assert_eq!(limit("0::/\n", &files), Some(900));
+        assert_eq!(limit("0::/a/b\n", &files[..1]), None);
+        let container = [("memory/memory.limit_in_bytes", "500\n")];
+        assert_eq!(limit("5:cpu:/x\n4:memory:/docker/1f\n0::/\n", &container), Some(500));
+    }
+}
