@@ -26,6 +26,27 @@ fn a_repeated_request_gets_the_same_answer_at_any_node() {
 }
 
 #[test]
+fn both_copies_of_a_retry_show_their_request_in_pages_and_plain_streams() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let (publish, key) = ("POST /v1/topics/t/messages", "Idempotency-Key: k\r\n");
+    nodes[1].kill();
+    nodes[0].api.expect_with(201, publish, key, "order");
+    let page = nodes[0].api.get("/v1/topics/t/messages");
+    nodes[0].kill();
+    nodes[1].start();
+    nodes[1].api.expect_with(201, publish, key, "order");
+    let mut events = nodes[1].api.events("t", page["next"].as_str()).unwrap();
+    let (first, second) =
+        (&page["messages"][0], events.find(|it| it.data["id"].is_string()).unwrap().data);
+    assert_ne!(first["id"], second["id"]);
+    assert!(
+        first["request"].is_string() && first["request"] == second["request"],
+        "{first} {second}"
+    );
+}
+
+#[test]
 fn lines_have_idempotency_keys_only_on_request() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
