@@ -1,5 +1,7 @@
 //! Reads an event stream, and resumes it after a lost connection.
 
+mod retries;
+
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::pin::pin;
@@ -8,6 +10,7 @@ use reqwest::{RequestBuilder, StatusCode};
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use self::retries::Retries;
 use super::events::Event;
 use super::reader::Reader;
 use super::stream::{Care, Item, Stream};
@@ -44,6 +47,7 @@ pub(super) struct Follower<'a> {
     /// When the first connection was lost since the last event.
     lost_at: Option<Instant>,
     /// Everything is printed.
+    retries: Retries,
     is_done: bool,
 }
 
@@ -59,6 +63,7 @@ impl<'a> Follower<'a> {
             last_id: None,
             shown: HashSet::new(),
             lost_at: None,
+            retries: Retries::default(),
             is_done: false,
         }
     }
@@ -129,6 +134,7 @@ impl<'a> Follower<'a> {
 
     /// Shows the events of one connection. Returns why it was lost, or `None` if `show` is done.
     async fn read(&mut self, stream: &mut Stream<'a>) -> Result<Option<String>, Failure> {
+        self.retries.on_connected();
         while !self.is_done {
             if let Some(reader) = &mut self.reader {
                 reader.tick().await?;
@@ -162,6 +168,7 @@ impl<'a> Follower<'a> {
                     self.shown.insert(id);
                 }
             }
+            is_repeated |= kind == "message" && self.retries.is_repeat(data)?;
             if !is_repeated {
                 self.is_done = (self.show)(kind, data)?.is_break();
             }

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Command, Stdio};
 use std::thread;
 
-use crate::support::{Api, Cluster, GOSSIPERD, Process, stdout, wait_until};
+use crate::support::{Api, Cluster, GOSSIPERD, Process, start, stdout, wait_until};
 
 #[test]
 fn a_repeated_request_gets_the_same_answer_at_any_node() {
@@ -32,6 +32,9 @@ fn both_copies_of_a_retry_show_their_request_in_pages_and_plain_streams() {
     let (publish, key) = ("POST /v1/topics/t/messages", "Idempotency-Key: k\r\n");
     nodes[1].kill();
     nodes[0].api.expect_with(201, publish, key, "order");
+    let urls = format!("{},{}", nodes[0].api.url(), nodes[1].api.url());
+    let (_subscriber, mut lines) = start(&["subscribe", "t", "--from", "start", "--url", &urls]);
+    assert_eq!(lines.next().unwrap(), "order");
     let page = nodes[0].api.get("/v1/topics/t/messages");
     nodes[0].kill();
     nodes[1].start();
@@ -39,6 +42,8 @@ fn both_copies_of_a_retry_show_their_request_in_pages_and_plain_streams() {
     let mut events = nodes[1].api.events("t", page["next"].as_str()).unwrap();
     let (first, second) =
         (&page["messages"][0], events.find(|it| it.data["id"].is_string()).unwrap().data);
+    nodes[1].api.publish("t", "next");
+    assert_eq!(lines.next().unwrap(), "next", "the command drops the second copy");
     assert_ne!(first["id"], second["id"]);
     assert!(
         first["request"].is_string() && first["request"] == second["request"],
