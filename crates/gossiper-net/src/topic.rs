@@ -119,6 +119,17 @@ impl Topic {
         self.submit(&payload.into(), None).await
     }
 
+    /// The id and the payload of a key's [entry](Self::entry). The outer `None` says that reading it would block.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn value_at_once(&self, key: &str) -> Option<Option<(MessageId, Bytes)>> {
+        let log = self.gossiper.0.board.has_values().then_some(&self.gossiper.0.log)?;
+        let Some((_, found)) = log.value(&self.name, key, std::time::Instant::now()) else {
+            return Some(None);
+        };
+        log.load_at_once(found).map(|stored| Some((MessageId(stored.id), stored.record.payload())))
+    }
+
     /// Publishes a message without waiting for the disk. Messages keep the order of these calls. Await
     /// the receipt to learn that the message is stored; it is also published if you don't.
     ///

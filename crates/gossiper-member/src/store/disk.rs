@@ -7,6 +7,10 @@ use std::sync::Arc;
 pub trait Read {
     /// Fills `bytes` from a file, beginning at a byte.
     fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()>;
+    /// The same without waiting for the device. Returns `false` if the system's cache lacks the bytes, or can't tell.
+    fn read_cached(&self, _file: u32, _at: u32, _bytes: &mut [u8]) -> bool {
+        false
+    }
     /// Makes the next read of these bytes go to the device, where the system allows that.
     fn drop_cache(&self, _file: u32, _at: u32, _len: u32) {}
 }

@@ -115,23 +115,28 @@ pub(super) async fn get(
     conditions: HeaderMap,
     exchange: Metered,
 ) -> Result<Response, Refusal> {
+    exchange.reserve_response(PAYLOAD_MAX).await?;
+    let at_once = topic.value_at_once(&key);
     let read = move || {
         let entry = topic.entry(&key);
         let is_repairing =
             entry.as_ref().err().and_then(Damaged::of).is_some_and(|it| it.is_repairing);
         (entry, is_repairing)
     };
-    let entry = repaired(exchange, PAYLOAD_MAX, read).await??;
-    let entry = entry.ok_or_else(|| not_found("the key has no value"))?;
-    if let Some(response) = instead_of_value(&conditions, entry.id) {
+    let value = match at_once {
+        Some(value) => value,
+        None => repaired(exchange, 0, read).await??.map(|entry| (entry.id, entry.payload)),
+    };
+    let (id, payload) = value.ok_or_else(|| not_found("the key has no value"))?;
+    if let Some(response) = instead_of_value(&conditions, id) {
         return Ok(response);
     }
     let headers = [
         // A browser must never take a value for a page or a script.
         ("content-type", "application/octet-stream"),
-        ("gossiper-id", &entry.id.to_string()),
+        ("gossiper-id", &id.to_string()),
     ];
-    Ok(tagged((headers, entry.payload).into_response(), entry.id))
+    Ok(tagged((headers, payload).into_response(), id))
 }
 
 #[derive(Deserialize)]

@@ -6,7 +6,19 @@ use super::entry::Entry;
 use super::messages::{Form, Found, Stored};
 use super::{Log, Next};
 use crate::model::numbers::{Offset, Position};
-use crate::store::{self, Span};
+use crate::store::{self, Read, Span};
+
+/// The largest entry that is read without another thread. Its copy and its checksum take about as long as that hop.
+const AT_ONCE_MAX: u32 = 64 << 10;
+
+/// The part of a disk that is in the system's cache.
+struct Cached<'a>(&'a dyn Read);
+
+impl Read for Cached<'_> {
+    fn read(&self, file: u32, at: u32, bytes: &mut [u8]) -> io::Result<()> {
+        self.0.read_cached(file, at, bytes).then_some(()).ok_or(io::ErrorKind::WouldBlock.into())
+    }
+}
 
 impl Log {
     /// Reads the message with this offset, like [`load`](Self::load).
@@ -51,6 +63,18 @@ impl Log {
                 }
             }
         }
+    }
+
+    /// Reads a message if that needs no wait. Errors are left to [`load`](Self::load).
+    pub fn load_at_once(&self, found: Found) -> Option<Stored> {
+        let (location, form) = match found {
+            Found::Memory(stored) => return Some(stored),
+            Found::Disk { location, form, .. } => (location, form),
+        };
+        let disk = self.0.disk.as_deref().filter(|_| location.len <= AT_ONCE_MAX)?;
+        let Entry { id, record, .. } =
+            store::read(&Cached(disk), location).and_then(Entry::decode).ok()?;
+        Some(Stored { id, record: form.apply(record) })
     }
 
     /// Reads messages together that lie side by side on the disk, so that [`load`](Self::load) finds them in
