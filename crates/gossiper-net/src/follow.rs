@@ -5,12 +5,14 @@ use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use std::{fmt, io};
 
 use futures_core::Stream;
 use gossiper_member::format::bookmark;
 use gossiper_member::format::meaning::MEANINGS;
 use gossiper_member::log::{self, Known, MergeKey, Watch, Yield};
+use gossiper_member::model::numbers::Version;
 use gossiper_member::model::selection::{self, Selection};
 
 use crate::links::Links;
@@ -89,7 +91,20 @@ impl Begin {
             log::Begin::After(bookmark) => Known::Upto(bookmark),
             _ => Known::Nothing,
         };
-        Self(log::Begin::Watch(Watch { known, prefix: prefix.into() }))
+        Self(log::Begin::Watch(Watch { known, prefix: prefix.into(), ..Watch::default() }))
+    }
+
+    /// Lets a follower of the newest values leave out what it has; see the fields of `Watch`. Call this last.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn leaving_out(self, away: Option<Duration>, skips_renewals: bool) -> Self {
+        let watch = match self.0 {
+            log::Begin::Watch(watch) => watch,
+            log::Begin::Latest => Watch::default(),
+            log::Begin::LatestAgain => Watch { known: Known::Something, ..Watch::default() },
+            _ => return self,
+        };
+        Self(log::Begin::Watch(Watch { away, skips_renewals, ..watch }))
     }
 }
 
@@ -140,6 +155,18 @@ pub enum Update {
     Restarted,
     /// The history is over: the subscriber has everything that the node had when it subscribed.
     Live,
+    /// The digest of the values that a follower has [left out](Begin::leaving_out).
+    #[doc(hidden)]
+    Resumed(u64),
+}
+
+impl MessageId {
+    /// The part that the value with this id and version has in [`Update::Resumed`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(self, version: u64) -> u64 {
+        log::digest_of(self.0, Version(version))
+    }
 }
 
 /// Why a key has no value any more. See [`Follower::ending`].
@@ -355,6 +382,7 @@ impl Stream for Follower {
                 Yield::Damaged { topic, key } => Update::Damaged { topic, key },
                 Yield::Truncated(_) => Update::Truncated,
                 Yield::Restarted => Update::Restarted,
+                Yield::Resumed(digest) => Update::Resumed(digest),
                 Yield::Live => Update::Live,
             })
         }))

@@ -266,7 +266,11 @@ impl Stream for Subscription {
             return Poll::Ready(Some(Ok(match next {
                 Yield::Message(offset, stored) => Event::Message(reading.message(offset, stored)),
                 Yield::Truncated(offset) => Event::Truncated { upto: reading.at(offset) },
-                Yield::Ended { .. } | Yield::Damaged { .. } | Yield::Restarted | Yield::Live => {
+                Yield::Ended { .. }
+                | Yield::Damaged { .. }
+                | Yield::Resumed(_)
+                | Yield::Restarted
+                | Yield::Live => {
                     continue;
                 }
             })));

@@ -25,6 +25,7 @@ pub use index::topic::Discarded;
 pub use index::{Log, Next};
 pub use read::cursor::{Begin, Cursor, MergeKey, Step, Yield};
 pub use read::export::{Checkpoint, Export};
+pub use read::feed::resumption::digest_of;
 pub use read::feed::{Known, Watch};
 pub use read::history::{Rank, Revision};
 pub use read::readers::{PATTERN_BYTES_MAX, READERS_MAX, Reader, ReaderChange, ReaderRefusal};

@@ -23,7 +23,7 @@ use serde::Deserialize;
 use self::group::{Group, Groups};
 use self::mailbox::{Direct, mailbox};
 use self::source::{Form, Source};
-use super::extract::{Caller, Metered, One, Params, Patterns, Topics, position};
+use super::extract::{Caller, Metered, One, Params, Patterns, Topics, duration, position};
 use super::outage::Outage;
 use super::refusal::{Refusal, bad};
 use super::sse::Audience;
@@ -56,6 +56,8 @@ pub(super) struct Beginning {
     heartbeat: Option<String>,
     status: Option<bool>,
     prefix: Option<String>,
+    resume: Option<String>,
+    renewals: Option<bool>,
 }
 
 impl Beginning {
@@ -74,10 +76,15 @@ impl Beginning {
             (None, Some("now") | None) => Since::Now.into(),
             (None, Some(from)) => position("from", from)?.into(),
         };
-        Ok(match self.prefix() {
+        let begin = match self.prefix() {
             Some(prefix) => begin.with_prefix(prefix),
             None => begin,
-        })
+        };
+        Ok(begin.leaving_out(duration("resume", self.resume.as_deref())?, self.skips_renewals()))
+    }
+
+    fn skips_renewals(&self) -> bool {
+        self.renewals == Some(false)
     }
 
     fn prefix(&self) -> Option<&str> {
@@ -92,8 +99,13 @@ impl Beginning {
         headers: &HeaderMap,
         rights: Caller,
     ) -> Result<Follower, Refusal> {
-        if self.prefix().is_some() && !self.is_latest() {
-            return Err(bad("prefix: it only works with from=latest"));
+        let of_watches = [
+            ("prefix", self.prefix().is_some()),
+            ("resume", self.resume.is_some()),
+            ("renewals", self.renewals.is_some()),
+        ];
+        if let Some((name, _)) = of_watches.iter().find(|it| it.1 && !self.is_latest()) {
+            return Err(bad(format!("{name}: it only works with from=latest")));
         }
         let Some(name) = &self.reader else {
             let begin = self.begin(headers)?;
@@ -133,18 +145,19 @@ pub(super) async fn of_patterns(
     // serde's structs refuse a parameter that is repeated, as `topic` is.
     let mut params = Beginning::default();
     for (name, value) in pairs {
+        let flag = || value.parse().map_err(|_| bad(format!("{name}: expected `true` or `false`")));
         match name.as_str() {
             "topic" => {}
             "from" if params.from.is_none() => params.from = Some(value),
             "reader" if params.reader.is_none() => params.reader = Some(value),
             "prefix" if params.prefix.is_none() => params.prefix = Some(value),
             "heartbeat" if params.heartbeat.is_none() => params.heartbeat = Some(value),
-            "status" if params.status.is_none() => {
-                let status = value.parse().map_err(|_| bad("status: expected `true` or `false`"));
-                params.status = Some(status?);
-            }
+            "status" if params.status.is_none() => params.status = Some(flag()?),
+            "renewals" if params.renewals.is_none() => params.renewals = Some(flag()?),
+            "resume" if params.resume.is_none() => params.resume = Some(value),
             _ => {
-                let once = "`from`, `reader`, `prefix`, `heartbeat`, or `status`";
+                let once =
+                    "`from`, `reader`, `prefix`, `resume`, `renewals`, `heartbeat`, or `status`";
                 return Err(bad(format!("{name}: expected `topic`, or one {once}")));
             }
         }
@@ -176,6 +189,7 @@ async fn respond(
         patterns,
         prefix: params.prefix().map(Into::into),
         is_latest: params.is_latest(),
+        skips_renewals: params.skips_renewals(),
         is_plain,
         audience,
     };

@@ -26,7 +26,8 @@ use crate::origins::Origin;
 use crate::starting;
 
 /// Tells clients which parameters and headers they may send. Version 0.4 has no such list.
-const FEATURES: HeaderValue = HeaderValue::from_static("status, conditions, history, prefix");
+const FEATURES: HeaderValue =
+    HeaderValue::from_static("status, conditions, history, prefix, resume, renewals");
 
 /// The handlers of a server's requests.
 pub(crate) struct Routes {

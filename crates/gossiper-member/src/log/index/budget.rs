@@ -25,6 +25,8 @@ const VALUE_BYTES: u64 = 150;
 const TOMBSTONE_BYTES: u64 = 60;
 const EARLIER_BYTES: u64 = 30;
 const PREVIOUS_BYTES: u64 = 55;
+/// What a TTL adds to a value.
+const TTL_BYTES: u64 = 35;
 /// A topic, and what it takes beyond that if it has messages, keys, or notes about its losses.
 const TOPIC_BYTES: u64 = 250;
 const TIMELINE_BYTES: u64 = 350;
@@ -83,7 +85,11 @@ fn memory_of(keys: &Keys) -> u64 {
     let (all, values) = (keys.size().count, keys.value_count() as u64);
     // Allocators round a long name up by as much as a quarter.
     let names = keys.name_bytes() + keys.name_bytes() / 4;
-    all * MESSAGE_BYTES + values * VALUE_BYTES + (all - values) * TOMBSTONE_BYTES + names
+    keys.ttl_count() * TTL_BYTES
+        + all * MESSAGE_BYTES
+        + values * VALUE_BYTES
+        + (all - values) * TOMBSTONE_BYTES
+        + names
 }
 
 /// The sums over all topics, and their limit.

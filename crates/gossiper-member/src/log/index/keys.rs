@@ -1,5 +1,6 @@
 //! The newest change of each key of a topic.
 
+use std::cell::Cell;
 use std::mem;
 use std::num::NonZeroU32;
 use std::ops::Bound::{self, Excluded, Unbounded};
@@ -14,6 +15,10 @@ use super::space::Pinned;
 use super::topics::garbage::Garbage;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
+
+pub(crate) mod renewals;
+
+use renewals::Content;
 
 /// Each step of the search for old tombstones skips one part in so many of those that stay.
 const SWEEP_PARTS: usize = 64;
@@ -157,6 +162,9 @@ struct Sweep {
     after: Option<Box<str>>,
 }
 
+/// When a TTL ends, with [`Value::since`], and the content of that value.
+type Timer = ((LogTime, Position), Cell<Option<Content>>);
+
 /// A value with its key.
 #[derive(Debug)]
 struct Named(Arc<str>, Value);
@@ -183,8 +191,7 @@ pub(crate) struct Keys {
     values: PackedSet<Named>,
     /// The keys of the values, by [`Value::since`].
     by_position: PackedSet<(Position, Arc<str>)>,
-    /// When each TTL ends, with [`Value::since`].
-    ttls: PackedSet<((LogTime, Position), ())>,
+    ttls: PackedSet<Timer>,
     tombstones: PackedNames<Tombstone>,
     sweep: Sweep,
     /// The length of all keys together.
@@ -211,6 +218,10 @@ impl Keys {
             removals: 0,
             count: (self.values.len() + self.tombstones.len()) as u64,
         }
+    }
+
+    pub(crate) fn ttl_count(&self) -> u64 {
+        self.ttls.len() as u64
     }
 
     pub(crate) fn name_bytes(&self) -> u64 {
@@ -277,7 +288,7 @@ impl Keys {
                 self.value_bytes += u64::from(value.change.bytes());
                 self.by_position.add((value.since, key.clone()));
                 if let Some(ends) = value.ends() {
-                    self.ttls.add(((ends, value.since), ()));
+                    self.ttls.add(((ends, value.since), Cell::default()));
                 }
                 self.values.insert(key, Named(key.clone(), value));
             }

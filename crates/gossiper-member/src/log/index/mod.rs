@@ -40,6 +40,7 @@ pub(super) mod previews;
 mod queue;
 pub(super) mod removal;
 mod sizes;
+pub(super) mod sleepers;
 pub(super) mod sources;
 pub(super) mod space;
 pub(super) mod tail;
@@ -52,6 +53,7 @@ use attempts::Attempts;
 use coverage::Coverage;
 use entry::Entry;
 use journal::Journal;
+use keys::renewals::Held;
 use load::{Expiry, Loader};
 use lock::Lock;
 use losses::Losses;
@@ -111,8 +113,6 @@ pub(crate) struct Index {
     pub(crate) batches_shown: u64,
     pub(crate) attempts: Attempts,
     pub(crate) topics: Topics,
-    /// Wakes the subscribers of patterns.
-    pub(crate) news: Arc<Notify>,
     pub(crate) journal: Journal,
     tails: Tails,
     pub(crate) quota: Quota,
@@ -146,7 +146,6 @@ impl Index {
     }
 
     fn wake_all(&self) {
-        self.news.notify_waiters();
         self.topics.all_news().for_each(|news| news.notify_waiters());
     }
 }
@@ -282,6 +281,8 @@ impl Log {
                     let (bytes, published) = (record.as_bytes().len() as u32, record.published());
                     let ahead_ms = sources.on_message(stream_of(id), published, times.now);
                     let meaning = record.meaning();
+                    let held = meaning.as_ref().and_then(|it| Held::of(it, record));
+                    let before = held.as_ref().and_then(|it| topic.keys()?.content(&it.key));
                     let shown = Shown {
                         position,
                         id,
@@ -295,6 +296,9 @@ impl Log {
                     };
                     if let Some(published) = topic.push(shown, times, fx) {
                         live.push(Visible { id, record, published });
+                    }
+                    if let Some((held, keys)) = held.zip(topic.keys()) {
+                        keys.note_content(&held, position, before);
                     }
                 }
             });

@@ -14,6 +14,7 @@ use super::keys::Keys;
 use super::messages::Messages;
 use super::origins::Origins;
 use super::removal::TopicRemoval;
+use super::sleepers::Touched;
 use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
 use super::topics::garbage::Garbage;
@@ -118,6 +119,7 @@ pub(crate) struct Effects<'a> {
     pub(super) now: LogTime,
     /// The end of the log.
     pub(super) end: Position,
+    pub(super) touched: Touched,
     /// Whether a TTL has ended.
     pub(super) has_expired: bool,
     /// Whether the topic's [note](Topic::needs_note) may have changed.
@@ -146,7 +148,16 @@ impl Shown {
 impl Effects<'_> {
     pub(super) fn tell_watchers(&mut self, event: impl FnOnce() -> Event) {
         let (time, end, topic) = (self.now, self.end, self.topic);
-        self.journal.record(|| Logged { time, end, topic: topic.clone(), event: event() });
+        self.journal.record(|| {
+            let event = event();
+            match &event {
+                // Its offer has named the key.
+                Event::Set(_) => {}
+                Event::Ended(key, _) => self.touched.add(key),
+                Event::Cleared(..) => self.touched = Touched::All,
+            }
+            Logged { time, end, topic: topic.clone(), event }
+        });
     }
 }
 
@@ -269,6 +280,7 @@ impl Topic {
             self.removal.extend(change.needed);
             return Outcome::Covered;
         }
+        fx.touched.add(&offer.key);
         let covered = self.covered_value(&offer.key, fx);
         (offer.meets_covered, fx.has_changed_keys) = (covered.is_some(), true);
         let Contents { timeline, changes, .. } = &mut **self.contents.get_or_insert_default();

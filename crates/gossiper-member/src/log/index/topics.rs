@@ -14,6 +14,7 @@ use super::budget::{Budget, Footprint};
 use super::journal::{Event, Serial};
 use super::packed::PackedSet;
 use super::sizes::{Measure, Sizes};
+use super::sleepers::{Moment, Sleepers, Touched};
 use super::space::Pinned;
 use super::timeline::Amount;
 use super::topic::{Effects, Lists, Topic};
@@ -148,7 +149,7 @@ pub(crate) struct Topics {
     audiences: BTreeMap<Arc<str>, Audience>,
     /// The subscribers that have news, until [`wake`] tells them.
     woken: Vec<Arc<Notify>>,
-    has_news: bool,
+    pub(crate) sleepers: Sleepers,
     pub(super) budget: Budget,
     pub(crate) discards: Discards,
     pub(super) garbage: Garbage,
@@ -232,9 +233,9 @@ impl Topics {
         self.audiences.entry(name.clone()).or_default().news.clone()
     }
 
-    /// The same for all topics that have subscribers.
+    /// The same for all subscribers.
     pub(crate) fn all_news(&self) -> impl Iterator<Item = &Arc<Notify>> {
-        self.audiences.values().map(|audience| &audience.news)
+        self.audiences.values().map(|audience| &audience.news).chain(self.sleepers.all_news())
     }
 
     /// Whether the journal has dropped an entry for a topic with subscribers, from this one on.
@@ -294,6 +295,7 @@ impl Topics {
     /// Forgets the surplus topics that have neither messages nor subscribers, the longest unused first.
     /// Returns them with the last ids of their publishers.
     fn forget_unused(&mut self) -> Crowd {
+        self.sleepers.sweep();
         self.audiences.retain(|_, audience| Arc::strong_count(&audience.news) > 1);
         let surplus = self.unused.len().saturating_sub(TOPICS_MAX);
         let unused = self.unused.iter().filter(|(_, name)| !self.audiences.contains_key(name));
@@ -363,7 +365,7 @@ impl Topics {
 
     /// Gives the subscribers of these topics news, and those of patterns.
     pub(super) fn announce(&mut self, names: &[Arc<str>]) {
-        self.has_news = true;
+        self.woken.extend(names.iter().flat_map(|name| self.sleepers.take(name, &Touched::All)));
         let audiences = names.iter().filter_map(|name| self.audiences.get(name));
         self.woken.extend(audiences.map(|audience| audience.news.clone()));
     }
@@ -403,6 +405,12 @@ impl Index {
             topic: &name,
             now,
             end: *newest,
+            // Without sleepers, as during a start, nobody needs the list.
+            touched: if topics.sleepers.is_empty() {
+                Touched::All
+            } else {
+                Touched::Keys(Vec::new())
+            },
             has_expired: false,
             has_lost: false,
             has_changed_keys: false,
@@ -426,6 +434,7 @@ impl Index {
         if fx.is_note_due && topics.unnoted.is_some() {
             topics.limited.insert(name.clone());
         }
+        let touched = fx.touched;
         let is_outdated = fx.has_lost || fx.has_changed_keys && *has_note;
         if let Some(unnoted) = topics.unnoted.as_mut().filter(|_| is_outdated) {
             if *has_note || topic.needs_note(messages) {
@@ -439,7 +448,7 @@ impl Index {
         }
         topics.update(&name, before, after);
         if after.last != before.last || journal.end() != journal_end {
-            topics.has_news = true;
+            topics.woken.extend(topics.sleepers.take(&name, &touched));
             if let Some(audience) = topics.audiences.get(&name) {
                 topics.woken.push(audience.news.clone());
             }
@@ -452,7 +461,9 @@ impl Index {
     pub(crate) fn news_of(&mut self, selection: &Selection) -> OwnedNotified {
         match selection {
             Selection::Topic(name) => self.topics.news(name).notified_owned(),
-            Selection::Patterns(_) => self.news.clone().notified_owned(),
+            Selection::Patterns(_) => {
+                self.topics.sleepers.add(selection, &Arc::default()).news.notified_owned()
+            }
         }
     }
 
@@ -505,9 +516,10 @@ impl Index {
 
 /// Releases the lock, and then wakes the subscribers of the topics that have changed.
 pub(crate) fn wake(mut index: MutexGuard<'_, Index>) {
-    let mut woken = mem::take(&mut index.topics.woken);
-    if mem::take(&mut index.topics.has_news) {
-        woken.push(index.news.clone());
+    let woken = mem::take(&mut index.topics.woken);
+    if !index.topics.sleepers.is_empty() {
+        let position = index.topics.last_active().unwrap_or_default();
+        index.topics.sleepers.settled = Moment { position, serial: index.journal.end() };
     }
     drop(index);
     for news in woken {

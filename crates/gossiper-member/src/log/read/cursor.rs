@@ -73,6 +73,8 @@ pub enum Yield {
     Truncated(Position),
     /// The subscription begins again.
     Restarted,
+    /// The keys that haven't come since [`Restarted`](Self::Restarted) have values with this [digest](crate::log::digest_of).
+    Resumed(u64),
     /// The history is over.
     Live,
 }

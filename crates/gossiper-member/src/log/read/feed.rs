@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Bound::{self, Excluded, Included};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -11,8 +12,11 @@ use super::scan::{Look, View, Wants};
 use crate::format::bookmark::Bookmark;
 use crate::format::meaning::Meaning;
 use crate::log::index::Index;
+use crate::log::index::age::Second;
 use crate::log::index::journal::{Ending, Event, Serial, Watching};
-use crate::log::index::keys::{EndReason, Key};
+use crate::log::index::keys::renewals::Held;
+use crate::log::index::keys::{EndReason, Key, Tombstone};
+use crate::log::index::sleepers::{Moment, Sleep};
 use crate::log::{Log, Next, Stored};
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
@@ -20,13 +24,18 @@ use crate::model::selection::Selection;
 use crate::model::time::LogTime;
 
 mod listing;
+pub(in crate::log) mod resumption;
 #[cfg(test)]
 mod tests;
 
 use listing::Listing;
+use resumption::{Guess, Seen, Tally};
 
 /// How many entries of the journal it looks at while it holds the log's lock.
 const ENTRIES_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
+
+/// Another node may end a TTL this much later, and a watcher may have lagged by as much when it left.
+const EXPIRY_SLACK_MS: i64 = 10_000;
 
 /// The request of a watcher.
 #[derive(Clone, Debug, Default)]
@@ -35,6 +44,11 @@ pub struct Watch {
     pub known: Known,
     /// Only keys that begin with this.
     pub prefix: Arc<str>,
+    /// How long ago it was current, if it wants only the keys that have changed since its bookmark, and then
+    /// [`Yield::Resumed`].
+    pub away: Option<Duration>,
+    /// Whether it does without the changes that only renew a TTL.
+    pub skips_renewals: bool,
 }
 
 /// The values that a watcher has from an earlier subscription.
@@ -60,11 +74,11 @@ struct Mark {
     time: LogTime,
 }
 
-/// The node's state at one moment, as the ends of the log and of the journal.
-#[derive(Clone, Copy, Debug)]
-struct Moment {
-    position: Position,
-    serial: Serial,
+impl Mark {
+    /// Whether a key may have ended after it.
+    fn precedes(self, tombstone: &Tombstone) -> bool {
+        tombstone.change.position > self.position || tombstone.ended >= Second::of(self.time)
+    }
 }
 
 /// A message that the watcher is about to get.
@@ -92,6 +106,8 @@ impl Wanted {
 enum Phase {
     /// It lists the keys as of its beginning.
     Listing(Box<Listing>),
+    /// It adds up the values that it has left out of that list.
+    Tallying(Box<Tally>),
     /// It gets the newest change of each key that has changed since then.
     Closing,
     /// It has yielded [`Yield::Live`], and gets every change.
@@ -129,6 +145,10 @@ pub(crate) struct Feed {
     run: Option<Moment>,
     /// The damaged values that it still owes the watcher.
     owed: Vec<Wanted>,
+    /// Its last wait, unless that was for a whole topic.
+    sleep: Option<Sleep>,
+    /// If it skips renewals: the watcher has the state of all keys as of this position, or a later one.
+    synced: Option<Position>,
     /// They make the log keep what this watcher needs.
     _watching: (Watching, Option<Arc<Notify>>),
 }
@@ -143,6 +163,7 @@ impl Feed {
             _ => None,
         };
         let now = log.sources().log_time();
+        let guess = guess(&log, &selection, &watch, now);
         let mut index = log.lock();
         let begin = Mark { position: index.newest, time: now };
         let news = match &selection {
@@ -152,7 +173,8 @@ impl Feed {
         let (serial, watching) = (index.journal.end(), index.journal.watch());
         drop(index);
         let is_new = matches!(watch.known, Known::Nothing);
-        let listing = Listing::new(begin.position, !is_new, old_mark);
+        let mut listing = Listing::new(begin.position, !is_new, old_mark);
+        listing.resumes = guess.map(|guess| (guess, begin));
         Self {
             log,
             view: View { selection, wants: Wants::Changes, covered: Progress::default() },
@@ -166,6 +188,8 @@ impl Feed {
             ready: if is_new { VecDeque::new() } else { [Yield::Restarted].into() },
             run: None,
             owed: Vec::new(),
+            sleep: None,
+            synced: watch.skips_renewals.then_some(Position::START),
             _watching: (watching, news),
         }
     }
@@ -226,6 +250,13 @@ impl Feed {
                 let (index, selection) = (self.log.lock(), &self.view.selection);
                 if !listing.step(&index, selection, &self.prefix, &mut self.ready, &mut self.wanted)
                 {
+                    self.phase = listing.tally().map_or(Phase::Closing, Phase::Tallying);
+                }
+            } else if let Phase::Tallying(tally) = &mut self.phase {
+                self.log.let_others_in();
+                let (index, selection) = (self.log.lock(), &self.view.selection);
+                if !tally.step(&index, selection, &self.prefix, &mut self.ready, &mut self.wanted) {
+                    self.ready.push_back(Yield::Resumed(tally.digest));
                     self.phase = Phase::Closing;
                 }
             } else if let Some(step) = self.follow() {
@@ -254,16 +285,21 @@ impl Feed {
 
     /// Takes the next changes. Returns a step if there are none.
     fn follow(&mut self) -> Option<Step> {
+        if let Some(sleep) = self.sleep.take() {
+            let Moment { position, serial } = self.log.lock().topics.sleepers.quiet_until(&sleep);
+            (self.after, self.serial) = (self.after.max(position), self.serial.max(serial));
+        }
         let (before, now) = (self.after, self.log.sources().log_time());
         // Later entries may follow messages that this scan doesn't find.
         let scanned = self.log.lock().journal.end();
         // This begins to wait before the journal and the repairs are looked at, so that it misses none.
-        let look = self.log.scan(&self.view, &mut self.after);
+        let (look, sleep) = self.scan();
         let log = self.log.clone();
         let index = log.lock();
         if self.has_fallen_behind(&index) {
             drop(index);
-            let watch = Watch { known: Known::Something, prefix: self.prefix.clone() };
+            let (prefix, skips_renewals) = (self.prefix.clone(), self.synced.is_some());
+            let watch = Watch { known: Known::Something, prefix, away: None, skips_renewals };
             *self = Self::new(log, self.view.selection.clone(), watch);
             return None;
         }
@@ -298,6 +334,8 @@ impl Feed {
             return None;
         }
         self.mark = Some(Mark { position: self.after, time: now });
+        self.synced =
+            self.synced.map(|_| if self.owed.is_empty() { self.after } else { Position::START });
         if matches!(self.phase, Phase::Closing) && self.owed.is_empty() {
             self.phase = Phase::Live;
             return Some(Step::Yield(Yield::Live));
@@ -305,11 +343,40 @@ impl Feed {
         // Thousands of watchers may be waiting, each after a long list.
         self.ready.shrink_to(4);
         self.wanted.shrink_to(4);
+        self.sleep = sleep;
         match look {
             Look::Closed => Some(Step::Closed),
             Look::Nothing(news) => Some(Step::Wait(news)),
             Look::Found(_) | Look::Removed(_) => None,
         }
+    }
+
+    fn scan(&mut self) -> (Look, Option<Sleep>) {
+        let (selection, mut sleep) = (&self.view.selection, None);
+        let look = self.log.scan_or(&self.view, &mut self.after, |index| {
+            if self.prefix.is_empty() && matches!(selection, Selection::Topic(_)) {
+                return index.news_of(selection);
+            }
+            sleep
+                .insert(index.topics.sleepers.add(selection, &self.prefix))
+                .news
+                .clone()
+                .notified_owned()
+        });
+        (look, sleep)
+    }
+
+    /// Whether the watcher skips renewals, and its key has had the same content since it was last up to date.
+    fn is_skipped(&self, position: Position, stored: &Stored) -> bool {
+        let is_renewal = |synced| {
+            let (held, index) =
+                (Held::of(&stored.record.meaning()?, &stored.record)?, self.log.lock());
+            let keys = index.keys(stored.record.topic())?;
+            let content = keys.content(&held.key);
+            keys.note_content(&held, position, content);
+            Some(content?.since <= synced)
+        };
+        self.synced.and_then(is_renewal) == Some(true)
     }
 
     /// Whether retention may have removed a selected change after a position.
@@ -421,6 +488,9 @@ impl Feed {
         if !key.starts_with(&*self.prefix) || matches!(self.phase, Phase::Closing) && !decides() {
             return;
         }
+        if self.is_skipped(position, &stored) {
+            return;
+        }
         self.ready.push_back(if lifetime_ms == Some(0) {
             let ending = Ending { reason: EndReason::Removed, version, id: Some(stored.id) };
             Yield::Ended { topic: topic.into(), key, ending }
@@ -444,6 +514,20 @@ impl Feed {
             Key::Tombstone(it) => Yield::Ended { topic, key, ending: it.ending(&index.messages) },
         });
     }
+}
+
+/// `None` if the watcher doesn't resume, or its bookmark means nothing here.
+fn guess(log: &Log, selection: &Selection, watch: &Watch, now: LogTime) -> Option<Guess> {
+    let (Known::Upto(bookmark), Some(away)) = (&watch.known, watch.away) else { return None };
+    let seen = if log.knows(bookmark.epoch, bookmark.position) {
+        Seen::Here(bookmark.position)
+    } else {
+        Seen::Elsewhere(log.resolve(selection, bookmark.read.as_ref()?))
+    };
+    let away_ms =
+        i64::try_from(away.as_millis()).unwrap_or(i64::MAX).saturating_add(EXPIRY_SLACK_MS);
+    let left_at = LogTime(now.0.saturating_sub(away_ms).max(0));
+    Some(Guess { seen, left_at, skips_renewals: watch.skips_renewals })
 }
 
 /// Where the keys with a prefix begin, or resume after a key.

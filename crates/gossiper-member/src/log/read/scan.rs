@@ -184,6 +184,16 @@ impl Log {
 
     /// Looks for messages after a position, and moves that past unwanted ones in front of them.
     pub(crate) fn scan(&self, view: &View, after: &mut Position) -> Look {
+        self.scan_or(view, after, |index| index.news_of(&view.selection))
+    }
+
+    /// The same for a subscriber that has its own way to `wait`.
+    pub(super) fn scan_or(
+        &self,
+        view: &View,
+        after: &mut Position,
+        wait: impl FnOnce(&mut Index) -> OwnedNotified,
+    ) -> Look {
         loop {
             let (sources, mut index) = (self.sources(), self.lock());
             let elsewhere = ReadElsewhere::new(&view.covered, &index, &sources);
@@ -199,7 +209,7 @@ impl Log {
                 }
                 Stretch::End if index.is_closed => return Look::Closed,
                 // The wait begins before the lock is released, so no news gets lost.
-                Stretch::End => return Look::Nothing(index.news_of(&view.selection)),
+                Stretch::End => return Look::Nothing(wait(&mut index)),
             }
         }
     }

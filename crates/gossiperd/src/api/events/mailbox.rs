@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::mem;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -176,7 +176,7 @@ impl Receiver {
     ) -> Result<Option<Bytes>, Elapsed> {
         let mut since = Instant::now();
         loop {
-            let next = timeout_at(since + silence, self.next()).await;
+            let next = timeout_at(on_grid(since + silence), self.next()).await;
             match lock(&self.mailbox).bypassed_at {
                 Some(later) if next.is_err() && later > since => since = later,
                 _ => return next,
@@ -214,4 +214,12 @@ impl Drop for Receiver {
             bell.rung.notify_one();
         }
     }
+}
+
+/// Rounds a time down to a quarter of a second. Streams then send their heartbeats together, and wake the node and a
+/// client with many streams less often.
+fn on_grid(time: Instant) -> Instant {
+    const STEP_NANOS: u128 = 250_000_000;
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    time - Duration::from_nanos(((time - *ORIGIN).as_nanos() % STEP_NANOS) as u64)
 }

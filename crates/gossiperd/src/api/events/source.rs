@@ -34,6 +34,7 @@ pub(super) struct Form {
     pub(super) patterns: Vec<String>,
     pub(super) prefix: Option<String>,
     pub(super) is_latest: bool,
+    pub(super) skips_renewals: bool,
     /// The client may be written for version 0.2, and take a new kind of event for a message.
     pub(super) is_plain: bool,
     pub(super) audience: Audience,
@@ -275,6 +276,9 @@ impl Source {
             }
             Update::Truncated => (Some("truncated"), json!({})),
             Update::Restarted => (Some("restarted"), json!({})),
+            Update::Resumed(digest) => {
+                (Some("resumed"), json!({ "digest": format!("{digest:016x}") }))
+            }
             Update::Live => (Some("live"), json!({})),
             _ => return None,
         })

@@ -2,10 +2,12 @@
 //!
 //! This view has no cache file, so a case ends where it would load one. An agent keeps its own records
 //! instead, and the daemon's tests in `commands/sync/clusters.rs` take those to other clusters.
+//! The commands show renewals, so this view never asks to do without them.
 
 use std::collections::BTreeMap;
 use std::fs;
 
+use gossiper_net::MessageId;
 use serde_json::{Value, json};
 
 use super::tests::{Bench, TIME_MS};
@@ -60,6 +62,12 @@ impl Consumer {
                 self.is_node_old = words[0] == "unknown";
                 Input::Status(claim(words))
             }
+            "resumed" => {
+                let part = |it: &&str| {
+                    format!("1-1-{it}").parse::<MessageId>().unwrap().digest(number(it))
+                };
+                Input::Resumed(words.iter().map(part).fold(0, u64::wrapping_add))
+            }
             "live" => Input::Live,
             "lost" => Input::Reset,
             "restarted" => Input::Restarted,
@@ -103,6 +111,7 @@ impl Consumer {
                 let keys = Vec::from_iter(state.lost_keys().iter().map(|(_, key)| &**key));
                 assert_eq!(keys, words, "{title}: {step}");
             }
+            "doubt" => assert!(self.bench.state.take_doubt(), "{title}"),
             "wait" => self.bench.wait(number(words[0])),
             _ => {
                 let input = self.input(kind, words);
@@ -126,7 +135,9 @@ fn the_shared_cases_hold() {
         let (title, steps) = case.split_once('\n').unwrap();
         let mut consumer = Consumer::default();
         let steps = steps.lines().flat_map(|line| line.split("; "));
-        steps.take_while(|it| !it.starts_with("reload")).for_each(|it| consumer.step(title, it));
+        steps
+            .take_while(|it| !it.starts_with("reload") && *it != "no_renewals")
+            .for_each(|it| consumer.step(title, it));
     }
 }
 

@@ -18,6 +18,8 @@ pub(super) enum Input {
         topic: String,
         key: String,
     },
+    /// The node has left out values with this digest, because the view should have them.
+    Resumed(u64),
     Live,
     /// A change that only takes effect together with the next one.
     Together(Box<Input>),

@@ -2,9 +2,10 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::mem;
 use std::pin::pin;
 
-use reqwest::{Method, Response};
+use reqwest::{Method, Response, StatusCode};
 use serde_json::Value;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -40,6 +41,10 @@ pub(super) struct Link<'a> {
     inputs: &'a mpsc::Sender<Result<Input, Failure>>,
     doubt: &'a Notify,
     position: Option<String>,
+    /// When the last stream ended that had sent all values.
+    left_at: Option<Instant>,
+    /// The present stream has sent `live`.
+    is_live: bool,
     /// The last problem that stderr has got.
     problem: Option<String>,
 }
@@ -52,7 +57,17 @@ impl<'a> Link<'a> {
         inputs: &'a mpsc::Sender<Result<Input, Failure>>,
         doubt: &'a Notify,
     ) -> Self {
-        Self { remote, patterns, options, inputs, doubt, position: None, problem: None }
+        Self {
+            remote,
+            patterns,
+            options,
+            inputs,
+            doubt,
+            position: None,
+            left_at: None,
+            is_live: false,
+            problem: None,
+        }
     }
 
     pub(super) async fn run(mut self) -> Result<Infallible, Failure> {
@@ -73,6 +88,9 @@ impl<'a> Link<'a> {
             }
             let vouched = vouched_node.take().filter(|&(node, _)| node == self.remote.chosen());
             let end = self.read(&mut stream, vouched.map(|(_, members)| members)).await?;
+            if mem::take(&mut self.is_live) {
+                self.left_at = Some(Instant::now());
+            }
             self.send(Input::Reset).await?;
             match end {
                 End::Vouched { members } => vouched_node = Some((self.remote.chosen(), members)),
@@ -125,6 +143,17 @@ impl<'a> Link<'a> {
         if let Some(position) = self.resumes_at() {
             request = request.header("last-event-id", position);
         }
+        if let Some(left_at) = self.left_at.filter(|_| self.resumes_at() != Some(NOWHERE))
+            && let Some(copy) = request.try_clone()
+        {
+            let resuming =
+                copy.query(&[("resume", format!("{}s", left_at.elapsed().as_secs() + 1))]);
+            match Stream::open_again(self.remote, resuming, Care::Vigilant).await {
+                // Version 0.5 doesn't know the parameter.
+                Err(error) if refusal(&error) == Some(StatusCode::BAD_REQUEST) => {}
+                result => return result,
+            }
+        }
         Stream::open_again(self.remote, request, Care::Vigilant).await
     }
 
@@ -143,12 +172,11 @@ impl<'a> Link<'a> {
         }
         // The consumer needn't know of the stream that only follows a vouch.
         let mut hides_restart = vouched.is_some();
-        let mut is_live = false;
         let has_tombstones = self.resumes_at() == Some(NOWHERE);
         loop {
             let item = tokio::select! {
                 item = stream.next() => item?,
-                members = &mut vouching, if is_live => return Ok(End::Vouched { members }),
+                members = &mut vouching, if self.is_live => return Ok(End::Vouched { members }),
                 () = self.doubt.notified(), if !has_tombstones => return Ok(End::Doubted),
             };
             match item {
@@ -166,7 +194,7 @@ impl<'a> Link<'a> {
                 Item::Event(event) => match self.input(event)? {
                     Some(Input::Restarted) if hides_restart => hides_restart = false,
                     Some(input) => {
-                        is_live |= matches!(input, Input::Live);
+                        self.is_live |= matches!(input, Input::Live);
                         self.send(input).await?;
                     }
                     None => {}
@@ -195,6 +223,9 @@ impl<'a> Link<'a> {
                 Some(Input::Damaged { topic, key })
             }
             Some("restarted") => Some(Input::Restarted),
+            Some("resumed") => {
+                Some(Input::Resumed(u64::from_str_radix(text(&data["digest"]), 16)?))
+            }
             Some("live") => Some(Input::Live),
             _ => None,
         };

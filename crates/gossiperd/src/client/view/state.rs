@@ -12,6 +12,7 @@
 //! - The node ends the TTLs of the values that it has. The view ends the others.
 
 mod lacking;
+mod resumption;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -45,6 +46,8 @@ struct Pass {
     /// Its oldest value in each topic where the view keeps values that it lacks.
     witnesses: BTreeSet<Name>,
     run: Run,
+    /// It has left out other values than the view has, so the pass is of no further use.
+    is_void: bool,
     /// It has sent `live`.
     has_all: bool,
 }
@@ -104,7 +107,8 @@ impl State {
         self.updates.pop_front()
     }
 
-    /// Whether the view has kept a value that the node lacks, since the last call. The node must then send
+    /// Whether the view has kept a value that the node lacks, or has failed to resume, since the last call.
+    /// The node must then send
     /// all its tombstones, because a stream leaves out those before its position.
     pub(super) fn take_doubt(&mut self) -> bool {
         mem::take(&mut self.has_doubt)
@@ -174,6 +178,8 @@ impl State {
                     self.recheck_at = Some(now);
                 }
             }
+            _ if self.pass.is_void => {}
+            Input::Resumed(digest) => self.resume(digest),
             Input::Live => {
                 self.pass.has_all = true;
                 return true;

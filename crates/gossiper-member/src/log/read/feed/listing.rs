@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
+use super::resumption::{Guess, Tally};
 use super::{Mark, Wanted, start_of};
 use crate::log::Yield;
 use crate::log::index::Index;
-use crate::log::index::age::Second;
 use crate::log::index::keys::{Keys, Tombstone, Value};
 use crate::log::index::messages::OVERHEAD_BYTES;
 use crate::model::numbers::Position;
@@ -19,28 +19,32 @@ const LOOKS_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
 const BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
 
 /// How much a step may still do.
-struct Budget {
+pub(super) struct Budget {
     looks: usize,
     bytes: usize,
 }
 
 impl Budget {
-    fn is_spent(&self) -> bool {
+    pub(super) fn new() -> Self {
+        Self { looks: LOOKS_MAX, bytes: BYTES_MAX }
+    }
+
+    pub(super) fn is_spent(&self) -> bool {
         self.looks == 0 || self.bytes == 0
     }
 
-    fn look(&mut self) {
+    pub(super) fn look(&mut self) {
         self.looks = self.looks.saturating_sub(1);
     }
 
-    fn hand_over(&mut self, bytes: usize) {
+    pub(super) fn hand_over(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes + OVERHEAD_BYTES);
     }
 }
 
 /// How far the walk through the topics has come.
 #[derive(Clone, Debug)]
-enum Walk {
+pub(super) enum Walk {
     /// It looks for the first selected topic from here on.
     From(Bound<Arc<str>>),
     /// It lists the tombstones of a topic, or its values, after a key.
@@ -66,6 +70,8 @@ pub(super) struct Listing {
     /// Whether the watcher has earlier values, and how current those are.
     lists_ended: bool,
     mark: Option<Mark>,
+    /// If the watcher resumes: what to leave out, and when the listing began.
+    pub(super) resumes: Option<(Guess, Mark)>,
     walk: Walk,
     /// The position of the next value of each topic that the walk has passed.
     turns: BTreeMap<Position, Arc<str>>,
@@ -73,7 +79,14 @@ pub(super) struct Listing {
 
 impl Listing {
     pub(super) fn new(end: Position, lists_ended: bool, mark: Option<Mark>) -> Self {
-        Self { end, lists_ended, mark, walk: Walk::From(Unbounded), turns: BTreeMap::new() }
+        Self {
+            end,
+            lists_ended,
+            mark,
+            resumes: None,
+            walk: Walk::From(Unbounded),
+            turns: BTreeMap::new(),
+        }
     }
 
     /// Lists some more. Returns `false` if it had nothing left.
@@ -89,7 +102,7 @@ impl Listing {
             return false;
         }
         let stems = selection.stems();
-        let budget = &mut Budget { looks: LOOKS_MAX, bytes: BYTES_MAX };
+        let budget = &mut Budget::new();
         while !budget.is_spent() {
             budget.look();
             self.walk = match self.walk.clone() {
@@ -100,7 +113,7 @@ impl Listing {
                         .iter()
                         .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())));
                     let last = walk(all, prefix, budget, |key, tombstone, budget| {
-                        if self.is_news(tombstone) {
+                        if self.is_news(tombstone, index) {
                             let ending = tombstone.ending(&index.messages);
                             ended.push_back(Yield::Ended {
                                 topic: topic.clone(),
@@ -128,7 +141,7 @@ impl Listing {
                         prefix,
                         budget,
                         |_, value, budget| {
-                            if value.since <= self.end {
+                            if value.since <= self.end && self.is_needed(value, index) {
                                 want(&topic, value, budget, values);
                             }
                         },
@@ -141,7 +154,9 @@ impl Listing {
                 Walk::Done => {
                     let Some((since, topic)) = self.turns.pop_first() else { break };
                     let keys = index.keys(&topic);
-                    if let Some((_, value)) = keys.and_then(|keys| keys.value_since(since)) {
+                    if let Some((_, value)) = keys.and_then(|keys| keys.value_since(since))
+                        && self.is_needed(value, index)
+                    {
                         want(&topic, value, budget, values);
                     }
                     self.take_turn(keys, topic, since);
@@ -153,10 +168,20 @@ impl Listing {
     }
 
     /// Whether the watcher may not know that a key has ended.
-    fn is_news(&self, tombstone: &Tombstone) -> bool {
-        let Tombstone { change, ended, .. } = *tombstone;
-        self.mark
-            .is_none_or(|mark| change.position > mark.position || ended >= Second::of(mark.time))
+    fn is_news(&self, tombstone: &Tombstone, index: &Index) -> bool {
+        match &self.resumes {
+            Some((guess, _)) => !guess.has_end(tombstone, index),
+            None => self.mark.is_none_or(|mark| mark.precedes(tombstone)),
+        }
+    }
+
+    fn is_needed(&self, value: &Value, index: &Index) -> bool {
+        self.resumes.as_ref().is_none_or(|(guess, _)| !guess.has_value(value, index))
+    }
+
+    /// The next phase of a watcher that resumes.
+    pub(super) fn tally(&mut self) -> Option<Box<Tally>> {
+        self.resumes.take().map(|(guess, begin)| Box::new(Tally::new(guess, begin)))
     }
 
     /// Notes the next value of a topic after a position.
@@ -170,7 +195,7 @@ impl Listing {
 }
 
 /// Looks at one topic with keys, and jumps to the next stem if it lies between them.
-fn next_topic(
+pub(super) fn next_topic(
     index: &Index,
     selection: &Selection,
     stems: &[Stem],

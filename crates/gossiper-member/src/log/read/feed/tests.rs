@@ -12,9 +12,15 @@ use crate::model::random::Random;
 use crate::model::retention::Retention;
 use crate::model::selection::Selection;
 
+mod thrift;
+
 fn watch(log: &Fixture, pattern: &str, known: Known, prefix: &str) -> Cursor {
     let (selection, prefix) = (Selection::parse(&[pattern.into()]).unwrap(), prefix.into());
-    Cursor::new(log.log().clone(), selection, Begin::Watch(Watch { known, prefix }))
+    Cursor::new(
+        log.log().clone(),
+        selection,
+        Begin::Watch(Watch { known, prefix, ..Watch::default() }),
+    )
 }
 
 fn next(log: &Fixture, cursor: &mut Cursor) -> Option<Yield> {

@@ -1,0 +1,23 @@
+//! Completes a pass whose node has left out the values that the view already has.
+
+use super::{Name, Pass, State};
+
+impl State {
+    /// If the view's values that the node hasn't mentioned have this digest, they count as sent.
+    pub(super) fn resume(&mut self, digest: u64) {
+        let Pass { records, damaged, .. } = &self.pass;
+        let is_unmentioned = |name: &Name| !records.contains_key(name) && !damaged.contains(name);
+        let kept = Vec::from_iter(
+            self.records.iter().filter(|(name, it)| it.has_value() && is_unmentioned(name)),
+        );
+        let parts = kept.iter().filter_map(|(_, it)| Some(it.id?.digest(it.version.unwrap_or(0))));
+        if parts.fold(0, u64::wrapping_add) != digest {
+            (self.pass.is_void, self.has_doubt) = (true, true);
+            return;
+        }
+        for (name, record) in kept {
+            self.pass.records.insert(name.clone(), record.clone());
+            self.lost.clear(name);
+        }
+    }
+}
