@@ -5,6 +5,8 @@ export type Payload = string | Uint8Array;
 export interface Options {
   /** A token from the nodes' `--token-file`. */
   token?: string | undefined;
+  /** A file with that token. The client reads it again when a node refuses it. Only in Node. */
+  tokenFile?: string | URL | undefined;
   /** The limit for one attempt. The default is 10 seconds. */
   timeout?: number;
   /** How long requests and `history()` retry. The default is 30 seconds. */
@@ -15,6 +17,8 @@ export interface Options {
   maxRequests?: number;
   /** The PEM certificates of a private CA, instead of the default ones. Only in Node. */
   ca?: string | Uint8Array | readonly (string | Uint8Array)[] | undefined;
+  /** A file with those certificates, which is read again when they reject a node. Only in Node. */
+  caFile?: string | URL | undefined;
   /** Reports outages, gaps, and arguments that are ignored. The default is `console.warn`. */
   onWarning?: (warning: string) => void;
 }
@@ -62,6 +66,8 @@ export interface PrefixOptions extends Abortable {
 export interface ViewOptions extends PrefixOptions {
   /** A file from which the view starts if no node answers. Only in Node. */
   cache?: string | URL | undefined;
+  /** With `false`, the node doesn't send the writes that only renew a TTL. */
+  renewals?: boolean | undefined;
 }
 
 export interface HoldOptions extends Abortable {

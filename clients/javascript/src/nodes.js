@@ -1,11 +1,12 @@
 // Sends requests to one node until it fails, and then to the next.
 
-import { header, milliseconds, search } from "./encoding.js";
+import { Credentials } from "./credentials.js";
+import { milliseconds, search } from "./encoding.js";
 import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { Probes } from "./probes.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
 import { featuresOf } from "./status.js";
-import { PrivateCa, isUntrusted } from "./tls.js";
+import { isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 
 export const EVENTS = "text/event-stream";
@@ -62,8 +63,7 @@ export class Nodes {
   /** Asks nodes for their status, so that views can choose the most current node. */
   probes = new Probes((url, signal) => this.send(url, { ...MEMBERS, signal }));
   #urls;
-  /** @type {Record<string, string>} */
-  #headers = {};
+  #credentials;
   /** @type {Set<AbortController>} */
   #running = new Set();
   /** It lasts until a request succeeds. A load balancer may fail every second one. */
@@ -76,8 +76,6 @@ export class Nodes {
   #failures = new Map();
   /** The turns for opening a stream, by URL. @type {Record<string, Turns>} */
   #openings = {};
-  /** @type {PrivateCa | undefined} */
-  #privateCa;
 
   /**
    * @param {(string | URL)[]} urls @param {import("../types.js").Options} options
@@ -86,9 +84,7 @@ export class Nodes {
   constructor(urls, options, warn) {
     if (urls.length === 0) throw new TypeError("expected at least one URL");
     this.#urls = [...new Set(urls.map(baseOf))];
-    if (options.token !== undefined) {
-      this.#headers.authorization = `Bearer ${header("a token", options.token?.trim?.())}`;
-    }
+    this.#credentials = new Credentials(options);
     this.timeout = milliseconds("timeout", options.timeout ?? 10_000, 1);
     this.retryFor = milliseconds("retryFor", options.retryFor ?? 30_000);
     this.idleTimeout = milliseconds("idleTimeout", options.idleTimeout ?? 35_000, 1);
@@ -100,8 +96,7 @@ export class Nodes {
     this.#turns = new Turns(maxRequests);
     this.#slowTurns = new Turns(maxRequests);
     for (const url of this.#urls) this.#openings[url] = new Turns(OPENINGS_MAX);
-    if (options.ca !== undefined) {
-      this.#privateCa = new PrivateCa(options.ca);
+    if (options.ca !== undefined || options.caFile !== undefined) {
       for (const url of this.#urls.filter((url) => url.startsWith("http:"))) {
         warn(`${url} doesn't use TLS, although ca is set: write https://`);
       }
@@ -132,7 +127,7 @@ export class Nodes {
   close() {
     this.#isClosed = true;
     for (const controller of this.#running) controller.abort();
-    this.#privateCa?.close();
+    this.#credentials.close();
   }
 
   /** Retries until the time is up, and at least once per node. @param {Request} request */
@@ -225,8 +220,27 @@ export class Nodes {
     throw new TooOldError(`${url} lacks the feature "${feature}": upgrade the node`);
   }
 
+  /**
+   * Repeats a refused request if the token or the CA has changed in its file.
+   * @param {string} url @param {Request} request
+   */
+  async #send(url, request) {
+    const credentials = this.#credentials;
+    if (!credentials.isLoaded) await credentials.load();
+    const { revision } = credentials;
+    try {
+      return await this.#sendOnce(url, request);
+    } catch (error) {
+      const isRefused = error instanceof RefusedError && [401, 403].includes(error.status);
+      if (!isRefused && !isUntrusted(error)) throw error;
+      await credentials.load();
+      if (credentials.revision === revision) throw error;
+    }
+    return this.#sendOnce(url, request);
+  }
+
   /** @param {string} url @param {Request} request @returns {Promise<Answer>} */
-  #send(url, request) {
+  #sendOnce(url, request) {
     const { path, method, query = {}, body, headers, expects = JSON_TYPE, wait = 0 } = request;
     const time = Math.min(this.timeout, request.timeout ?? Infinity) + wait;
     return this.attempt(url, time, request.signal, async (signal) => {
@@ -234,7 +248,7 @@ export class Nodes {
         method,
         body,
         signal,
-        headers: { ...this.#headers, ...headers },
+        headers: { ...this.#credentials.headers, ...headers },
         // Following a redirect can turn a POST into a GET, which would look like a success.
         redirect: "manual",
         // Chromium repeats the preflight of each request that bypasses its cache.
@@ -270,7 +284,8 @@ export class Nodes {
 
   /** @param {string} url @param {RequestInit} request */
   #fetch(url, request) {
-    if (this.#privateCa && url.startsWith("https:")) return this.#privateCa.fetch(url, request);
+    const { ca } = this.#credentials;
+    if (ca && url.startsWith("https:")) return ca.fetch(url, request);
     return fetch(url, request);
   }
 

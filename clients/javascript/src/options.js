@@ -4,12 +4,22 @@ const WRITE = ["reach", "zones", "reachTimeout", "signal"];
 
 /** The options of each method. types.d.ts documents them. */
 const KNOWN = {
-  Gossiper: ["token", "timeout", "retryFor", "idleTimeout", "maxRequests", "ca", "onWarning"],
+  Gossiper: [
+    "token",
+    "tokenFile",
+    "timeout",
+    "retryFor",
+    "idleTimeout",
+    "maxRequests",
+    "ca",
+    "caFile",
+    "onWarning",
+  ],
   topic: [],
   messages: ["since", "reader", "autoConfirm", "signal"],
   history: ["since", "signal"],
   latest: ["prefix", "signal"],
-  view: ["prefix", "cache", "signal"],
+  view: ["prefix", "cache", "renewals", "signal"],
   hold: ["ttl", "signal"],
   members: ["signal"],
   removeReader: ["signal"],

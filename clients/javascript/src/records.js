@@ -54,6 +54,20 @@ export function covers({ data: removal }, { data: value }) {
   return removal.id === undefined && value.version <= removal.version;
 }
 
+/** Stands for some values, as in a node's event `resumed`. @param {KeyRecord[]} records */
+export function digestOf(records) {
+  let total = 0n;
+  for (const { data } of records) {
+    let part = 1n;
+    for (const number of [...partsOf(data.id), BigInt(data.version ?? 0), 0n]) {
+      part = BigInt.asUintN(64, (part ^ number) * 0x9e3779b97f4a7c15n);
+      part ^= part >> 32n;
+    }
+    total += part;
+  }
+  return BigInt.asUintN(64, total);
+}
+
 /** Returns the publisher, its incarnation, and the sequence number. @param {string} id */
 export function partsOf(id) {
   const [origin, incarnation, sequence] = id.split("-");

@@ -1,7 +1,8 @@
 // Merges the values of one node after another, so that no key goes backwards. It does no I/O.
 
+import { Grace } from "./grace.js";
 import { LostKeys } from "./lost.js";
-import { compare, covers, hasValue, nameOf, recordOf } from "./records.js";
+import { compare, covers, digestOf, hasValue, isSameValue, nameOf, recordOf } from "./records.js";
 import { WORST, areForeign, statusOfEvent } from "./status.js";
 
 /** @import { Event } from "./cursors.js" */
@@ -47,6 +48,9 @@ const RECHECK_STEP = 1000;
  *   another cluster.
  * - The node ends the TTLs of the values that it has. The replica ends the others.
  * - A *run* of changes that the node marks as `together` takes effect with its last one.
+ * - A node that has `resumed` leaves out values, and sends their digest. If the values that it
+ *   hasn't mentioned have that digest, they count as sent. Otherwise, the connection is void.
+ * - Without `renewals`, held keys get some `Grace` when the replica loses a current node.
  *
  * Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
  */
@@ -54,8 +58,10 @@ export class Replica {
   /** Whether a node has sent all its values once. */
   isComplete = false;
   lost = new LostKeys();
-  /** The replica keeps a value that the node lacks. Its tombstone may precede `position`. */
+  /** It needs all values and tombstones: it keeps a value that the node lacks, or is void. */
   hasDoubt = false;
+  #isVoid = false;
+  #grace;
   /** When to judge the values that the node lacks. */
   #recheckAt = Infinity;
   /**
@@ -101,7 +107,7 @@ export class Replica {
    * @param {string[]} patterns @param {string} prefix
    * @param {(warning: string) => void} warn @param {Memory} [memory]
    */
-  constructor(patterns, prefix, warn, memory) {
+  constructor(patterns, prefix, warn, memory, renewals = true) {
     this.patterns = patterns;
     this.prefix = prefix;
     /** @type {Map<string, KeyRecord>} */
@@ -110,6 +116,8 @@ export class Replica {
     this.cluster = memory?.cluster ?? [];
     this.#loaded = new Set(this.records.keys());
     this.#isUnmarked = this.cluster.length === 0;
+    this.renewals = renewals;
+    this.#grace = new Grace(renewals ? [] : this.records);
     this.#warn = warn;
     this.#currentAt = memory?.currentAt ?? 0;
     this.#members = memory?.members ?? 0;
@@ -118,9 +126,18 @@ export class Replica {
 
   /** @returns {Memory} */
   get memory() {
-    const { records, position, cluster } = this;
+    const [{ position, cluster }, records] = [this, new Map(this.records)];
+    for (const [name, ends] of this.#grace.ifBegun(this.#confirmed())) {
+      const record = records.get(name);
+      if (record && ends > record.ends) records.set(name, { ...record, ends });
+    }
     const [currentAt, members] = [this.#currentAt, this.#members];
-    return { records: new Map(records), position, currentAt, members, cluster };
+    return { records, position, currentAt, members, cluster };
+  }
+
+  /** The seconds since it was last current. */
+  get away() {
+    return Math.max(0, Math.ceil((Date.now() - this.#currentAt) / 1000));
   }
 
   /** Whether all values of the present node are merged. */
@@ -177,16 +194,21 @@ export class Replica {
         this.#nodeCluster = data.cluster ?? [];
         if (this.#witnesses.size > 0 && this.#nodeCluster.length === 0) this.#recheckAt = now;
         break;
+      case "resumed":
+        this.#resume(BigInt(`0x${data.digest}`));
+        break;
       case "live":
-        this.#hasAll = true;
+        this.#hasAll = !this.#isVoid;
         break;
       case "message":
       case "removed":
       case "truncated":
         // Nodes of version 0.4 can't select by prefix.
-        if (data.key?.startsWith(this.prefix)) this.#gather(kind, data, now);
+        if (!this.#isVoid && data.key?.startsWith(this.prefix)) this.#gather(kind, data, now);
     }
     this.#judge(now, kind === "live");
+    if (!this.#hasAll || !this.#isTrusted) this.#grace.begin(this.#confirmed());
+    else if (!this.renewals && kind !== "tick" && this.#grace.onSign(now)) this.#mergeAll(now);
     if (this.#hasAll && this.#isTrusted && now >= this.#recheckAt) this.#judgeLacking(now);
     if (this.#hasAll && this.#isTrusted && this.lost.declareDue(now)) {
       this.#warn(this.lost.describe());
@@ -215,12 +237,13 @@ export class Replica {
   /** @param {number} now */
   #begin(now) {
     if (this.#hasAll) this.#liveUntil = now;
+    this.#grace.begin(this.#confirmed());
     this.#began = now;
     this.#atNode.clear();
     this.#damaged.clear();
     this.#run.clear();
     this.#witnesses.clear();
-    this.#hasAll = this.#isTrusted = this.#isUsable = this.hasDoubt = false;
+    this.#hasAll = this.#isTrusted = this.#isUsable = this.#isVoid = this.hasDoubt = false;
     this.#recheckAt = Infinity;
     this.#nextEnd = -Infinity;
   }
@@ -259,6 +282,28 @@ export class Replica {
     if (!agrees && areForeign(this.cluster, this.#nodeCluster)) return;
     this.cluster = this.#nodeCluster;
     this.#loaded.clear();
+  }
+
+  /** The records that the present node has, too. */
+  *#confirmed() {
+    for (const entry of this.#atNode) if (this.records.get(entry[0]) === entry[1]) yield entry;
+  }
+
+  /** @param {bigint} digest */
+  #resume(digest) {
+    const kept = [...this.records]
+      .filter(([name, it]) => hasValue(it) && !this.#atNode.has(name) && !this.#damaged.has(name))
+      // Without renewals, the ids of held keys are out of date, so the node sends all of those.
+      .filter(([, { ends }]) => this.renewals || ends === Infinity);
+    if (digestOf(kept.map(([, record]) => record)) !== digest) {
+      this.#isVoid = this.hasDoubt = true;
+      return;
+    }
+    for (const [name, record] of kept) {
+      this.#atNode.set(name, record);
+      this.#loaded.delete(name);
+      this.lost.clear(name);
+    }
   }
 
   /** @param {string} kind @param {any} data @param {number} now */
@@ -321,6 +366,10 @@ export class Replica {
     this.#witnesses.clear();
     for (const [name, held] of this.records) {
       if (present.has(name) || !hasValue(held)) continue;
+      if (now < this.#grace.endOf(name)) {
+        this.#nextEnd = Math.min(this.#nextEnd, held.ends);
+        continue;
+      }
       const witness = oldest.get(held.data.topic);
       const isLost =
         held.ends === Infinity &&
@@ -361,6 +410,9 @@ export class Replica {
       // A node that lacks the removal of a topic has the value whose id the tombstone has.
       const isLacking = isOlder || (order === 0 && told.ends === Infinity);
       if (isLacking && this.#isTrusted) this.lost.suspect(name, now);
+      if (!this.renewals) this.#nextEnd = Math.min(this.#nextEnd, told.ends);
+    } else if (told.data.reason === "expired" && now < this.#grace.endOf(name)) {
+      // The node may only have missed the renewals.
     } else if (hasValue(held) && !this.#hasAll) {
       // Removals follow the first values, which may have replaced pointers to them.
     } else if (told.data.id !== undefined && !isOlder) {
@@ -384,6 +436,12 @@ export class Replica {
    * @param {number | undefined} order @param {boolean} hadOurs @param {boolean} isChange
    */
   #accepts(told, held, order, hadOurs, isChange) {
+    const ttl = told.data.lifetime_ms;
+    if (held && ttl && !this.renewals) {
+      // The order doesn't matter, and no later renewal would correct a refusal.
+      if (ttl === held.data.lifetime_ms && isSameValue(told.data, held.data)) return true;
+      if (this.#isTrusted && (held.data.reason === "expired" || held.isInferred)) return true;
+    }
     if (!held || held.isInferred) {
       if (this.#isTrusted) return (order ?? 0) >= 0;
       // A node that is behind may still have a key that was removed long ago.
@@ -400,9 +458,19 @@ export class Replica {
     if (now < this.#nextEnd) return;
     this.#nextEnd = Infinity;
     for (const [name, record] of this.records) {
-      if (record.ends === Infinity || this.#atNode.get(name) === record) continue;
-      if (record.ends <= now) this.#inferEnd(name, record, true);
-      else this.#nextEnd = Math.min(this.#nextEnd, record.ends);
+      const told = this.#atNode.get(name);
+      if (told === record) continue;
+      if (told && this.#isTrusted && this.#hasAll && !this.renewals) {
+        // A value that outlasts its TTL at the node was renewed, and so is the newer one.
+        if (told.ends + FAILOVER_WAIT <= now) {
+          this.#store(name, told);
+          continue;
+        }
+        this.#nextEnd = Math.min(this.#nextEnd, told.ends + FAILOVER_WAIT);
+      }
+      const ends = Math.max(record.ends, this.#grace.endOf(name));
+      if (ends <= now) this.#inferEnd(name, record, true);
+      else this.#nextEnd = Math.min(this.#nextEnd, ends);
     }
   }
 
@@ -428,7 +496,9 @@ export class Replica {
       this.#loaded.delete(name);
       this.lost.clear(name);
     }
-    if (hasValue(record) || hasValue(this.records.get(name))) this.#updates.push(record.data);
+    const held = this.records.get(name);
+    if (held?.data.lifetime_ms !== record.data.lifetime_ms) this.#grace.ends.delete(name);
+    if (hasValue(record) || hasValue(held)) this.#updates.push(record.data);
     this.records.set(name, record);
     this.#tombstones.delete(name);
     if (hasValue(record)) return;

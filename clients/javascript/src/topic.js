@@ -187,10 +187,11 @@ export class Topic {
 
   /** @type {api.Topic["view"]} */
   async view(...rest) {
-    const { cache: file, signal, ...options } = this.#options.check("view", rest);
+    const { cache: file, renewals = true, signal, ...options } = this.#options.check("view", rest);
+    if (typeof renewals !== "boolean") throw new TypeError("renewals must be true or false");
     const [nodes, prefix] = [this.#nodes, prefixOf(options.prefix)];
     const cache = file === undefined ? undefined : new Cache(file, this.name, prefix, nodes.warn);
-    return View.open(nodes, this.#active, this.#pattern, { prefix, cache, signal });
+    return View.open(nodes, this.#active, this.#pattern, { prefix, cache, renewals, signal });
   }
 
   /** @type {api.Topic["hold"]} */

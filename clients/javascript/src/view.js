@@ -13,6 +13,8 @@ import { SILENCE, Watch } from "./watch.js";
 
 // The least time between two writes of the cache file. Renewals also change it.
 const SAVE_PAUSE = 250;
+// Without renewals, the file is written after this part of the shortest TTL, which it may then lack.
+const REFRESH_SHARE = 0.1;
 // If callbacks fall this far behind, they get only the last change of each key.
 const BACKLOG_MAX = 10_000;
 
@@ -78,6 +80,7 @@ export class View {
   #pending = new Map();
   #isSaved = true;
   #nextSave = 0;
+  #nextRefresh = Infinity;
   /** @type {Promise<void> | undefined} */
   #saving;
   /** @type {Promise<void> | undefined} */
@@ -86,12 +89,13 @@ export class View {
 
   /**
    * @param {Nodes} nodes @param {Set<Closable>} active @param {string} pattern
-   * @param {{ prefix: string, cache?: Cache, signal?: AbortSignal }} options
+   * @param {{ prefix: string, cache?: Cache, renewals: boolean, signal?: AbortSignal }} options
    */
-  static async open(nodes, active, pattern, { prefix, cache, signal }) {
+  static async open(nodes, active, pattern, { prefix, cache, renewals, signal }) {
     const memory = await cache?.load();
     nodes.check(signal);
-    const view = new View(nodes, active, new Replica([pattern], prefix, nodes.warn, memory), cache);
+    const replica = new Replica([pattern], prefix, nodes.warn, memory, renewals);
+    const view = new View(nodes, active, replica, cache);
     view.#stopListening = onAbort(signal, () => view.close());
     try {
       await view.#start(memory !== undefined);
@@ -194,6 +198,7 @@ export class View {
     this.#watch.close();
     this.#callbacks.all.clear();
     await this.#saving;
+    this.#isSaved &&= this.#nextRefresh === Infinity;
     if (this.#mustSave) await this.#save();
     this.#active.delete(this);
   }
@@ -245,7 +250,7 @@ export class View {
 
   async #step() {
     const events = await this.#watch.read();
-    const [now, { cluster }] = [performance.now(), this.#replica];
+    const [now, { cluster, isLive: wasLive }] = [performance.now(), this.#replica];
     for (const event of events) {
       const updates = this.#replica.handle(event, now);
       this.#stage(updates);
@@ -253,6 +258,9 @@ export class View {
       else this.#publish(updates.filter(({ reason }) => reason === "expired"));
     }
     this.#isSaved &&= cluster === this.#replica.cluster;
+    const { isLive } = this.#replica;
+    if (this.#nextRefresh < Infinity && isLive !== wasLive) this.#isSaved = false;
+    if (isLive && now >= this.#nextRefresh) this.#isSaved = false;
     return events;
   }
 
@@ -282,6 +290,11 @@ export class View {
   #save() {
     const began = performance.now();
     this.#isSaved = true;
+    if (!this.#replica.renewals) {
+      let ttl = Infinity;
+      for (const data of this.#entries.values()) ttl = Math.min(ttl, data.lifetime_ms ?? Infinity);
+      this.#nextRefresh = began + Math.max(1000, REFRESH_SHARE * ttl);
+    }
     return (this.#saving = this.#cache?.save(this.#replica.memory).then((isSaved) => {
       const now = performance.now();
       this.#isSaved &&= isSaved;

@@ -9,7 +9,7 @@ import { Connection, Outage } from "./stream.js";
 import { isUntrusted } from "./tls.js";
 
 /** @import { Event } from "./cursors.js" */
-/** @import { Nodes } from "./nodes.js" */
+/** @import { Nodes, Request } from "./nodes.js" */
 /** @import { Replica } from "./replica.js" */
 /** @import { Status } from "./status.js" */
 
@@ -216,7 +216,7 @@ export class Watch {
       await nodes.send(url, { ...WAIT_UNTIL_CAUGHT_UP, signal });
       this.#waitedFor = url;
     }
-    const { body, headers, hasOptional } = await nodes.open(url, {
+    const { body, headers, hasOptional } = await this.#open(url, {
       path: "/v1/events",
       query: { topic: patterns, from: "latest" },
       optional: { heartbeat: "1s", status: "true", prefix: prefix || undefined },
@@ -236,6 +236,24 @@ export class Watch {
     this.outage.hasBegun = true;
     this.#steerSearch();
     return this.#status;
+  }
+
+  /**
+   * Asks the node to leave out what the replica doesn't need. Version 0.5 refuses that.
+   * @param {string} url @param {Request} request
+   */
+  async #open(url, request) {
+    const [nodes, replica] = [this.#nodes, this.#replica];
+    const renewals = replica.renewals ? undefined : "false";
+    const resume = ["", NOWHERE].includes(replica.position) ? undefined : `${replica.away}s`;
+    if ((renewals || resume) && nodes.features.get(url)?.length !== 0) {
+      try {
+        return await nodes.open(url, { ...request, query: { ...request.query, renewals, resume } });
+      } catch (error) {
+        if (!(error instanceof RefusedError) || error.status !== 400) throw error;
+      }
+    }
+    return nodes.open(url, request);
   }
 
   async #choose() {

@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { Cache } from "../src/cache.js";
+import { digestOf } from "../src/records.js";
 import { Replica } from "../src/replica.js";
 import { UNKNOWN, statusOfEvent } from "../src/status.js";
 import { PACKAGE } from "./cluster.js";
@@ -15,16 +16,17 @@ function dataOf([key, version, ...rest], isOld) {
   return {
     ...{ topic: "t", key, id: `${by}-1-${version}`, time_ms: Date.now() - age * 1000 },
     version: isOld ? undefined : Number(version),
+    lifetime_ms: ttl && ttl * 1000,
     expires_in_ms: ttl && ttl * 1000,
   };
 }
 
-async function reloaded(memory) {
+async function reloaded(memory, renewals) {
   const folder = mkdtempSync(`${tmpdir()}/gossiper-`);
   const cache = new Cache(`${folder}/cache.json`, "t", "", assert.fail);
   await cache.load();
   await cache.save(memory);
-  const replica = new Replica(["t"], "", () => {}, await cache.load());
+  const replica = new Replica(["t"], "", () => {}, await cache.load(), renewals);
   rmSync(folder, { recursive: true });
   return replica;
 }
@@ -54,7 +56,19 @@ for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
           step,
         );
       } else if (kind === "reload") {
-        replica = await reloaded({ ...replica.memory, ...(words[0] && { cluster: [] }) });
+        replica = await reloaded(
+          { ...replica.memory, ...(words[0] && { cluster: [] }) },
+          replica.renewals,
+        );
+      } else if (kind === "no_renewals") {
+        replica = new Replica(["t"], "", () => {}, undefined, false);
+      } else if (kind === "doubt") {
+        assert.ok(replica.hasDoubt);
+      } else if (kind === "beat") {
+        handle("heartbeat");
+      } else if (kind === "resumed") {
+        const digest = digestOf(words.map((version) => ({ data: dataOf(["k", version]) })));
+        handle(kind, { digest: digest.toString(16) });
       } else if (kind === "connect" || kind === "status") {
         const counts = words.find((it) => it.includes("/")) ?? "3/3";
         const [members_up, members] = counts.split("/").map(Number);

@@ -10,6 +10,7 @@ from cluster import CLIENTS
 from gossiper import _watch
 from gossiper._cache import Cache
 from gossiper._cursors import Event
+from gossiper._records import digest_of, record_of
 from gossiper._replica import TOMBSTONES_MAX, Replica
 from gossiper._status import Status
 
@@ -48,8 +49,19 @@ def play(steps, folder):
             case "reload":
                 cache = Cache(folder / "cache.json", "t", "")
                 cache.save(replica.memory._replace(**{"cluster": frozenset()} if words else {}))
-                replica = Replica(["t"], "", cache.load())
+                replica = Replica(["t"], "", cache.load(), replica.renewals)
                 continue
+            case "no_renewals":
+                replica = Replica(["t"], "", renewals=False)
+                continue
+            case "doubt":
+                assert replica.has_doubt
+                continue
+            case "beat":
+                kind = "heartbeat"
+            case "resumed":
+                digest = digest_of(record_of(data_of("k", it), now) for it in words)
+                data = {"digest": f"{digest:x}"}
             case "connect" | "status":
                 up, members = map(int, [*(it for it in words if "/" in it), "3/3"][0].split("/"))
                 is_old = words[0] == "unknown"

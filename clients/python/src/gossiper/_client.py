@@ -33,6 +33,7 @@ class Gossiper:
     to messages reconnects after `idle_timeout` without data; it asks for heartbeats to match.
     `ca_file` has the PEM certificates of a private CA. With `trust_env=False`, the client ignores
     the variables for proxies and certificates. Beyond `max_requests` at a time, requests queue.
+    When a token or a certificate is refused, the client reads `token_file` and `ca_file` again.
 
     Event loops, threads, and forked processes can share a client. Each gets its own connections.
     """
@@ -42,6 +43,7 @@ class Gossiper:
         urls: str | Sequence[str],
         *,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
         retry_for: float = 30,
         idle_timeout: float = 35,
@@ -53,7 +55,14 @@ class Gossiper:
         if not isinstance(max_requests, int) or max_requests < 1:
             raise ValueError(f"max_requests must be a positive integer, but got {max_requests!r}")
         self._nodes = Nodes(
-            Routes([urls] if isinstance(urls, str) else urls, token, verify, ca_file, trust_env),
+            Routes(
+                [urls] if isinstance(urls, str) else urls,
+                token,
+                token_file,
+                verify,
+                ca_file,
+                trust_env,
+            ),
             max_requests,
             seconds("timeout", timeout),
             seconds("retry_for", retry_for),

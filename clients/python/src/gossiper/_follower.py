@@ -11,12 +11,14 @@ from ._cursors import Event
 from ._errors import GossiperError, UnavailableError, log
 from ._models import Change
 from ._nodes import Nodes
-from ._replica import Replica
+from ._replica import Memory, Replica
 from ._threads import in_thread
 from ._watch import SILENCE, Watch
 
 # The least time between two writes of the cache file, in seconds. Renewals also change it.
 SAVE_PAUSE = 0.25
+# Without renewals, the file is written after this part of the shortest TTL, which it may then lack.
+REFRESH_SHARE = 0.1
 
 
 class Follower:
@@ -25,23 +27,32 @@ class Follower:
     A connection's first values come in any order, so they wait in `_pending` and appear together.
     """
 
-    def __init__(self, nodes: Nodes, pattern: str, prefix: str, cache: Cache | None) -> None:
+    def __init__(
+        self, nodes: Nodes, pattern: str, prefix: str, cache: Cache | None, renewals: bool
+    ) -> None:
         self.entries: dict[str, Change] = {}
         self.notify: Callable[[list[Change]], None] = lambda _: None
         self._nodes, self._cache = nodes, cache
-        self._replica = Replica([pattern], prefix)
+        self._replica = Replica([pattern], prefix, renewals=renewals)
         self._watch = Watch(nodes, self._replica)
         self._pending: dict[str, Change] = {}
-        self._current_until = -math.inf
-        self._is_inherited = False
+        self._is_current = False
+        """Whether the entries were current when the watch last heard from its node."""
+        self._inherited_until: float | None = None
         self._is_saved = True
         self._saving: asyncio.Task[None] | None = None
         self._next_save = -math.inf
+        self._next_refresh = math.inf
 
     @property
     def is_current(self) -> bool:
         """It ends by itself, so it is also right if the event loop is blocked or gone."""
-        return time.monotonic() < self._current_until
+        return self._is_current and time.monotonic() < self._fresh_until
+
+    @property
+    def _fresh_until(self) -> float:
+        inherited = self._inherited_until
+        return self._watch.fresh_until if inherited is None else inherited
 
     @property
     def problem(self) -> str | None:
@@ -57,13 +68,13 @@ class Follower:
     def forked(self) -> "Follower":
         """Returns a follower for the child of a fork, which may have come in mid-update."""
         old = self._replica
-        child = Follower(self._nodes, old.patterns[0], old.prefix, self._cache)
-        child._adopt(Replica(old.patterns, old.prefix, old.memory))
+        child = Follower(self._nodes, old.patterns[0], old.prefix, self._cache, old.renewals)
+        child._adopt(old.memory)
         child._replica.lost.names = old.lost.names.copy()
         child.entries, child.notify = self.entries, self.notify
         for key in self.entries.keys() - child._pending.keys():
             child._pending[key] = Change(self.entries[key].topic, key, None)
-        child._current_until, child._is_inherited = self._current_until, True
+        child._is_current, child._inherited_until = self._is_current, self._fresh_until
         return child
 
     async def start(self) -> None:
@@ -71,7 +82,7 @@ class Follower:
         nodes, began = self._nodes, time.monotonic()
         memory = await in_thread(self._cache.load) if self._cache else None
         if memory:
-            self._adopt(Replica(self._replica.patterns, self._replica.prefix, memory))
+            self._adopt(memory)
             self._watch.outage.outlasts_distrust = True
         progress_at = began
         while not self._replica.is_complete:
@@ -99,10 +110,13 @@ class Follower:
         self._watch.outlasts_refusals = True
         self._watch.outage.has_begun = True
         while True:
+            is_saving = self._saving is not None and not self._saving.done()
+            is_busy = self._must_save or is_saving
+            self._watch.rests_until = -math.inf if is_busy else self._next_refresh
             try:
                 await self._step()
             except Exception:
-                self._current_until = -math.inf
+                self._is_current = False
                 with suppress(GossiperError):
                     self._nodes.pools.check_open()
                     log.exception("a view has failed; reconnecting")
@@ -116,11 +130,14 @@ class Follower:
                 self._saving = asyncio.create_task(self._save())
 
     async def close(self) -> None:
-        self._current_until = -math.inf
+        self._is_current = False
+        self._is_saved &= self._next_refresh == math.inf
         await self._watch.close()
         await self._save_now()
 
-    def _adopt(self, replica: Replica) -> None:
+    def _adopt(self, memory: Memory) -> None:
+        old = self._replica
+        replica = Replica(old.patterns, old.prefix, memory, old.renewals)
         self._replica, self._watch = replica, Watch(self._nodes, replica)
         self._pending = {key: record.change for (_, key), record in replica.records.items()}
 
@@ -130,7 +147,7 @@ class Follower:
 
     async def _step(self) -> list[Event]:
         events, now, replica = await self._watch.read(), time.monotonic(), self._replica
-        cluster = replica.cluster
+        cluster, was_live = replica.cluster, replica.is_live
         for event in events:
             updates = replica.handle(event, now)
             self._pending.update((it.key, it) for it in updates)
@@ -139,9 +156,13 @@ class Follower:
             else:
                 self._publish([it for it in updates if it.expired])
         self._is_saved &= replica.cluster == cluster
-        self._is_inherited &= not replica.is_live
-        if not self._is_inherited:
-            self._current_until = self._watch.fresh_until if replica.is_current else -math.inf
+        if self._next_refresh < math.inf and replica.is_live != was_live:
+            self._is_saved = False
+        self._is_saved &= not (replica.is_live and now >= self._next_refresh)
+        if replica.is_live:
+            self._inherited_until = None
+        if self._inherited_until is None:
+            self._is_current = replica.is_current
         return events
 
     def _publish(self, updates: list[Change]) -> None:
@@ -185,6 +206,9 @@ class Follower:
         assert self._cache is not None
         cache, memory, began = self._cache, self._replica.memory, time.monotonic()
         self._is_saved = True
+        if not self._replica.renewals:
+            ttls = (it.change.ttl or math.inf for it in memory.records.values())
+            self._next_refresh = began + max(1, REFRESH_SHARE * min(ttls, default=math.inf))
         is_saved = False
         try:
             is_saved = await in_thread(lambda: cache.save(memory))

@@ -19,6 +19,7 @@ from ._probes import Probes
 from ._routes import Routes
 from ._status import features_of
 from ._tasks import cancel
+from ._transport import LIGHT
 
 T = TypeVar("T")
 
@@ -61,6 +62,8 @@ class Request:
     """More of the query. If a node of version 0.4 refuses it, the request is sent without it."""
     needs: str | None = None
     """The request only goes to a node that has shown this feature."""
+    is_light: bool = False
+    """The stream's reader wants to absorb heartbeats."""
 
 
 MEMBERS = Request("GET", "/v1/members")
@@ -71,18 +74,33 @@ async def pause(failures: int) -> None:
     await asyncio.sleep(random.uniform(longest / 2, longest))
 
 
-async def _within(seconds: float, work: Coroutine[Any, Any, T]) -> T:
-    """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape."""
-    task = asyncio.create_task(work)
-    try:
+async def _within(seconds: float, work: Coroutine[Any, Any, T], silence: Callable[[], float]) -> T:
+    """`asyncio.timeout` cancels only once, and with anyio 3 it lets `CancelledError` escape.
+
+    `silence` returns the time since the work's last sign of life, which restarts the limit.
+    """
+    loop, task = asyncio.get_running_loop(), asyncio.create_task(work)
+    expired: asyncio.Future[Any] = loop.create_future()
+    timer: asyncio.TimerHandle
+
+    def check(is_last: bool) -> None:
+        nonlocal timer
         # If the process stalls beyond the first step, the second one still reads what has arrived.
-        for share in (0.9, 0.1):
-            if not task.done():
-                await asyncio.wait([task], timeout=share * seconds)
+        if (left := 0.9 * seconds - silence()) > 0:
+            timer = loop.call_later(left, check, False)
+        elif is_last:
+            expired.set_result(None)
+        else:
+            timer = loop.call_later(0.1 * seconds, check, True)
+
+    timer = loop.call_later(0.9 * seconds, check, False)
+    try:
+        await asyncio.wait([task, expired], return_when=asyncio.FIRST_COMPLETED)
         if not task.done():
             raise TimeoutError
         return task.result()
     finally:
+        timer.cancel()
         await cancel(task)
 
 
@@ -126,7 +144,12 @@ class Nodes:
         self._urls = [*(other for other in self._urls if other != url), url]
 
     async def attempt(
-        self, url: str, seconds: float, work: Callable[[], Coroutine[Any, Any, T]], spent: float = 0
+        self,
+        url: str,
+        seconds: float,
+        work: Callable[[], Coroutine[Any, Any, T]],
+        spent: float = 0,
+        silence: Callable[[], float] = lambda: math.inf,
     ) -> T:
         """Limits the time of some I/O, and moves on to the next node if it fails.
 
@@ -135,7 +158,7 @@ class Nodes:
         self.pools.check_open()
         left = max(seconds - spent, min(seconds, LAST_LOOK))
         try:
-            result = await _within(left, work())
+            result = await _within(left, work(), silence)
         except (httpx.RequestError, OSError, UnavailableError) as error:
             self.avoid(url)
             failure = f"{self._routes.describe(url)}: {_describe(error, seconds)}"
@@ -182,6 +205,20 @@ class Nodes:
             raise TooOldError(f"{url} lacks the feature {feature!r}: upgrade the node")
 
     async def _send(self, url: str, request: Request) -> httpx.Response:
+        """Repeats a refused request if the token or the CA has changed in its file."""
+        used = self._routes.credentials
+        try:
+            return await self._send_once(url, request)
+        except GossiperError as error:
+            is_refused = isinstance(error, RefusedError) and error.status in (401, 403)
+            if not (is_refused or is_untrusted(error)):
+                raise
+            self._routes.reload()
+            if self._routes.credentials == used:
+                raise
+        return await self._send_once(url, request)
+
+    async def _send_once(self, url: str, request: Request) -> httpx.Response:
         http = (await self.pools.current()).http[url]
         # With `params`, httpx 0.27.0 would send the name `a%20b` as `a b`.
         query = f"?{urlencode(request.query, doseq=True)}" if request.query else ""
@@ -190,7 +227,11 @@ class Nodes:
         except httpx.InvalidURL as error:
             raise ValueError(f"the names or patterns don't fit into a URL: {error}") from None
         built = http.build_request(
-            request.method, target, content=request.body, headers=request.headers
+            request.method,
+            target,
+            content=request.body,
+            headers=self._routes.headers | request.headers,
+            extensions={LIGHT: request.is_light},
         )
 
         async def exchange() -> httpx.Response:

@@ -2,6 +2,7 @@
 
 import math
 import time
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from ._models import Change, change_of
@@ -58,6 +59,18 @@ def covers(removal: Change, value: Change) -> bool:
     if removal.id is not None or removal.version is None or value.version is None:
         return False
     return value.version <= removal.version
+
+
+def digest_of(records: Iterable[Record]) -> int:
+    """Stands for some values, as in a node's event `resumed`."""
+    total = 0
+    for record in records:
+        part = 1
+        for number in (*id_parts(record.change.id or ""), record.change.version or 0, 0):
+            part = (part ^ number) * 0x9E3779B97F4A7C15 % 2**64
+            part ^= part >> 32
+        total += part
+    return total % 2**64
 
 
 def id_parts(id: str) -> tuple[int, int, int]:

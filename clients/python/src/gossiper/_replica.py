@@ -3,14 +3,16 @@
 import math
 import time
 from collections import OrderedDict
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple
 
 from ._cursors import Event
 from ._errors import log
+from ._grace import Grace, is_renewal
 from ._lost import LostKeys
 from ._models import Change
-from ._records import Name, Record, compare, covers, record_of
+from ._records import Name, Record, compare, covers, digest_of, record_of
 from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status, are_foreign
 
 # All times are in seconds.
@@ -57,15 +59,22 @@ class Replica:
       to another cluster.
     - The node ends the TTLs of the values that it has. The replica ends the others.
     - A *run* of changes that the node marks as `together` takes effect with its last one.
+    - A node that has `resumed` leaves out values, and sends their digest. If the values that it
+      hasn't mentioned have that digest, they count as sent. Otherwise, the connection is void.
+    - Without `renewals`, held keys get some `Grace` when the replica loses a current node.
 
     Besides a node's events, it takes `connected`, `lost`, and `tick` from its `Watch`.
     """
 
-    def __init__(self, patterns: list[str], prefix: str, memory: Memory | None = None) -> None:
+    def __init__(
+        self, patterns: list[str], prefix: str, memory: Memory | None = None, renewals: bool = True
+    ) -> None:
         self.patterns, self.prefix = patterns, prefix
         memory = memory or Memory({})
         self.records, self.position, self._current_at, self._members, self.cluster = memory
         self.lost = LostKeys()
+        self.renewals = renewals
+        self._grace = Grace([] if renewals else self.records.values())
         self._loaded = set(self.records)
         """The keys whose records are from `memory`, while its cluster is in doubt."""
         self._is_unmarked = not self.cluster
@@ -86,7 +95,27 @@ class Replica:
     @property
     def memory(self) -> Memory:
         records = dict(self.records)
+        for name, end in self._grace.if_begun(self._confirmed()).items():
+            if name in records and end > records[name].ends:
+                records[name] = records[name]._replace(ends=end)
         return Memory(records, self.position, self._current_at, self._members, self.cluster)
+
+    @property
+    def away(self) -> int:
+        """The seconds since it was last current."""
+        return max(0, math.ceil(time.time() - self._current_at))
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it is current, and needs no ticks."""
+        has_timer = min(self._recheck_at, self._next_end) < math.inf or self.lost.has_suspects
+        return self.is_current and self._is_trusted and not (has_timer or self._grace.ends)
+
+    def on_idle_heartbeat(self, now: float) -> None:
+        """A shortcut for `handle`."""
+        self._current_at = time.time()
+        if not self.renewals:
+            self._grace.on_sign(now)
 
     @property
     def is_live(self) -> bool:
@@ -130,11 +159,19 @@ class Replica:
                 self._node_cluster = frozenset(event.data.get("cluster", ()))
                 if self._witnesses and not self._node_cluster:
                     self._recheck_at = now
+            case _ if self._is_void:
+                pass
+            case "resumed":
+                self._resume(int(event.data["digest"], 16))
             case "live":
                 self._has_all = True
             case "message" | "removed" | "truncated" if self._selects(event.data):
                 self._gather(event, now)
         self._judge(now, must_merge=event.kind == "live")
+        if not (self._has_all and self._is_trusted):
+            self._grace.begin(self._confirmed())
+        elif not self.renewals and event.kind != "tick" and self._grace.on_sign(now):
+            self._merge_all(now)
         if self._has_all and self._is_trusted and now >= self._recheck_at:
             self._judge_lacking(now)
         if self._has_all and self._is_trusted and event.kind in ("tick", "live"):
@@ -177,18 +214,19 @@ class Replica:
     def _begin(self, now: float) -> None:
         if self._has_all:
             self._live_until = now
+            self._grace.begin(self._confirmed())
         self._began = now
         self._at_node: dict[Name, Record] = {}
         """The node's values, and its tombstones for values of the replica."""
         self._damaged: set[Name] = set()
         self._run: dict[Name, Event] = {}
-        self._has_all = self._is_trusted = self._is_usable = False
+        self._has_all = self._is_trusted = self._is_usable = self._is_void = False
         self._recheck_at = math.inf
         """When to judge the values that the node lacks."""
         self._witnesses: set[Name] = set()
         """The node's oldest value in each topic where the replica keeps values that it lacks."""
         self.has_doubt = False
-        """The replica keeps a value that the node lacks. Its tombstone may precede `position`."""
+        """It needs all values and tombstones: it keeps a value that the node lacks, or is void."""
         self._next_end = -math.inf
         """No TTL that is up to the replica ends before this."""
 
@@ -222,6 +260,23 @@ class Replica:
         if self._node_cluster and (agrees or not are_foreign(self.cluster, self._node_cluster)):
             self.cluster = self._node_cluster
             self._loaded.clear()
+
+    def _confirmed(self) -> Iterator[Record]:
+        """The records that the present node has, too."""
+        yield from (it for name, it in self._at_node.items() if self.records.get(name) is it)
+
+    def _resume(self, digest: int) -> None:
+        mentioned = self._at_node.keys() | self._damaged
+        values = (it for name, it in self.records.items() if it.has_value and name not in mentioned)
+        # Without renewals, the ids of held keys are out of date, so the node sends all of those.
+        kept = [it for it in values if self.renewals or it.ends == math.inf]
+        if digest_of(kept) != digest:
+            self._is_void = self.has_doubt = True
+            return
+        for record in kept:
+            self._at_node[record.name] = record
+            self._loaded.discard(record.name)
+            self.lost.clear(record.name)
 
     def _gather(self, event: Event, now: float) -> None:
         name = event.data["topic"], event.data["key"]
@@ -275,6 +330,9 @@ class Replica:
         for name in sorted(self.records.keys() - present):
             if not (held := self.records.get(name)) or not held.has_value:
                 continue
+            if now < self._grace.end_of(name):
+                self._next_end = min(self._next_end, held.ends)
+                continue
             is_lost = (
                 held.ends == math.inf
                 and self._node_cluster
@@ -315,6 +373,10 @@ class Replica:
             # A node that lacks the removal of a topic has the value whose id the tombstone has.
             if self._is_trusted and order is not None and (order < 0 or told.ends == math.inf):
                 self.lost.suspect(told.name, now)
+            if not self.renewals:
+                self._next_end = min(self._next_end, told.ends)
+        elif told.change.expired and now < self._grace.end_of(told.name):
+            pass
         elif held and held.has_value and not self._has_all:
             pass  # Removals follow the first values, which may have replaced pointers to them.
         elif told.change.id is not None and (held is None or (order or 0) >= 0):
@@ -336,6 +398,11 @@ class Replica:
         self, told: Record, held: Record | None, order: int | None, had_ours: bool, is_change: bool
     ) -> bool:
         assert told.change.time is not None
+        if held and told.change.ttl and not self.renewals:
+            # The order doesn't matter, and no later renewal would correct a refusal.
+            has_expired = held.change.expired or held.is_inferred
+            if is_renewal(told, held) or (has_expired and self._is_trusted):
+                return True
         if held is None or held.is_inferred:
             if self._is_trusted:
                 return order is None or order >= 0
@@ -355,12 +422,20 @@ class Replica:
             return
         self._next_end = math.inf
         for name, record in list(self.records.items()):
-            if record.ends == math.inf or self._at_node.get(name) is record:
+            told = self._at_node.get(name)
+            if told is record:
                 continue
-            if record.ends <= now:
+            if told and self._is_trusted and self._has_all and not self.renewals:
+                # A value that outlasts its TTL at the node was renewed, and so is the newer one.
+                if told.ends + FAILOVER_WAIT <= now:
+                    self._store(told)
+                    continue
+                self._next_end = min(self._next_end, told.ends + FAILOVER_WAIT)
+            ends = max(record.ends, self._grace.end_of(name))
+            if ends <= now:
                 self._infer_end(record, expired=True)
             else:
-                self._next_end = min(self._next_end, record.ends)
+                self._next_end = min(self._next_end, ends)
 
     def _infer_end(self, held: Record, expired: bool) -> None:
         change = replace(held.change, payload=None, ttl=None, expired=expired)
@@ -380,6 +455,8 @@ class Replica:
             self._loaded.discard(name)
             self.lost.clear(name)
         held, self.records[name] = self.records.get(name), record
+        if self._grace.ends and not (held and held.change.ttl == record.change.ttl):
+            self._grace.ends.pop(name, None)
         if record.has_value or (held and held.has_value):
             self._updates.append(record.change)
         self._tombstones.pop(name, None)

@@ -2,13 +2,14 @@
 
 import json
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 
 import httpx
 
 from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
+from ._transport import LIGHT
 
 # From this `idle_timeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
 PATIENT = 35
@@ -49,6 +50,16 @@ class Connection:
     def silence(self) -> float:
         """The seconds since the last data."""
         return time.monotonic() - self._heard_at
+
+    def absorb_heartbeats(self, take: Callable[[float], bool]) -> None:
+        """Offers the time of each heartbeat to `take`. If that accepts, `read` goes on waiting."""
+
+        def absorb() -> bool:
+            self._heard_at = time.monotonic()
+            return take(self._heard_at)
+
+        if body := self.response.extensions.get(LIGHT):
+            body.absorb = absorb
 
     async def read(self) -> list[Event]:
         chunk = await anext(self._chunks, None)

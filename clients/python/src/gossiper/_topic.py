@@ -254,14 +254,19 @@ class Topic:
         return plan
 
     def view(
-        self, *, prefix: str = "", cache: str | os.PathLike[str] | None = None
+        self,
+        *,
+        prefix: str = "",
+        cache: str | os.PathLike[str] | None = None,
+        renewals: bool = True,
     ) -> Opening[View]:
         """Returns the keys that begin with `prefix`, as a mapping in memory that stays current.
 
         It waits until the values are complete. If no node answers, it starts from the file `cache`,
-        or else raises `UnavailableError` after `retry_for`.
+        or else raises `UnavailableError` after `retry_for`. With `renewals=False`, the node
+        doesn't send the writes that only renew a TTL.
         """
-        return Opening(View(self._nodes, self._follower(prefix, cache))._open)
+        return Opening(View(self._nodes, self._follower(prefix, cache, renewals))._open)
 
     def hold(self, key: str, value: str | bytes, *, ttl: float) -> Opening[Hold]:
         """Sets a key for `ttl` seconds, renews it in the background, and removes it at the end."""
@@ -293,9 +298,13 @@ class Topic:
         """Yields the value of each key that begins with `prefix`, and then the changes."""
         return self._gossiper.latest(self._pattern, prefix=prefix)
 
-    def _follower(self, prefix: str, cache: str | os.PathLike[str] | None) -> Follower:
+    def _follower(
+        self, prefix: str, cache: str | os.PathLike[str] | None, renewals: bool
+    ) -> Follower:
+        if not isinstance(renewals, bool):
+            raise TypeError(f"renewals must be True or False, but got {renewals!r}")
         file = None if cache is None else Cache(cache, self.name, prefix)
-        return Follower(self._nodes, self._pattern, prefix_of(prefix), file)
+        return Follower(self._nodes, self._pattern, prefix_of(prefix), file, renewals)
 
     async def _list(self, prefix: str, limit: int) -> AsyncGenerator[Change, None]:
         """A node of version 0.4 can't select by prefix, so its list begins a little earlier."""

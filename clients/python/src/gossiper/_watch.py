@@ -5,6 +5,9 @@ import math
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
+
+import httpx
 
 from ._arguments import segment
 from ._cursors import Event
@@ -49,6 +52,9 @@ class Watch:
         """After this time without data, the present node counts as failed."""
         self.fresh_until = -math.inf
         """When that time is over, by `time.monotonic`, even if the caller stops reading."""
+        self.rests_until = -math.inf
+        """Until then, the caller needs neither ticks nor heartbeats while the replica is idle."""
+        self._is_resting = False
         self._nodes, self._replica = nodes, replica
         self._connection: Connection | None = None
         self._status = WORST
@@ -73,12 +79,14 @@ class Watch:
         return self._status.is_good or is_only_node
 
     async def read(self) -> list[Event]:
-        """Returns within `TICK`. It is safe to cancel."""
+        """Returns within `TICK`, unless the caller rests. It is safe to cancel."""
         self._reading = self._reading or asyncio.create_task(self._next())
         if self._connection and not self._is_settled and not self._searching:
             self._searching = asyncio.create_task(self._search(self._connection.url))
         tasks = [it for it in [self._reading, self._searching] if it]
-        await asyncio.wait(tasks, timeout=TICK, return_when=asyncio.FIRST_COMPLETED)
+        self._is_resting = self._replica.is_idle and time.monotonic() < self.rests_until
+        timeout = None if self._is_resting else TICK
+        await asyncio.wait(tasks, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         if self._searching and self._searching.done():
             searching, self._searching = self._searching, None
             better = searching.result()
@@ -119,7 +127,12 @@ class Watch:
             return [Event("", "lost", None)]
         if connection := self._connection:
             try:
-                events = await self._nodes.attempt(connection.url, self.silence, connection.read)
+                events = await self._nodes.attempt(
+                    connection.url,
+                    self.silence,
+                    connection.read,
+                    silence=lambda: connection.silence,
+                )
             except GossiperError as error:
                 await self._disconnect()
                 self._fail(connection.url, error)
@@ -157,6 +170,13 @@ class Watch:
                         return other
         return None
 
+    def _absorb(self, now: float) -> bool:
+        if not self._is_resting or now >= self.rests_until:
+            return False
+        self.fresh_until = now + self.silence
+        self._replica.on_idle_heartbeat(now)
+        return True
+
     def _observe(self, url: str, events: list[Event]) -> None:
         self.fresh_until = time.monotonic() + self.silence
         for event in events:
@@ -182,7 +202,7 @@ class Watch:
 
     async def _connect(self, url: str) -> Status:
         replica = self._replica
-        request = Request("GET", "/v1/events", expects=EVENTS)
+        request = Request("GET", "/v1/events", expects=EVENTS, is_light=True)
         request.query = {"topic": replica.patterns, "from": "latest"}
         request.optional = {"heartbeat": "1s", "status": "true"}
         if replica.prefix:
@@ -199,13 +219,28 @@ class Watch:
             with suppress(NotCaughtUpError):
                 await self._nodes.send(url, WAIT_UNTIL_CAUGHT_UP)
             self._waited_for = url
-        response = await self._nodes.open(url, request)
+        response = await self._open(url, request)
         self._connection, self._waited_for, self._reported = Connection(url, response), None, None
+        self._connection.absorb_heartbeats(self._absorb)
         self._status = Status.of(response) if "status" in response.url.params else Status()
         is_old = self._status.state == UNKNOWN
         self.silence = min(self._nodes.idle_timeout, math.inf if is_old else SILENCE)
         self.outage.has_begun = True
         return self._status
+
+    async def _open(self, url: str, request: Request) -> httpx.Response:
+        """Asks the node to leave out what the replica doesn't need. Version 0.5 refuses that."""
+        replica = self._replica
+        savings = {} if replica.renewals else {"renewals": "false"}
+        if replica.position and not self._has_tombstones:
+            savings["resume"] = f"{replica.away}s"
+        if savings and self._nodes.features.get(url) != set():
+            try:
+                return await self._nodes.open(url, replace(request, query=request.query | savings))
+            except RefusedError as error:
+                if error.status != 400:
+                    raise
+        return await self._nodes.open(url, request)
 
     async def _choose(self) -> str:
         if self._nodes.count == 1:

@@ -169,14 +169,21 @@ class Topic:
             )
         )
 
-    def view(self, *, prefix: str = "", cache: str | os.PathLike[str] | None = None) -> View:
+    def view(
+        self,
+        *,
+        prefix: str = "",
+        cache: str | os.PathLike[str] | None = None,
+        renewals: bool = True,
+    ) -> View:
         """Returns the keys that begin with `prefix`, as a mapping in memory that stays current.
 
         It waits until the values are complete. If no node answers, it starts from the file `cache`,
-        or else raises `UnavailableError` after `retry_for`.
+        or else raises `UnavailableError` after `retry_for`. With `renewals=False`, the node
+        doesn't send the writes that only renew a TTL.
         """
         self._loop.check_open()
-        return View(self._inner._follower(prefix, cache), owner=self._loop)._open()
+        return View(self._inner._follower(prefix, cache, renewals), owner=self._loop)._open()
 
     def hold(self, key: str, value: str | bytes, *, ttl: float) -> Hold:
         """Sets a key for `ttl` seconds, renews it in the background, and removes it at the end."""
@@ -212,6 +219,7 @@ class Gossiper:
         urls: str | Sequence[str],
         *,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         timeout: float = 10,
         retry_for: float = 30,
         idle_timeout: float = 35,
@@ -224,6 +232,7 @@ class Gossiper:
         self._inner = _client.Gossiper(
             urls,
             token=token,
+            token_file=token_file,
             timeout=timeout,
             retry_for=retry_for,
             idle_timeout=idle_timeout,

@@ -1,0 +1,84 @@
+// The client's token and its private CA, which may come from files that change.
+
+import { header } from "./encoding.js";
+import { PrivateCa } from "./tls.js";
+
+// A variable keeps bundlers from looking for this module when they build for a browser.
+const FS = "node:fs/promises";
+
+/** @typedef {"tokenFile" | "caFile"} FileOption */
+
+export class Credentials {
+  /** @type {Record<string, string>} */
+  headers = {};
+  /** It rises whenever a file has another content. */
+  revision = 0;
+  /** The last one counts. Streams may still use the others. @type {PrivateCa[]} */
+  #cas = [];
+  /** @type {{ option: FileOption, path: string | URL, text?: string }[]} */
+  #files = [];
+  /** @type {Promise<void> | undefined} */
+  #reading;
+
+  /** @param {import("../types.js").Options} options */
+  constructor(options) {
+    if (options.token !== undefined) this.#setToken(options.token);
+    if (options.ca !== undefined) this.#cas.push(new PrivateCa(options.ca));
+    for (const name of /** @type {const} */ (["token", "ca"])) {
+      const option = /** @type {const} */ (`${name}File`);
+      const path = options[option];
+      if (path === undefined) continue;
+      if (options[name] !== undefined) throw new TypeError(`use ${name} or ${option}, not both`);
+      if (!(/** @type {any} */ (globalThis).process?.versions?.node)) {
+        throw new TypeError(`${option} works only in Node`);
+      }
+      if (!path || !(typeof path === "string" || path instanceof URL)) {
+        throw new TypeError(`${option} must be the path of a file`);
+      }
+      this.#files.push({ option, path });
+    }
+  }
+
+  get ca() {
+    return this.#cas.at(-1);
+  }
+
+  get isLoaded() {
+    return this.#files.every(({ text }) => text !== undefined);
+  }
+
+  /** Reads the files. After the first time, a file that is half written keeps its last content. */
+  load() {
+    return (this.#reading ??= this.#read().finally(() => (this.#reading = undefined)));
+  }
+
+  close() {
+    for (const ca of this.#cas) ca.close();
+  }
+
+  async #read() {
+    for (const file of this.#files) {
+      try {
+        const fs = await import(/* webpackIgnore: true */ /* @vite-ignore */ FS);
+        // A pipe can be read only once.
+        if (file.text !== undefined && !(await fs.stat(file.path)).isFile()) continue;
+        const text = await fs.readFile(file.path, "utf8");
+        if (text === file.text) continue;
+        if (file.option === "caFile") this.#cas.push(new PrivateCa(text));
+        else this.#setToken(text);
+        file.text = text;
+        this.revision++;
+      } catch (/** @type {any} */ error) {
+        if (file.text !== undefined) continue;
+        throw new TypeError(`${file.option}: can't use ${file.path}: ${error.message}`, {
+          cause: error,
+        });
+      }
+    }
+  }
+
+  /** @param {string} token */
+  #setToken(token) {
+    this.headers = { authorization: `Bearer ${header("a token", token?.trim?.())}` };
+  }
+}
