@@ -64,6 +64,11 @@ impl TopicFilter {
         self.spans.get(at).map(|[first, _]| first.as_bytes())
     }
 
+    /// Makes it small, and less exact.
+    pub(crate) fn drop_hashes(&mut self) {
+        self.hashes = Vec::new();
+    }
+
     /// Adds the topics of another filter.
     pub(crate) fn merge(&mut self, other: &Self) {
         if other.is_empty() {

@@ -128,16 +128,19 @@ impl Loader {
         let mut found = mem::take(&mut self.found_previews);
         // One that has moved is there more than once. The last entry counts.
         found.sort_unstable_by_key(|&(ref preview, place)| (preview.offset, Reverse(place)));
-        let mut kept = Vec::new();
-        for (preview, place) in found {
-            let (offset, id) = (preview.offset, preview.id());
-            if committed.gap_from(offset.0) > offset.0 && self.previews.insert(offset) {
-                self.add_slot(offset, place, id);
-                kept.push(preview);
+        found.shrink_to_fit();
+        found.retain(|&(ref preview, place)| {
+            let offset = preview.offset;
+            let counts = committed.gap_from(offset.0) > offset.0 && self.previews.insert(offset);
+            if counts {
+                self.add_slot(offset, place, preview.id());
             } else {
                 self.surplus.push(place);
             }
-        }
+            counts
+        });
+        let mut kept = Vec::from_iter(found.into_iter().map(|(preview, _)| preview));
+        kept.shrink_to_fit();
         kept
     }
 

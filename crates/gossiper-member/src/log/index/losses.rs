@@ -275,6 +275,11 @@ impl Losses {
         self.shown
     }
 
+    /// The positions of the notices that don't name their topics.
+    pub(crate) fn anywhere(&self) -> Notices {
+        self.broad.all().iter().map(|it| it.position).collect()
+    }
+
     /// The topics that have lost messages, and have no record of their own for those.
     pub(crate) fn crowd(&self) -> &Crowd {
         &self.crowd

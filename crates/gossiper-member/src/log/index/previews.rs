@@ -7,8 +7,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::mem;
 use std::sync::Arc;
+use std::{array, mem};
 
 use bytes::Bytes;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
@@ -19,10 +19,10 @@ use super::entry::{Entry, Head};
 use super::messages::{OVERHEAD_BYTES, Stored};
 use super::topic::Shown;
 use super::topics::wake;
-use crate::format::fields::Reader;
+use crate::format::fields::{Reader, put_bytes, put_number, take_number};
 use crate::format::meaning::{Meaning, hash};
 use crate::format::record::Record;
-use crate::model::numbers::{Offset, Position, Version};
+use crate::model::numbers::{Offset, Position};
 use crate::model::ranges::stream_of;
 use crate::model::time::WallTime;
 
@@ -35,25 +35,13 @@ const SHOWN_AT_ONCE: usize = if cfg!(test) { 4 } else { 256 };
 /// A preview that has no effect yet. The record itself may be on disk only.
 ///
 /// A new node has one for each key of the cluster. So it takes less memory than its key will take in the index, and gives
-/// nearly all of that back as it takes effect.
+/// most of that back as it takes effect.
 #[derive(Debug)]
 pub(crate) struct Preview {
     pub(crate) offset: Offset,
-    head: Box<PackedHead>,
-}
-
-#[derive(Debug)]
-struct PackedHead {
-    id: RumorId,
     topic: Arc<str>,
-    published: WallTime,
-    bytes: u32,
-    bare_bytes: u32,
-    /// The index will share this name. The removal of a topic has none.
-    key: Option<Arc<str>>,
-    version: Version,
-    /// The encoded meaning, without the key's name.
-    fields: Box<[u8]>,
+    /// The [`numbers`](Self::numbers), the key with its length, and the encoded meaning without the key.
+    packed: Box<[u8]>,
 }
 
 impl Preview {
@@ -61,40 +49,72 @@ impl Preview {
     pub(crate) fn new(head: Head<'_>, bytes: u32, last: Option<&Self>) -> Option<Self> {
         let Head { offset, id, topic, published, meaning, bare_bytes, .. } = head;
         let mut meaning = meaning?;
-        let (key, version) = match &mut meaning {
-            Meaning::Value { key, version, .. } => (Some(mem::take(key)), *version),
-            Meaning::Clear { version, .. } => (None, *version),
+        let key = match &mut meaning {
+            Meaning::Value { key, .. } => mem::take(key),
+            Meaning::Clear { .. } => Arc::default(),
             Meaning::Request { .. } => return None,
         };
-        let shared = last.map(|last| &last.head.topic).filter(|last| ***last == *topic);
-        let (topic, fields) =
-            (shared.map_or_else(|| topic.into(), Arc::clone), meaning.encode().as_slice().into());
-        let head = PackedHead { id, topic, published, bytes, bare_bytes, key, version, fields };
-        Some(Self { offset, head: Box::new(head) })
+        let mut packed = Vec::with_capacity(128);
+        for number in [
+            id.origin.0,
+            id.incarnation,
+            id.sequence,
+            bytes.into(),
+            bare_bytes.into(),
+            published.0 as u64,
+        ] {
+            put_number(&mut packed, number);
+        }
+        put_bytes(&mut packed, key.as_bytes());
+        packed.extend(meaning.encode());
+        let shared = last.filter(|last| *last.topic == *topic).map(|last| last.topic.clone());
+        Some(Self {
+            offset,
+            topic: shared.unwrap_or_else(|| topic.into()),
+            packed: packed.as_slice().into(),
+        })
+    }
+
+    /// The first of these, and the bytes after them: the three parts of its id, its size, its bare size, and its time.
+    fn numbers<const N: usize>(&self) -> ([u64; N], &[u8]) {
+        let mut rest = &*self.packed;
+        (array::from_fn(|_| take_number(&mut rest).expect("`new` has encoded it")), rest)
     }
 
     pub(crate) fn id(&self) -> RumorId {
-        self.head.id
+        let ([origin, incarnation, sequence], _) = self.numbers();
+        RumorId { origin: NodeId(origin), incarnation, sequence }
     }
 
-    fn into_shown(self, position: Position, ahead_ms: Option<i64>) -> Shown {
-        let PackedHead { id, topic, published, bytes, bare_bytes, key: name, fields, .. } =
-            *self.head;
+    /// The key, which is empty for the removal of a topic, and the rest of the meaning.
+    fn key_and_fields(&self) -> (&[u8], &[u8]) {
+        let ([.., len], rest) = self.numbers::<7>();
+        rest.split_at(len as usize)
+    }
+
+    fn meaning(&self) -> Option<Meaning> {
+        let (name, fields) = self.key_and_fields();
         let mut meaning =
-            Meaning::decode(Reader(Bytes::from(fields))).expect("`new` has encoded it");
-        if let (Some(Meaning::Value { key, .. }), Some(name)) = (&mut meaning, name) {
-            *key = name;
+            Meaning::decode(Reader(Bytes::copy_from_slice(fields))).expect("`new` has encoded it");
+        if let Some(Meaning::Value { key, .. }) = &mut meaning {
+            *key = String::from_utf8_lossy(name).into();
         }
-        let attempt = meaning.as_ref().and_then(|it| it.attempt(&topic));
+        meaning
+    }
+
+    /// It doesn't say yet how far its publisher's clock is ahead.
+    fn unpack(self, position: Position) -> Shown {
+        let (([.., bytes, bare_bytes, published], _), meaning) =
+            (self.numbers::<6>(), self.meaning());
         Shown {
             position,
-            id,
-            bytes,
-            bare_bytes,
-            published,
-            ahead_ms,
+            id: self.id(),
+            bytes: bytes as u32,
+            bare_bytes: bare_bytes as u32,
+            published: WallTime(published as i64),
+            ahead_ms: None,
+            attempt: meaning.as_ref().and_then(|it| it.attempt(&self.topic)),
             meaning,
-            attempt,
             lifetime: None,
         }
     }
@@ -111,23 +131,23 @@ impl Preview {
 
     /// About how much memory or disk it takes.
     pub(crate) fn size(&self) -> usize {
-        self.head.bytes as usize + OVERHEAD_BYTES
+        let ([.., bytes], _) = self.numbers::<4>();
+        bytes as usize + OVERHEAD_BYTES
     }
 
     /// Takes out the previews that lose against another one for the same key. The rest keep their order.
     pub(crate) fn take_replaced(previews: &mut Vec<Self>) -> Vec<Self> {
         let mut is_replaced = vec![false; previews.len()];
         // Sorting by hashes first is faster, because it rarely has to read a name.
+        let name = |at: usize| (previews[at].topic.as_bytes(), previews[at].key_and_fields().0);
         let mut sorted = Vec::with_capacity(previews.len());
-        for (at, Self { head, .. }) in previews.iter().enumerate() {
-            sorted.extend(
-                head.key
-                    .as_ref()
-                    .map(|key| (hash(head.topic.as_bytes()) ^ hash(key.as_bytes()), at)),
-            );
+        for (at, (topic, key)) in (0..previews.len()).map(name).enumerate() {
+            sorted.extend((!key.is_empty()).then(|| (hash(topic) ^ hash(key), at)));
         }
-        let name = |at: usize| (&previews[at].head.topic, &previews[at].head.key);
-        let rank = |at: usize| (name(at), previews[at].head.version, previews[at].id(), at);
+        let rank = |at: usize| match previews[at].meaning()? {
+            Meaning::Value { version, .. } => Some((name(at), version, previews[at].id(), at)),
+            _ => None,
+        };
         sorted.sort_unstable_by(|it, other| {
             it.0.cmp(&other.0).then_with(|| rank(it.1).cmp(&rank(other.1)))
         });
@@ -142,16 +162,18 @@ impl Preview {
 /// A batch arrives topic by topic, but a watcher of several topics must get each publisher's changes in order.
 /// So the previews of one publisher swap places among themselves.
 fn in_publishers_order(previews: Vec<Preview>) -> impl Iterator<Item = Preview> {
-    let turns = Vec::from_iter(previews.iter().map(|preview| preview.id().origin));
-    let mut left: BTreeMap<NodeId, Vec<Preview>> = BTreeMap::new();
-    for preview in previews {
-        left.entry(preview.id().origin).or_default().push(preview);
+    let origins = Vec::from_iter(previews.iter().map(|preview| preview.id().origin));
+    let mut left: BTreeMap<NodeId, Vec<u32>> = BTreeMap::new();
+    for (&origin, at) in origins.iter().zip(0..) {
+        left.entry(origin).or_default().push(at);
     }
     for own in left.values_mut() {
-        own.sort_unstable_by_key(|preview| Reverse(preview.id()));
-        own.shrink_to_fit();
+        own.sort_unstable_by_key(|&at| Reverse(previews[at as usize].id()));
     }
-    turns.into_iter().filter_map(move |origin| left.get_mut(&origin)?.pop())
+    let turns = Vec::from_iter(origins.iter().filter_map(|origin| left.get_mut(origin)?.pop()));
+    let mut previews = Vec::from_iter(previews.into_iter().map(Some));
+    previews.shrink_to_fit();
+    turns.into_iter().filter_map(move |at| previews[at as usize].take())
 }
 
 impl Log {
@@ -253,18 +275,18 @@ impl Log {
         index.coverage.vouch_for(vouched);
         index.batches_shown += batches;
         let (mut previews, mut position) = (previews.peekable(), after);
-        while let Some(name) = previews.peek().map(|first| first.head.topic.clone()) {
+        while let Some(name) = previews.peek().map(|first| first.topic.clone()) {
             let mut run = Vec::new();
             while run.len() < SHOWN_AT_ONCE
-                && let Some(preview) = previews.next_if(|it| it.head.topic == name)
+                && let Some(preview) = previews.next_if(|it| it.topic == name)
             {
-                let (offset, id, published) =
-                    (preview.offset, preview.id(), preview.head.published);
                 position = position.next();
-                index.messages.show(offset, position);
-                index.coverage.add(id, true);
-                let ahead_ms = sources.on_message(stream_of(id), published, times.now);
-                run.push(preview.into_shown(position, ahead_ms));
+                index.messages.show(preview.offset, position);
+                let mut shown = preview.unpack(position);
+                index.coverage.add(shown.id, true);
+                shown.ahead_ms =
+                    sources.on_message(stream_of(shown.id), shown.published, times.now);
+                run.push(shown);
             }
             index.newest = index.newest.max(position);
             let has_expired = index.change_topic(&name, times.now, |topic, effects| {

@@ -131,7 +131,11 @@ impl Writer {
             let losses = &mut self.log.lock().losses;
             let changed = losses.take_unstored();
             let mut notes = Vec::new();
-            if let Some(topics) = losses.take_unstored_crowd() {
+            if let Some(mut topics) = losses.take_unstored_crowd() {
+                // Each segment repeats the note, and messages need that space more.
+                if self.volume.is_full() {
+                    topics.drop_hashes();
+                }
                 let mut note = Vec::new();
                 topics.put(&mut note);
                 notes.push((CROWD.to_owned(), note.into()));

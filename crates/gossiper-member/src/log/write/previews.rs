@@ -116,7 +116,13 @@ impl Writer {
                     let from = previews.extends_from.replace(last.offset).unwrap_or(first.offset);
                     previews.offsets.add((from.0, last.offset.0));
                 }
-                previews.complete.append(&mut previews.open);
+                let open = mem::take(&mut previews.open);
+                // A copy of a new node's first batch would add to its peak of memory.
+                if previews.complete.is_empty() {
+                    previews.complete = open;
+                } else {
+                    previews.complete.extend(open);
+                }
                 previews.vouched.extend(coverage);
                 previews.batches += 1;
             }

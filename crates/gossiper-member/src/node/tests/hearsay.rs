@@ -58,7 +58,7 @@ fn a_lost_history_is_reported_once_when_its_only_source_is_no_member_any_more() 
 
     cluster.connect(0, 1);
     cluster.run_until(|it| it.history(1, "flags").ends_with(&["on".into()]));
-    assert_eq!(cluster.history(1, "logs")[1..], ["0", "1", "2"]);
+    assert_eq!(cluster.history(1, "logs"), ["0", "1", "2"], "the notice has ended");
 }
 
 /// Node 0 publishes a message in each of two starts, and node 1 gets only the first. Returns a bookmark behind both.

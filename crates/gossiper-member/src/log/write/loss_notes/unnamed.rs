@@ -35,7 +35,7 @@ impl Unnamed {
         let (notices, unattributed, in_crowd) =
             (losses.broad.all(), losses.unattributed(), losses.unnoted());
         let all = unattributed.ids().iter().chain(in_crowd.ids()).copied().collect();
-        let mut out = Vec::from(encode_loss(&notices.iter().map(|it| it.position).collect(), &all));
+        let mut out = Vec::from(encode_loss(&losses.anywhere(), &all));
         if !out.is_empty() {
             put_ids(&mut out, UNATTRIBUTED, unattributed.ids());
             put_ids(&mut out, CROWD_LOST, in_crowd.ids());
