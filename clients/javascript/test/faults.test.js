@@ -3,8 +3,10 @@
 import assert from "node:assert/strict";
 import channels from "node:diagnostics_channel";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { mock } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { UnavailableError } from "gossiper";
+import { Replica } from "../src/replica.js";
 import { WINDOW } from "../src/seen.js";
 import { take, test, waitUntil } from "./cluster.js";
 
@@ -202,6 +204,9 @@ test("limits are reported, and not retried at another node", async (cluster) => 
 });
 
 test("a damaged key never looks absent", async (cluster) => {
+  // A view that resumes wouldn't need the damaged value. The node refuses to resume with this.
+  const away = mock.getter(Replica.prototype, "away", () => NaN);
+  cluster.cleanups.push(() => away.mock.restore());
   const [damaged, healthy] = [await cluster.newestNode(), await cluster.node()];
   const warnings = [];
   const onWarning = (warning) => warnings.push(warning);

@@ -12,6 +12,7 @@ from cluster import NEWEST, Cluster, wait_until
 
 from gossiper import Change, GossiperError, Message, RefusedError, UnavailableError
 from gossiper._seen import WINDOW
+from gossiper._watch import Watch
 from gossiper.sync import Subscription
 
 
@@ -224,7 +225,9 @@ def test_limits_are_reported_and_not_retried_at_another_node(cluster):
         next(gossiper.messages(*(f"{it}{'x' * 200}" for it in range(30)), reader="r"))
 
 
-def test_a_damaged_key_never_looks_absent(cluster, caplog):
+def test_a_damaged_key_never_looks_absent(cluster, caplog, monkeypatch):
+    # A view that resumes wouldn't need the damaged value.
+    monkeypatch.setattr(Watch, "_open", lambda watch, *request: watch._nodes.open(*request))
     damaged, healthy = cluster.node(program=NEWEST), cluster.node()
     topic = cluster.client(damaged, retry_for=0).topic("t")
     topic.set("k", "precious")
