@@ -53,6 +53,7 @@ tests:
       - {series: 'gossiper_disk_size_bytes{job="gossiperd"}', values: 10x90}
       - {series: 'gossiper_messages_unreadable_total{job="gossiperd"}', values: 0+1x90}
       - {series: 'gossiper_damaged_messages{job="gossiperd"}', values: 1x90}
+      - {series: 'gossiper_messages_evicted_total{job="gossiperd"}', values: 0+1x90}
       - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="values"}', values: 6x90}
       - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="readers"}', values: 6x90}
       - {series: 'gossiper_pinned_share_bytes{job="gossiperd"}', values: 10x90}
@@ -78,7 +79,7 @@ tests:
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{}', value: 22}]
+        exp_samples: [{labels: '{}', value: 23}]
   - name: keys and messages count toward the memory budget together
     interval: 1m
     input_series:

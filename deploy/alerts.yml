@@ -20,6 +20,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Less than 15% of the volume is free.
+      - alert: GossiperEvicting
+        expr: increase(gossiper_messages_evicted_total[1h]) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: The log has filled its volume, so the node evicts messages before their retention ends.
       - alert: GossiperDiskErrors
         expr: increase(gossiper_messages_unreadable_total[1h]) > 0 or increase(gossiper_messages_repaired_total[1h]) > 0
         for: 0m
