@@ -33,7 +33,7 @@ fn both_copies_of_a_retry_show_their_request_in_pages_and_plain_streams() {
     nodes[1].kill();
     nodes[0].api.expect_with(201, publish, key, "order");
     let urls = format!("{},{}", nodes[0].api.url(), nodes[1].api.url());
-    let (_subscriber, mut lines) = start(&["subscribe", "t", "--from", "start", "--url", &urls]);
+    let (_subscriber, mut lines) = start(&["subscribe", "t", "--from-start", "--url", &urls]);
     assert_eq!(lines.next().unwrap(), "order");
     let page = nodes[0].api.get("/v1/topics/t/messages");
     nodes[0].kill();
