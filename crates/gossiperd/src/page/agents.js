@@ -140,7 +140,9 @@ function doubtAbout({ name, heartbeats }) {
 function stateOf(agent) {
   const { held, soaking, unhealthy } = agent.rollout;
   const failed = [...agent.keys].find(([key, it]) => it.error && key !== OVERRIDE_KEY);
-  const trouble = doubtAbout(agent) ?? agent.problem ?? (failed && `${failed[0]} failed: ${failed[1].error}`) ?? (unhealthy && `failed: ${unhealthy}`);
+  // All changed files of a revision fail together, also the innocent ones.
+  const culprit = agent.rollout.rejections ? "the revision" : failed?.[0];
+  const trouble = doubtAbout(agent) ?? agent.problem ?? (failed && `${culprit} failed: ${failed[1].error}`) ?? (unhealthy && `failed: ${unhealthy}`);
   if (trouble) return { tone: "trouble", text: String(trouble) };
   if (held) return { tone: "behind", text: `held: ${held}` };
   const missing = valueList.items.filter((it) => !it.damaged && it.key !== OVERRIDE_KEY && fateOf(agent, it.key, it).tone !== "up");
