@@ -252,12 +252,17 @@ impl Store {
     }
 
     /// Makes everything last that was added. After an error, all entries since the last successful
-    /// sync must be added again, and their earlier locations forgotten.
+    /// sync must be added again, and their earlier locations forgotten, unless they [have lasted](Self::has_lasted).
     pub fn sync(&mut self) -> io::Result<()> {
         if let Some(error) = self.failure.take() {
             return Err(error);
         }
         self.persist().inspect_err(|_| self.give_up())
+    }
+
+    /// After a failed sync: whether an entry has lasted anyway, because its segment was sealed before the failure.
+    pub fn has_lasted(&self, location: Location) -> bool {
+        self.sealed.get(&location.file).is_some_and(|sealed| location.start < sealed.end)
     }
 
     /// Like [`sync`](Self::sync), but the entries only outlast the process, not a power failure.

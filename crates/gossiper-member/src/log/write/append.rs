@@ -41,8 +41,11 @@ impl Unsynced {
         Ok(())
     }
 
+    /// Entries that have lasted stay where they are. As garbage, compaction could delete some of them before they are
+    /// written again, and a crash would leave a hole in front of the others.
     fn on_failure(&mut self, store: &mut Store) {
-        for (entry, place) in self.written.drain(..).rev() {
+        let lasted = self.written.partition_point(|&(_, place)| store.has_lasted(place));
+        for (entry, place) in self.written.drain(lasted..).rev() {
             store.forget(place);
             self.dropped.push_front(entry);
         }
@@ -160,6 +163,13 @@ impl Writer {
         self.log.add(entries, end);
     }
 
+    fn on_synced(&mut self) {
+        self.unsynced.bytes = 0;
+        let synced = self.unsynced.written.drain(..).map(|(entry, place)| (entry.offset, place));
+        let replaced = self.log.locate(synced);
+        self.forget(replaced);
+    }
+
     fn write(&mut self, must_sync: bool) -> io::Result<()> {
         let dropped = self.unsynced.dropped.len();
         self.unsynced.dropped.retain(|entry| self.log.has(entry.offset));
@@ -185,9 +195,14 @@ impl Writer {
             syncs = syncs || result.is_err() || entries.iter().any(Entry::changes_keys);
             if let Err(error) = if syncs { store.sync() } else { store.flush() } {
                 self.unsynced.on_failure(store);
-                self.unsynced.note_unwritten(self.staged.iter(), store);
-                self.forget(places);
-                return Err(error);
+                let lasted = places.partition_point(|&place| store.has_lasted(place));
+                places.drain(lasted..).for_each(|place| store.forget(place));
+                self.unsynced.note_unwritten(self.staged.range(lasted..), store);
+                if lasted == 0 {
+                    self.on_synced();
+                    return Err(error);
+                }
+                (result, syncs) = (Err(error), true);
             }
             entries.truncate(places.len());
         }
@@ -200,11 +215,7 @@ impl Writer {
         self.on_changes(entries.iter().filter(|entry| entry.changes_keys()));
         entries.into_iter().zip(places).for_each(|(entry, place)| self.unsynced.push(entry, place));
         if syncs {
-            self.unsynced.bytes = 0;
-            let synced =
-                self.unsynced.written.drain(..).map(|(entry, place)| (entry.offset, place));
-            let replaced = self.log.locate(synced);
-            self.forget(replaced);
+            self.on_synced();
         }
         result
     }

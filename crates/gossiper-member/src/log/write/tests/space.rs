@@ -190,3 +190,21 @@ fn values_from_peers_that_fill_a_volume_evict_no_messages_in_vain() {
     let error = writer.commit().unwrap_err().to_string();
     assert!(error.contains("remove keys at another node"), "{error}");
 }
+
+#[test]
+fn compaction_after_a_failed_sync_leaves_no_hole_in_the_log() {
+    let disk = disk();
+    let (mut writer, _) = open(&disk);
+    // Each takes a segment, and compaction prefers the largest.
+    for bytes in [40_000, 50_000, 40_000, 40_000] {
+        push(&mut writer, Record::new("t", TIME_MS, &vec![7; bytes]));
+    }
+    writer.write_all(false).unwrap();
+    disk.state().fails_one_in = 1;
+    writer.commit().unwrap_err();
+    disk.state().fails_one_in = 0;
+    disk.fill();
+    writer.compact().unwrap();
+    let sequences = open(&disk.copy()).1.into_iter().map(|(id, _)| id.sequence);
+    assert_eq!(Vec::from_iter(sequences), [1, 2, 3]);
+}
