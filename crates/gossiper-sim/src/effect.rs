@@ -20,11 +20,12 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// In how many of 10,000 seeds it may occur. These are about twice the measured rates, and at least 5.
+    /// In how many of 10,000 seeds it may occur. These are estimates: of 850 seeds, three had a blanket notice, one a
+    /// refused leave, and none another effect.
     fn rate_max(self) -> u64 {
         match self {
-            Self::BlanketNotice => 600,
-            Self::RefusedLeave => 20,
+            Self::BlanketNotice => 150,
+            Self::RefusedLeave => 30,
             Self::SpareNotice | Self::RepeatedEnd | Self::Redated | Self::OverBudget => 5,
         }
     }
