@@ -22,6 +22,11 @@ impl Scenario {
             }
             if draw.random.chance(share / 2.0) {
                 draw.filled_disk();
+            } else if !is_lossless
+                && draw.scenario.machines[0].limit().is_none()
+                && draw.random.chance(0.05)
+            {
+                draw.outgrown_volume();
             }
         }
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
@@ -77,6 +82,18 @@ impl Draw {
                 let for_ms = self.pick(&[2_000, 9_000, 40_000]);
                 self.add(at_ms - 1_000, for_ms, machine, what);
             }
+        }
+    }
+
+    /// One node's log grows beyond its volume.
+    fn outgrown_volume(&mut self) {
+        let machine = self.machine();
+        self.scenario.machines[machine] = Kind::SmallVolume;
+        self.scenario.topics.fill(Keep::Forever);
+        self.scenario.value_bytes = self.scenario.value_bytes.min(50);
+        for _ in 0..30 {
+            let (at_ms, publisher) = (self.time(), self.machine());
+            self.publish(at_ms, publisher, 10_000);
         }
     }
 

@@ -67,7 +67,8 @@ impl Judge<'_> {
 
     fn is_as_durable(&self, peer: usize, machine: usize) -> bool {
         let has_disk = |at: usize| self.scenario.machines[at] != Kind::InMemory;
-        peer != machine && has_disk(peer) >= has_disk(machine)
+        let has_joined = self.nodes[peer].is_up || self.nodes[peer].ended_at > 0;
+        peer != machine && has_joined && has_disk(peer) >= has_disk(machine)
     }
 
     /// Whether a peer's retention settings for a topic are no lower than a machine's.
