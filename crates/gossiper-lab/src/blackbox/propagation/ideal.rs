@@ -14,8 +14,6 @@
 //! A real run can beat the ideal, with lucky latencies or over two relays. Then the difference is
 //! negative.
 
-use std::time::Duration;
-
 use gossiper_core::Instant;
 
 use super::conditions::Conditions;
@@ -82,12 +80,21 @@ impl<'a> Ideal<'a> {
         Some(Hold { from: at.max(life.begin), until: life.end })
     }
 
+    /// From when on `origin` has a value that arrives there at `at`; `None` if the node stays down.
+    pub(super) fn held_since(&self, origin: u32, at: Instant) -> Option<Instant> {
+        self.source(origin, at).map(|source| source.from)
+    }
+
     /// Whether a value that arrived at `origin` at `at` could have reached a node that is live at
-    /// the end, if it was held back for `grace` and then sent before `origin` was killed.
-    pub(super) fn can_leave(&self, origin: u32, at: Instant, grace: Duration) -> bool {
-        let held_back = |source: Hold| Hold { from: source.from + grace, ..source };
-        let Some(source) = self.source(origin, at).map(held_back).filter(|s| s.from < s.until)
-        else {
+    /// the end, if it was sent between `from` and `until`, and before `origin` was killed.
+    pub(super) fn can_leave(
+        &self,
+        origin: u32,
+        at: Instant,
+        (from, until): (Instant, Instant),
+    ) -> bool {
+        let within = |life: Hold| Hold { from: life.from.max(from), until: life.until.min(until) };
+        let Some(source) = self.source(origin, at).map(within).filter(|s| s.from < s.until) else {
             return false;
         };
         let holders = self.holders(origin, source);

@@ -6,6 +6,7 @@
 //! propagation lasts until the restarted node has it again. The same holds for the ideal, so the
 //! difference shows how fast the node got its values back.
 
+mod attempts;
 mod conditions;
 mod ideal;
 #[cfg(test)]
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
+use self::attempts::Attempts;
 pub use self::conditions::Conditions;
 use self::ideal::Ideal;
 use crate::figures::Quantiles;
@@ -38,7 +40,7 @@ struct Origin {
     is_shown: bool,
 }
 
-/// When each node had each value. The host reports events in the order of time. Takes 8 bytes per
+/// When each node had each value. The host reports events in the order of time. Takes 9 bytes per
 /// value and node, besides the [`Conditions`]. Panics for values from [`VALUES_MAX`] on.
 #[derive(Clone, Debug)]
 pub struct Propagation {
@@ -50,6 +52,7 @@ pub struct Propagation {
     arrivals: Vec<Vec<Option<Seen>>>,
     /// Every node has all smaller acknowledged values.
     complete_below: usize,
+    attempts: Attempts,
 }
 
 /// A time in nanoseconds plus one, so that `None` takes no room.
@@ -70,8 +73,9 @@ pub struct Spread {
     pub propagation_ms: Option<f64>,
     /// The shortest possible time for that; `None` if some live node was unreachable.
     pub ideal_ms: Option<f64>,
-    /// Whether it was acknowledged, but died with the nodes that had it before it could leave. Even
-    /// the ideal protocol, starting [`HOLD_BACK_MAX`] later, could not have saved it.
+    /// Whether it was acknowledged, but died with the nodes that had it before it could leave. Either
+    /// these kept sending it and no copy got through to a survivor, or even the ideal protocol, starting
+    /// [`HOLD_BACK_MAX`] later, could not have saved it.
     pub is_orphaned: bool,
 }
 
@@ -92,7 +96,8 @@ impl Propagation {
     /// The start of a run under these conditions.
     pub fn new(conditions: Conditions) -> Self {
         let arrivals = vec![Vec::new(); conditions.nodes() as usize];
-        Self { conditions, origins: Vec::new(), arrivals, complete_below: 0 }
+        let attempts = Attempts::new(conditions.nodes());
+        Self { conditions, origins: Vec::new(), arrivals, complete_below: 0, attempts }
     }
 
     /// The faults so far. Use this for pauses, cuts, and latencies. For kills and restarts, use
@@ -112,7 +117,18 @@ impl Propagation {
             let origin = Origin { node, at, is_acknowledged: false, is_shown: false };
             self.origins[place] = Some(origin);
             self.arrive(place, node, at);
+            self.delivered(node, &[value]);
         }
+    }
+
+    /// A node has sent another one a message with these values.
+    pub(crate) fn sent(&mut self, node: u32, values: &[u32], at: Instant) {
+        values.iter().for_each(|&value| self.attempts.on_sent(node, value, at));
+    }
+
+    /// A message with these values has arrived at a node.
+    pub(crate) fn delivered(&mut self, node: u32, values: &[u32]) {
+        values.iter().for_each(|&value| self.attempts.on_given(node, value));
     }
 
     /// A node has acknowledged the broadcast of `value`.
@@ -152,6 +168,7 @@ impl Propagation {
     pub fn kill(&mut self, node: u32, at: Instant) {
         self.conditions.kill(node, at);
         self.arrivals[node as usize].clear();
+        self.attempts.on_kill(node);
         self.complete_below = 0;
     }
 
@@ -228,6 +245,10 @@ impl Propagation {
                 let Origin { node, at, is_acknowledged, .. } = (*origin)?;
                 let ms = |moment: Instant| (moment - at).as_nanos() as f64 / 1e6;
                 let is_gone = self.arrivals(value).all(|seen| seen.is_none());
+                let has_missed_a_chance = |since| {
+                    let overdue = self.attempts.overdue(&self.conditions, value, (node, since));
+                    overdue.into_iter().any(|span| ideal.can_leave(node, at, span))
+                };
                 Some(Spread {
                     value,
                     node,
@@ -237,7 +258,7 @@ impl Propagation {
                     ideal_ms: ideal.everywhere(node, at).map(ms),
                     is_orphaned: is_acknowledged
                         && is_gone
-                        && !ideal.can_leave(node, at, HOLD_BACK_MAX),
+                        && !ideal.held_since(node, at).is_some_and(has_missed_a_chance),
                 })
             })
             .collect()

@@ -1,5 +1,7 @@
 //! A set of nodes that changes over time.
 
+use std::time::Duration;
+
 use gossiper_core::Instant;
 
 /// The time of events that never happen.
@@ -78,6 +80,23 @@ impl Timeline {
             }
         }
         Some(at)
+    }
+
+    /// When the node has spent `time` outside the set, counted from `at`; [`NEVER`] if it never has.
+    pub(super) fn after_time_outside(
+        &self,
+        node: u32,
+        mut at: Instant,
+        mut time: Duration,
+    ) -> Instant {
+        while let Some(from) = self.leave(node, at) {
+            at = self.next_change(self.step(from));
+            if from + time <= at {
+                return from + time;
+            }
+            time -= at - from;
+        }
+        NEVER
     }
 
     /// Whether the node is outside the set from `from` until `until`, and at `from` in any case.

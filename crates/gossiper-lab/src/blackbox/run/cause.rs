@@ -168,7 +168,8 @@ impl Run {
         let (node, value) = (&self.config.nodes[gone.node as usize], gone.value);
         format!(
             "{node} acknowledged value {value}, and was killed before the value was safe on another \
-             node. Pass values on faster, or acknowledge them only when a second node has them."
+             node. Pass values on within half a second and repeat them until a peer answers, or \
+             acknowledge them only when a second node has them."
         )
     }
 

@@ -55,6 +55,10 @@ impl Run {
                     self.on_initiative(node, kind);
                 }
                 self.repeats.on_sent(node, dest, line, is_reply, self.history.broadcasts());
+                if dest != node {
+                    let values = self.values_at_stake(&message);
+                    self.propagation.sent(node as u32, &values, self.since_start(now));
+                }
                 if self.circling.is_trying() {
                     self.send_on_trial((node, dest), message);
                 } else {
@@ -144,7 +148,10 @@ impl Run {
         }
         self.orders.push(Order::Write { node, due: Some(at), line });
         match from {
-            Address::Node(_) => self.probes.on_handed(node, at, &message.line),
+            Address::Node(_) => {
+                self.probes.on_handed(node, at, &message.line);
+                self.propagation.delivered(node as u32, &self.values_at_stake(message));
+            }
             Address::Client(_) if self.faults.is_paused(node) => {}
             Address::Client(_) => {
                 self.silences.on_request(node, message.broadcast.is_some(), at);
