@@ -190,6 +190,15 @@ fn a_folder_of_a_killed_node_keeps_a_previous_value_that_a_limit_has_passed() {
 }
 
 #[test]
+fn a_folder_with_notes_about_its_volume_and_its_retention_opens() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, 10);
+    let node = cluster.node("a", &["--retain-age", "forever"]);
+    assert_eq!(node.api.payloads("flags"), ["blue"]);
+    assert_eq!(node.api.payloads("orders"), ["one", "two"]);
+}
+
+#[test]
 fn a_released_folder_keeps_everything() {
     let cluster = Cluster::new();
     copy_released(&cluster, "a");
