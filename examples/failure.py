@@ -28,7 +28,8 @@ def send(dest: str, body: Body) -> None:
 def reply(request: Body, **fields: Any) -> None:
     kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
     if msg_id is not None:
-        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+        ids = {"in_reply_to": msg_id, "msg_id": next(msg_ids)}
+        send(request["src"], {"type": f"{kind}_ok", **fields, **ids})
 
 
 def forward(value: Any, source: str, hops: int) -> None:

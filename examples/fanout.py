@@ -4,6 +4,7 @@
 import json
 import random
 import sys
+from itertools import count
 from typing import Any
 
 Body = dict[str, Any]
@@ -12,6 +13,7 @@ K = 2
 name = ""
 peers: list[str] = []
 values: list[Any] = []
+msg_ids = count()  # The course's samples number the replies from 0.
 
 
 def send(dest: str, body: Body) -> None:
@@ -21,7 +23,8 @@ def send(dest: str, body: Body) -> None:
 def reply(request: Body, **fields: Any) -> None:
     kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
     if msg_id is not None:
-        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+        ids = {"in_reply_to": msg_id, "msg_id": next(msg_ids)}
+        send(request["src"], {"type": f"{kind}_ok", **fields, **ids})
 
 
 def gossip(value: Any, source: str, hops: int) -> None:

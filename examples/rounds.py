@@ -6,6 +6,7 @@ import random
 import sys
 import threading
 import time
+from itertools import count
 from typing import Any
 
 Body = dict[str, Any]
@@ -16,6 +17,7 @@ name = ""
 peers: list[str] = []
 values: list[Any] = []
 lock = threading.Lock()
+msg_ids = count()  # The course's samples number the replies from 0.
 
 
 def send(dest: str, body: Body) -> None:
@@ -28,7 +30,8 @@ def send(dest: str, body: Body) -> None:
 def reply(request: Body, **fields: Any) -> None:
     kind, msg_id = request["body"]["type"], request["body"].get("msg_id")
     if msg_id is not None:
-        send(request["src"], {"type": f"{kind}_ok", **fields, "in_reply_to": msg_id})
+        ids = {"in_reply_to": msg_id, "msg_id": next(msg_ids)}
+        send(request["src"], {"type": f"{kind}_ok", **fields, **ids})
 
 
 def merge(offered: list[Any]) -> int:

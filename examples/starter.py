@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """A starter for the four tasks. It stores values, and sends nothing to its peers.
 
-Copy it to node.py, and follow `gossiper check ./node.py --task fanout`.
-The other tasks are rounds, failure, and hybrid. docs/learn/check.md has their rules.
+Copy it to main.py, and follow `gossiper check main.py --task fanout`.
+The other tasks are rounds, failure, and hybrid. The check names each rule of a task.
 """
 
 import json
