@@ -196,6 +196,15 @@ impl Read for Folder {
     }
 
     #[cfg(target_os = "linux")]
+    fn read_cached(&self, file: u32, at: u32, bytes: &mut [u8]) -> bool {
+        use rustix::io::{ReadWriteFlags, preadv2};
+        // Another thread may hold the lock while it waits for the disk.
+        let file = self.open.try_lock().ok().and_then(|files| files.get(&file).cloned());
+        let (len, parts) = (bytes.len(), &mut [io::IoSliceMut::new(bytes)]);
+        file.is_some_and(|it| preadv2(&*it, parts, at.into(), ReadWriteFlags::NOWAIT) == Ok(len))
+    }
+
+    #[cfg(target_os = "linux")]
     fn drop_cache(&self, file: u32, at: u32, len: u32) {
         use rustix::fs::{Advice, fadvise};
         // Only whole pages are dropped.
