@@ -1,19 +1,23 @@
 //! `gossiper check`: plays cases to a node program, and checks the rules of the tasks.
 
-mod progress;
+pub(crate) mod progress;
 
-use std::io;
-use std::path::Path;
+use std::fs;
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use gossiper_lab::check::results::Criterion;
 use gossiper_lab::check::{self, CaseFile, Options, Program, Scope, Search, Task, Verdict};
+use gossiper_lab::text::{counted, cut};
 
 use self::progress::Progress;
 use crate::cli::seconds;
 use crate::exit::{self, Failure, bad, crash};
 use crate::program;
+use crate::program::source::{Language, is_executable};
 
 /// The course's cases as they were published. They require gossiper's numbering of messages.
 // `cases/` here links to the project's, so that the package contains them.
@@ -23,32 +27,36 @@ const COURSE: (&str, &str) = ("The course's tasks", include_str!("../cases/cours
 const ANY_NODE: (&str, &str) = ("Every broadcast node", include_str!("../cases/any-node.json"));
 /// Where runs that break a rule are saved, beside the results of `gossiper test`.
 const FAILURES: &str = "store/check";
+/// The file in which a check leaves its results for `gossiper grade`.
+pub(crate) const RESULTS: &str = "results.json";
 
 /// Check a node against the course's four tasks, or your own cases
 ///
-///   gossiper check                            plays the samples to gossiper's node
-///   gossiper check ./node.py                  checks the tasks that yours has started
-///   gossiper check ./node.py --task rounds    checks one task
-///   gossiper check my-cases.json ./node.py    plays your own cases
+///   gossiper check main.py --task rounds    checks one task
+///   gossiper check main.py                  checks the tasks that your node has started
+///   gossiper check my-cases.json main.py    plays your own cases
+///   gossiper check                          plays the samples to gossiper's node
 ///
-/// First come written dialogues, the samples. Each runs on a fresh process. If one
-/// fails, you see the difference, the dialogue, and the last lines of stderr.
+/// First come the course's samples, each on a fresh process. With --task, a sample
+/// is also piped in at once. Then copies of your program run in scenarios that are
+/// generated from a seed, and the task's rules judge all that they send.
 ///
-/// If the samples of a task pass, copies of your program run in scenarios that are
-/// generated from a seed, and the task's rules judge all that they send. A failure
-/// is shrunk, names its rule, and shows the messages that break it. It is saved in
-/// store/check/, as a recording and a script for `gossiper play`.
+///   FAIL  the node breaks a sample or a rule of the task
+///   WARN  the node differs from a sample, and the course's judge may refuse that
+///   note  the node doesn't follow gossiper's advice
+///   skip  the check didn't reach this rule, and says why
+///
+/// The first broken rule is shrunk, and saved in store/check/ for `gossiper play`.
 ///
 /// A task is skipped if your node doesn't know its requests yet. With --task, the
-/// exit code is then 2.
-///
-/// docs/learn/check.md has the rules, and cases/README.md the format of cases.
+/// exit code is then 2. To judge many files, use `gossiper grade`.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, after_long_help = exit::CODES)]
 pub(crate) struct CheckArgs {
     /// Your node program and its arguments, and files with cases, whose names end in .json
     ///
-    /// The program is a file, or a command in quotes such as "python3 node.py". Without one,
+    /// The program is a file, or a command in quotes such as "python3 node.py". A source file in
+    /// Python, JavaScript, Ruby, Go, or Java runs as it is. Without a program,
     /// gossiper's own node is checked. Without files, the built-in cases are played.
     #[arg(value_name = "PROGRAM|CASES.json", value_parser = program::word)]
     program: Vec<String>,
@@ -56,6 +64,41 @@ pub(crate) struct CheckArgs {
     /// Check only one of the course's tasks
     #[arg(long, value_enum, value_name = "TASK")]
     task: Option<TaskArg>,
+
+    #[command(flatten)]
+    search: SearchArgs,
+
+    /// End the check of a task at its first failure, instead of judging the other rules too
+    #[arg(long)]
+    fail_fast: bool,
+
+    // `gossiper grade` sets this: the folder for the saved run and the results.
+    #[arg(long, hide = true)]
+    grade_into: Option<PathBuf>,
+
+    /// Play only cases whose task or name contains this
+    #[arg(long, value_name = "TEXT")]
+    filter: Option<String>,
+
+    /// Compare byte for byte instead of by JSON value
+    #[arg(long)]
+    bytes: bool,
+
+    /// The node program, as in Maelstrom; the same as PROGRAM
+    #[arg(long, value_name = "CMD")]
+    bin: Option<String>,
+
+    /// Further arguments for the node program, including flags that `gossiper check` has too
+    #[arg(last = true, value_name = "ARGS")]
+    args: Vec<String>,
+}
+
+/// The flags that `check` and `grade` share.
+#[derive(Args, Debug)]
+pub(crate) struct SearchArgs {
+    /// Also fail a node for warnings, and for not following gossiper's advice
+    #[arg(long)]
+    strict: bool,
 
     /// Play the samples alone, without watching what copies of the program send each other
     #[arg(long)]
@@ -69,31 +112,33 @@ pub(crate) struct CheckArgs {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = seeds)]
     seeds: u64,
 
-    /// Report the first scenario that fails, without shrinking it
+    /// Report a scenario that fails as it is, without shrinking it
     #[arg(long)]
     no_shrink: bool,
 
-    /// Play only cases whose task or name contains this
-    #[arg(long, value_name = "TEXT")]
-    filter: Option<String>,
-
     /// How long a case may take, such as 5, 5s, or 2m, unless it has a limit of its own
     ///
-    /// The check also waits this long for a node's next timed round.
+    /// The check also waits this long for a node's next timed round, and a quarter of it, but at least
+    /// 2.5 s, for anything that a node should do at once.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     time_limit: Duration,
+}
 
-    /// Compare byte for byte instead of by JSON value
-    #[arg(long)]
-    bytes: bool,
-
-    /// The node program, as in Maelstrom; the same as PROGRAM
-    #[arg(long, value_name = "CMD")]
-    bin: Option<String>,
-
-    /// Further arguments for the node program, including flags that `gossiper check` has too
-    #[arg(last = true, value_name = "ARGS")]
-    args: Vec<String>,
+impl SearchArgs {
+    /// The same flags for a command line.
+    pub(crate) fn words(&self) -> Vec<String> {
+        let &Self { strict, samples, seed, seeds, no_shrink, time_limit } = self;
+        let switches = [("--strict", strict), ("--samples", samples), ("--no-shrink", no_shrink)];
+        let mut words = vec![
+            format!("--seed={seed}"),
+            format!("--seeds={seeds}"),
+            format!("--time-limit={}ms", time_limit.as_millis()),
+        ];
+        words.extend(
+            switches.iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| (*flag).to_owned()),
+        );
+        words
+    }
 }
 
 /// A task of the course on gossip protocols.
@@ -136,6 +181,7 @@ pub(crate) fn run(args: &CheckArgs) -> ExitCode {
 fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
     let (paths, words): (Vec<String>, Vec<String>) =
         args.program.iter().cloned().partition(|word| program::is_cases(word));
+    let named: Vec<&Path> = args.bin.iter().chain(&words).map(Path::new).collect();
     let program = match program::named(args.bin.as_ref(), &words, &args.args).map_err(bad)? {
         Some(command) => Program::foreign(command),
         None => Program::own([program::own().map_err(crash)?, args.args.clone()].concat()),
@@ -150,33 +196,80 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
     let files = files.map_err(bad)?;
     let options = Options {
         bytes: args.bytes,
-        time_limit: args.time_limit,
+        time_limit: args.search.time_limit,
         filter: args.filter.clone(),
         quick: paths.is_empty(),
     };
+    let _strays = gossiper_lab::testbed::Strays::adopt();
     let out = &mut io::stdout().lock();
-    let summary = if paths.is_empty() {
+    let verdict = if paths.is_empty() {
+        let published = load(&PUBLISHED).map_err(bad)?;
         let mut scope = Scope::default();
         scope.task = args.task.map(Task::from);
-        scope.samples_only = args.samples || wants_published(args, &program) && args.task.is_none();
+        scope.samples_only =
+            args.search.samples || wants_published(args, &program) && args.task.is_none();
         let progress = Progress::start();
         let search = Search {
-            seed: args.seed,
-            seeds: args.seeds,
-            shrinks: !args.no_shrink,
-            folder: Some(Path::new(FAILURES)),
+            seed: args.search.seed,
+            seeds: args.search.seeds,
+            shrinks: !args.search.no_shrink,
+            is_strict: args.search.strict,
+            fails_fast: args.fail_fast,
+            published: Some(&published.cases),
+            folder: Some(args.grade_into.as_deref().unwrap_or(Path::new(FAILURES))),
             progress: &|text| progress.set(text),
         };
-        check::search_tasks(&files, &program, &options, scope, search, out)
+        let results = check::search_tasks(&files, &program, &options, scope, search, out);
+        if let (Ok(results), Some(folder)) = (&results, &args.grade_into) {
+            fs::write(folder.join(RESULTS), serde_json::to_vec(results).map_err(crash)?)
+                .map_err(crash)?;
+        }
+        results.map(|it| it.verdict())
     } else {
-        check::run_files(&files, &program, &options, out)
+        check::run_files(&files, &program, &options, out).map(|it| it.verdict())
     };
-    let summary = summary.map_err(crash)?;
-    Ok(match summary.verdict() {
+    if let Some(warning) = unjudged(&named, args.task) {
+        writeln!(out, "  WARNING: {warning}").map_err(crash)?;
+    }
+    Ok(match verdict.map_err(crash)? {
         Verdict::Pass => 0,
         Verdict::Fail => exit::FAILED,
         Verdict::Unknown => exit::UNDECIDED,
     })
+}
+
+/// A warning if the user seems to have named several programs, as in `gossiper check *.py`.
+fn unjudged(words: &[&Path], task: Option<TaskArg>) -> Option<String> {
+    let (first, rest) = words.split_first()?;
+    let task = task.map_or("TASK", |task| Task::from(task).name());
+    if first.is_dir() {
+        return Some(format!(
+            "To judge the files in a folder, run: gossiper grade --task {task} FOLDER"
+        ));
+    }
+    // In `/usr/bin/python3 main.py`, the second file is a true argument.
+    let is_alike = |other: &&&Path| match Language::of(first) {
+        Some(_) => other.is_file() && Language::of(other).is_some(),
+        None => {
+            is_executable(first) && is_executable(other) && first.extension() == other.extension()
+        }
+    };
+    let others: Vec<_> = rest.iter().filter(is_alike).collect();
+    let [first, second] = [first, *others.first()?].map(|it| cut(&it.to_string_lossy(), 200));
+    let others = match others.len() {
+        1 => format!("{second} became its argument"),
+        count => format!("{second} and {} became its arguments", counted(count - 1, "more file")),
+    };
+    Some(format!(
+        "Only {first} was judged; {others}. To judge many files, run: gossiper grade --task {task} FILE..."
+    ))
+}
+
+/// Everything that a solution of a task is judged by, in the order of the report.
+pub(crate) fn criteria(task: Task) -> Result<Vec<Criterion>, check::LoadError> {
+    let file = load(&COURSE)?;
+    let samples = file.cases.iter().filter(|case| case.task == task.name()).enumerate();
+    Ok(samples.map(|(place, case)| Criterion::sample(place, case)).chain(task.rules()).collect())
 }
 
 /// The published cases only suit gossiper itself, or a comparison byte for byte.
@@ -188,20 +281,21 @@ fn wants_published(args: &CheckArgs, program: &Program) -> bool {
 fn built_in(args: &CheckArgs, program: &Program) -> Result<Vec<CaseFile>, check::LoadError> {
     let sources =
         if wants_published(args, program) { &[PUBLISHED][..] } else { &[ANY_NODE, COURSE] };
-    let load = |&(title, text): &(&str, &str)| {
-        let mut file = CaseFile::parse(Path::new(title), text)?;
-        for case in &mut file.cases {
-            // The published cases have the course's numbers.
-            let task = match case.task.as_str() {
-                "3-2-1" => Task::Fanout,
-                "3-2-3" => Task::Rounds,
-                "3-3-2" => Task::Failure,
-                "3-3-3" => Task::Hybrid,
-                _ => continue,
-            };
-            case.task = task.name().to_owned();
-        }
-        Ok(file)
-    };
     sources.iter().map(load).collect()
+}
+
+fn load(&(title, text): &(&str, &str)) -> Result<CaseFile, check::LoadError> {
+    let mut file = CaseFile::parse(Path::new(title), text)?;
+    for case in &mut file.cases {
+        // The published cases have the course's numbers.
+        let task = match case.task.as_str() {
+            "3-2-1" => Task::Fanout,
+            "3-2-3" => Task::Rounds,
+            "3-3-2" => Task::Failure,
+            "3-3-3" => Task::Hybrid,
+            _ => continue,
+        };
+        case.task = task.name().to_owned();
+    }
+    Ok(file)
 }

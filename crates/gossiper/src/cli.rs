@@ -89,14 +89,17 @@ pub(crate) fn note(text: &str) {
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum Command {
+    Examples(crate::examples::ExamplesArgs),
+    Check(CheckArgs),
     Play(PlayArgs),
     Test(TestArgs),
     Compare(CompareArgs),
+    Grade(crate::grade::GradeArgs),
     Serve(ServeArgs),
     Sim(SimArgs),
     Node(NodeArgs),
-    Check(CheckArgs),
-    Examples(crate::examples::ExamplesArgs),
+    #[command(hide = true)]
+    Run(crate::program::build::RunArgs),
     /// Write the man pages into a folder, for packages
     #[command(hide = true)]
     ManPages {

@@ -34,15 +34,20 @@ pub(crate) struct ExamplesArgs {
     /// The folder, which is created if necessary
     #[arg(default_value = "examples")]
     folder: PathBuf,
+
+    /// Write only the starter, without the solutions
+    #[arg(long)]
+    starter: bool,
 }
 
-pub(crate) fn run(ExamplesArgs { folder }: &ExamplesArgs) -> Result<u8, Failure> {
+pub(crate) fn run(ExamplesArgs { folder, starter }: &ExamplesArgs) -> Result<u8, Failure> {
     let failed = |path: &Path, error| {
         exit::crash(format!("can't write {}: {error}; name another folder", path.display()))
     };
     fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
     let mut report = String::new();
-    for (name, purpose, text) in EXAMPLES {
+    for (name, purpose, text) in EXAMPLES.into_iter().filter(|it| !starter || it.0 == "starter.py")
+    {
         let path = folder.join(name);
         let outcome = match create(&path, text) {
             Ok(()) => purpose,

@@ -5,6 +5,7 @@ mod cli;
 mod compare;
 mod examples;
 mod exit;
+mod grade;
 mod node;
 mod play;
 mod program;
@@ -41,6 +42,8 @@ fn main() -> ExitCode {
     match cli.command {
         cli::Command::Node(args) => node::run(&args),
         cli::Command::Check(args) => check::run(&args),
+        cli::Command::Grade(args) => exit::with(grade::run(&args)),
+        cli::Command::Run(args) => exit::with(program::build::run(&args)),
         cli::Command::Play(args) => play::run(&args),
         cli::Command::Test(args) => test::run(&args),
         cli::Command::Compare(args) => compare::run(&args),

@@ -1,8 +1,12 @@
 //! Finds the node program on the command line.
 
+pub(crate) mod build;
+pub(crate) mod source;
+
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::fs;
+use std::path::Path;
 
 use clap::Command;
 
@@ -12,9 +16,18 @@ const GUARD: char = '\0';
 /// Commands that run a node program and pass flags on to it.
 const COMMANDS: [&str; 3] = ["test", "check", "play"];
 
-/// Flags of `check` that count only if they are spelled exactly. Command lines that are older than
-/// these flags pass similar ones, such as `--speed`, to the node.
-const EXACT_IN_CHECK: [&str; 3] = ["seed", "seeds", "no-shrink"];
+/// Whether a flag counts only if it is spelled exactly. Command lines that are older than these flags
+/// pass similar ones, such as `--speed`, to the node.
+fn is_exact(command: &str, flag: &str) -> bool {
+    match flag {
+        "races" | "real-time" => true,
+        "virtual" => command != "test",
+        "seed" | "seeds" | "no-shrink" | "strict" | "fail-fast" | "grade-into" => {
+            command == "check"
+        }
+        _ => false,
+    }
+}
 
 /// Lets `gossiper test ./node.py --flag` pass `--flag` on to the node, as Maelstrom does.
 ///
@@ -62,8 +75,8 @@ fn own_flag(command: &Command, text: &str) -> Option<bool> {
         let longs = flag.get_long().into_iter().chain(flag.get_all_aliases().into_iter().flatten());
         for long in longs {
             // One mistake in four letters is a typo.
-            let is_exact = command.get_name() == "check" && EXACT_IN_CHECK.contains(&long);
-            let mistakes_max = if is_exact { 0 } else { long.len().min(8) / 4 };
+            let mistakes_max =
+                if is_exact(command.get_name(), long) { 0 } else { long.len().min(8) / 4 };
             if strsim::damerau_levenshtein(name, long) <= mistakes_max {
                 return Some(takes_value && !has_value);
             }
@@ -99,25 +112,41 @@ pub(crate) fn named(
 /// Parses a program: a file, or a command with arguments such as `python3 node.py`.
 fn parse(text: &str) -> Result<Vec<String>, String> {
     // A path may contain spaces, so what names a file isn't split.
-    let mut command = match fs::exists(text) {
+    let command = match fs::exists(text) {
         Ok(true) => vec![text.to_owned()],
         _ => shlex::split(text)
             .filter(|words| !words.is_empty())
             .ok_or_else(|| format!("{text:?} names no program: is a quote left open?"))?,
     };
+    startable(command)
+}
+
+/// Completes a command that begins with a file in the current folder, or with a source file.
+pub(crate) fn startable(mut command: Vec<String>) -> Result<Vec<String>, String> {
+    // In `ruby ruby/main.rb`, the first word doesn't name the folder.
+    let is_local =
+        Path::new(&command[0]).metadata().is_ok_and(|it| !it.is_dir() || command.len() == 1);
     // The system looks for names without a slash only in PATH.
-    if !command[0].contains('/') && fs::exists(&command[0]).unwrap_or(false) {
+    if !command[0].contains('/') && is_local {
         command[0] = format!("./{}", command[0]);
+    }
+    if let Some(launcher) = source::launcher(Path::new(&command[0]))? {
+        command.splice(..0, launcher);
     }
     Ok(command)
 }
 
 /// The command that starts this program's own node.
 pub(crate) fn own() -> Result<Vec<String>, String> {
+    own_command("node")
+}
+
+/// This program with one of its commands.
+pub(crate) fn own_command(name: &str) -> Result<Vec<String>, String> {
     let own = std::env::current_exe()
         .map_err(|error| format!("cannot find this program's own file: {error}"))?;
     let own = own.to_str().ok_or("the path of this program's own file is not UTF-8")?;
-    Ok(vec![own.to_owned(), "node".to_owned()])
+    Ok(vec![own.to_owned(), name.to_owned()])
 }
 
 #[cfg(test)]

@@ -8,10 +8,11 @@ use super::case::{Case, CaseFile, Outgoing, Step};
 use super::files::{Log, is_chosen};
 use super::json::Json;
 use super::pattern::Pattern;
-use super::report::{Outcome, Summary};
+use super::report::{Failure, Outcome, Severity, Summary};
 use super::request::Request;
+use super::results::{Criterion, Results};
 use super::tasks::{self, Search, Task};
-use super::{Options, Program, run};
+use super::{Options, Program, pipe, run};
 use crate::process::HostError;
 use crate::text;
 
@@ -66,7 +67,7 @@ pub fn run_course(
     run_tasks(files, program, options, Scope { task: None, samples_only: true }, out)
 }
 
-/// Like [`run_course`]. For each [`Task`] whose samples in `files` pass, it then plays generated
+/// Like [`run_course`]. For each [`Task`] whose samples in `files` get answers, it then plays generated
 /// scenarios to copies of the program, and checks what they send. Each rule of the task counts like a case.
 pub fn run_tasks(
     files: &[CaseFile],
@@ -75,7 +76,7 @@ pub fn run_tasks(
     scope: Scope,
     out: &mut dyn Write,
 ) -> Result<Summary, HostError> {
-    search_tasks(files, program, options, scope, Search::default(), out)
+    Ok(search_tasks(files, program, options, scope, Search::default(), out)?.summary)
 }
 
 /// Like [`run_tasks`], with other seeds, and with progress.
@@ -87,10 +88,11 @@ pub fn search_tasks(
     scope: Scope,
     search: Search<'_>,
     out: &mut dyn Write,
-) -> Result<Summary, HostError> {
+) -> Result<Results, HostError> {
+    let check = Check { program, options, scope, search };
     let mut log = Log::new(out);
     log.progress = search.progress;
-    let mut passed = Vec::new();
+    let mut started = Vec::new();
     for file in files {
         for cases in file.cases.chunk_by(|one, next| one.task == next.task) {
             let name = &cases[0].task;
@@ -99,47 +101,71 @@ pub fn search_tasks(
             }
             let chosen = log.choose(cases, options);
             let own = own_requests(files, name);
-            let has_passed =
-                play_samples(&file.path, &chosen, &own, program, options, scope, &mut log)?;
+            let samples = play_samples(&file.path, &chosen, &own, check, &mut log)?;
             let task = Task::ALL.into_iter().find(|task| task.name() == name);
-            passed.extend(task.filter(|_| has_passed && is_chosen(&[name], options)));
+            started.extend(task.filter(|_| is_chosen(&[name], options)).zip(samples));
         }
     }
-    if scope.samples_only && !passed.is_empty() {
-        log.note("These were samples alone. They don't show what a node sends to its peers.");
-    } else {
-        for task in passed {
-            watch(task, scope, search, program, options, &mut log)?;
+    for (task, samples) in started {
+        match samples {
+            _ if scope.samples_only => {
+                log.note(
+                    "These were samples alone. They don't show what a node sends to its peers.",
+                );
+            }
+            Samples::Answered => watch(task, check, &mut log)?,
+            Samples::Blocked(reason) => {
+                for rule in task.rules() {
+                    log.add(Path::new(RULES), task.name(), rule, &Outcome::not_reached(reason))?;
+                }
+            }
         }
     }
     log.finish()
 }
 
-/// Plays the samples of one task. Returns whether all of them passed.
+/// What to check, and how.
+#[derive(Clone, Copy)]
+struct Check<'a> {
+    program: &'a Program,
+    options: &'a Options,
+    scope: Scope,
+    search: Search<'a>,
+}
+
+/// What the samples of a task mean for its search.
+enum Samples {
+    /// The node answers every request, rightly or not, so scenarios can be played.
+    Answered,
+    /// There is no search, for this reason.
+    Blocked(&'static str),
+}
+
+/// Plays the samples of one task. Returns `None` if the task is skipped.
 fn play_samples(
     path: &Path,
-    cases: &[&Case],
+    cases: &[(usize, &Case)],
     own: &BTreeSet<String>,
-    program: &Program,
-    options: &Options,
-    scope: Scope,
+    check: Check<'_>,
     log: &mut Log<'_>,
-) -> Result<bool, HostError> {
+) -> Result<Option<Samples>, HostError> {
+    let Check { program, options, scope, search } = check;
+    let Some((_, Case { task, .. })) = cases.first() else { return Ok(None) };
     let optional = own.iter().cloned().chain(SHARED.map(String::from)).collect();
     let mut outcomes = Vec::new();
-    for &case in cases {
+    for &(_, case) in cases {
         if log.needs_init() {
             log.skip(1);
             continue;
         }
         (log.progress)(&format!("{}: waiting for the answers in \"{}\"", case.task, case.name));
-        let mut outcome = run::play(case, program, options, &optional)?;
+        let mut outcome = run::play(case, program, options, &optional, search.published.is_some())?;
         // Maelstrom sends `topology` first, so these cases do too. A node that has no use for it plays them without.
         if own.is_empty()
             && outcome.unknown_request().is_some()
             && let Some(case) = without_topology(case)
         {
-            outcome = run::play(&case, program, options, &optional)?;
+            outcome = run::play(&case, program, options, &optional, search.published.is_some())?;
         }
         log.on_played(&outcome, options);
         outcomes.push((case, outcome));
@@ -148,35 +174,64 @@ fn play_samples(
         outcomes.iter().filter_map(|(_, it)| it.unknown_request()).collect();
     unknown.dedup();
     let mut is_started = outcomes.iter().any(|(case, outcome)| shows_start(case, outcome, own));
-    if !is_started && !unknown.is_empty() && cases[0].task == Task::Failure.name() {
+    if !is_started && !unknown.is_empty() && task == Task::Failure.name() {
         is_started = knows_check_acks(program, options)?;
     }
     if !is_started && !own.is_empty() && !unknown.is_empty() && !log.needs_init() {
         let reason = format!("not started; {}", does_not_know(&unknown));
-        log.skip_task(path, &cases[0].task, &reason, outcomes.len())?;
-        return Ok(false);
+        log.skip_task(path, task, &reason, outcomes.len())?;
+        return Ok(None);
     }
-    let has_failed = outcomes.iter().any(|(_, outcome)| matches!(outcome, Outcome::Fail(_)));
+    let has_failed = outcomes.iter().any(|(_, outcome)| outcome.error().is_some());
     let is_built_in = options.quick && !options.bytes && !program.takes_flags;
     if has_failed
         && is_built_in
-        && is_guess(&cases[0].task, scope)
+        && is_guess(task, scope)
         && !log.needs_init()
         && let Err(traceback) = tasks::probe_fanout(program, options)
     {
         skip_fanout(path, NOT_STARTED, &traceback, outcomes.len(), log)?;
-        return Ok(false);
+        return Ok(None);
     }
-    let mut has_passed = !cases.is_empty() && outcomes.len() == cases.len();
-    for (case, outcome) in outcomes {
-        let outcome = match outcome.unknown_request() {
+    let mut samples = (!outcomes.is_empty()).then_some(Samples::Answered);
+    for (&(place, _), (case, outcome)) in cases.iter().zip(outcomes) {
+        let mut outcome = match outcome.unknown_request() {
             Some(request) if !is_started => Outcome::Skip(does_not_know(&[request])),
             _ => outcome,
         };
-        has_passed &= matches!(outcome, Outcome::Pass { .. });
-        log.add(path, &case.task, &case.name, &outcome)?;
+        let published = search.published.filter(|_| scope.task.is_some()).unwrap_or_default();
+        if matches!(outcome, Outcome::Skip(_)) {
+            samples = None;
+        } else if let Some(failure) = outcome.error() {
+            if !has_answered(failure) || log.needs_init() {
+                samples = Some(Samples::Blocked("a request of the samples gets no usable answer"));
+            }
+        } else if let Some(sample) = published.iter().filter(|it| it.task == *task).nth(place)
+            && let Some(failure) = pipe::run(sample, program, options)?
+        {
+            outcome = Outcome::Fail(Box::new(failure));
+        }
+        if let Outcome::Fail(failure) = &mut outcome
+            && search.is_strict
+        {
+            failure.severity = Severity::Error;
+        }
+        if search.fails_fast && outcome.error().is_some() {
+            samples = Some(Samples::Blocked("the check ended at the first failure"));
+        }
+        log.add(path, task, Criterion::sample(place, case), &outcome)?;
     }
-    Ok(has_passed)
+    Ok(samples)
+}
+
+/// Whether a case has failed only by the content of an answer.
+fn has_answered(failure: &Failure) -> bool {
+    failure.complaint.as_ref().is_some_and(|complaint| {
+        let answer = complaint.answer.as_ref();
+        answer.is_some_and(|it| {
+            complaint.is_addressed && it.kind == format!("{}_ok", complaint.request)
+        })
+    })
 }
 
 /// The case without its `topology` and the answer to that, if it sends further requests.
@@ -190,7 +245,8 @@ fn without_topology(case: &Case) -> Option<Case> {
 /// Whether the outcome of a case shows that the node knows one of a task's `own` requests.
 fn shows_start(case: &Case, outcome: &Outcome, own: &BTreeSet<String>) -> bool {
     match outcome {
-        Outcome::Pass { .. } => sent_types(case).any(|kind| own.contains(&kind)),
+        Outcome::Skip(_) => false,
+        _ if outcome.error().is_none() => sent_types(case).any(|kind| own.contains(&kind)),
         _ => {
             outcome.unknown_request().is_none()
                 && outcome.request().is_some_and(|it| own.contains(&it))
@@ -202,7 +258,7 @@ fn knows_check_acks(program: &Program, options: &Options) -> Result<bool, HostEr
     let file = CaseFile::parse(Path::new(RULES), CHECK_ACKS).expect("the built-in case is valid");
     let (case, own) = (&file.cases[0], BTreeSet::from(["check_acks".to_owned()]));
     let options = Options { bytes: false, ..options.clone() };
-    let outcome = run::play(case, program, &options, &own)?;
+    let outcome = run::play(case, program, &options, &own, false)?;
     Ok(shows_start(case, &outcome, &own))
 }
 
@@ -212,14 +268,8 @@ fn is_guess(task: &str, scope: Scope) -> bool {
     task == Task::Fanout.name() && scope.task.is_none()
 }
 
-fn watch(
-    task: Task,
-    scope: Scope,
-    mut search: Search<'_>,
-    program: &Program,
-    options: &Options,
-    log: &mut Log<'_>,
-) -> Result<(), HostError> {
+fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), HostError> {
+    let Check { program, options, scope, mut search } = check;
     let heading = Path::new(RULES);
     let is_guess = is_guess(task.name(), scope);
     if is_guess {
@@ -227,24 +277,21 @@ fn watch(
         if let Err(traceback) = tasks::probe_fanout(program, options) {
             return skip_fanout(heading, NOT_STARTED, &traceback, 1, log);
         }
-        search = Search { shrinks: false, folder: None, ..search };
+        search = Search { shrinks: false, fails_fast: true, folder: None, ..search };
     }
     let verdicts = task.search(program, options, search);
-    let failure = verdicts.rules.iter().find_map(|(_, outcome)| match outcome {
-        Outcome::Fail(failure) => Some(failure),
-        _ => None,
-    });
-    if is_guess && failure.is_some() {
+    let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
+    if is_guess && failures.peek().is_some() {
         return skip_fanout(heading, NOT_SOLVED, &verdicts.traceback, 1, log);
     }
     // A failure begins with the traceback of its own run.
-    if failure.is_none_or(|failure| failure.traceback.is_none()) {
+    if failures.all(|failure| failure.traceback.is_none()) {
         verdicts.traceback.iter().try_for_each(|line| log.remark(heading, line))?;
     }
-    for (rule, outcome) in verdicts.rules {
+    for (rule, outcome) in task.rules().zip(verdicts.rules) {
         log.add(heading, task.name(), rule, &outcome)?;
     }
-    verdicts.remark.map_or(Ok(()), |remark| log.remark(heading, &remark))
+    log.remark(heading, &verdicts.remark)
 }
 
 fn skip_fanout(

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::case::{Case, CaseFile};
-use super::report::{Outcome, Summary};
+use super::report::{Conclusion, Outcome, Summary};
+use super::results::{Criterion, Results};
 use super::{Options, Program, run};
 use crate::process::HostError;
 
@@ -19,17 +20,17 @@ pub fn run_files(
 ) -> Result<Summary, HostError> {
     let mut log = Log::new(out);
     for file in files {
-        for case in log.choose(&file.cases, options) {
+        for (place, case) in log.choose(&file.cases, options) {
             if log.needs_init() {
                 log.skip(1);
                 continue;
             }
             let outcome = run::run(case, program, options)?;
             log.on_played(&outcome, options);
-            log.add(&file.path, &case.task, &case.name, &outcome)?;
+            log.add(&file.path, &case.task, Criterion::sample(place, case), &outcome)?;
         }
     }
-    log.finish()
+    Ok(log.finish()?.summary)
 }
 
 /// Whether the filter selects one of these labels.
@@ -44,7 +45,7 @@ pub(super) struct Log<'a> {
     out: &'a mut dyn Write,
     /// A callback that reports what the check is waiting for.
     pub(super) progress: &'a dyn Fn(&str),
-    summary: Summary,
+    results: Results,
     started: Instant,
     /// The file that the last outcome belongs to.
     heading: Option<PathBuf>,
@@ -61,7 +62,7 @@ impl<'a> Log<'a> {
         Self {
             out,
             progress: &|_| {},
-            summary: Summary::default(),
+            results: Results::default(),
             started: Instant::now(),
             heading: None,
             causes: BTreeSet::new(),
@@ -70,11 +71,18 @@ impl<'a> Log<'a> {
         }
     }
 
-    /// Returns the cases that the filter selects, and counts the others.
-    pub(super) fn choose<'c>(&mut self, cases: &'c [Case], options: &Options) -> Vec<&'c Case> {
-        let chosen: Vec<&Case> =
-            cases.iter().filter(|case| is_chosen(&[&case.name, &case.task], options)).collect();
-        self.summary.left_out += cases.len() - chosen.len();
+    /// Returns the cases that the filter selects, each with its place, and counts the others.
+    pub(super) fn choose<'c>(
+        &mut self,
+        cases: &'c [Case],
+        options: &Options,
+    ) -> Vec<(usize, &'c Case)> {
+        let chosen: Vec<_> = cases
+            .iter()
+            .enumerate()
+            .filter(|(_, case)| is_chosen(&[&case.name, &case.task], options))
+            .collect();
+        self.results.summary.left_out += cases.len() - chosen.len();
         chosen
     }
 
@@ -88,7 +96,7 @@ impl<'a> Log<'a> {
 
     /// Counts cases that aren't played.
     pub(super) fn skip(&mut self, cases: usize) {
-        self.summary.skipped += cases;
+        self.results.summary.skipped += cases;
     }
 
     pub(super) fn note(&mut self, note: &'static str) {
@@ -100,10 +108,12 @@ impl<'a> Log<'a> {
         &mut self,
         path: &Path,
         task: &str,
-        name: &str,
+        criterion: Criterion,
         outcome: &Outcome,
     ) -> Result<(), HostError> {
-        self.summary.add(path, name, outcome);
+        let name = &criterion.name;
+        self.results.rulings.push(outcome.ruling(criterion.clone()));
+        self.results.summary.add(path, name, outcome);
         let is_known = outcome.cause().is_some_and(|cause| !self.causes.insert(cause));
         self.write(path, |out| outcome.write(task, name, is_known, out))
     }
@@ -121,6 +131,7 @@ impl<'a> Log<'a> {
         cases: usize,
     ) -> Result<(), HostError> {
         self.skip(cases);
+        reason.clone_into(&mut self.results.skipped);
         self.write(path, |out| writeln!(out, "  skip  {task}: {reason}"))
     }
 
@@ -137,19 +148,20 @@ impl<'a> Log<'a> {
     }
 
     /// Writes the summary.
-    pub(super) fn finish(mut self) -> Result<Summary, HostError> {
+    pub(super) fn finish(mut self) -> Result<Results, HostError> {
         (self.progress)("");
-        self.summary.took = self.started.elapsed();
-        if self.needs_init && self.summary.skipped > 0 {
+        self.results.summary.took = self.started.elapsed();
+        if self.needs_init && self.results.summary.skipped > 0 {
             self.note("The other cases were skipped, because all of them start with `init`.");
         }
         if let Some(note) = self.note {
+            note.clone_into(&mut self.results.skipped);
             writeln!(self.out, "\n{note}").map_err(cannot_write)?;
         }
-        write!(self.out, "\n{}", self.summary)
+        write!(self.out, "\n{}", Conclusion(&self.results.summary, &self.results.rulings))
             .and_then(|()| self.out.flush())
             .map_err(cannot_write)?;
-        Ok(self.summary)
+        Ok(self.results)
     }
 }
 

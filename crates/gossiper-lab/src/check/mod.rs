@@ -19,9 +19,12 @@ mod difference;
 mod files;
 mod json;
 mod pattern;
+mod pipe;
 mod process;
 mod report;
 mod request;
+#[doc(hidden)]
+pub mod results;
 mod run;
 mod strict;
 mod tasks;

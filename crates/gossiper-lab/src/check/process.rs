@@ -5,10 +5,11 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::ops::Range;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{
     Receiver, RecvTimeoutError, Sender, SyncSender, TryRecvError, channel, sync_channel,
 };
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,8 @@ use crate::traceback::{Detector, Traceback};
 /// Printed lines that wait in the queue, before the node has to wait. A correct node never gets
 /// there.
 const LINES_QUEUED_MAX: usize = 4096;
+/// The same limit in bytes, for a node that prints huge lines.
+const BYTES_QUEUED_MAX: usize = 16 << 20;
 /// Printed lines that are kept while waiting for something else.
 const LINES_KEPT_MAX: usize = 100_000;
 /// After this time without input, a node gets a line from its reserve.
@@ -63,6 +66,8 @@ pub(super) struct Process {
     /// The number of lines sent.
     sent: u64,
     lines: Receiver<Printed>,
+    /// The bytes of those lines.
+    queued: Arc<AtomicUsize>,
     /// Lines that came while waiting for the exit.
     kept: VecDeque<Printed>,
     is_closed: bool,
@@ -138,9 +143,10 @@ impl Process {
         thread::spawn(move || write_lines(stdin, &queue));
         let unfinished = Arc::<Mutex<Vec<u8>>>::default();
         let stdout = Stdout { pipe: stdout, unfinished: Arc::clone(&unfinished) };
-        let owner = thread::current();
+        let queued = Arc::default();
+        let (owner, counter) = (thread::current(), Arc::downgrade(&queued));
         thread::spawn(move || {
-            read_lines(stdout, printed, &owner);
+            read_lines(stdout, printed, &counter, &owner);
             owner.unpark();
         });
         thread::spawn({
@@ -153,6 +159,7 @@ impl Process {
             input: Some(input),
             sent: 0,
             lines,
+            queued,
             kept: VecDeque::new(),
             is_closed: false,
             unfinished,
@@ -163,7 +170,11 @@ impl Process {
     /// Sends a line, and adds the line feed. If the node has ended, its missing output will show
     /// it.
     pub(super) fn send(&mut self, line: Vec<u8>) {
-        let mut line = with_id(line, self.sent);
+        self.send_verbatim(with_id(line, self.sent));
+    }
+
+    /// Like [`Process::send`], without adding Maelstrom's `id`.
+    pub(super) fn send_verbatim(&mut self, mut line: Vec<u8>) {
         self.sent += 1;
         line.push(b'\n');
         if let Some(input) = &self.input {
@@ -214,7 +225,7 @@ impl Process {
     /// The next line from stdout, if it is there already.
     pub(super) fn ready_line(&mut self) -> Printed {
         match self.lines.try_recv() {
-            Ok(printed) => printed,
+            Ok(printed) => self.dequeued(printed),
             Err(TryRecvError::Empty) => Printed::Nothing,
             Err(TryRecvError::Disconnected) => self.receive(Instant::now()),
         }
@@ -226,13 +237,20 @@ impl Process {
         flaw::lacks_line_break(&unfinished)
     }
 
+    fn dequeued(&self, printed: Printed) -> Printed {
+        if let Printed::Line(line) = &printed {
+            self.queued.fetch_sub(line.len(), Ordering::Relaxed);
+        }
+        printed
+    }
+
     fn receive(&mut self, deadline: Instant) -> Printed {
         if self.is_closed {
             return Printed::Closed;
         }
         let left = deadline.saturating_duration_since(Instant::now());
         match self.lines.recv_timeout(left) {
-            Ok(printed) => printed,
+            Ok(printed) => self.dequeued(printed),
             Err(RecvTimeoutError::Timeout) => Printed::Nothing,
             Err(RecvTimeoutError::Disconnected) => {
                 self.is_closed = true;
@@ -303,6 +321,15 @@ impl Process {
             figures.split(' ').nth(1)?.parse().ok()
         });
         Duration::from_nanos(waits.max().unwrap_or(0))
+    }
+
+    /// The bytes of memory that it occupies. Only Linux tells.
+    pub(super) fn memory(&self) -> u64 {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()));
+        let kibibytes = |line: &str| {
+            line.strip_prefix("VmRSS:")?.split_whitespace().next()?.parse::<u64>().ok()
+        };
+        status.unwrap_or_default().lines().find_map(kibibytes).unwrap_or(0) << 10
     }
 
     /// How many lines it has written to stderr.
@@ -391,7 +418,12 @@ fn write_lines(mut stdin: ChildStdin, queue: &Receiver<Input>) {
     }
 }
 
-fn read_lines(stdout: impl Read, printed: SyncSender<Printed>, owner: &Thread) {
+fn read_lines(
+    stdout: impl Read,
+    printed: SyncSender<Printed>,
+    queued: &Weak<AtomicUsize>,
+    owner: &Thread,
+) {
     let mut stdout = BufReader::new(stdout);
     loop {
         let mut line = Vec::new();
@@ -401,6 +433,10 @@ fn read_lines(stdout: impl Read, printed: SyncSender<Printed>, owner: &Thread) {
         }
         let is_whole = line.pop_if(|last| *last == b'\n').is_some();
         let is_too_long = !is_whole && line.len() as u64 == LINE_BYTES_MAX;
+        while queued.upgrade().is_some_and(|it| it.load(Ordering::Relaxed) > BYTES_QUEUED_MAX) {
+            thread::sleep(EXIT_POLL);
+        }
+        queued.upgrade().map(|it| it.fetch_add(line.len(), Ordering::Relaxed));
         let sent = printed.send(if is_too_long { Printed::TooLong } else { Printed::Line(line) });
         owner.unpark();
         if sent.is_err() || is_too_long {

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::results::{Criterion, Ruling, Status};
 use crate::text;
 use crate::traceback::Traceback;
 
@@ -44,12 +45,25 @@ pub(super) struct Complaint {
     pub(super) text: String,
     /// The answer; `None` if there was none.
     pub(super) answer: Option<Answer>,
+    /// Whether that answer has the right receiver and the right `in_reply_to`.
+    pub(super) is_addressed: bool,
+}
+
+/// What a [`Failure`] means for the verdict. Only errors leave this module as failures.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Severity {
+    Error,
+    Warning,
+    Advice,
 }
 
 /// An error with everything that helps to find its cause.
 #[derive(Clone, Debug)]
 pub struct Failure {
     pub(super) name: String,
+    pub(super) severity: Severity,
+    /// The file of the saved run.
+    pub(super) saved: Option<PathBuf>,
     pub(super) complaint: Option<Complaint>,
     /// Whether the complaint is about an optional request that the node doesn't know at all.
     pub(super) is_unknown: bool,
@@ -99,6 +113,34 @@ pub struct Summary {
 }
 
 impl Outcome {
+    pub(super) fn not_reached(reason: &str) -> Self {
+        Self::Skip(format!("not reached; {reason}"))
+    }
+
+    /// The failure, unless it is only a warning or advice.
+    pub(super) fn error(&self) -> Option<&Failure> {
+        match self {
+            Self::Fail(failure) if failure.severity == Severity::Error => Some(failure),
+            _ => None,
+        }
+    }
+
+    pub(super) fn ruling(&self, criterion: Criterion) -> Ruling {
+        let (status, reason, saved) = match self {
+            Self::Pass { .. } => (Status::Pass, String::new(), None),
+            Self::Skip(reason) => (Status::NotReached, reason.clone(), None),
+            Self::Fail(failure) => {
+                let status = match failure.severity {
+                    Severity::Error => Status::Fail,
+                    Severity::Warning => Status::Warning,
+                    Severity::Advice => Status::Note,
+                };
+                (status, text::cut(&failure.lines()[0], STDERR_CHARS_MAX), failure.saved.clone())
+            }
+        };
+        Ruling { criterion, status, reason, saved }
+    }
+
     /// The type of the request at whose answer the case failed.
     pub(super) fn request(&self) -> Option<String> {
         let Outcome::Fail(failure) = self else { return None };
@@ -138,7 +180,12 @@ impl Outcome {
             Outcome::Pass { took } => writeln!(out, "  pass  {title} ({} ms)", took.as_millis()),
             Outcome::Skip(reason) => writeln!(out, "  skip  {title}: {reason}"),
             Outcome::Fail(failure) => {
-                writeln!(out, "  FAIL  {title}")?;
+                let label = match failure.severity {
+                    Severity::Error => "FAIL",
+                    Severity::Warning => "WARN",
+                    Severity::Advice => "note",
+                };
+                writeln!(out, "  {label}  {title}")?;
                 if let Some(complaint) = failure.complaint.as_ref().filter(|_| is_known) {
                     return writeln!(out, "        {}, as above", complaint.text);
                 }
@@ -166,6 +213,8 @@ impl Failure {
     pub(super) fn of_rule(rule: &str, text: String, messages: Vec<String>) -> Self {
         Self {
             name: rule.to_owned(),
+            severity: Severity::Error,
+            saved: None,
             complaint: None,
             is_unknown: false,
             step: text,
@@ -234,6 +283,7 @@ impl Summary {
         match outcome {
             Outcome::Pass { .. } => self.passed += 1,
             Outcome::Skip(_) => self.skipped += 1,
+            Outcome::Fail(failure) if failure.severity != Severity::Error => {}
             Outcome::Fail(failure) => {
                 self.failed += 1;
                 let why =
@@ -247,18 +297,35 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed", self.passed, self.failed)?;
-        if self.skipped > 0 {
-            write!(f, ", {} skipped", self.skipped)?;
+        Conclusion(self, &[]).fmt(f)
+    }
+}
+
+/// The last lines of a report: the summary, and the warnings among the rulings.
+pub(super) struct Conclusion<'a>(pub(super) &'a Summary, pub(super) &'a [Ruling]);
+
+impl fmt::Display for Conclusion<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(summary, rulings) = self;
+        let warnings: Vec<_> = rulings.iter().filter(|it| it.status == Status::Warning).collect();
+        write!(f, "{} passed, {} failed", summary.passed, summary.failed)?;
+        if summary.skipped > 0 {
+            write!(f, ", {} skipped", summary.skipped)?;
         }
-        if self.left_out > 0 {
-            write!(f, ", {} left out by the filter", self.left_out)?;
+        if summary.left_out > 0 {
+            write!(f, ", {} left out by the filter", summary.left_out)?;
         }
-        writeln!(f, " ({:.1} s)", self.took.as_secs_f64())?;
-        for failure in &self.failures {
+        if !warnings.is_empty() {
+            write!(f, ", {}", text::counted(warnings.len(), "warning"))?;
+        }
+        writeln!(f, " ({:.1} s)", summary.took.as_secs_f64())?;
+        for failure in &summary.failures {
             writeln!(f, "  failed: {failure}")?;
         }
-        if self.verdict() == Verdict::Unknown {
+        for warning in &warnings {
+            writeln!(f, "  WARNING: {}: {}", warning.criterion.name, warning.reason)?;
+        }
+        if summary.verdict() == Verdict::Unknown && warnings.is_empty() {
             writeln!(f, "no case ran, so nothing is known")?;
         }
         Ok(())

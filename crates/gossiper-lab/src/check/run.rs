@@ -8,7 +8,7 @@ use super::compare::cut;
 use super::difference::Pairing;
 use super::pattern::Variables;
 use super::process::{PIPES_GRACE, Printed, Process};
-use super::report::{Complaint, Failure, Outcome};
+use super::report::{Complaint, Failure, Outcome, Severity};
 use super::request::Request;
 use super::unknown::Inquiry;
 use super::{Options, Program, strict, twin};
@@ -21,6 +21,8 @@ const STDERR_LINES_SHOWN: usize = 20;
 const UNREAD_LINES_SHOWN: usize = 3;
 /// How long to wait for further lines after a failure.
 const UNREAD_GRACE: Duration = Duration::from_millis(20);
+/// In a built-in case, a node that prints this many lines before an answer floods its output.
+const SKIPPED_MAX: usize = 20_000;
 
 const NOT_FLUSHED: &str = "it prints its answers only when its buffer is full or its input ends: flush \
                            stdout after each line, in Python with print(line, flush=True)";
@@ -30,16 +32,17 @@ const READS_ALL: &str = "it answers only when its input ends: handle each line a
 /// Plays a case to a fresh process, which has ended when this returns. Fails if the program can't
 /// be started.
 pub fn run(case: &Case, program: &Program, options: &Options) -> Result<Outcome, HostError> {
-    play(case, program, options, &BTreeSet::new())
+    play(case, program, options, &BTreeSet::new(), false)
 }
 
 /// Plays a case. If it fails at one of the `optional` requests, this also finds out whether the node
-/// knows that.
+/// knows that. In a case that `is_built_in`, further fields in an answer only cause a warning.
 pub(super) fn play(
     case: &Case,
     program: &Program,
     options: &Options,
     optional: &BTreeSet<String>,
+    is_built_in: bool,
 ) -> Result<Outcome, HostError> {
     if !case.args.is_empty() && !program.takes_flags {
         return Ok(Outcome::Skip(format!(
@@ -64,6 +67,8 @@ pub(super) fn play(
         sent: Vec::new(),
         has_printed: false,
         complaint: None,
+        is_built_in,
+        warning: None,
         transcript: Vec::new(),
     };
     for (index, step) in case.steps.iter().enumerate() {
@@ -80,7 +85,9 @@ pub(super) fn play(
         let step = "after the last step (the case is exact)".to_owned();
         return Ok(Outcome::Fail(Box::new(session.fail(step, problem))));
     }
-    Ok(Outcome::Pass { took: started.elapsed() })
+    Ok(session
+        .warning
+        .map_or(Outcome::Pass { took: started.elapsed() }, |it| Outcome::Fail(Box::new(it))))
 }
 
 struct Session<'a> {
@@ -99,6 +106,8 @@ struct Session<'a> {
     has_printed: bool,
     /// The error in the answer to a request.
     complaint: Option<Complaint>,
+    is_built_in: bool,
+    warning: Option<Failure>,
     /// All lines sent and printed, for the report.
     transcript: Vec<String>,
 }
@@ -183,7 +192,17 @@ impl Session<'_> {
         may_precede: bool,
     ) -> Result<(), Problem> {
         let request = Request::answered_by(expected, &self.sent);
-        let flaw = if self.case.strict { strict::flaw(request.as_ref(), line) } else { None };
+        let mut flaw = if self.case.strict { strict::flaw(request.as_ref(), line) } else { None };
+        if let Some(text) =
+            flaw.take_if(|_| self.is_built_in && strict::is_only_surplus(request.as_ref(), line))
+        {
+            let printed = format!("printed   {}", cut(&String::from_utf8_lossy(line)));
+            self.warning.get_or_insert(Failure {
+                severity: Severity::Warning,
+                notes: vec!["Maelstrom and `gossiper test` refuse this answer.".to_owned()],
+                ..Failure::of_rule(&self.case.name, cut(&text), vec![printed])
+            });
+        }
         let is_flawed = flaw.is_some();
         let result = match flaw {
             Some(flaw) => {
@@ -206,7 +225,9 @@ impl Session<'_> {
 
     fn complain(&mut self, request: &Request, text: String, line: Option<&[u8]>) {
         let answer = line.map(strict::answer);
-        self.complaint = Some(Complaint { request: request.kind.clone(), text, answer });
+        let is_addressed = line.is_some_and(|line| request.is_answered_by(line));
+        self.complaint =
+            Some(Complaint { request: request.kind.clone(), text, answer, is_addressed });
     }
 
     /// The next printed line. The expected lines decide how long to wait, and what to report if
@@ -219,7 +240,7 @@ impl Session<'_> {
         let printed = loop {
             let printed = if self.options.quick && request(&self.sent).is_some() {
                 let start = || Process::start(&self.program.command, &self.case.args);
-                twin::await_reply(&mut self.process, &self.sent, start, self.deadline)
+                twin::await_reply(&mut self.process, &self.sent, start, self.deadline, self.limit)
             } else {
                 Ok(self.process.next_line(self.deadline))
             };
@@ -272,6 +293,9 @@ impl Session<'_> {
         let mut report: Problem =
             expected.iter().map(|e| format!("expected  {}", cut(&e.shown()))).collect();
         report.push(problem);
+        if self.is_built_in && complaint == "the node doesn't answer" {
+            report.push("if your node needs longer, raise --time-limit".into());
+        }
         Err(report)
     }
 
@@ -343,6 +367,13 @@ impl Session<'_> {
                 return result;
             }
             skipped += 1;
+            if self.is_built_in
+                && (skipped >= SKIPPED_MAX || Instant::now() >= self.deadline + self.limit)
+            {
+                return Err(vec![format!(
+                    "the node floods stdout: {skipped} other lines came instead of the answer"
+                )]);
+            }
         }
     }
 
@@ -408,6 +439,8 @@ impl Session<'_> {
         }
         Failure {
             name: self.case.name.clone(),
+            severity: Severity::Error,
+            saved: None,
             complaint: self.complaint,
             is_unknown: false,
             step,

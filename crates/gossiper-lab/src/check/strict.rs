@@ -28,6 +28,23 @@ pub(super) fn flaw(request: Option<&Request>, line: &[u8]) -> Option<String> {
     }
 }
 
+/// Whether an answer's only flaws are further fields and its `msg_id`. Maelstrom refuses such an answer, but
+/// the course's tasks don't.
+pub(super) fn is_only_surplus(request: Option<&Request>, line: &[u8]) -> bool {
+    let Some(mut message) = bare_envelope(line) else { return false };
+    let Some(Value::Object(body)) = message.get_mut("body") else { return false };
+    let is_read = request.is_some_and(|it| it.kind == "read");
+    body.retain(|name, _| name == "type" || name == "in_reply_to" || is_read && name == "messages");
+    flaw(request, message.to_string().as_bytes()).is_none()
+}
+
+/// A message without any field beside `src`, `dest`, and `body`.
+pub(super) fn bare_envelope(line: &[u8]) -> Option<Value> {
+    let mut message: Value = serde_json::from_slice(line).ok()?;
+    message.as_object_mut()?.retain(|name, _| ["src", "dest", "body"].contains(&name.as_str()));
+    Some(message)
+}
+
 /// A line as an answer.
 pub(super) fn answer(line: &[u8]) -> Answer {
     let kind = Parsed::of(line).map(|message| message.kind.into_owned()).unwrap_or_default();

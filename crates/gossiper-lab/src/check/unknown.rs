@@ -76,7 +76,8 @@ impl<S: Fn() -> io::Result<Process>> Inquiry<'_, S> {
         self.process.send(line);
         let deadline = Instant::now() + self.limit;
         while Instant::now() < deadline {
-            let printed = twin::await_reply(self.process, self.sent, &self.start, deadline);
+            let printed =
+                twin::await_reply(self.process, self.sent, &self.start, deadline, self.limit);
             let Ok(Printed::Line(line)) = printed else { return None };
             if let Ok(answer) = Parsed::of(&line)
                 && answer.dest == CLIENT

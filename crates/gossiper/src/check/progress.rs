@@ -10,7 +10,7 @@ const REFRESH: Duration = Duration::from_millis(200);
 /// A file or a pipe gets a line for each change, but at most one in this time.
 const LINE_GAP: Duration = Duration::from_secs(2);
 
-pub(super) struct Progress(Arc<Mutex<State>>);
+pub(crate) struct Progress(Arc<Mutex<State>>);
 
 struct State {
     text: String,
@@ -20,7 +20,7 @@ struct State {
 }
 
 impl Progress {
-    pub(super) fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let (last_output, is_terminal) = (Instant::now(), stderr().is_terminal());
         let state = State { text: String::new(), shown: String::new(), last_output, is_terminal };
         let state = Arc::new(Mutex::new(state));
@@ -34,7 +34,7 @@ impl Progress {
     }
 
     /// An empty text clears the line at once, so that results can follow.
-    pub(super) fn set(&self, text: &str) {
+    pub(crate) fn set(&self, text: &str) {
         let mut state = lock(&self.0);
         text.clone_into(&mut state.text);
         if text.is_empty() {

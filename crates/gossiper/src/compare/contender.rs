@@ -34,6 +34,8 @@ pub(super) fn all(programs: &[String], args: &[String]) -> Result<Vec<Contender>
             false => command.iter().chain([arg]).cloned().collect(),
         }));
     }
+    // With its placeholder filled in, a name may have become that of a source file.
+    let commands = commands.into_iter().map(program::startable).collect::<Result<Vec<_>, _>>()?;
     let short: Vec<String> = commands.iter().map(|command| short_name(command)).collect();
     let mut contenders: Vec<Contender> = Vec::new();
     for (command, name) in commands.into_iter().zip(&short) {

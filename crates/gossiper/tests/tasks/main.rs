@@ -4,9 +4,12 @@
 //! The nodes are variants of the examples. They mostly wait, so several are checked at a time.
 
 mod examples;
+mod files;
+mod grade;
 mod mistakes;
 mod mutants;
 mod page;
+mod samples;
 #[path = "../skip/mod.rs"]
 mod skip;
 mod solutions;
@@ -67,10 +70,14 @@ impl Drop for Permit {
 /// Runs `gossiper` in the repository. Returns the exit code and everything that was printed, except
 /// the lines of progress.
 fn gossiper(args: &[&str], script: &str) -> (Option<i32>, String) {
+    gossiper_in(&root(), args, script)
+}
+
+fn gossiper_in(folder: &Path, args: &[&str], script: &str) -> (Option<i32>, String) {
     let _permit = Permit::wait_for(1);
     let mut child = Command::new(GOSSIPER)
         .args(args)
-        .current_dir(root())
+        .current_dir(folder)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -97,6 +104,14 @@ impl Folder {
         let path = std::env::temp_dir().join(name);
         fs::create_dir_all(&path).unwrap();
         Self(path)
+    }
+
+    /// Writes a file that isn't executable.
+    fn write(&self, name: &str, text: &str) -> PathBuf {
+        let path = self.0.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, text).unwrap();
+        path
     }
 }
 

@@ -11,8 +11,9 @@ fn expect_failures(task: &str, mistakes: &[(Changes<'_>, &str)]) {
     let file = format!("examples/{task}.py");
     each(mistakes, |(changes, says)| {
         // A stall of the machine can hide a mistake about time.
-        let mut runs =
-            (0..5).map(|_| check(&python, &file, changes, &["--task", task, "--no-shrink"]));
+        let mut runs = (0..5).map(|_| {
+            check(&python, &file, changes, &["--task", task, "--no-shrink", "--fail-fast"])
+        });
         let first = runs.next().unwrap();
         let is_named =
             |(code, text): &(Option<i32>, String)| *code == Some(1) && text.contains(says);
@@ -21,7 +22,7 @@ fn expect_failures(task: &str, mistakes: &[(Changes<'_>, &str)]) {
             "{changes:?} doesn't fail with {says:?}: {}",
             first.1
         );
-        assert!(first.1.lines().count() < 45, "{}", first.1);
+        assert!(first.1.lines().count() < 80, "{}", first.1);
     });
 }
 
@@ -67,6 +68,13 @@ fn rounds() {
         &[
             (&[(merge, &lacking)], "so they never end"),
             (&[NO_TIMER], "makes no round for"),
+            (
+                &[(
+                    r#"merge([body["message"]])"#,
+                    &format!(r#"merge([body["message"]]); {}"#, NO_TIMER.0),
+                )],
+                "FAIL  rounds: Rounds don't become ever more frequent",
+            ),
             (&[(merge, &format!("{merge}\n            gossip_round()"))], "so they never end"),
             (
                 &[(
@@ -91,22 +99,18 @@ fn rounds() {
 
 #[test]
 fn failure() {
-    let log = r#"print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)"#;
     let ack = r#"pending.pop(body["in_reply_to"], None)"#;
     expect_failures(
         "failure",
         &[
             (&[(r#"== "check_acks":"#, r#"== "check":"#)], "doesn't answer `check_acks`"),
-            (&[("pending=awaited", "pending=len(pending)")], "but its `pending` is"),
+            (&[("pending=awaited", "pending=0")], "but its `pending` is"),
             (&[(ack, "pass")], "acknowledgement"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 0")], "which isn't its neighbor"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 500")], "no acknowledgement within 500 ms"),
             (
-                &[
-                    (log, "pass"),
-                    ("    src, body =", "    print(line, file=sys.stderr)\n    src, body ="),
-                ],
-                "without a word",
+                &[NO_TIMER, (r#"timed_out=new["failures"]"#, "timed_out=0")],
+                "its `timed_out` add up to 0",
             ),
             (&[(r#"total["direct"] += 1"#, "pass")], "direct messages, but its"),
             (&[("return children + [far", "return children or [far")], "behind the silent"),
@@ -121,6 +125,13 @@ fn hybrid() {
         "hybrid",
         &[
             (&[NO_TIMER], "gossip"),
+            (
+                &[(
+                    "        for neighbor in neighbors:\n            if neighbor != source:",
+                    "    for neighbor in neighbors:\n            if True:",
+                )],
+                "goes round in circles",
+            ),
             (&[(r#"body.get("hops", 0) + 1"#, "1")], "reports 1 hops"),
             (
                 &[fast, ("min(K, len(peers))", "min(K, len(peers)) * any(values)")],
@@ -149,7 +160,7 @@ fn a_traceback_comes_first_and_replaces_the_advice() {
         &python,
         "examples/rounds.py",
         &dies_when_empty,
-        &["--task", "rounds", "--no-shrink"],
+        &["--task", "rounds", "--no-shrink", "--fail-fast"],
     );
     let (_, failure) =
         text.split_once("FAIL  rounds: A timer makes a round").unwrap_or_else(|| panic!("{text}"));
@@ -162,7 +173,8 @@ fn a_failure_is_saved_with_its_trace_as_a_script_for_play() {
     let Some(python) = python() else { return };
     let folder = Folder::new();
     with_variant(&python, "examples/fanout.py", &[(" if peer != source]", "]")], |program| {
-        let args = ["check", program, "--task", "fanout", "--seed", "7", "--seeds", "2"];
+        let args =
+            ["check", program, "--task", "fanout", "--seed", "7", "--seeds", "2", "--fail-fast"];
         let output = Command::new(GOSSIPER).args(args).current_dir(&folder.0).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
         assert!(text.contains("--recording store/check/fanout-seed-7.play"), "{text}");
@@ -191,4 +203,28 @@ fn a_node_that_needs_its_topology_and_ends_at_unknown_requests_fails_nothing() {
     ];
     let (code, text) = check(&python, "examples/node.py", &changes, &[]);
     assert_eq!((code, text.matches("not started").count()), (Some(0), 4), "{text}");
+}
+
+#[test]
+fn a_failure_hides_no_other_rule() {
+    let Some(python) = python() else { return };
+    let changes = [
+        (" if peer != source]", "]"),
+        ("if value not in values:", "if value and value not in values:"),
+    ];
+    let (code, text) =
+        check(&python, "examples/fanout.py", &changes, &["--task", "fanout", "--no-shrink"]);
+    assert_eq!(code, Some(1), "{text}");
+    for says in [
+        "FAIL  fanout: `read` lists",
+        "FAIL  fanout: A value never goes back",
+        "pass  fanout: A known value",
+        "for each value: not reached; it builds on \"A new value goes",
+        "raise --time-limit",
+    ] {
+        assert!(text.contains(says), "{says}: {text}");
+    }
+    // The `read` that lacks the value is later than the value.
+    let mut excerpt = text.lines().skip_while(|it| !it.contains("doesn't list it"));
+    assert!(excerpt.nth(2).unwrap().contains("read_ok"), "{text}");
 }

@@ -62,7 +62,9 @@ fn the_page_on_the_check_shows_what_it_prints() {
     assert!(!sessions.is_empty());
     each(&sessions, |session| {
         // How far a scenario shrinks depends on the machine's speed, and so do its nodes and values.
-        let is_settled = |line: &&str| !line.contains("The scenario, ");
+        // The commands below a failure name the interpreter that this test has chosen.
+        let is_settled =
+            |line: &&str| !line.contains("The scenario, ") && !line.contains("gossiper play");
         let plain = |line: &str| timeless(line).replace(|it: char| it.is_ascii_digit(), "");
         let [shown, printed] = run(&python, session).map(|text| {
             text.lines().filter(is_certain).filter(is_settled).map(plain).collect::<Vec<_>>()

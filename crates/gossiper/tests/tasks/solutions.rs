@@ -15,13 +15,13 @@ fn expect_pass(task: &str, (code, text): (Option<i32>, String)) {
 fn each_example_passes_its_task_and_fails_no_other() {
     let Some(python) = python() else { return };
     each(&TASKS, |task| {
-        expect_pass(task, check(&python, &format!("examples/{task}.py"), &[], &[]))
+        expect_pass(task, check(&python, &format!("examples/{task}.py"), &[], &["--strict"]))
     });
 }
 
 #[test]
 fn gossipers_own_node_passes_every_task() {
-    each(&TASKS, |task| expect_pass(task, gossiper(&["check", "--task", task], "")));
+    each(&TASKS, |task| expect_pass(task, gossiper(&["check", "--task", task, "--strict"], "")));
 }
 
 #[test]
@@ -63,13 +63,22 @@ fn every_choice_that_a_task_leaves_passes() {
             bypass_overdue()"#;
     let to_everyone =
         ("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:");
-    let variants: [(&str, Changes<'_>); 16] = [
+    let variants: [(&str, Changes<'_>); 17] = [
         // Every 50 ms, the node sends all forwards again that have no acknowledgement yet.
         ("failure", &[("        with lock:\n            bypass_overdue()", retry)]),
         ("rounds", &[(merge, pull), ("else 1.0", "else 0.1")]),
         ("rounds", &[(merge, round_on_news), ("else 1.0", "else 0.1")]),
         ("failure", &[slow]),
         ("fanout", &[("K = 2", "K = 1")]),
+        // A push names all nodes that the value has passed, and the receiver leaves them out.
+        (
+            "fanout",
+            &[
+                ("if peer != source]", "if peer not in hops]"),
+                ("hops=0", "hops=[]"),
+                ("0) + 1", "0) + [src]"),
+            ],
+        ),
         (
             "fanout",
             &[
@@ -138,6 +147,63 @@ fn every_choice_that_a_task_leaves_passes() {
 }
 
 #[test]
+fn other_readings_of_a_task_pass_with_a_note_and_fail_only_a_strict_check() {
+    let Some(python) = python() else { return };
+    let log = r#"print(f"{neighbor} didn't acknowledge {push['message']}", file=sys.stderr)"#;
+    let readings: [(&str, Changes<'_>, &[&str]); 3] = [
+        // `check_acks` reports only what it finds itself, and `pending` what is left.
+        (
+            "failure",
+            &[
+                (r#"== "check_acks":"#, "== \"check_acks\":\n            reported = total.copy()"),
+                ("pending=awaited", "pending=len(pending)"),
+                ("if neighbor != source:", "if True:"),
+            ],
+            &["The counters mean", "A value goes neither back"],
+        ),
+        // The counters count neighbors, in running totals. Forwards are called gossip.
+        (
+            "failure",
+            &[
+                ("import json", "import json\nsilent = set()"),
+                (log, "silent.add(neighbor)"),
+                (r#"total["failures"] += 1"#, r#"total["failures"] = len(silent)"#),
+                ("total - reported,", "total,"),
+                ("pending=awaited", "pending=len({it[1] for it in pending.values()})"),
+                (r#"{"type": "broadcast","#, r#"{"type": "gossip","#),
+                (r#"== "broadcast":"#, r#"in ("broadcast", "gossip"):"#),
+            ],
+            &["The counters mean", "Each failed forward is logged"],
+        ),
+        // The tree's copy travels on with its own hops, even if gossip was faster. Gossip has no hops.
+        (
+            "hybrid",
+            &[
+                ("import json", "import json\nrelayed = set()"),
+                (
+                    "        for neighbor in",
+                    "    if path == 'tree' and value not in relayed:\n        relayed.add(value)\n        for neighbor in",
+                ),
+                ("hops=1)", "hops=-1)"),
+                ("INTERVAL = 1.0", "INTERVAL = 0.2"),
+            ],
+            &["A value from gossip has"],
+        ),
+    ];
+    each(&readings, |(task, changes, notes)| {
+        let (code, text) =
+            check(&python, &format!("examples/{task}.py"), changes, &["--task", task]);
+        for note in *notes {
+            assert!(text.contains(&format!("  note  {task}: {note}")), "{note}: {text}");
+        }
+        expect_pass(task, (code, text));
+    });
+    let args = ["--task", "failure", "--strict", "--fail-fast", "--no-shrink"];
+    let (code, text) = check(&python, "examples/failure.py", &[(log, "pass")], &args);
+    assert!(code == Some(1) && text.contains("times out without a word"), "{text}");
+}
+
+#[test]
 fn a_node_that_draws_peers_for_its_own_reasons_fails_fanout_only_if_it_is_named() {
     let Some(python) = python() else { return };
     // It sends each value twice, to make up for losses.
@@ -145,8 +211,12 @@ fn a_node_that_draws_peers_for_its_own_reasons_fails_fanout_only_if_it_is_named(
     let (code, text) = check(&python, "examples/fanout.py", &twice, &["--filter", "fanout"]);
     assert_eq!(code, Some(0), "{text}");
     assert!(text.contains("skip  fanout: not solved") && !text.contains("FAIL"), "{text}");
-    let (code, text) =
-        check(&python, "examples/fanout.py", &twice, &["--task", "fanout", "--no-shrink"]);
+    let (code, text) = check(
+        &python,
+        "examples/fanout.py",
+        &twice,
+        &["--task", "fanout", "--no-shrink", "--fail-fast"],
+    );
     assert_eq!(code, Some(1), "{text}");
 }
 
@@ -165,8 +235,12 @@ fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
     let Some(python) = python() else { return };
     let (code, text) = check(&python, "examples/starter.py", &[], &[]);
     assert_eq!((code, text.matches("not started").count()), (Some(0), 4), "{text}");
-    let (code, text) =
-        check(&python, "examples/starter.py", &[], &["--task", "fanout", "--no-shrink"]);
+    let (code, text) = check(
+        &python,
+        "examples/starter.py",
+        &[],
+        &["--task", "fanout", "--no-shrink", "--fail-fast"],
+    );
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("send it in a `gossip` to K of the other `node_ids`"), "{text}");
     let (code, text) =

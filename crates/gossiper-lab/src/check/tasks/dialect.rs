@@ -48,12 +48,14 @@ impl Shape {
 /// The message formats of a program, as the checker has learned them during one run.
 pub(super) struct Dialect {
     task: Task,
-    /// The shapes of a hybrid node's forwards. A run of their own finds them.
+    /// The shapes in which the program passes on a new value. A run of their own finds them.
     forwards: Vec<Shape>,
     /// The types that have brought a value to a node that hadn't sent it.
     offers: BTreeSet<String>,
     /// The types that have acknowledged a value without a word such as `ack`.
     echoes: BTreeSet<String>,
+    /// The shapes that are named like gossip, and were sent when no forward can have timed out.
+    gossip: BTreeSet<Shape>,
     issued: BTreeSet<Value>,
     /// The places in a body, such as `.payload.v`, at which values were seen. The value 0 counts
     /// only there, because a count of hops may be 0 too.
@@ -71,6 +73,7 @@ impl Dialect {
             forwards,
             offers: BTreeSet::new(),
             echoes: BTreeSet::new(),
+            gossip: BTreeSet::new(),
             issued: BTreeSet::new(),
             places: PLACES.map(String::from).into(),
             tuples: BTreeSet::new(),
@@ -81,6 +84,10 @@ impl Dialect {
     /// From now on, messages may carry this value.
     pub(super) fn issue(&mut self, value: Value) {
         self.issued.insert(value);
+    }
+
+    pub(super) fn is_issued(&self, value: Value) -> bool {
+        self.issued.contains(&value)
     }
 
     /// Finds the fields and the values of a body.
@@ -175,7 +182,15 @@ impl Dialect {
     /// The purpose of a message between nodes. It `is_echo` if its receiver has just sent all its values to
     /// its sender. A type that only ever does so is an acknowledgement, whatever it is called. `is_echo` learns
     /// whether the type has been one before: load may delay such a message for any time.
-    pub(super) fn role(&mut self, message: &Message, is_echo: impl FnOnce(bool) -> bool) -> Role {
+    ///
+    /// A name decides only where the behavior doesn't: a forward may be called `gossip`, and so may a single
+    /// value that the sender `may_bypass` with.
+    pub(super) fn role(
+        &mut self,
+        message: &Message,
+        may_bypass: bool,
+        is_echo: impl FnOnce(bool) -> bool,
+    ) -> Role {
         let kind = message.kind().to_ascii_lowercase();
         let is_reply_word = |word: &str| word == "ok" || word.starts_with("ack");
         if !message.fields["in_reply_to"].is_null() || kind.split(['_', '-']).any(is_reply_word) {
@@ -189,13 +204,20 @@ impl Dialect {
         };
         let is_direct = shape.says(&["direct", "bypass", "retry"]);
         let is_hybrid = self.task == Task::Hybrid && !self.forwards.is_empty();
-        if is_gossip {
+        // One value in a field of its own may be a direct delivery under any name.
+        let mut fields = message.fields.as_object().into_iter().flatten();
+        let is_single = message.values.len() == 1 && fields.all(|(_, field)| !field.is_null());
+        let is_forward = self.forwards.contains(&shape) && !message.values.is_empty();
+        let is_bypass =
+            self.task == Task::Failure && may_bypass && is_single && !self.gossip.contains(&shape);
+        if is_gossip && !is_forward && !is_bypass {
+            self.gossip.insert(shape);
             return Role::Gossip;
         }
         if message.values.is_empty() {
             return if is_hybrid { Role::Gossip } else { Role::Other };
         }
-        let has_kind = self.forwards.iter().any(|forward| forward.kind == shape.kind);
+        let has_kind = is_hybrid && self.forwards.iter().any(|forward| forward.kind == shape.kind);
         if !is_direct
             && !has_kind
             && !self.offers.contains(&kind)
@@ -205,10 +227,7 @@ impl Dialect {
             return Role::Reply;
         }
         self.offers.insert(kind);
-        // One value in a field of its own may be a direct delivery under any name.
-        let mut fields = message.fields.as_object().into_iter().flatten();
-        let is_single = message.values.len() == 1 && fields.all(|(_, field)| !field.is_null());
-        if !is_hybrid || is_direct || self.forwards.contains(&shape) {
+        if !is_hybrid || is_direct || is_forward {
             Role::Push
         } else if has_kind || is_single {
             Role::Unclear
@@ -266,7 +285,7 @@ mod tests {
             (r#","in_reply_to":4"#, Role::Reply),
         ] {
             let message = read(&mut dialect, &format!("{forward}{more}}}"));
-            assert_eq!(dialect.role(&message, |_| false), role, "{more}");
+            assert_eq!(dialect.role(&message, false, |_| false), role, "{more}");
         }
     }
 }

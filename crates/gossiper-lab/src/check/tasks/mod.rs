@@ -3,7 +3,7 @@
 //! `generate` makes scenarios from a seed. The `player` plays one to copies of the program, with the
 //! checker as their `network`, and records a `trace`. The `rules` judge that trace, and know nothing
 //! else. `search` plays many scenarios, and makes one that fails smaller with `shrink`. `save` turns the
-//! run into a script for `gossiper play`.
+//! run into a script for `gossiper play`, and `verdicts` gives each rule its outcome.
 //!
 //! A sound node must pass on any machine, which takes four precautions:
 //!
@@ -17,6 +17,7 @@
 //! - **Chance is bounded** beside each constant that it depends on. All bounds of a task add up to
 //!   less than one in a million.
 
+mod capacity;
 mod dialect;
 mod flood;
 mod generate;
@@ -29,20 +30,21 @@ mod scenario;
 mod search;
 mod shrink;
 mod trace;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use self::dialect::Shape;
-use self::message::Role;
-use self::network::Stop;
-use self::player::Run;
-use super::report::{Failure, Outcome};
-use super::{Options, Program};
-use crate::text::counted;
-use crate::traceback::Traceback;
+use self::message::{Message, Node, Role};
+use self::player::Aim;
+use self::search::Evidence;
+use self::trace::Trace;
+use self::verdicts::{Verdicts, describe};
+use super::results::{Criterion, Source};
+use super::{Case, Options, Program};
 
 /// A task of the course on gossip protocols.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -66,6 +68,13 @@ pub struct Search<'a> {
     pub seeds: u64,
     /// Whether to make a scenario that fails smaller.
     pub shrinks: bool,
+    /// Whether warnings and advice fail a node.
+    pub is_strict: bool,
+    /// Whether the first failure ends the check of its task.
+    pub fails_fast: bool,
+    /// The samples as the course has published them, if the cases are the built-in ones. Those of a
+    /// task have the same order as its cases.
+    pub published: Option<&'a [Case]>,
     /// Where to save a run that fails.
     pub folder: Option<&'a Path>,
     /// A callback that reports what the check is waiting for. It gets an empty text before each
@@ -75,7 +84,16 @@ pub struct Search<'a> {
 
 impl Default for Search<'_> {
     fn default() -> Self {
-        Self { seed: 1, seeds: 1, shrinks: true, folder: None, progress: &|_| {} }
+        Self {
+            seed: 1,
+            seeds: 1,
+            shrinks: true,
+            is_strict: false,
+            fails_fast: false,
+            published: None,
+            folder: None,
+            progress: &|_| {},
+        }
     }
 }
 
@@ -84,16 +102,35 @@ struct Subject<'a> {
     task: Task,
     program: &'a Program,
     time_limit: Duration,
-    /// The shapes of a hybrid node's forwards, once they are known.
+    is_strict: bool,
+    /// The shapes in which it passes on a new value, once they are known.
     forwards: Vec<Shape>,
+    /// A bit for each rule that it is proven to break. All runs share these bits.
+    broken: AtomicU32,
 }
 
-/// The outcome of each rule, or only that of the broken one, and a remark about the whole search.
-pub(super) struct Verdicts {
-    /// The lines that show a node's traceback, if there was one.
-    pub(super) traceback: Vec<String>,
-    pub(super) rules: Vec<(&'static str, Outcome)>,
-    pub(super) remark: Option<String>,
+impl<'a> Subject<'a> {
+    fn new(task: Task, program: &'a Program, options: &Options) -> Self {
+        let (time_limit, broken) = (options.time_limit, AtomicU32::new(0));
+        Self { task, program, time_limit, is_strict: false, forwards: Vec::new(), broken }
+    }
+
+    fn set_broken(&self, rule: usize) {
+        self.broken.fetch_or(1 << rule, Ordering::Relaxed);
+    }
+
+    fn is_broken(&self, rule: usize) -> bool {
+        self.broken.load(Ordering::Relaxed) & (1 << rule) != 0
+    }
+
+    fn broken_premise(&self, rule: usize) -> Option<usize> {
+        rules::broken_premise(self.task, rule, &|it| self.is_broken(it))
+    }
+
+    /// Whether the program fails the check if it breaks this rule.
+    fn fails_by(&self, rule: usize) -> bool {
+        self.is_strict || !rules::of(self.task)[rule].is_advice()
+    }
 }
 
 impl Task {
@@ -110,7 +147,17 @@ impl Task {
         }
     }
 
-    /// Searches for a run in which the program breaks a rule.
+    /// The task's rules and its advice, in the order of the report.
+    #[doc(hidden)]
+    pub fn rules(self) -> impl Iterator<Item = Criterion> {
+        rules::of(self).iter().map(|rule| Criterion {
+            id: rule.id.to_owned(),
+            name: rule.sentence.to_owned(),
+            source: if rule.is_advice() { Source::Advice } else { Source::Task },
+        })
+    }
+
+    /// Searches for runs in which the program breaks the rules.
     pub(super) fn search(
         self,
         program: &Program,
@@ -119,73 +166,34 @@ impl Task {
     ) -> Verdicts {
         let started = Instant::now();
         let mut subject =
-            Subject { task: self, program, time_limit: options.time_limit, forwards: Vec::new() };
-        if self == Self::Hybrid {
-            (search.progress)("hybrid: waiting for the first forwards");
-            subject.forwards = forwards(&subject);
-        }
-        let rules = rules::of(self);
-        let (mut cases, mut played, mut traceback) = (vec![0; rules.len()], 0, None);
-        let (mut suspects, mut cut_short) = (BTreeSet::new(), 0);
-        for seed in (0..search.seeds).map(|offset| search.seed.wrapping_add(offset)) {
-            let say =
-                |what: &str| (search.progress)(&format!("{}, seed {seed}: {what}", self.name()));
-            let found = search::find(&subject, &generate::scenarios(self, seed), &say, |run| {
-                played += 1;
-                cases.iter_mut().zip(&run.cases).for_each(|(sum, cases)| *sum += cases);
-                suspects.extend(run.broken_rule());
-                cut_short += usize::from(matches!(run.stop, Some(Stop::Full)));
-                traceback = traceback.take().or_else(|| run.traceback());
-            });
-            if let Some(run) = found {
-                let run = if search.shrinks { search::shrink(&subject, run, &say) } else { run };
-                return Verdicts {
-                    rules: vec![failure(&subject, &run, seed, search.folder)],
-                    traceback: describe(run.traceback().or(traceback)),
-                    remark: None,
-                };
+            Subject { is_strict: search.is_strict, ..Subject::new(self, program, options) };
+        let mut evidence = Evidence::default();
+        if self != Self::Rounds {
+            (search.progress)(&format!("{}: waiting for the first forwards", self.name()));
+            let probe = player::observe(&subject, &generate::probe(self));
+            subject.forwards = forwards(&probe.trace);
+            if probe.breaches.values().any(|it| it.violation.ends_search) {
+                evidence.add(&subject, search.seed, probe.into(), &|_| {});
             }
         }
-        let outcome = |place: usize| match cases[place] {
-            _ if suspects.contains(&place) => Outcome::Skip(
-                "one run seemed to break it, but two reruns didn't; this machine may be busy"
-                    .into(),
-            ),
-            0 => Outcome::Skip(
-                "no run has put it to the test; this machine or this program may be too slow"
-                    .into(),
-            ),
-            _ => Outcome::Pass { took: started.elapsed() },
-        };
-        let seeds = match search.seeds {
-            1 => format!("seed {}", search.seed),
-            count => format!("{count} seeds"),
-        };
-        let cut_short = match cut_short {
-            0 => String::new(),
-            count => format!(", but {count} ended early, because the nodes send so many messages"),
-        };
-        let remark = format!(
-            "{} from {seeds} proved no rule broken{cut_short} ({:.1} s); --seeds tries more",
-            counted(played, "scenario"),
-            started.elapsed().as_secs_f64()
-        );
-        let rules = rules.iter().enumerate().map(|(place, rule)| (rule.sentence, outcome(place)));
-        Verdicts { traceback: describe(traceback), rules: rules.collect(), remark: Some(remark) }
+        let aim = if search.fails_fast { Aim::FirstFailure } else { Aim::EveryRule };
+        for seed in (0..search.seeds).map(|offset| search.seed.wrapping_add(offset)) {
+            if evidence.broken.keys().any(|&rule| subject.fails_by(rule)) {
+                break;
+            }
+            let say =
+                |what: &str| (search.progress)(&format!("{}, seed {seed}: {what}", self.name()));
+            evidence.gather(&subject, seed, aim, &say);
+        }
+        Verdicts::new(&subject, evidence, search, started.elapsed())
     }
-}
-
-fn describe(traceback: Option<(message::Node, Traceback)>) -> Vec<String> {
-    let Some((node, Traceback { error, lines, .. })) = traceback else { return Vec::new() };
-    let lines = lines.iter().map(|line| format!("  | {line}"));
-    [format!("{node} wrote a traceback to stderr: {error}")].into_iter().chain(lines).collect()
 }
 
 /// Whether a program pushes different values to different peers. Fanout has no request of its own, so
 /// this is the only sign that the task was started. Otherwise, returns the lines of a traceback, if any.
 pub(super) fn probe_fanout(program: &Program, options: &Options) -> Result<(), Vec<String>> {
     let task = Task::Fanout;
-    let subject = Subject { task, program, time_limit: options.time_limit, forwards: Vec::new() };
+    let subject = Subject::new(task, program, options);
     let run = player::observe(&subject, &generate::probe(task));
     let trace = &run.trace;
     let receivers =
@@ -194,70 +202,25 @@ pub(super) fn probe_fanout(program: &Program, options: &Options) -> Result<(), V
     let chooses = choices
         .iter()
         .any(|one| choices.iter().any(|other| !one.is_subset(other) && !other.is_subset(one)));
-    if chooses { Ok(()) } else { Err(describe(run.traceback())) }
+    if chooses { Ok(()) } else { Err(describe(run.traceback)) }
 }
 
-/// The shapes in which an origin and a relay first send most values to the next node of a line.
-fn forwards(subject: &Subject<'_>) -> Vec<Shape> {
-    let trace = player::observe(subject, &generate::probe(Task::Hybrid)).trace;
-    let usual = |(node, log): (&message::Node, &trace::NodeLog)| {
-        let mut votes: BTreeMap<Shape, usize> = BTreeMap::new();
-        for known in log.values.values() {
-            let first = trace
-                .all(&known.pushes)
-                .find(|it| it.role == Role::Push && it.to == message::Node(node.0 + 1));
-            first.into_iter().for_each(|it| *votes.entry(Shape::of(it)).or_default() += 1);
+/// The shapes in which the nodes of a probe first pass on most values: to the next node of a line, or
+/// to any peer without a tree.
+fn forwards(trace: &Trace) -> Vec<Shape> {
+    let usual = |(&node, log): (&Node, &trace::NodeLog)| {
+        let is_onward = |it: &&Message| trace.cluster.tree.is_none() || it.to == Node(node.0 + 1);
+        let mut votes: BTreeMap<(bool, Shape), usize> = BTreeMap::new();
+        for (&value, known) in &log.values {
+            // A node without any other forward may call its forwards gossip. They carry only the new value.
+            let gossip = trace.all(&log.gossip).filter(|it| *it.values == [value] && !it.is_timed);
+            if let Some(first) = trace.all(&known.pushes).chain(gossip).find(is_onward) {
+                *votes.entry((first.role == Role::Push, Shape::of(first))).or_default() += 1;
+            }
         }
-        votes.into_iter().max_by_key(|&(_, votes)| votes).map(|(shape, _)| shape)
+        votes.retain(|(is_push, _), votes| *is_push || *votes * 2 > log.values.len().max(2));
+        let winner = votes.into_iter().max_by_key(|&((is_push, _), votes)| (is_push, votes));
+        winner.map(|((_, shape), _)| shape)
     };
     trace.logs.iter().filter_map(usual).collect()
-}
-
-/// Describes the rule that a run breaks, and saves the run.
-fn failure(
-    subject: &Subject<'_>,
-    run: &Run,
-    seed: u64,
-    folder: Option<&Path>,
-) -> (&'static str, Outcome) {
-    let Some(Stop::Broken(rule, violation)) = &run.stop else {
-        unreachable!("the search returns only such runs")
-    };
-    let rule = &rules::of(subject.task)[*rule];
-    // The nodes that the violation names come first.
-    let words: Vec<&str> = violation.text.split(|it: char| !it.is_alphanumeric()).collect();
-    let logs = run.stderr.iter().filter(|(_, (_, lines))| !lines.is_empty());
-    let log = logs.min_by_key(|(node, (traceback, _))| {
-        (
-            traceback.is_none(),
-            words.iter().position(|&word| word == node.to_string()).unwrap_or(usize::MAX),
-        )
-    });
-    let has_traceback = log.is_some_and(|(_, (traceback, _))| traceback.is_some());
-    let text = match violation.advice.as_str() {
-        advice if advice.is_empty() || has_traceback => violation.text.clone(),
-        advice => format!("{}; {advice}", violation.text),
-    };
-    let messages = run.trace.all(&violation.messages).map(ToString::to_string).collect();
-    let mut failure = Failure::of_rule(rule.sentence, text, messages);
-    if let Some((node, (traceback, lines))) = log {
-        (failure.stderr_of, failure.stderr) = (Some(node.to_string()), lines.clone());
-        failure.traceback.clone_from(traceback);
-    }
-    failure.notes.push(rule.provenance());
-    failure.notes.push(format!("The scenario, from seed {seed}: {}.", run.scenario.summary()));
-    if let Some(folder) = folder {
-        let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));
-        let mut recording =
-            save::recording(&subject.program.command.join(" "), run, rule, violation);
-        recording.head.title = format!("task {}, seed {seed}", subject.task.name());
-        match fs::create_dir_all(folder).and_then(|()| recording.save(&path)) {
-            Ok(()) => failure.notes.extend([
-                format!("Watch this run: gossiper play --web --recording {}", path.display()),
-                format!("Run it again: gossiper play YOUR_NODE < {} (your node's own chance and timers may differ)", path.display()),
-            ]),
-            Err(error) => failure.notes.push(format!("The run can't be saved as {}: {error}.", path.display())),
-        }
-    }
-    (rule.sentence, Outcome::Fail(Box::new(failure)))
 }

@@ -1,12 +1,12 @@
 //! Copies of a program, and the network between them. It records all that happens in a [`Trace`].
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 
+use super::capacity::Gauge;
 use super::dialect::Dialect;
 use super::message::{End, Id, Message, Node, Role, Value};
 use super::rules::Violation;
@@ -14,6 +14,7 @@ use super::scenario::{Faults, Scenario};
 use super::trace::{Barrier, Trace};
 use super::{Subject, Task, flood};
 use crate::check::process::{Printed, Process};
+use crate::check::strict;
 use crate::lines;
 use crate::recording::Cause;
 use crate::seed::Stream;
@@ -28,6 +29,8 @@ const FILLS_MAX: u32 = 16;
 /// A copy that doesn't even answer `init` or `read` hangs after this many time limits. It has
 /// answered both in the samples, so a slow machine is the likelier cause.
 const HANG_FACTOR: u32 = 6;
+/// The same for a copy that has spent most of its start waiting for a CPU.
+const STARVED_FACTOR: u32 = 30;
 /// The network looks for a flood whenever the trace has grown by this many messages.
 const FLOOD_EVERY: usize = 25_000;
 /// A run ends without a verdict when its trace has more messages, or more bytes.
@@ -39,23 +42,26 @@ const GOSSIP_WEIGHT_MAX: usize = 2000;
 /// A node gets a value in this many pushes at most. So a value that circles breaks its rule, instead of
 /// burying the cluster.
 const COPIES_MAX: usize = 64;
+/// The limit once the nodes have failed for circling values, when further copies prove nothing new.
+const COPIES_AFTER_FAILURE: usize = 4;
 /// All gossip is lost while a barrier has taken longer than this.
 const BACKLOG: Duration = Duration::from_secs(1);
 
 /// Why a run ends early.
 pub(super) enum Stop {
-    /// The rule at this place of the task's list is broken.
-    Broken(usize, Violation),
-    /// The trace is too large to go on.
+    /// A node has broken the rule about its conduct, which the network itself checks.
+    Misconduct(Violation),
+    /// The run has broken the rule that it was played for.
+    Found,
+    /// The trace is too large, or the nodes too slow, to go on.
     Full,
     /// Nobody needs the result any more.
     Cancelled,
 }
 
 impl From<Violation> for Stop {
-    /// The network itself checks the first rule of every task, about a node's conduct.
     fn from(violation: Violation) -> Self {
-        Self::Broken(0, violation)
+        Self::Misconduct(violation)
     }
 }
 
@@ -64,7 +70,9 @@ pub(super) type Played<T = ()> = Result<T, Stop>;
 /// A cluster in which the checker is the network and the clients. Messages move only during calls.
 pub(super) struct Network<'a> {
     subject: &'a Subject<'a>,
-    is_cancelled: &'a AtomicBool,
+    gauge: &'a Gauge,
+    /// Whether the nodes are known to pass on values without end.
+    pub(super) is_circling: bool,
     pub(super) trace: Trace,
     pub(super) dialect: Dialect,
     pub(super) copies: BTreeMap<Node, Process>,
@@ -92,14 +100,11 @@ pub(super) struct Network<'a> {
 }
 
 impl<'a> Network<'a> {
-    pub(super) fn new(
-        subject: &'a Subject<'a>,
-        scenario: &Scenario,
-        is_cancelled: &'a AtomicBool,
-    ) -> Self {
+    pub(super) fn new(subject: &'a Subject<'a>, scenario: &Scenario, gauge: &'a Gauge) -> Self {
         Self {
             subject,
-            is_cancelled,
+            gauge,
+            is_circling: false,
             trace: Trace::new(subject.task, scenario.cluster.clone(), subject.time_limit),
             dialect: Dialect::new(subject.task, subject.forwards.clone()),
             copies: BTreeMap::new(),
@@ -131,7 +136,15 @@ impl<'a> Network<'a> {
                 json!({"type": "init", "node_id": node.to_string(), "node_ids": names}),
             );
         }
-        self.await_or_hang("init", |network| network.open.keys().next().copied())
+        self.await_or_hang("init", |network| network.open.keys().next().copied())?;
+        self.gauge.on_started(self.copies.values().map(Process::memory).max().unwrap_or(0));
+        Ok(())
+    }
+
+    /// A barrier that puts every answer into the trace, even if its list hasn't changed.
+    pub(super) fn read_again(&mut self) -> Played {
+        self.lists.clear();
+        self.barrier()
     }
 
     /// Changes the network after this many further messages between nodes.
@@ -203,14 +216,42 @@ impl<'a> Network<'a> {
         kind: &str,
         missing: impl Fn(&Self) -> Option<(End, u64)>,
     ) -> Played {
-        let limit = self.subject.time_limit.saturating_mul(HANG_FACTOR);
+        let limit = self.subject.time_limit;
         self.asked = Some(Instant::now());
-        self.run_until(Instant::now() + limit, |network| missing(network).is_none())?;
+        self.gauge.on_asked();
+        let (mut waits, mut starved) = (0, BTreeMap::new());
+        loop {
+            let since = self.trace.messages.len();
+            self.run_until(Instant::now() + limit, |network| missing(network).is_none())?;
+            let Some((_, number)) = missing(self) else { break };
+            let copy = self.copies.iter().rev().nth((self.numbers[0] - number) as usize);
+            let (&node, process) = copy.expect("each copy got one request");
+            waits += 1;
+            let earlier = starved.insert(node, process.starved()).unwrap_or_default();
+            let is_starved = starved[&node] > earlier + limit / 2;
+            // A node that works through a backlog doesn't hang. The scenario is too much for the machine.
+            let mut sent =
+                self.trace.messages[since..].iter().filter(|it| it.from == node && !it.is_injected);
+            if kind != "init" && waits > 1 && sent.any(|it| is_starved || it.role == Role::Reply) {
+                self.refuse_flood()?;
+                return Err(Stop::Full);
+            }
+            if waits >= if kind == "init" && is_starved { STARVED_FACTOR } else { HANG_FACTOR } {
+                let violation =
+                    self.ended(node, format!("{node} hangs: it hasn't answered `{kind}`"));
+                return Err(
+                    Violation { ends_search: true, ..violation.waited(limit * waits) }.into()
+                );
+            }
+        }
+        self.gauge.on_answered();
         self.asked = None;
-        let Some((_, number)) = missing(self) else { return Ok(()) };
-        let node = self.copies.keys().rev().nth((self.numbers[0] - number) as usize);
-        let node = *node.expect("each copy got one request");
-        Err(self.ended(node, format!("{node} hangs: it hasn't answered `{kind}` within {limit:?}")))
+        Ok(())
+    }
+
+    fn refuse_flood(&self) -> Played {
+        flood::find(&self.trace)
+            .map_or(Ok(()), |it| Err(Violation { ends_search: true, ..it }.into()))
     }
 
     /// Carries messages until `is_done`, or until the deadline. Returns whether it is done.
@@ -222,7 +263,7 @@ impl<'a> Network<'a> {
         /// A copy that prints without end must not keep the others waiting.
         const LINES_MAX: usize = 256;
         loop {
-            if self.is_cancelled.load(Ordering::Relaxed) {
+            if self.gauge.is_cancelled() {
                 return Err(Stop::Cancelled);
             }
             let mut is_idle = true;
@@ -248,7 +289,8 @@ impl<'a> Network<'a> {
                 return Ok(is_done(self));
             }
             if is_idle {
-                // A copy's next line unparks this thread.
+                // A copy's next line unparks this thread, but a cancellation doesn't.
+                let wake = wake.min(Instant::now() + BACKLOG);
                 thread::park_timeout(wake.saturating_duration_since(Instant::now()));
             }
         }
@@ -269,14 +311,14 @@ impl<'a> Network<'a> {
                 None => format!("{node} has closed its stdout"),
             },
         };
-        Err(self.ended(node, text))
+        Err(self.ended(node, text).into())
     }
 
     /// A violation with the last messages that a node was sent.
-    fn ended(&self, node: Node, text: String) -> Stop {
+    fn ended(&self, node: Node, text: String) -> Violation {
         let received =
             self.trace.messages.iter().rev().filter(|it| it.to == node && it.lost.is_none());
-        Violation::new(text, received.take(3)).into()
+        Violation::new(text, received.take(3))
     }
 
     fn on_line(&mut self, node: Node, line: &[u8]) -> Played {
@@ -289,7 +331,16 @@ impl<'a> Network<'a> {
             ((1..=max).contains(&number) && end.to_string() == dest).then_some(end)
         };
         let name = node.to_string();
-        let (parsed, to) = lines::read(line, &name, find).map_err(|what| {
+        let bare;
+        let mut read = lines::read(line, &name, find);
+        // Further fields are a warning in the samples, and no failure here.
+        if read.is_err()
+            && let Some(message) = strict::bare_envelope(line)
+        {
+            bare = message.to_string();
+            read = lines::read(bare.as_bytes(), &name, find).or(read);
+        }
+        let (parsed, to) = read.map_err(|what| {
             let sentence = Misconducts::default().note(&name, what).map(ToString::to_string);
             Violation::new(sentence.unwrap_or_default(), [])
         })?;
@@ -307,7 +358,9 @@ impl<'a> Network<'a> {
                 true => self.trace.came_from(node, peer, &message.values),
                 false => self.trace.may_acknowledge(node, peer, &message.values),
             };
-            message.role = self.dialect.role(&message, is_echo);
+            let may_bypass =
+                message.values.first().is_some_and(|&it| self.trace.may_bypass(node, it));
+            message.role = self.dialect.role(&message, may_bypass, is_echo);
         }
         let id = self.trace.add(message);
         self.bytes += line.len();
@@ -318,7 +371,8 @@ impl<'a> Network<'a> {
                 let text = format!("{node} must answer `{kind}` with `{kind}_ok`");
                 return Err(Violation::new(text, [&self.trace[request], &self.trace[id]]).into());
             }
-        } else if to == node {
+        } else if to == node && self.subject.task != Task::Failure {
+            // The other tasks ask for peers, but a direct message may go to every node.
             let violation =
                 Violation::new(format!("{node} sends a message to itself"), [&self.trace[id]]);
             return Err(violation.advise("leave its own name out of its peers").into());
@@ -331,7 +385,7 @@ impl<'a> Network<'a> {
         let is_full = id > MESSAGES_MAX || self.bytes > BYTES_MAX;
         if is_full || id >= self.searched + FLOOD_EVERY {
             self.searched = id;
-            flood::find(&self.trace).map_or(Ok(()), Err)?;
+            self.refuse_flood()?;
         }
         if is_full { Err(Stop::Full) } else { Ok(()) }
     }
@@ -414,7 +468,8 @@ impl<'a> Network<'a> {
                 .get(value)
                 .map_or(0, |it| it.arrivals.len() + it.repeats.len())
         };
-        if is_push && message.values.iter().all(|value| copies(value) >= COPIES_MAX) {
+        let copies_max = if self.is_circling { COPIES_AFTER_FAILURE } else { COPIES_MAX };
+        if is_push && message.values.iter().all(|value| copies(value) >= copies_max) {
             return Some(Cause::Overflow);
         }
         if is_push && faults.is_single_file {

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use super::message::{Message, Moment, Role};
-use super::player::Run;
+use super::player::{Breach, Run};
 use super::rules::{Rule, Violation};
 use super::scenario::Faults;
 use super::trace::Trace;
+use crate::dialect::Purpose;
 use crate::recording::{self, Event, Fate, Mark, Recording};
 
 /// A shorter pause isn't worth a line of the script.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-pub(super) fn recording(program: &str, run: &Run, rule: &Rule, violation: &Violation) -> Recording {
-    let trace = &run.trace;
+pub(super) fn recording(program: &str, run: &Run, rule: &Rule, breach: &Breach) -> Recording {
+    let (trace, violation, end) = (&run.trace, &breach.violation, breach.found);
     let nodes = trace.cluster.nodes().map(|node| node.to_string()).collect();
     let mut recording = Recording::new(program, nodes, trace.cluster.topology());
     let messages = violation.messages.iter().map(|&id| id as u64).collect();
@@ -31,7 +32,7 @@ pub(super) fn recording(program: &str, run: &Run, rule: &Rule, violation: &Viola
     }
 
     let mut commands: Vec<(Moment, String)> = Vec::new();
-    for (since, faults) in &trace.faults[1..] {
+    for (since, faults) in trace.faults[1..].iter().filter(|(since, _)| *since <= end) {
         let faults = of_play(trace, faults);
         let lines = ["heal".to_owned(), format!("latency {}ms", faults.latency)].into_iter();
         let loss = (faults.loss > 0.0).then(|| format!("loss {:.0}%", faults.loss * 100.0));
@@ -40,7 +41,9 @@ pub(super) fn recording(program: &str, run: &Run, rule: &Rule, violation: &Viola
             .extend(lines.chain(loss).chain(lose).map(|line| (*since, line.replace(" 0ms", " 0"))));
         recording.push(since.at, Event::Network(faults));
     }
-    for message in trace.messages.iter().filter(|it| !is_idle_poll(trace, it, violation)) {
+    for message in
+        trace.messages.iter().filter(|it| it.sent <= end && !is_idle_poll(trace, it, violation))
+    {
         let fate = match (message.lost, message.delivered) {
             (Some(cause), _) => Fate::Dropped(message.sent.at, cause),
             (None, None) if message.link().is_some() => Fate::InFlight,
@@ -61,7 +64,7 @@ pub(super) fn recording(program: &str, run: &Run, rule: &Rule, violation: &Viola
     {
         commands.retain(|(moment, _)| *moment <= answer.sent);
     }
-    commands.push((trace.now, "show".into()));
+    commands.push((end, "show".into()));
     commands.sort_by_key(|(moment, _)| *moment);
     let mut clock = commands[0].0.at;
     for (moment, command) in commands {
@@ -72,10 +75,10 @@ pub(super) fn recording(program: &str, run: &Run, rule: &Rule, violation: &Viola
         recording.script.push(command);
     }
 
-    for (node, (traceback, _)) in &run.stderr {
+    for (node, (traceback, _)) in &breach.stderr {
         if let Some(traceback) = traceback {
             recording.push(
-                trace.now.at,
+                end.at,
                 Event::Crash { node: node.to_string(), text: traceback.lines.join("\n") },
             );
         }
@@ -93,14 +96,15 @@ fn is_idle_poll(trace: &Trace, message: &Message, violation: &Violation) -> bool
 
 /// The closest faults that `gossiper play` has.
 fn of_play(trace: &Trace, faults: &Faults) -> recording::Faults {
+    let pattern = |it: &Message| format!("{} role={}", it.kind(), Purpose::of(&it.fields).name());
     let push =
-        trace.messages.iter().find(|it| it.role == Role::Push).map_or("broadcast", Message::kind);
+        trace.messages.iter().find(|it| it.role == Role::Push).map_or("broadcast".into(), pattern);
     let isolated =
         faults.isolated.iter().flat_map(|node| [format!("{node} *"), format!("* {node}")]);
     let cuts = faults.cuts.iter().map(|(from, to)| format!("{from} {to}"));
     let unpushed = faults.unpushed.iter().map(|node| format!("* {node} {push}"));
     let gossip = trace.messages.iter().find(|it| faults.loses_gossip && it.role == Role::Gossip);
-    let gossip = gossip.map(|it| format!("* * {}", it.kind()));
+    let gossip = gossip.map(|it| format!("* * {}", pattern(it)));
     recording::Faults {
         loss: if faults.is_single_file { 0.5 } else { faults.loss },
         lose: isolated.chain(cuts).chain(unpushed).chain(gossip).collect(),

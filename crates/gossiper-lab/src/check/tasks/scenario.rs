@@ -141,6 +141,11 @@ impl Step {
 }
 
 impl Scenario {
+    /// The scenario with only its first steps.
+    pub(super) fn prefix(&self, steps: usize) -> Self {
+        Self { steps: self.steps[..steps].to_vec(), ..self.clone() }
+    }
+
     /// Its size in words: "3 nodes, 2 steps, 1 value".
     pub(super) fn summary(&self) -> String {
         let values = self.steps.iter().map(|step| step.values().len()).sum();

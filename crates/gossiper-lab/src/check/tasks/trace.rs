@@ -10,7 +10,7 @@ use super::scenario::{Cluster, Faults};
 
 /// The shortest time that a tick takes.
 pub(super) const TICK: Duration = Duration::from_millis(50);
-/// The ticks that a node gets for something that it should do at once.
+/// The ticks that a node gets for something that it should do at once, at least.
 pub(super) const PATIENCE: u32 = 50;
 /// This many beats after its last input, whatever a node sends is taken for the work of its timer.
 const QUIET: u32 = 3;
@@ -74,7 +74,8 @@ pub(super) struct Known {
     /// The broadcasts and pushes that brought the value again.
     pub(super) repeats: Vec<Id>,
     pub(super) listed: Option<Moment>,
-    /// The node's pushes of the value, and the acknowledgements of those.
+    /// The node's pushes of the value, and the acknowledgements of those. In the fanout task, a retry
+    /// is no further push.
     pub(super) pushes: Vec<Id>,
     pub(super) acks: Vec<Id>,
 }
@@ -114,6 +115,11 @@ impl Trace {
         }
     }
 
+    /// The ticks that a node gets for something that it should do at once: a quarter of the time limit.
+    pub(super) fn patience(&self) -> u32 {
+        PATIENCE.max((self.time_limit.as_millis() / TICK.as_millis() / 4) as u32)
+    }
+
     /// The moment of a new event.
     pub(super) fn advance(&mut self, at: Duration) -> Moment {
         self.now = Moment { order: self.now.order + 1, at, ..self.now };
@@ -135,13 +141,16 @@ impl Trace {
     pub(super) fn add(&mut self, mut message: Message) -> Id {
         let id = self.messages.len();
         (message.id, message.sent) = (id, self.now);
+        let mut pushed =
+            if message.role == Role::Push { message.values.to_vec() } else { Vec::new() };
+        pushed.retain(|&value| self.task != Task::Fanout || !self.is_retry(&message, value));
         if let Some(log) = message.from.node().and_then(|node| self.logs.get_mut(&node))
             && !message.is_injected
         {
             match message.role {
                 Role::Push => {
                     let known = |value| log.values.entry(value).or_default().pushes.push(id);
-                    message.values.iter().copied().for_each(known);
+                    pushed.into_iter().for_each(known);
                 }
                 Role::Gossip | Role::Unclear => {
                     message.covers = match message.values.len() == log.values.len() {
@@ -167,6 +176,30 @@ impl Trace {
         self.messages.push(message);
         self.match_acknowledgement(id);
         id
+    }
+
+    /// Whether a push repeats one to the same peer, for which the sender may still await an acknowledgement.
+    fn is_retry(&self, push: &Message, value: Value) -> bool {
+        let known = push.from.node().and_then(|from| self.logs.get(&from)?.values.get(&value));
+        let Some(known) = known else { return false };
+        let Some(first) = self.all(&known.pushes).find(|it| it.to == push.to) else { return false };
+        let last_word = first.answer.map_or(first, |it| &self[it]).delivered;
+        // Under load, a retry may be read together with the push, but then that push is long overdue.
+        let is_late = self.all(&known.arrivals).any(|it| it.arrived().at + TOO_EARLY < self.now.at);
+        (first.sent.at + TICK / 2 < self.now.at || is_late)
+            && last_word.is_none_or(|it| self.barrier_after(it, 3).is_none())
+    }
+
+    /// The messages by which a value first came from a client to a node, the last one first.
+    pub(super) fn route<'a>(
+        &'a self,
+        known: &'a Known,
+        value: Value,
+    ) -> impl Iterator<Item = &'a Message> {
+        std::iter::successors(self.all(&known.arrivals).next(), move |message| {
+            let known = self.logs.get(&message.from.node()?)?.values.get(&value)?;
+            self.all(&known.arrivals).next().filter(|it| it.id < message.id)
+        })
     }
 
     /// Notes that a message reaches its receiver just now.
@@ -298,6 +331,17 @@ impl Trace {
         let is_open =
             |it: &Message| it.answer.is_none() || self.now.at < it.arrived().at + TOO_EARLY;
         values.iter().all(|&value| self.offers(node, peer, value).any(is_open))
+    }
+
+    /// Whether a forward of the value by this node may have timed out.
+    pub(super) fn may_bypass(&self, node: Node, value: Value) -> bool {
+        self.logs[&node].values.get(&value).is_some_and(|known| {
+            let Some(first) = self.all(&known.arrivals).next() else { return false };
+            let due = first.arrived().at + TOO_EARLY;
+            let handled = |push: &Message| self.barrier_after(self[push.answer?].delivered?, 2);
+            due <= self.now.at
+                && self.all(&known.pushes).any(|it| handled(it).is_none_or(|it| it.at >= due))
+        })
     }
 
     /// The messages that have brought a value from `peer` to `node`.

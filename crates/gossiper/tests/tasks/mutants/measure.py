@@ -143,13 +143,12 @@ def check(gossiper, mutant):
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "node.py").write_text(mutant.source)
         program = [sys.executable, "--", "-I", "-S", "node.py"]
-        command = [gossiper, "check", "--task", mutant.task, "--no-shrink", *program]
+        command = [gossiper, "check", "--task", mutant.task, "--no-shrink", "--fail-fast", *program]
         done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1, 2):
         sys.exit(f"{mutant.name}: {done.stderr}")
-    verdicts = (
-        it.strip() for it in done.stdout.splitlines() if it.startswith(("  FAIL", "  skip"))
-    )
+    label = "  FAIL" if done.returncode == 1 else "  skip"
+    verdicts = (it for it in done.stdout.splitlines() if it.startswith(label))
     return next(verdicts).split(": ", 1)[1] if done.returncode else None
 
 

@@ -35,13 +35,16 @@ pub(super) fn scenarios(task: Task, seed: u64) -> Vec<Scenario> {
         Task::Failure => all.failure(),
         Task::Hybrid => all.hybrid(),
     }
+    if matches!(task, Task::Rounds | Task::Hybrid) {
+        all.rests();
+    }
     all.scenarios
 }
 
 /// A run that shows how a program forwards along a line, or to which peers it pushes without a tree.
 pub(super) fn probe(task: Task) -> Scenario {
     let mut all = Generator { task, chance: Stream::new(0, "probe"), scenarios: Vec::new() };
-    let cluster = match task == Task::Hybrid {
+    let cluster = match matches!(task, Task::Failure | Task::Hybrid) {
         true => Cluster {
             size: 3,
             running: vec![Node(1), Node(2)],
@@ -147,6 +150,25 @@ impl Generator {
             values: self.values(count),
             pace,
         }
+    }
+
+    /// A node gets ever more input, and rests in between, so that further timers show.
+    fn rests(&mut self) {
+        let (mut cluster, nodes) =
+            if self.task == Task::Hybrid { self.tree(2, Growth::Line) } else { self.flat(2, 1) };
+        let (node, mut steps) = (nodes[0], Vec::new());
+        cluster.running = vec![node];
+        for count in [1, 5, 25] {
+            steps.push(self.broadcast(&[node], count, Pace::AtOnce));
+            if self.task == Task::Rounds {
+                steps.push(Step::Rounds { node, count });
+                steps.extend((0..count).map(|_| self.sync(node, (1, 1), 1)));
+            }
+            steps.push(Step::Wait { ticks: 44, rounds: 1, traffic: Traffic::Reads });
+        }
+        self.add(cluster, steps);
+        // It takes long, so it starts early.
+        self.scenarios[2..].rotate_right(1);
     }
 
     fn twice(&mut self, nodes: &[Node]) -> Step {

@@ -45,7 +45,7 @@ impl Generator {
             self.broadcast(&nodes[..2], 2, Pace::AtOnce),
             Step::Wait { ticks: 12, rounds: 0, traffic: Traffic::Nothing },
             pause(2),
-            self.broadcast(&nodes[1..2], 1, Pace::AtOnce),
+            self.broadcast(&nodes[1..2], 2, Pace::AtOnce),
             Step::Wait { ticks: 8, rounds: 0, traffic: Traffic::Nothing },
             pause(2),
             self.broadcast(&nodes[..2], count, Pace::AtOnce),

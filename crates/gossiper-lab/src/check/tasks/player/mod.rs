@@ -1,18 +1,20 @@
 //! Plays one scenario to a program, and has the rules judge the trace as it grows.
 
+mod judging;
 mod waiting;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use serde_json::json;
 
+pub(super) use self::judging::{Aim, Breach};
+use super::capacity::Gauge;
 use super::generate::fresh_value;
 use super::message::{End, Id, Message, Node, Role, Value};
 use super::network::{CLIENTS, Network, Played, Stop};
 use super::rules::rounds::{self, Reaction};
-use super::rules::{self, Findings, Need};
+use super::rules::{self, CONDUCT, Need};
 use super::scenario::{Pace, Scenario, Step, Traffic};
 use super::trace::Trace;
 use super::{Subject, Task};
@@ -29,54 +31,46 @@ const JUDGE_EVERY: u32 = 16;
 const VALUES_ASKED: usize = 16;
 /// A burst of syncs grows up to this size, until the node's timer can't hide an echo.
 const ECHO_BURST_MAX: usize = 16 * rounds::BURST;
-
-/// The last lines of stderr that a run keeps of each node.
-const STDERR_LINES: usize = 6;
+/// This many bursts are enough to grow to that size, and to show an endless chain of syncs.
+const ECHOES_MAX: usize = 12;
 
 /// The result of playing a scenario.
 pub(super) struct Run {
     pub(super) scenario: Scenario,
     pub(super) trace: Trace,
-    pub(super) stop: Option<Stop>,
-    /// The number of steps that were started.
-    pub(super) steps_played: usize,
+    /// Whether the scenario was played to its end.
+    pub(super) is_complete: bool,
+    /// The rules that the run breaks, by their place in the task's list.
+    pub(super) breaches: BTreeMap<usize, Breach>,
+    /// The rule that was still waiting for the nodes when the run ended.
+    pub(super) undecided: Option<usize>,
     /// For each rule, how often the run has put it to the test.
     pub(super) cases: Vec<usize>,
-    /// Each node's first traceback, and its last lines of stderr.
-    pub(super) stderr: BTreeMap<Node, (Option<Traceback>, Vec<String>)>,
-}
-
-impl Run {
-    /// The place of the rule that the run breaks.
-    pub(super) fn broken_rule(&self) -> Option<usize> {
-        match self.stop {
-            Some(Stop::Broken(rule, _)) => Some(rule),
-            _ => None,
-        }
-    }
-
     /// The first traceback of any node.
-    pub(super) fn traceback(&self) -> Option<(Node, Traceback)> {
-        self.stderr.iter().find_map(|(&node, it)| Some((node, it.0.clone()?)))
-    }
+    pub(super) traceback: Option<(Node, Traceback)>,
 }
 
 /// Plays a scenario, and reports to `say` what the run is waiting for.
 pub(super) fn play(
     subject: &Subject<'_>,
     scenario: &Scenario,
-    is_cancelled: &AtomicBool,
+    aim: Aim,
+    gauge: &Gauge,
     say: &dyn Fn(&str),
 ) -> Run {
-    let mut player = Player::new(subject, scenario, is_cancelled, say);
-    let stop = player.steps(scenario).and_then(|()| player.settle()).err();
+    let mut player = Player::new(subject, scenario, aim, gauge, say);
+    let mut stop = player.steps(scenario).and_then(|()| player.settle()).err();
+    if matches!(stop, Some(Stop::Full)) {
+        // The cause of all the traffic may be a broken rule.
+        stop = player.judge().err().or(stop);
+    }
     player.finish(scenario, stop)
 }
 
 /// Plays a scenario as far as the program gets, without judging it.
 pub(super) fn observe(subject: &Subject<'_>, scenario: &Scenario) -> Run {
-    let is_cancelled = AtomicBool::new(false);
-    let mut player = Player::new(subject, scenario, &is_cancelled, &|_| {});
+    let gauge = Gauge::default();
+    let mut player = Player::new(subject, scenario, Aim::EveryRule, &gauge, &|_| {});
     player.cases.clear();
     let stop = player.steps(scenario).err();
     player.finish(scenario, stop)
@@ -84,6 +78,10 @@ pub(super) fn observe(subject: &Subject<'_>, scenario: &Scenario) -> Run {
 
 struct Player<'a> {
     task: Task,
+    subject: &'a Subject<'a>,
+    aim: Aim,
+    breaches: BTreeMap<usize, Breach>,
+    undecided: Option<usize>,
     network: Network<'a>,
     chance: Stream,
     tick_began: Instant,
@@ -98,12 +96,17 @@ impl<'a> Player<'a> {
     fn new(
         subject: &'a Subject<'a>,
         scenario: &Scenario,
-        is_cancelled: &'a AtomicBool,
+        aim: Aim,
+        gauge: &'a Gauge,
         say: &'a dyn Fn(&str),
     ) -> Self {
         Self {
             task: subject.task,
-            network: Network::new(subject, scenario, is_cancelled),
+            subject,
+            aim,
+            breaches: BTreeMap::new(),
+            undecided: None,
+            network: Network::new(subject, scenario, gauge),
             chance: Stream::new(scenario.seed, "player"),
             tick_began: Instant::now(),
             cases: vec![0; rules::of(subject.task).len()],
@@ -113,18 +116,29 @@ impl<'a> Player<'a> {
         }
     }
 
-    fn finish(self, scenario: &Scenario, stop: Option<Stop>) -> Run {
-        let Player { network: Network { trace, copies, .. }, cases, steps_played, .. } = self;
-        let stderr = copies.into_iter().map(|(node, mut process)| {
-            let lines = process.stderr_tail(STDERR_LINES);
-            (node, (process.traceback(), lines))
-        });
-        let (scenario, stderr) = (scenario.clone(), stderr.collect());
-        Run { scenario, trace, stop, steps_played, cases, stderr }
+    fn finish(mut self, scenario: &Scenario, stop: Option<Stop>) -> Run {
+        let is_complete = stop.is_none();
+        if let Some(Stop::Misconduct(violation)) = stop {
+            self.record(CONDUCT, violation);
+            self.undecided = None;
+        }
+        let Player { network: Network { trace, copies, .. }, cases, breaches, undecided, .. } =
+            self;
+        let traceback = copies.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
+        Run {
+            scenario: scenario.clone(),
+            trace,
+            is_complete,
+            breaches,
+            undecided,
+            cases,
+            traceback,
+        }
     }
 
     fn steps(&mut self, scenario: &Scenario) -> Played {
         (self.say)("the nodes to start");
+        self.limit_circles();
         self.network.start()?;
         if let Some(topology) = scenario.cluster.topology() {
             self.ask_all(&json!({"type": "topology", "topology": topology}))?;
@@ -214,7 +228,7 @@ impl<'a> Player<'a> {
     fn pass_on(&mut self, node: Node, value: Value) -> Played {
         self.broadcast(&[(node, value)])?;
         let is_pushed = |trace: &Trace| !trace.logs[&node].values[&value].pushes.is_empty();
-        self.wait_for(TURN, is_pushed)
+        self.wait_for(if self.is_worth_waiting() { TURN } else { 0 }, is_pushed)
     }
 
     fn marked_round(&mut self, node: Node, value: Value) -> Played {
@@ -232,7 +246,9 @@ impl<'a> Player<'a> {
         let listed = &self.trace().logs[&node].listed;
         let skipped = count / 2..listed.len().saturating_sub(count - count / 2);
         let kept = listed.iter().enumerate().filter(|(place, _)| !skipped.contains(place));
-        kept.map(|(_, &(_, value))| value).collect()
+        kept.map(|(_, &(_, value))| value)
+            .filter(|&it| self.network.dialect.is_issued(it))
+            .collect()
     }
 
     /// Sends a `gossip_sync` in the name of a peer. No node numbers its own messages this high.
@@ -251,7 +267,7 @@ impl<'a> Player<'a> {
     fn echo(&mut self, node: Node, known: usize) -> Played {
         let mut body = json!({"type": "gossip_sync", "messages": self.listed(node, known)});
         let mut count = rounds::BURST;
-        loop {
+        for _ in 0..ECHOES_MAX {
             let syncs: Vec<Id> = (0..count).map(|_| self.sync(node, body.clone())).collect();
             self.await_answers(&syncs)?;
             (0..=rounds::AFTERMATH).try_for_each(|_| self.tick())?;
@@ -261,9 +277,10 @@ impl<'a> Player<'a> {
                     body = serde_json::from_str(&echo.body).unwrap_or_default();
                 }
                 Some(Reaction::Unclear) if count < ECHO_BURST_MAX => count *= 4,
-                _ => return Ok(()),
+                _ => break,
             }
         }
+        Ok(())
     }
 
     fn repeat(&mut self, count: usize) -> Played {
@@ -310,38 +327,27 @@ impl<'a> Player<'a> {
         self.await_answers(&requests)
     }
 
-    /// Lets every rule judge the trace. Returns the first rule that can't decide yet, and its need.
-    fn judge(&mut self) -> Played<Option<(usize, Need)>> {
-        let mut first = None;
-        for rule in 0..self.cases.len() {
-            first = first.or(self.judge_by(rule)?.map(|need| (rule, need)));
-        }
-        Ok(first)
-    }
-
-    fn judge_by(&mut self, rule: usize) -> Played<Option<Need>> {
-        let mut findings = Findings::default();
-        let judged = (rules::of(self.task)[rule].judge)(self.trace(), &mut findings);
-        judged.map_err(|violation| Stop::Broken(rule, violation))?;
-        self.cases[rule] = findings.cases;
-        Ok(findings.need)
-    }
-
     /// Goes on until the nodes owe nothing more, or until their time is up.
     fn settle(&mut self) -> Played {
+        let began = self.trace().now;
         loop {
-            while self.network.has_delayed_pushes() {
+            // Nodes that keep retrying always have a push in flight.
+            let end = self.trace().now.tick + self.trace().patience();
+            while self.network.has_delayed_pushes() && self.trace().now.tick < end {
                 self.tick()?;
             }
             let Some((rule, mut need)) = self.judge()? else { break };
             (self.say)(&format!("the rule \"{}\"", rules::of(self.task)[rule].sentence));
+            self.undecided = Some(rule);
             for turn in 0..JUDGE_EVERY {
+                self.give_up_after(began)?;
                 self.supply(need)?;
                 (0..=turn / 3).try_for_each(|_| self.tick())?;
                 let Some(next) = self.judge_by(rule)? else { break };
                 need = next;
             }
         }
+        self.undecided = None;
         if self.task == Task::Hybrid {
             self.ask_about_deliveries()?;
             self.network.barrier()?;

@@ -11,13 +11,15 @@ use crate::check::tasks::message::Id;
 use crate::check::tasks::network::Played;
 use crate::check::tasks::rules::Violation;
 use crate::check::tasks::scenario::Traffic;
-use crate::check::tasks::trace::{NodeLog, PATIENCE, TICK, Trace};
+use crate::check::tasks::trace::{NodeLog, TICK, Trace};
 
 /// A wait that has had this many ticks may end by the clock.
 const TICKS_MIN: u32 = 30;
 
 impl Player<'_> {
     pub(super) fn wait(&mut self, ticks: u32, rounds: usize, traffic: Traffic) -> Played {
+        let ticks =
+            if traffic == Traffic::Stream { ticks.max(2 * self.trace().patience()) } else { ticks };
         (self.say)(&format!("{:.1} s to pass", (TICK * ticks).as_secs_f64()));
         // A long wait is about the nodes' clocks, so slow ticks needn't make it longer. A stream
         // must outlast the patience of the rules, which is counted in ticks.
@@ -47,7 +49,10 @@ impl Player<'_> {
                     _ => logs.into_iter().any(is_new),
                 }
             };
-            while !has_round(self.trace(), self.task) && !self.trace().has_timer_fired(since) {
+            while self.is_worth_waiting()
+                && !has_round(self.trace(), self.task)
+                && !self.trace().has_timer_fired(since)
+            {
                 self.beat(traffic)?;
             }
             self.judge()?;
@@ -94,7 +99,7 @@ impl Player<'_> {
         }
         // Judging interrupts a stream, and that pause would release the values that a node holds back.
         let is_due = match traffic {
-            Traffic::Stream => is_holding_back(self.trace()),
+            Traffic::Stream => self.is_worth_waiting() && is_holding_back(self.trace()),
             _ => beat.is_multiple_of(JUDGE_EVERY),
         };
         if is_due {
@@ -120,7 +125,7 @@ impl Player<'_> {
         self.network.barrier()?;
         self.network.trace.beat(length, true);
         // Further ticks would send further polls, so barriers alone measure this wait.
-        for _ in 0..PATIENCE {
+        for _ in 0..self.trace().patience() {
             if self
                 .network
                 .run_until(Instant::now() + TICK, |it| unanswered(&it.trace, &polls).is_none())?
@@ -146,7 +151,7 @@ impl Player<'_> {
     pub(super) fn await_answers(&mut self, requests: &[Id]) -> Played {
         // A node that is still working through the requests gets more time.
         while let Some(first) = unanswered(self.trace(), requests) {
-            self.wait_for(PATIENCE, |trace| trace[first].answer.is_some())?;
+            self.wait_for(self.trace().patience(), |trace| trace[first].answer.is_some())?;
             self.expect_answers(&[first])?;
         }
         Ok(())
@@ -155,10 +160,18 @@ impl Player<'_> {
     fn expect_answers(&self, requests: &[Id]) -> Played {
         let Some(request) = unanswered(self.trace(), requests) else { return Ok(()) };
         let request = &self.trace()[request];
+        // An answer with a wrong receiver or a wrong `in_reply_to` shows what the node did instead.
+        let later = &self.trace().messages[request.id..];
+        let stray = later.iter().find(|it| {
+            it.from == request.to
+                && it.kind().starts_with(request.kind())
+                && it.kind() != request.kind()
+        });
         let violation = Violation::new(
             format!("{} doesn't answer `{}`", request.to, request.kind()),
-            [request],
-        );
+            [request].into_iter().chain(stray),
+        )
+        .waited(TICK * self.trace().patience());
         Err(violation.advise(format!("reply with `{}_ok`", request.kind())).into())
     }
 }
@@ -166,7 +179,7 @@ impl Player<'_> {
 /// Whether the newest value whose time is up hasn't been pushed by the node that gets the stream.
 fn is_holding_back(trace: &Trace) -> bool {
     let log = &trace.logs[&trace.cluster.running[0]];
-    let overdue = log.listed_while(|it| it.tick + PATIENCE < trace.now.tick);
+    let overdue = log.listed_while(|it| it.tick + trace.patience() < trace.now.tick);
     log.listed[..overdue].last().is_some_and(|(_, value)| log.values[value].pushes.is_empty())
 }
 

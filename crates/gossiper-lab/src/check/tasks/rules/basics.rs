@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use super::{Findings, Judged, Rule, Violation, lists};
+use super::{Findings, Judged, Rule, Violation};
 use crate::check::Task;
 use crate::check::tasks::message::{Message, Role};
 use crate::check::tasks::trace::Trace;
 
 /// The network checks most of this rule as it reads each line, because a run can't go on without it.
 pub(super) const CONDUCT: Rule = Rule::new(
+    "conduct",
     "A node keeps running, answers the checker's requests, and sends only to others",
     |trace, findings| {
         findings.cases = trace.messages.len();
         answers_only_requests(trace)
     },
 )
-.ours("an answer may take 2.5 s, and a timer pauses for at least 2 ms")
-.added();
+.ours("a timer pauses for at least 2 ms")
+.implied();
 
 /// A node that answers its peers' replies with its last answer floods the network, but slowly on a busy machine. The
 /// checker sends `read` all the time, so that answer soon goes to a peer that hasn't asked.
@@ -36,8 +37,7 @@ fn answers_only_requests(trace: &Trace) -> Judged {
 }
 
 pub(super) const STORES: Rule =
-    Rule::new("`read` lists every value that a node has received, once", stores)
-        .ours("a node has 2.5 s to store a value");
+    Rule::new("stores", "`read` lists every value that a node has received, once", stores);
 
 fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
     for (node, log) in &trace.logs {
@@ -92,7 +92,7 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
             })?;
         }
     }
-    if trace.task == Task::Hybrid { lists::stored_whole(trace, findings) } else { Ok(()) }
+    Ok(())
 }
 
 /// Whether the receiver must store the values of a message. Gossip of a node's own design may merely

@@ -7,17 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::chance::{self, Choice, Series};
 use super::{Findings, Judged, Rule, Violation};
-use crate::check::tasks::message::{End, Message, Node};
+use crate::check::tasks::message::{End, Message, Node, Value};
 use crate::check::tasks::trace::{Known, Trace};
 use crate::text::counted;
 
-pub(super) const NOT_BACK: Rule = Rule::new("A value never goes back to its source", not_back);
-pub(super) const ONCE: Rule = Rule::new("A known value is never sent again", once);
-pub(super) const TO_K_PEERS: Rule =
-    Rule::new("A new value goes to K different peers, or to all if there are fewer", to_k_peers)
-        .ours("a node may hold a value back for 2.5 s");
-pub(super) const RANDOM: Rule = Rule::new("The peers are chosen at random for each value", random)
-    .ours("K is at most 14, and every peer has the same chance");
+pub(super) const NOT_BACK: Rule =
+    Rule::new("not-back", "A value never goes back to its source", not_back);
+pub(super) const ONCE: Rule = Rule::new("once", "A known value is never sent again", once);
+pub(super) const TO_K_PEERS: Rule = Rule::new(
+    "k-peers",
+    "A new value goes to K different peers, or to all if there are fewer",
+    to_k_peers,
+);
+pub(super) const RANDOM: Rule =
+    Rule::new("random", "The peers are chosen at random for each value", random)
+        .ours("K is at most 14, and every peer has the same chance")
+        .given(&["once", "k-peers"]);
 
 /// How a node got a value, and what it did with it.
 fn story<'a>(trace: &'a Trace, known: &'a Known) -> impl Iterator<Item = &'a Message> {
@@ -59,7 +64,7 @@ fn once(trace: &Trace, findings: &mut Findings) -> Judged {
         |it: &Known| !is_repeated(trace, it) && matches!(trace.source(it), Some(End::Client(_)));
     let has_sample = trace.knowledge().any(|(_, _, known)| is_sample(known));
     for (node, value, known) in trace.knowledge() {
-        findings.cases += known.repeats.len();
+        findings.cases += known.repeats.len().min(known.pushes.len());
         let pushes = || trace.all(&known.pushes);
         let earlier = |push: &Message| pushes().find(|it| it.to == push.to && it.id < push.id);
         let twice = pushes().find_map(|push| Some([earlier(push)?, push]));
@@ -92,18 +97,33 @@ fn once(trace: &Trace, findings: &mut Findings) -> Judged {
     Ok(())
 }
 
+/// How many peers a value may have passed on its way to a node. The node may leave out each of them,
+/// because "the value's source" may be its sender or its origin.
+fn sources(trace: &Trace, node: Node, value: Value) -> usize {
+    let (mut passed, mut open) = (BTreeSet::from([node]), vec![node]);
+    while let Some(next) = open.pop() {
+        let known = trace.logs.get(&next).and_then(|log| log.values.get(&value));
+        let senders = known
+            .into_iter()
+            .flat_map(|it| trace.all(&it.arrivals))
+            .filter_map(|it| it.from.node());
+        open.extend(senders.filter(|&it| passed.insert(it)));
+    }
+    passed.len() - 1
+}
+
 fn to_k_peers(trace: &Trace, findings: &mut Findings) -> Judged {
     let (fanout, peers) = (fanout(trace), trace.cluster.size - 1);
     for (node, value, known) in trace.knowledge() {
         let Some(first) = trace.all(&known.arrivals).next() else { continue };
         let is_relay = trace.all(&known.arrivals).any(|it| it.link().is_some());
-        let due = fanout.min(peers - usize::from(is_relay));
         findings.cases += 1;
-        if known.pushes.len() >= due {
+        if known.pushes.len() >= fanout || known.pushes.len() + sources(trace, node, value) >= peers
+        {
             continue;
         }
         findings.owes(trace, first.arrived(), || {
-            let broken = |text| Violation::new(text, story(trace, known));
+            let broken = |text| Violation::new(text, story(trace, known)).instead(trace, node, first.arrived());
             match known.pushes.len() {
                 0 if is_relay => broken(format!("{node} doesn't send on {value}, which a peer sent it"))
                     .advise("treat every new value like a client's"),
@@ -127,14 +147,14 @@ fn random(trace: &Trace, findings: &mut Findings) -> Judged {
     }
     // A program may choose in one way for clients' values, and in another for those of peers.
     let [mut origins, mut relays] = [(); 2].map(|()| BTreeMap::<Node, Vec<Choice>>::new());
-    for (node, _, known) in trace.knowledge().filter(|(_, _, it)| it.pushes.len() == fanout) {
+    for (node, value, known) in trace.knowledge().filter(|(_, _, it)| it.pushes.len() == fanout) {
         let Some(source) = trace.source(known) else { continue };
         let is_relay = source.node().is_some();
         let receivers: BTreeSet<Node> =
             trace.all(&known.pushes).filter_map(|it| it.to.node()).collect();
         let choice = Choice {
             peers: receivers,
-            among: peers - usize::from(is_relay),
+            among: fanout.max(peers - sources(trace, node, value)),
             after: trace[known.arrivals[0]].arrived(),
             before: trace[known.pushes[0]].sent,
             messages: known.pushes.clone(),

@@ -1,27 +1,30 @@
 //! The hybrid task: a tree brings a value fast, and each node reports how a value first arrived.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::tree::PROMPT;
 use super::{Findings, Judged, Rule, Violation, between, count, tree};
-use crate::check::tasks::message::{Message, Node, Role, Value};
-use crate::check::tasks::trace::{Known, Trace};
+use crate::check::tasks::message::{Id, Message, Node, Role, Value};
+use crate::check::tasks::trace::{Known, PATIENCE, Trace};
 
-pub(super) const ALONG_TREE: Rule = Rule::new("A forward keeps to the tree", along_tree)
-    .ours("a node may deliver directly after 150 ms");
-pub(super) const AT_ONCE: Rule = Rule::new("A new value follows the tree at once", at_once)
-    .ours("most forwards must leave within 150 ms")
-    .repeated();
+pub(super) const ALONG_TREE: Rule =
+    Rule::new("along-tree", "A forward keeps to the tree", along_tree)
+        .ours("a node may deliver directly after 150 ms");
+pub(super) const AT_ONCE: Rule =
+    Rule::new("at-once", "A new value follows the tree at once", at_once).repeated();
 pub(super) const DELIVERY_INFO: Rule = Rule::new(
+    "delivery-info",
     "`delivery_info` reports the path and the hops of a value's first arrival",
     delivery_info,
 )
-.ours("a client's value has 0 hops, and a value from gossip at least one");
+.given(&["stores"]);
 pub(super) const STATS: Rule =
-    Rule::new("`hybrid_stats` counts each value once, by its first arrival", stats);
+    Rule::new("stats", "`hybrid_stats` counts each value once, by its first arrival", stats)
+        .given(&["delivery-info"]);
+pub(super) const GOSSIP_HOPS: Rule =
+    Rule::new("gossip-hops", "A value from gossip has at least one hop", gossip_hops).advice();
 
-/// A forward is late after this time, if the node has also answered requests in this many ticks.
-const PROMPT: Duration = Duration::from_millis(150);
+/// A forward is late after [`PROMPT`], if the node has also answered requests in this many ticks.
 const PROMPT_TICKS: u32 = 3;
 const LATE_FORWARDS: usize = 4;
 
@@ -34,6 +37,7 @@ fn along_tree(trace: &Trace, findings: &mut Findings) -> Judged {
 }
 
 fn at_once(trace: &Trace, findings: &mut Findings) -> Judged {
+    let limit = PROMPT * trace.patience() / PATIENCE;
     // A program may treat clients' values in one way, and those of neighbors in another.
     for is_origin in [true, false] {
         let (mut prompt, mut late) = (0, Vec::new());
@@ -45,7 +49,7 @@ fn at_once(trace: &Trace, findings: &mut Findings) -> Judged {
             let company = log.listed_while(|it| it.tick <= arrived.tick + 1)
                 - log.listed_while(|it| it.tick < arrived.tick);
             if forward.sent.tick < arrived.tick + PROMPT_TICKS
-                || forward.sent.at < arrived.at + PROMPT
+                || forward.sent.at < arrived.at + limit
             {
                 prompt += 1;
             } else if company <= 1 {
@@ -59,7 +63,9 @@ fn at_once(trace: &Trace, findings: &mut Findings) -> Judged {
                 format!("{} holds {} back", relay.node, relay.value),
                 [relay.cause, forward],
             );
-            return Err(violation.advise("forward a new value when it arrives, not on a timer"));
+            return Err(violation
+                .advise("forward a new value when it arrives, not on a timer")
+                .waited(limit));
         }
     }
     Ok(())
@@ -97,32 +103,64 @@ fn first_reports(trace: &Trace) -> BTreeMap<(Node, Value), &Message> {
     reports
 }
 
+/// The hops that a value may have made when a message delivers it. A relay may pass on any copy that it
+/// has received. `None` leaves them open, because gossip or a direct message may be part of the path.
+fn true_hops(
+    trace: &Trace,
+    message: &Message,
+    value: Value,
+    cache: &mut BTreeMap<Id, Option<BTreeSet<usize>>>,
+) -> Option<BTreeSet<usize>> {
+    let Some((from, to)) = message.link() else { return Some([0].into()) };
+    if message.role != Role::Push || message.is_injected || !trace.cluster.is_link(from, to) {
+        return None;
+    }
+    if !cache.contains_key(&message.id) {
+        let known = &trace.logs[&from].values[&value];
+        let copies = trace.all(&known.arrivals).chain(trace.all(&known.repeats));
+        let copies = copies.filter(|it| it.arrived() < message.sent);
+        let hops: Option<Vec<_>> = copies.map(|it| true_hops(trace, it, value, cache)).collect();
+        // Without any arrival, the relay has the value from gossip that the checker can't read.
+        let hops = hops.filter(|_| !known.arrivals.is_empty());
+        cache.insert(message.id, hops.map(|all| all.iter().flatten().map(|it| it + 1).collect()));
+    }
+    cache[&message.id].clone()
+}
+
+fn gossip_hops(trace: &Trace, findings: &mut Findings) -> Judged {
+    for ((node, value), answer) in first_reports(trace) {
+        if answer.fields["delivered_via"] == "gossip" {
+            findings.cases += 1;
+            if count(answer, "hops")? == 0 {
+                let text = format!("{value} came to {node} from a peer, but its `hops` is 0");
+                let arrivals = trace.all(&trace.logs[&node].values[&value].arrivals);
+                return Err(Violation::new(text, arrivals.take(1).chain([answer])));
+            }
+        }
+    }
+    Ok(())
+}
+
 fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
     let reports = first_reports(trace);
     for (&node, log) in &trace.logs {
         for (request, answer) in trace.answered(node, "delivery_info") {
             findings.cases += 1;
-            let (value, hops) = (request.values[0], count(answer, "hops")?);
+            let value = request.values[0];
             let (known, first, path) =
                 (&log.values[&value], reports[&(node, value)], &answer.fields["delivered_via"]);
             let [by_tree, by_gossip] = possible_paths(trace, known);
-            // The hops that each arrival calls for. They are open if the sender hasn't reported its own.
-            let expected = |arrival: &Message| match arrival.link() {
-                None => Some(0),
-                Some((from, to))
-                    if arrival.role == Role::Push && trace.cluster.is_link(from, to) =>
-                {
-                    Some(reports.get(&(from, value))?.fields["hops"].as_u64()? as usize + 1)
-                }
-                Some(_) => None,
-            };
-            let mut of_tree =
-                trace.all(&known.arrivals).filter(|it| paths(trace, it)[0]).map(expected);
+            let cache = &mut BTreeMap::new();
+            let of_tree = trace.all(&known.arrivals).filter(|it| paths(trace, it)[0]);
+            let due: Option<Vec<_>> =
+                of_tree.map(|it| true_hops(trace, it, value, cache)).collect();
+            let due: BTreeSet<usize> = due.into_iter().flatten().flatten().collect();
             let text = if answer.fields["value"] != value {
                 format!("`value` must be {value}, as in the request")
-            } else if ["delivered_via", "hops"]
-                .iter()
-                .any(|it| answer.fields[it] != first.fields[it])
+            } else if answer.fields.get("hops").is_none() {
+                "`delivery_info_ok` needs the field `hops`".to_owned()
+            } else if *path != first.fields["delivered_via"]
+                || *path == "tree" && answer.fields["hops"] != first.fields["hops"]
             {
                 let again = trace.all(&known.repeats).rev().find(|it| it.arrived() < answer.sent);
                 let violation = Violation::new(
@@ -136,15 +174,17 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{value} first reached {node} by {path}, so `delivered_via` must be \"{path}\" for good"
                 )
             } else if *path == "tree"
-                && !of_tree.clone().any(|it| it.map_or(hops > 0, |it| it == hops))
+                && let Some(least) = due.first()
+                && let hops = count(answer, "hops")?
+                && !due.contains(&hops)
             {
-                let due =
-                    of_tree.next().flatten().map_or("at least 1".to_owned(), |it| it.to_string());
-                format!(
-                    "{node} reports {hops} hops for {value} instead of {due}: the origin has 0, and each link adds one"
-                )
-            } else if *path == "gossip" && hops == 0 {
-                format!("{value} came to {node} from a peer, so `hops` is at least 1")
+                let text = format!(
+                    "{node} reports {hops} hops for {value} instead of {least}: the origin has 0, and each link adds one"
+                );
+                return Err(Violation::new(
+                    text,
+                    [answer].into_iter().chain(trace.route(known, value)),
+                ));
             } else {
                 continue;
             };
@@ -205,7 +245,11 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
                         between(gossip[0], gossip[1]),
                         between(low, high)
                     );
-                    return Err(Violation::new(text, [answer]));
+                    let copies = log.values.values().flat_map(|it| {
+                        trace.all(&it.arrivals).take(1).chain(trace.all(&it.repeats).take(1))
+                    });
+                    let copies = copies.filter(|it| it.arrived() < answer.sent);
+                    return Err(Violation::new(text, [answer].into_iter().chain(copies)));
                 }
             }
         }

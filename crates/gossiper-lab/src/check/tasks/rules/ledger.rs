@@ -1,4 +1,4 @@
-//! The acknowledgements that a node of the failure task awaits, and the counts that it reports.
+//! The acknowledgements that a node of the failure task awaits.
 //!
 //! The checker can't see a node's clock, only bounds for it. A forward *may* have timed out once 500 ms
 //! have passed since the value reached the node. It *must* have timed out at a `check_acks` that was sent
@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::tree::{self, IN_TIME};
-use super::{Violation, count};
 use crate::check::tasks::message::{Message, Moment, Node, Value};
 use crate::check::tasks::trace::{Known, TOO_EARLY, Trace};
 
@@ -33,6 +32,15 @@ pub(super) struct Awaited<'a> {
     pub(super) acknowledged: Option<Moment>,
     /// The answer to the first `check_acks` that must have found it overdue.
     pub(super) overdue: Option<&'a Message>,
+}
+
+impl<'a> Awaited<'a> {
+    /// The first direct message with this value to a node right behind the receiver.
+    pub(super) fn bypass(&self, trace: &'a Trace) -> Option<&'a Message> {
+        let silent = self.push.to.node()?;
+        let is_behind = |(from, to)| from != to && trace.cluster.is_link(silent, to);
+        trace.all(&self.known.pushes).find(|it| it.link().is_some_and(is_behind))
+    }
 }
 
 /// One node's pushes, and its reports about them.
@@ -108,67 +116,4 @@ fn lag(trace: &Trace, since: Moment) -> Duration {
     let later = &trace.barriers[trace.barriers.partition_point(|it| it.ended < since)..];
     let within = later.iter().take_while(|it| it.began.at < since.at + OVERDUE);
     within.map(|it| it.ended.at - it.began.at).max().unwrap_or_default()
-}
-
-impl<'a> Ledger<'a> {
-    /// Every report of a count since the start: a total of `failure_stats`, or a sum over `check_acks`.
-    pub(super) fn reports(
-        &self,
-        trace: &'a Trace,
-        total: &'static str,
-        part: &'static str,
-    ) -> Result<Vec<Report<'a>>, Violation> {
-        let (mut reports, mut sum) = (Vec::new(), 0);
-        let mut last_change = None;
-        for &(request, answer) in &self.checks {
-            let new = count(answer, part)?;
-            sum += new;
-            last_change = if new > 0 { Some(answer) } else { last_change };
-            reports.push(Report {
-                asked: request.sent,
-                answer,
-                last_change,
-                count: sum,
-                field: part,
-                is_sum: true,
-            });
-        }
-        for (request, answer) in trace.answered(self.node, "failure_stats") {
-            let count = count(answer, total)?;
-            reports.push(Report {
-                asked: request.sent,
-                answer,
-                last_change: None,
-                count,
-                field: total,
-                is_sum: false,
-            });
-        }
-        Ok(reports)
-    }
-}
-
-pub(super) struct Report<'a> {
-    pub(super) asked: Moment,
-    pub(super) answer: &'a Message,
-    /// The last answer that added to a sum.
-    last_change: Option<&'a Message>,
-    pub(super) count: usize,
-    field: &'static str,
-    is_sum: bool,
-}
-
-impl<'a> Report<'a> {
-    pub(super) fn wrong(
-        &self,
-        truth: String,
-        shown: impl Iterator<Item = &'a Message>,
-    ) -> Violation {
-        let (field, count) = (self.field, self.count);
-        let text = match self.is_sum {
-            true => format!("{truth}, but its `{field}` add up to {count}"),
-            false => format!("{truth}, but its `{field}` is {count}"),
-        };
-        Violation::new(text, [self.answer].into_iter().chain(self.last_change).chain(shown))
-    }
 }

@@ -1,4 +1,4 @@
-//! A node that stores one value of a list must store the whole list.
+//! A node that stores one value of a list should store the whole list.
 //!
 //! Gossip of a node's own design may merely name values, as a digest does, so its receiver owes
 //! nothing at first. But a value that the node lists came from one of the messages that brought it.
@@ -8,12 +8,21 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use super::{Findings, Judged, Violation};
+use super::{Findings, Judged, Rule, Violation};
 use crate::check::tasks::message::{Message, Value};
 use crate::check::tasks::trace::Trace;
 
-pub(super) fn stored_whole(trace: &Trace, findings: &mut Findings) -> Judged {
+pub(super) const STORED_WHOLE: Rule = Rule::new(
+    "whole-lists",
+    "A node that stores one value of a list stores the whole list",
+    stored_whole,
+)
+.advice()
+.given(&["stores"]);
+
+fn stored_whole(trace: &Trace, findings: &mut Findings) -> Judged {
     for (node, log) in &trace.logs {
+        findings.cases += log.heard.len();
         // The checker can't always tell the value 0 from a count, so 0 proves nothing.
         let unlisted = log.values.keys().copied().filter(|&it| it != 0 && !log.lists(it));
         let unlisted: Vec<Value> = unlisted.collect();

@@ -5,64 +5,111 @@
 
 mod basics;
 mod chance;
+mod counters;
 mod failure;
 mod fanout;
+mod frequency;
 mod hybrid;
 mod ledger;
 mod lists;
+mod repeats;
 pub(super) mod rounds;
 mod spread;
 mod timer;
 mod tree;
 
+use std::collections::BTreeMap;
+
 use super::Task;
 use super::message::{Id, Message, Moment, Node};
-use super::trace::{PATIENCE, Trace};
+use super::trace::{TICK, Trace};
+use crate::text;
 
 /// Messages that a violation shows at most.
 const MESSAGES_SHOWN: usize = 6;
 
+/// The place of the rule about a node's conduct, in every task. A run can't go on once it is broken.
+pub(super) const CONDUCT: usize = 0;
+
 pub(super) struct Rule {
+    /// A name for tables and scripts. It never changes.
+    pub(super) id: &'static str,
     pub(super) sentence: &'static str,
     /// The details of this rule that gossiper has decided. The rest comes from the course.
-    pub(super) ours: &'static str,
-    /// Whether gossiper has added the whole rule, because the course takes it for granted.
-    pub(super) is_added: bool,
+    ours: &'static str,
+    origin: Origin,
     /// Whether a starved thread could fake a violation. Such a violation must show in a second run.
     pub(super) needs_repeat: bool,
+    /// The ids of earlier rules that this rule takes for granted. If a node breaks one of them, a
+    /// violation of this rule would only be a symptom, so this rule isn't judged.
+    premises: &'static [&'static str],
     pub(super) judge: Judge,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    /// The task states the rule.
+    Task,
+    /// Every task takes the rule for granted.
+    Implied,
+    /// The rule is a convention of gossiper's, and fails a node only in a strict check.
+    Advice,
 }
 
 type Judge = fn(&Trace, &mut Findings) -> Judged;
 
 impl Rule {
-    const fn new(sentence: &'static str, judge: Judge) -> Self {
-        Self { sentence, ours: "", is_added: false, needs_repeat: false, judge }
+    const fn new(id: &'static str, sentence: &'static str, judge: Judge) -> Self {
+        Self {
+            id,
+            sentence,
+            ours: "",
+            origin: Origin::Task,
+            needs_repeat: false,
+            premises: &[],
+            judge,
+        }
     }
 
     const fn ours(self, ours: &'static str) -> Self {
         Self { ours, ..self }
     }
 
-    const fn added(self) -> Self {
-        Self { is_added: true, ..self }
+    const fn implied(self) -> Self {
+        Self { origin: Origin::Implied, ..self }
     }
 
-    /// Says which part of the rule comes from the course.
-    pub(super) fn provenance(&self) -> String {
-        match (self.is_added, self.ours) {
-            (true, ours) => format!("This rule is gossiper's, not the course's: {ours}."),
-            (false, "") => "This rule is the course's.".to_owned(),
-            (false, ours) => format!("This rule is the course's. gossiper's choice: {ours}."),
-        }
+    const fn advice(self) -> Self {
+        Self { origin: Origin::Advice, ..self }
     }
 
     const fn repeated(self) -> Self {
         Self { needs_repeat: true, ..self }
     }
+
+    const fn given(self, premises: &'static [&'static str]) -> Self {
+        Self { premises, ..self }
+    }
+
+    pub(super) fn is_advice(&self) -> bool {
+        self.origin == Origin::Advice
+    }
+
+    /// Says which part of the rule comes from the course.
+    pub(super) fn provenance(&self) -> String {
+        let origin = match self.origin {
+            Origin::Task => "This rule is the course's.",
+            Origin::Implied => "Every task takes this rule for granted.",
+            Origin::Advice => "This is gossiper's advice, which fails a node only with --strict.",
+        };
+        match self.ours {
+            "" => origin.to_owned(),
+            ours => format!("{origin} gossiper's choice: {ours}."),
+        }
+    }
 }
 
-/// The rules of a task. If a trace breaks several, the first one is reported.
+/// The rules of a task: causes before their symptoms, and advice last.
 pub(super) fn of(task: Task) -> &'static [Rule] {
     use self::basics::{CONDUCT, STORES};
     match task {
@@ -74,6 +121,7 @@ pub(super) fn of(task: Task) -> &'static [Rule] {
             STORES,
             rounds::NEW_COUNT,
             rounds::ALL_VALUES,
+            frequency::STEADY,
             rounds::ON_REQUEST,
             rounds::NOT_EMPTY,
             rounds::RANDOM,
@@ -86,12 +134,17 @@ pub(super) fn of(task: Task) -> &'static [Rule] {
             STORES,
             tree::FORWARDS,
             failure::ACKNOWLEDGES,
-            tree::ONCE,
+            repeats::ENDS,
             failure::NOT_EARLY,
-            failure::TIMEOUTS,
+            repeats::ONLY_SILENT,
             failure::BYPASSES,
-            failure::DIRECT_COUNT,
-            failure::PENDING,
+            failure::NOT_LATE,
+            counters::TIMEOUTS,
+            counters::DIRECT,
+            counters::PENDING,
+            tree::NOT_BACK,
+            repeats::ONCE,
+            counters::CONVENTIONAL,
             failure::LOGS,
         ],
         Task::Hybrid => &[
@@ -100,13 +153,41 @@ pub(super) fn of(task: Task) -> &'static [Rule] {
             tree::FORWARDS,
             hybrid::ALONG_TREE,
             hybrid::AT_ONCE,
-            tree::ONCE,
+            repeats::ENDS,
             timer::GOSSIP,
+            frequency::STEADY,
             spread::REPAIRS,
             hybrid::DELIVERY_INFO,
             hybrid::STATS,
+            tree::NOT_BACK,
+            repeats::ONCE,
+            lists::STORED_WHOLE,
+            hybrid::GOSSIP_HOPS,
         ],
     }
+}
+
+/// The place of the rule that promises what a scenario waits for: pushes, or timed rounds.
+pub(super) fn of_timer(task: Task) -> Option<usize> {
+    let ids = [fanout::TO_K_PEERS.id, timer::ROUNDS.id, timer::GOSSIP.id];
+    of(task).iter().position(|rule| ids.contains(&rule.id))
+}
+
+/// The place of the rule that circling values break.
+pub(super) fn of_circles(task: Task) -> Option<usize> {
+    let id = if task == Task::Fanout { fanout::ONCE.id } else { repeats::ENDS.id };
+    of(task).iter().position(|rule| rule.id == id)
+}
+
+/// The first broken rule that the rule at `place` takes for granted, directly or through others.
+pub(super) fn broken_premise(
+    task: Task,
+    place: usize,
+    is_broken: &dyn Fn(usize) -> bool,
+) -> Option<usize> {
+    let rules = of(task);
+    let mut premises = (0..place).filter(|&it| rules[place].premises.contains(&rules[it].id));
+    premises.find_map(|it| broken_premise(task, it, is_broken).or(is_broken(it).then_some(it)))
 }
 
 /// How a node has broken a rule.
@@ -118,6 +199,10 @@ pub(super) struct Violation {
     pub(super) advice: String,
     /// The messages that show it, in the order of the trace.
     pub(super) messages: Vec<Id>,
+    /// Sentences that follow the messages.
+    pub(super) notes: Vec<String>,
+    /// Whether the node hangs or floods. Each further scenario would take minutes to show the same.
+    pub(super) ends_search: bool,
 }
 
 impl Violation {
@@ -126,11 +211,37 @@ impl Violation {
             messages.into_iter().take(MESSAGES_SHOWN).map(|it| it.id).collect();
         messages.sort_unstable();
         messages.dedup();
-        Self { text, advice: String::new(), messages }
+        Self { text, advice: String::new(), messages, notes: Vec::new(), ends_search: false }
     }
 
     pub(super) fn advise(self, advice: impl Into<String>) -> Self {
         Self { advice: advice.into(), ..self }
+    }
+
+    /// Says what a node has sent to its peers since a moment, in place of the message that is missing.
+    pub(super) fn instead(mut self, trace: &Trace, node: Node, since: Moment) -> Self {
+        let later = &trace.messages[trace.messages.partition_point(|it| it.sent <= since)..];
+        let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
+        for message in
+            later.iter().filter(|it| it.from == node && !it.is_injected && it.link().is_some())
+        {
+            *kinds.entry(message.kind()).or_default() += 1;
+        }
+        let kinds = kinds.iter().take(MESSAGES_SHOWN);
+        let kinds: Vec<_> =
+            kinds.map(|(kind, count)| format!("{count} `{}`", text::cut(kind, 40))).collect();
+        let sent = if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") };
+        let [from, to] = [since, trace.now].map(|it| it.at.as_millis());
+        self.notes.push(format!("From {from} to {to} ms, {node} sent its peers {sent}."));
+        self
+    }
+
+    /// Says that the checker has given up waiting after this time.
+    pub(super) fn waited(mut self, time: std::time::Duration) -> Self {
+        self.notes.push(format!(
+            "gossiper waits {time:?} for this. If your node needs longer, raise --time-limit."
+        ));
+        self
     }
 }
 
@@ -163,8 +274,8 @@ impl Findings {
         since: Moment,
         violation: impl FnOnce() -> Violation,
     ) -> Judged {
-        if trace.now.tick >= since.tick + PATIENCE || trace.is_long_silent(since) {
-            return Err(violation());
+        if trace.now.tick >= since.tick + trace.patience() || trace.is_long_silent(since) {
+            return Err(violation().waited(TICK * trace.patience()));
         }
         self.need.get_or_insert(Need::Time);
         Ok(())
@@ -201,4 +312,22 @@ fn count(answer: &Message, field: &str) -> Result<usize, Violation> {
 /// A range of counts in a sentence: "3", or "3 to 5".
 fn between(low: usize, high: usize) -> String {
     if low == high { low.to_string() } else { format!("{low} to {high}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_are_unique_and_premises_are_earlier_requirements() {
+        for rules in Task::ALL.map(of) {
+            for (place, rule) in rules.iter().enumerate() {
+                let earlier = |id| rules[..place].iter().find(|it| it.id == id);
+                assert!(earlier(rule.id).is_none(), "{}", rule.id);
+                for &premise in rule.premises {
+                    assert!(earlier(premise).is_some_and(|it| !it.is_advice()), "{}", rule.id);
+                }
+            }
+        }
+    }
 }

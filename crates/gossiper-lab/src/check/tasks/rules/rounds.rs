@@ -13,20 +13,28 @@ use crate::check::tasks::trace::{PATIENCE, TICK, Trace};
 use crate::text::counted;
 
 pub(super) const NEW_COUNT: Rule =
-    Rule::new("`new_count` is the number of new values in a `gossip_sync`", new_count);
-pub(super) const ALL_VALUES: Rule = Rule::new("A round sends all known values", all_values)
-    .ours("a shorter `gossip_sync` may push new values, or answer a peer's");
+    Rule::new("new-count", "`new_count` is the number of new values in a `gossip_sync`", new_count)
+        .given(&["stores"]);
+pub(super) const ALL_VALUES: Rule =
+    Rule::new("all-values", "A round sends all known values", all_values)
+        .ours("a shorter `gossip_sync` may push new values, or answer a peer's");
 pub(super) const ON_REQUEST: Rule =
-    Rule::new("`gossip_round` sends to K different peers, and reports K", on_request).repeated();
+    Rule::new("on-request", "`gossip_round` sends to K different peers, and reports K", on_request)
+        .repeated()
+        .given(&["all-values", "steady"]);
 pub(super) const NOT_EMPTY: Rule =
-    Rule::new("A `gossip_round` without values sends nothing", not_empty)
+    Rule::new("not-empty", "A `gossip_round` without values sends nothing", not_empty)
         .ours("a timed round may send an empty list, to ask for values")
         .repeated();
-pub(super) const RANDOM: Rule = Rule::new("The peers are chosen at random for each round", random)
-    .ours("K is at most 14, and every peer has the same chance");
-pub(super) const NO_ECHO: Rule = Rule::new("Syncs don't trigger each other endlessly", no_echo)
-    .ours("a chain of eight syncs without news counts as endless")
-    .added();
+pub(super) const RANDOM: Rule =
+    Rule::new("random", "The peers are chosen at random for each round", random)
+        .ours("K is at most 14, and every peer has the same chance")
+        .given(&["on-request"]);
+pub(super) const NO_ECHO: Rule =
+    Rule::new("no-echo", "Syncs don't trigger each other endlessly", no_echo)
+        .ours("a chain of eight syncs without news counts as endless")
+        .implied()
+        .given(&["steady"]);
 
 /// The inputs in a burst.
 pub(in crate::check::tasks) const BURST: usize = 100;
@@ -96,7 +104,7 @@ fn all_values(trace: &Trace, findings: &mut Findings) -> Judged {
                 log.values
                     .get(value)
                     .and_then(|it| it.listed)
-                    .is_none_or(|it| it.tick + PATIENCE > sync.sent.tick)
+                    .is_none_or(|it| it.tick + trace.patience() > sync.sent.tick)
             };
             let is_push = !sync.values.is_empty()
                 && sync.values.iter().all(|it| is_new(it) && pushed.insert((sync.to, *it)));
@@ -104,7 +112,9 @@ fn all_values(trace: &Trace, findings: &mut Findings) -> Judged {
             let is_echo = |value| {
                 let mut repeats =
                     log.values.get(value).into_iter().flat_map(|it| trace.all(&it.repeats));
-                repeats.any(|it| it.sent < sync.sent && it.sent.tick + PATIENCE > sync.sent.tick)
+                repeats.any(|it| {
+                    it.sent < sync.sent && it.sent.tick + trace.patience() > sync.sent.tick
+                })
             };
             let is_repeat = !sync.values.is_empty() && sync.values.iter().all(is_echo);
             if !is_answer && !is_push && !is_repeat {
@@ -163,7 +173,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                         counted(asked, "round"),
                         sent.count()
                     );
-                    Violation::new(text, [request, answer]).advise("send one to each peer, on every `gossip_round`")
+                    Violation::new(text, [request, answer]).instead(trace, node, request.sent).advise("send one to each peer, on every `gossip_round`")
                 })?;
                 break;
             }

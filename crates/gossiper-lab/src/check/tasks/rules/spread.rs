@@ -12,14 +12,17 @@ use crate::check::tasks::trace::Trace;
 use crate::recording::Cause;
 
 pub(super) const CONVERGES: Rule =
-    Rule::new("All nodes converge although messages are lost", |trace, findings| {
+    Rule::new("converges", "All nodes converge although messages are lost", |trace, findings| {
         spreads(trace, findings, Need::Rounds)
-    });
+    })
+    .given(&["stores", "random"]);
 pub(super) const REPAIRS: Rule = Rule::new(
+    "repairs",
     "Gossip brings a value to every live node that the tree has missed",
     |trace, findings| spreads(trace, findings, Need::Time),
 )
-.ours("gossip must also cross a dead node, so it can't keep to the tree");
+.ours("gossip must also cross a dead node, so it can't keep to the tree")
+.given(&["stores", "timer"]);
 
 /// Chance spares the other side with a probability below e⁻²¹ < 10⁻⁹.
 const SURPRISE: f64 = 21.0;
@@ -69,8 +72,9 @@ fn spreads(trace: &Trace, findings: &mut Findings, need: Need) -> Judged {
         let offer = recent().filter(is_across).find(|it| it.delivered.is_some() && it.has(value));
         let origin = trace.messages.iter().find(|it| it.is_injected && it.has(value));
         if let Some(offer) = offer {
+            let read = offer.to.node().and_then(|to| trace.all(&trace.logs[&to].reads).next_back());
             let text = format!("{text}, although a `{}` brings it there", offer.kind());
-            return Err(Violation::new(text, origin.into_iter().chain([offer]))
+            return Err(Violation::new(text, origin.into_iter().chain([offer]).chain(read))
                 .advise("store every new value of the gossip"));
         }
         let lost = trace.messages.iter().filter(is_across).find(|it| it.has(value));
@@ -80,9 +84,9 @@ fn spreads(trace: &Trace, findings: &mut Findings, need: Need) -> Judged {
             format!("{text}: {why}"),
             origin.into_iter().chain(lost).chain(gossip.take(3)),
         );
-        return Err(
-            violation.advise("in every interval, send all values to peers drawn from all nodes")
-        );
+        return Err(violation
+            .advise("in every interval, send all values to peers drawn from all nodes")
+            .waited(trace.time_limit));
     }
     Ok(())
 }

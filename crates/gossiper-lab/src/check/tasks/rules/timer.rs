@@ -10,9 +10,13 @@ use crate::text::counted;
 const LIMIT: &str = "the interval must be shorter than --time-limit";
 
 pub(super) const ROUNDS: Rule =
-    Rule::new("A timer makes a round in every interval", timed_rounds).ours(LIMIT).repeated();
+    Rule::new("timer", "A timer makes a round in every interval", timed_rounds)
+        .ours(LIMIT)
+        .repeated()
+        .given(&["all-values", "steady"]);
 pub(super) const GOSSIP: Rule =
-    Rule::new("Gossip runs on a timer while a node lacks a value", timed_gossip).ours(LIMIT);
+    Rule::new("timer", "Gossip runs on a timer while a node lacks a value", timed_gossip)
+        .ours(LIMIT);
 
 /// Of each node's timed rounds, this many are judged. A fast timer makes thousands.
 pub(super) const ROUNDS_JUDGED: usize = 100;
@@ -53,6 +57,7 @@ fn timed_rounds(trace: &Trace, findings: &mut Findings) -> Judged {
             let violation =
                 Violation::new(format!("{node} has values, but makes no round {silence}"), shown);
             return Err(violation
+                .instead(trace, node, last.map_or(first, |it| it.sent))
                 .advise("make one in every interval, such as each second, whatever else happens"));
         }
     }
@@ -112,13 +117,14 @@ fn timed_gossip(trace: &Trace, findings: &mut Findings) -> Judged {
     {
         return Ok(());
     }
-    for log in trace.logs.values() {
+    for (&holder, log) in &trace.logs {
         let lacking = |&(since, value)| {
             let node = trace.logs.iter().find(|(_, log)| !log.values.contains_key(&value))?.0;
             Some((since, value, node))
         };
         let Some((since, value, node)) = log.listed.iter().find_map(lacking) else { continue };
-        if let Some(silence) = silence(trace, last.map_or(since, |it| since.max(it.sent))) {
+        let since = last.map_or(since, |it| since.max(it.sent));
+        if let Some(silence) = silence(trace, since) {
             let text = format!("{node} lacks {value}, and no node gossips {silence}");
             let known = &log.values[&value];
             let shown = trace
@@ -126,7 +132,7 @@ fn timed_gossip(trace: &Trace, findings: &mut Findings) -> Judged {
                 .take(1)
                 .chain(trace.all(&known.pushes).take(3))
                 .chain(last);
-            return Err(Violation::new(text, shown).advise(
+            return Err(Violation::new(text, shown).instead(trace, holder, since).advise(
                 "send all values to random peers in every interval. Gossip needs another type than a forward, or a field that marks it",
             ));
         }

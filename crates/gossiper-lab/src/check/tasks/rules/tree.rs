@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
-use super::{Findings, Judged, Rule, Strikes, Violation};
+use super::{Findings, Judged, Rule, Violation};
 use crate::check::Task;
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value};
 use crate::check::tasks::trace::{Known, Trace};
 
 pub(super) const FORWARDS: Rule =
-    Rule::new("A new value goes to every neighbor except the source", forwards)
-        .ours("a forward may take 2.5 s");
-pub(super) const ONCE: Rule =
-    Rule::new("A forward that has arrived in time is not sent again", once)
-        .ours("an acknowledgement within 420 ms is in time")
-        .added()
-        .repeated();
+    Rule::new("forwards", "A new value goes to every neighbor except the source", forwards);
+pub(super) const NOT_BACK: Rule = Rule::new(
+    "not-back",
+    "A value goes neither back to its source nor to the node itself",
+    not_back,
+)
+.advice();
 
+/// A push this soon after the value is a forward, because no timeout can have caused it.
+pub(super) const PROMPT: Duration = Duration::from_millis(150);
 /// An acknowledgement that a node has handled this soon after it got the value was in time.
 pub(super) const IN_TIME: Duration = Duration::from_millis(420);
 
@@ -80,10 +82,7 @@ impl<'a> Relay<'a> {
             trace.all(&self.known.pushes).filter(|it| it.sent.at < self.cause.arrived().at + limit)
         {
             let broken = |text| Violation::new(text, [self.cause, push]);
-            if trace.source(self.known) == Some(push.to) {
-                let text = format!("{node} sends {value} back to {}, where it came from", push.to);
-                return Err(broken(text).advise("leave the source out"));
-            } else if push.to.node().is_some_and(|to| !trace.cluster.is_link(node, to)) {
+            if push.to.node().is_some_and(|to| !trace.cluster.is_link(node, to)) {
                 let after = (push.sent.at - self.cause.arrived().at).as_millis();
                 let text = format!(
                     "after only {after} ms, {node} sends {value} to {}, which isn't its neighbor",
@@ -114,7 +113,7 @@ fn forwards(trace: &Trace, findings: &mut Findings) -> Judged {
                 let text = format!("{node} doesn't forward {value} to its neighbor {neighbor}");
                 let violation =
                     Violation::new(text, [cause].into_iter().chain(trace.all(&known.pushes)));
-                violation.advise("send it a `broadcast`. Only gossip may be called gossip or sync")
+                violation.instead(trace, node, cause.arrived()).advise("send it a `broadcast`")
             })?;
         }
     }
@@ -135,46 +134,22 @@ pub(super) fn confirmed(trace: &Trace, push: &Message) -> Option<Moment> {
     (!loses && faults.delay.is_zero() && !has_changed).then_some(confirmed)
 }
 
-fn once(trace: &Trace, findings: &mut Findings) -> Judged {
-    let mut strikes = Strikes::out_at(2);
-    for (node, value, known) in trace.knowledge() {
-        let Some(cause) = trace.all(&known.arrivals).next() else { continue };
-        let began = cause.arrived().at;
-        // The moment from which all earlier pushes were confirmed in time.
-        let mut settled = Some(cause.sent);
+fn not_back(trace: &Trace, findings: &mut Findings) -> Judged {
+    for Relay { node, value, known, cause } in relays(trace) {
         for push in trace.all(&known.pushes) {
-            let Some(to) = push.to.node() else { continue };
-            let first = forward(trace, known, to).unwrap_or(push);
-            let is_forward = first.id == push.id && trace.cluster.is_link(node, to);
-            let is_needless =
-                push.id != known.pushes[0] && settled.is_some_and(|it| it < push.sent);
-            if !is_forward && is_needless {
-                strikes.add(|| again(trace, value, known, push))?;
-                break;
-            }
-            let in_time = confirmed(trace, push).filter(|it| it.at < began + IN_TIME);
-            findings.cases += usize::from(in_time.is_some());
-            settled = settled.zip(in_time).map(|(one, other)| one.max(other));
+            findings.cases += 1;
+            let text = if push.to == node {
+                format!("{node} sends {value} to itself")
+            } else if trace.source(known) == Some(push.to)
+                && push.sent.at < cause.arrived().at + PROMPT
+            {
+                format!("{node} sends {value} back to {}, where it came from", push.to)
+            } else {
+                continue;
+            };
+            return Err(Violation::new(text, [cause, push])
+                .advise("leave out the nodes that are known to have the value"));
         }
     }
     Ok(())
-}
-
-fn again(trace: &Trace, value: Value, known: &Known, push: &Message) -> Violation {
-    let first =
-        push.to.node().and_then(|to| forward(trace, known, to)).filter(|it| it.id != push.id);
-    let first = first.unwrap_or(&trace[known.pushes[0]]);
-    let ack = first.answer.map(|it| &trace[it]);
-    let repeat = trace
-        .all(&known.repeats)
-        .rev()
-        .find(|it| it.arrived() < push.sent && it.sent.tick + 2 >= push.sent.tick);
-    let text = format!("{} sends {value} again, although its forwards have arrived", push.from);
-    Violation::new(text, [first, push].into_iter().chain(ack).chain(repeat)).advise(match (repeat, ack) {
-        (None, Some(ack)) if ack.fields["in_reply_to"].is_null() && ack.values.is_empty() => {
-            "the acknowledgements don't say which forward they answer. Add `in_reply_to`, or the value"
-        }
-        (None, Some(_)) if trace.task == Task::Failure => "stop waiting once the acknowledgement is there",
-        _ => "forward a value only if it is new",
-    })
 }

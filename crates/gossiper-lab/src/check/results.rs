@@ -1,0 +1,81 @@
+//! The results of a check as data, for `gossiper grade`. These types are internal, but their JSON is
+//! documented.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Case, Summary, Verdict};
+
+/// Something that a node is judged by: a sample, a rule of the task, or a piece of advice.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Criterion {
+    /// A short name that is unique within its task.
+    pub id: String,
+    pub name: String,
+    pub source: Source,
+}
+
+impl Criterion {
+    /// The sample at this place among those of its task.
+    pub fn sample(place: usize, case: &Case) -> Self {
+        Self {
+            id: format!("sample-{}", place + 1),
+            name: case.name.clone(),
+            source: Source::Sample,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Source {
+    Sample,
+    Task,
+    Advice,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    Pass,
+    /// The node doesn't follow a piece of advice.
+    Note,
+    /// The node differs from a sample in a way that the course's judge may or may not accept.
+    Warning,
+    Fail,
+    NotReached,
+}
+
+/// How a node has done by one criterion.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub struct Ruling {
+    #[serde(flatten)]
+    pub criterion: Criterion,
+    pub status: Status,
+    /// The reason in one line. It is empty after a pass.
+    pub reason: String,
+    /// The file of the saved run.
+    pub saved: Option<PathBuf>,
+}
+
+/// All results of a check.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub struct Results {
+    #[serde(skip)]
+    pub summary: Summary,
+    pub rulings: Vec<Ruling>,
+    /// Why the other criteria have no ruling.
+    pub skipped: String,
+}
+
+impl Results {
+    pub fn verdict(&self) -> Verdict {
+        let has = |status| self.rulings.iter().any(|it| it.status == status);
+        match (has(Status::Fail), has(Status::Pass) || has(Status::Warning)) {
+            (true, _) => Verdict::Fail,
+            (false, true) => Verdict::Pass,
+            (false, false) => Verdict::Unknown,
+        }
+    }
+}

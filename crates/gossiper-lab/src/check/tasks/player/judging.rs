@@ -1,0 +1,118 @@
+//! How the player has the rules judge a run, and goes on after one of them is broken.
+
+use std::collections::BTreeMap;
+
+use super::Player;
+use crate::check::tasks::message::{Moment, Node};
+use crate::check::tasks::network::{Played, Stop};
+use crate::check::tasks::rules::{self, CONDUCT, Findings, Need, Violation};
+use crate::traceback::Traceback;
+
+/// The last lines of stderr that a breach keeps of each node.
+const STDERR_LINES: usize = 6;
+/// A node that has failed may never supply what another rule waits for. So that wait ends after this
+/// many times the patience: a minute by default.
+const WAITS_AFTER_FAILURE: u32 = 24;
+
+/// What a run is played for.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::check::tasks) enum Aim {
+    /// The run goes on without the rules that are broken.
+    EveryRule,
+    /// The run ends at the first rule that fails the node.
+    FirstFailure,
+    /// The run ends once the rule at this place is broken again.
+    Rule(usize),
+}
+
+/// A violation, and the state of the run when it was found.
+pub(in crate::check::tasks) struct Breach {
+    pub(in crate::check::tasks) violation: Violation,
+    pub(in crate::check::tasks) found: Moment,
+    /// The number of steps that were started.
+    pub(in crate::check::tasks) steps_played: usize,
+    /// Each node's first traceback, and its last lines of stderr.
+    pub(in crate::check::tasks) stderr: BTreeMap<Node, (Option<Traceback>, Vec<String>)>,
+}
+
+impl Player<'_> {
+    /// Whether this run or an earlier one has broken a rule, so that there is no need to judge by it.
+    fn is_broken(&self, rule: usize) -> bool {
+        self.aim != Aim::Rule(rule)
+            && (self.breaches.contains_key(&rule) || self.subject.is_broken(rule))
+    }
+
+    fn is_open(&self, rule: usize) -> bool {
+        rule == CONDUCT
+            || !self.is_broken(rule)
+                && rules::broken_premise(self.task, rule, &|it| self.is_broken(it)).is_none()
+    }
+
+    /// Whether the nodes can still be expected to push, or to make their next round.
+    pub(super) fn is_worth_waiting(&self) -> bool {
+        rules::of_timer(self.task).is_none_or(|rule| self.is_open(rule))
+    }
+
+    /// Ends the run if the node has failed, and a wait has lasted too long since this moment.
+    pub(super) fn give_up_after(&self, began: Moment) -> Played {
+        let trace = self.trace();
+        let mut rules = rules::of(self.task).iter().enumerate();
+        let is_late = trace.now.tick > began.tick + WAITS_AFTER_FAILURE * trace.patience();
+        match is_late && rules.any(|(place, rule)| !rule.is_advice() && self.is_broken(place)) {
+            true => Err(Stop::Full),
+            false => Ok(()),
+        }
+    }
+
+    /// Lets every rule judge the trace. Returns the first rule that can't decide yet, and its need.
+    pub(super) fn judge(&mut self) -> Played<Option<(usize, Need)>> {
+        let mut first = None;
+        for rule in 0..self.cases.len() {
+            first = first.or(self.judge_by(rule)?.map(|need| (rule, need)));
+        }
+        self.limit_circles();
+        Ok(first)
+    }
+
+    pub(super) fn limit_circles(&mut self) {
+        self.network.is_circling =
+            rules::of_circles(self.task).is_some_and(|it| self.is_broken(it));
+    }
+
+    pub(super) fn judge_by(&mut self, rule: usize) -> Played<Option<Need>> {
+        if !self.is_open(rule) {
+            return Ok(None);
+        }
+        let (judge, mut findings) = (rules::of(self.task)[rule].judge, Findings::default());
+        let mut judged = judge(self.trace(), &mut findings);
+        // The trace has only the answers to `read` that bring a change, and an old one proves nothing.
+        if let Err(violation) = &judged
+            && self.trace().all(&violation.messages).any(|it| it.kind() == "read_ok")
+        {
+            self.network.read_again()?;
+            judged = judge(self.trace(), &mut findings);
+        }
+        let Err(violation) = judged else {
+            self.cases[rule] = findings.cases;
+            return Ok(findings.need);
+        };
+        if rule == CONDUCT {
+            return Err(violation.into());
+        }
+        self.record(rule, violation);
+        match self.aim {
+            Aim::FirstFailure if self.subject.fails_by(rule) => Err(Stop::Found),
+            Aim::Rule(wanted) if wanted == rule => Err(Stop::Found),
+            _ => Ok(None),
+        }
+    }
+
+    pub(super) fn record(&mut self, rule: usize, violation: Violation) {
+        let stderr = self.network.copies.iter_mut().map(|(&node, process)| {
+            let lines = process.stderr_tail(STDERR_LINES);
+            (node, (process.traceback(), lines))
+        });
+        let (stderr, found, steps_played) = (stderr.collect(), self.trace().now, self.steps_played);
+        self.breaches.insert(rule, Breach { violation, found, steps_played, stderr });
+    }
+}

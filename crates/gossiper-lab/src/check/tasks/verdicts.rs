@@ -1,0 +1,180 @@
+//! Gives each rule its outcome after a search: it passes, it fails, or it wasn't reached.
+
+use std::fs;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::message::Node;
+use super::player::Run;
+use super::rules::{self, CONDUCT};
+use super::search::{self, Evidence};
+use super::{Search, Subject, save};
+use crate::check::report::{Failure, Outcome, Severity};
+use crate::text::counted;
+use crate::traceback::Traceback;
+
+/// The result of a search.
+pub(in crate::check) struct Verdicts {
+    /// The lines that show a node's traceback, if there was one.
+    pub(in crate::check) traceback: Vec<String>,
+    /// The outcome of each rule, in the order of the task's list.
+    pub(in crate::check) rules: Vec<Outcome>,
+    /// A sentence about the whole search.
+    pub(in crate::check) remark: String,
+}
+
+impl Verdicts {
+    /// Also shrinks and saves the first failure, which is the likeliest cause of the others.
+    pub(super) fn new(
+        subject: &Subject<'_>,
+        evidence: Evidence,
+        search: Search<'_>,
+        took: Duration,
+    ) -> Self {
+        let rules = rules::of(subject.task);
+        let first = evidence.broken.keys().copied().find(|&rule| subject.fails_by(rule));
+        let outcome = |rule: usize| {
+            if let Some(premise) = subject.broken_premise(rule) {
+                return Outcome::not_reached(&format!(
+                    "it builds on \"{}\"",
+                    rules[premise].sentence
+                ));
+            }
+            let Some((seed, run)) = evidence.broken.get(&rule) else {
+                return doubt(&evidence, rule, first.is_some())
+                    .map_or(Outcome::Pass { took }, Outcome::not_reached);
+            };
+            let (mut run, is_first) = (Rc::clone(run), first == Some(rule));
+            if is_first && search.shrinks && !run.breaches[&rule].violation.ends_search {
+                let say = |what: &str| {
+                    (search.progress)(&format!("{}, seed {seed}: {what}", subject.task.name()))
+                };
+                run = search::shrink(subject, rule, run, &say);
+            }
+            Outcome::Fail(Box::new(failure(
+                subject,
+                rule,
+                &run,
+                *seed,
+                search.folder.filter(|_| is_first),
+            )))
+        };
+        let rules = (0..rules.len()).map(outcome).collect();
+        Self {
+            rules,
+            remark: remark(&evidence, first.is_some(), search, took),
+            traceback: describe(evidence.traceback),
+        }
+    }
+}
+
+/// Why a rule can't be called passed, although it isn't proven broken.
+fn doubt(evidence: &Evidence, rule: usize, has_failed: bool) -> Option<&'static str> {
+    if evidence.stopped.is_some() {
+        evidence.stopped
+    } else if evidence.suspects.contains(&rule) {
+        Some("one run seemed to break it, but two reruns didn't; this machine may be busy")
+    } else if evidence.undecided.contains(&rule) {
+        Some("a run ended early, while this rule was still waiting for the nodes")
+    } else if evidence.tested.contains(&rule) {
+        None
+    } else if evidence.broken.contains_key(&CONDUCT) {
+        Some("the runs that test it ended at the first rule")
+    } else if has_failed {
+        Some("the nodes sent nothing that puts it to the test")
+    } else {
+        Some("no run has put it to the test; this machine or this program may be too slow")
+    }
+}
+
+fn remark(evidence: &Evidence, has_failed: bool, search: Search<'_>, took: Duration) -> String {
+    let (played, took) = (counted(evidence.played, "scenario"), took.as_secs_f64());
+    let cut_short = match evidence.cut_short {
+        0 => String::new(),
+        count if has_failed => format!(", of which {count} ended early"),
+        count => format!(", but {count} ended early, because the nodes send so many messages"),
+    };
+    if has_failed {
+        return format!("These results come from {played}{cut_short} ({took:.1} s)");
+    }
+    let seeds = match search.seeds {
+        1 => format!("seed {}", search.seed),
+        count => format!("{count} seeds"),
+    };
+    format!(
+        "{played} from {seeds} proved no rule broken{cut_short} ({took:.1} s); --seeds tries more"
+    )
+}
+
+pub(super) fn describe(traceback: Option<(Node, Traceback)>) -> Vec<String> {
+    let Some((node, Traceback { error, lines, .. })) = traceback else { return Vec::new() };
+    let lines = lines.iter().map(|line| format!("  | {line}"));
+    [format!("{node} wrote a traceback to stderr: {error}")].into_iter().chain(lines).collect()
+}
+
+/// Describes the rule that a run breaks, and saves the run.
+fn failure(
+    subject: &Subject<'_>,
+    place: usize,
+    run: &Run,
+    seed: u64,
+    folder: Option<&Path>,
+) -> Failure {
+    let (rule, breach) = (&rules::of(subject.task)[place], &run.breaches[&place]);
+    let violation = &breach.violation;
+    // The nodes that the violation names come first.
+    let words: Vec<&str> = violation.text.split(|it: char| !it.is_alphanumeric()).collect();
+    let logs =
+        breach.stderr.iter().filter(|(_, (_, lines))| !lines.is_empty() && !rule.is_advice());
+    let log = logs.min_by_key(|(node, (traceback, _))| {
+        (
+            traceback.is_none(),
+            words.iter().position(|&word| word == node.to_string()).unwrap_or(usize::MAX),
+        )
+    });
+    let has_traceback = log.is_some_and(|(_, (traceback, _))| traceback.is_some());
+    let text = match violation.advice.as_str() {
+        advice if advice.is_empty() || has_traceback => violation.text.clone(),
+        advice => format!("{}; {advice}", violation.text),
+    };
+    let messages = run.trace.all(&violation.messages).map(ToString::to_string).collect();
+    let mut failure = Failure::of_rule(rule.sentence, text, messages);
+    if let Some((node, (traceback, lines))) = log {
+        (failure.stderr_of, failure.stderr) = (Some(node.to_string()), lines.clone());
+        failure.traceback.clone_from(traceback);
+    }
+    if !subject.fails_by(place) {
+        failure.severity = Severity::Advice;
+        failure.notes.push(rule.provenance());
+        return failure;
+    }
+    let scenario = run.scenario.prefix(breach.steps_played).summary();
+    failure.notes.clone_from(&violation.notes);
+    failure
+        .notes
+        .extend([rule.provenance(), format!("The scenario, from seed {seed}: {scenario}.")]);
+    if let Some(folder) = folder {
+        let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));
+        let mut recording = save::recording(&subject.program.command.join(" "), run, rule, breach);
+        recording.head.title = format!("task {}, seed {seed}", subject.task.name());
+        match fs::create_dir_all(folder).and_then(|()| recording.save(&path)) {
+            Ok(()) => {
+                let file = path.display().to_string();
+                let file = shlex::try_quote(&file).unwrap_or_default();
+                let words = subject.program.command.iter().map(String::as_str);
+                let command = shlex::try_join(words).unwrap_or_default();
+                let program = shlex::try_quote(&command).unwrap_or_default();
+                failure.notes.extend([
+                    format!("Watch this run: gossiper play --web --recording {file} {program}"),
+                    format!("Run it again: gossiper play {program} < {file} (your node's own chance and timers may differ)"),
+                ]);
+                failure.saved = Some(path);
+            }
+            Err(error) => failure
+                .notes
+                .push(format!("The run can't be saved as {}: {error}.", path.display())),
+        }
+    }
+    failure
+}

@@ -1,0 +1,112 @@
+//! A source file runs as its editor has saved it.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
+
+use super::{Folder, GOSSIPER, each, gossiper_in, root, skip};
+
+/// A case for programs that print their first argument.
+const CASE: &str = r#"[{"name": "It starts", "input": [], "expected": ["-7"]}]"#;
+
+/// For each language: its tool, a file, and a program that prints its first argument.
+const PROGRAMS: [(&str, &str, &str); 5] = [
+    ("python3", "main.py", "import sys\nprint(sys.argv[1])\n"),
+    ("node", "main.js", "console.log(process.argv[2]);\n"),
+    ("ruby", "main.rb", "puts ARGV[0]\n"),
+    (
+        "go",
+        "main.go",
+        "package main\nimport \"os\"\nfunc main() { os.Stdout.WriteString(os.Args[1]) }\n",
+    ),
+    (
+        "javac",
+        "my node.java",
+        "package a.b;\nclass A {}\npublic class Node {\n  public static void main(String[] a) { System.out.println(a[0]); }\n}\n",
+    ),
+];
+
+#[test]
+fn every_language_starts_however_its_file_was_saved() {
+    each(&PROGRAMS, |(tool, name, source)| {
+        if !skip::has_programs(&[tool]) {
+            return;
+        }
+        let (folder, name) = (Folder::new(), format!("Ann's files/{name}"));
+        folder.write("case.json", CASE);
+        // Each bit is a way to save the file. Compilers are slow, so they get only none and all of them.
+        for ways in (0..16).step_by(if ["go", "javac"].contains(tool) { 15 } else { 1 }) {
+            let when = |bit: u32, text: &str| {
+                if ways & bit != 0 { text.to_owned() } else { String::new() }
+            };
+            let text = when(1, "\u{feff}") + &when(2, &format!("#!/usr/bin/env {tool}\n")) + source;
+            let file = folder.write(&name, &text.replace('\n', &(when(4, "\r") + "\n")));
+            fs::set_permissions(
+                file,
+                Permissions::from_mode(if ways & 8 != 0 { 0o755 } else { 0o644 }),
+            )
+            .unwrap();
+            let (code, text) = gossiper_in(&folder.0, &["check", "case.json", &name, "-7"], "");
+            assert_eq!(code, Some(0), "{name}, {ways:04b}: {text}");
+        }
+    });
+}
+
+#[test]
+fn a_first_line_that_works_still_chooses_the_interpreter() {
+    let folder = Folder::new();
+    folder.write("case.json", CASE);
+    for text in ["#!/bin/sh\necho -7\n", "#!/usr/bin/env no-such-python\nprint(-7)\n"] {
+        fs::set_permissions(folder.write("main.py", text), Permissions::from_mode(0o755)).unwrap();
+        let (code, text) = gossiper_in(&folder.0, &["check", "case.json", "main.py"], "");
+        assert_eq!(code, Some(0), "{text}");
+    }
+}
+
+#[test]
+fn play_test_and_compare_take_a_plain_file() {
+    let folder = Folder::new();
+    let source = fs::read_to_string(root().join("examples/node.py")).unwrap();
+    folder.write("my node.py", &format!("\u{feff}{}", source.replace('\n', "\r\n")));
+    for (command, args) in [("play", &[][..]), ("test", &["--time-limit", "1"]), ("compare", &[])] {
+        let args = [&[command, "my node.py", "--nodes", "2"], args].concat();
+        let (code, text) = gossiper_in(&folder.0, &args, "n1 broadcast 1\nwait 1\n");
+        assert_eq!(code, Some(0), "{command}: {text}");
+    }
+}
+
+#[test]
+fn a_missing_interpreter_is_named() {
+    let folder = Folder::new();
+    for (tool, name, source) in PROGRAMS {
+        let output = Command::new(GOSSIPER)
+            .arg("check")
+            .arg(folder.write(name, source))
+            .env("PATH", &folder.0)
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && text.contains(&format!("needs `{tool}`")), "{text}");
+    }
+}
+
+#[test]
+fn a_file_is_compiled_once_for_all_nodes_and_errors_name_it() {
+    let Some(go) = skip::find_program(&["go"]) else { return };
+    let folder = Folder::new();
+    folder.write("cases.json", &format!("[{0},{0},{0}]", &CASE[1..CASE.len() - 1]));
+    folder.write("ann.go", PROGRAMS[3].2);
+    let counter = folder
+        .write("bin/go", &format!("#!/bin/sh\necho >>builds\nexec '{}' \"$@\"\n", go.display()));
+    fs::set_permissions(counter, Permissions::from_mode(0o755)).unwrap();
+    let mut command = Command::new(GOSSIPER);
+    command
+        .args(["check", "cases.json", "ann.go", "-7"])
+        .current_dir(&folder.0)
+        .env("PATH", folder.0.join("bin"));
+    assert!(command.output().unwrap().status.success());
+    assert_eq!(fs::read(folder.0.join("builds")).unwrap(), b"\n");
+    folder.write("ann.go", "package main\nfunc main() { oops() }\n");
+    let errors = String::from_utf8(command.output().unwrap().stderr).unwrap();
+    assert!(errors.contains("\nann.go:2:"), "{errors}");
+}
