@@ -1,4 +1,4 @@
-//! A node that stores one value of a list should store the whole list.
+//! A node that stores one value of a list must store the whole list.
 //!
 //! Gossip of a node's own design may merely name values, as a digest does, so its receiver owes
 //! nothing at first. But a value that the node lists came from one of the messages that brought it.
@@ -17,7 +17,7 @@ pub(super) const STORED_WHOLE: Rule = Rule::new(
     "A node that stores one value of a list stores the whole list",
     stored_whole,
 )
-.advice()
+.implied()
 .given(&["stores"]);
 
 fn stored_whole(trace: &Trace, findings: &mut Findings) -> Judged {

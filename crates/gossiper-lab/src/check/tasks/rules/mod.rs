@@ -150,6 +150,7 @@ pub(super) fn of(task: Task) -> &'static [Rule] {
         Task::Hybrid => &[
             CONDUCT,
             STORES,
+            lists::STORED_WHOLE,
             tree::FORWARDS,
             hybrid::ALONG_TREE,
             hybrid::AT_ONCE,
@@ -161,7 +162,6 @@ pub(super) fn of(task: Task) -> &'static [Rule] {
             hybrid::STATS,
             tree::NOT_BACK,
             repeats::ONCE,
-            lists::STORED_WHOLE,
             hybrid::GOSSIP_HOPS,
         ],
     }

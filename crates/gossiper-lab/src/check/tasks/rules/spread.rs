@@ -22,7 +22,7 @@ pub(super) const REPAIRS: Rule = Rule::new(
     |trace, findings| spreads(trace, findings, Need::Time),
 )
 .ours("gossip must also cross a dead node, so it can't keep to the tree")
-.given(&["stores", "timer"]);
+.given(&["whole-lists", "timer"]);
 
 /// Chance spares the other side with a probability below e⁻²¹ < 10⁻⁹.
 const SURPRISE: f64 = 21.0;
