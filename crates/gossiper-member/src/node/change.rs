@@ -179,12 +179,13 @@ impl Changes {
                 seen
             }
         };
-        if let Err(refusal) = cx.log.check_budget(topic, key) {
+        // A removal must also win over a value that hasn't arrived here yet.
+        let is_removal = *lifetime_ms == Some(0);
+        if !is_removal && let Err(refusal) = cx.log.check_budget(topic, key) {
             return refuse(publisher, refusal);
         }
         self.time = Some(time);
         *version = lowest_winner(cx, &seen).max(*version);
-        let is_removal = *lifetime_ms == Some(0);
         *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
         let gains = *version > time.max(seen.version);
         let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
