@@ -65,7 +65,9 @@ impl Log {
                 node.evicts_from[Life::Long as usize],
             )
         });
-        capacity.filter(|_| Life::ALL.into_iter().any(is_full) || is_at_total && is_among_largest)
+        // A full share for short-lived messages doesn't explain why lasting ones were evicted.
+        let is_explained = is_full(Life::Long) || is_full(Life::Short) && !has_other_removals;
+        capacity.filter(|_| is_explained || is_at_total && is_among_largest)
     }
 
     /// Those of some messages that retention can remove, by topic. It never removes the newest change of a key.
