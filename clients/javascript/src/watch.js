@@ -56,6 +56,8 @@ export class Watch {
   #hasTombstones = false;
   #failed = "";
   #waitedFor = "";
+  /** The URLs that have refused to resume. A load balancer may fail every second request. */
+  #refusesSavings = new Set();
   /** The node that a search has found. */
   #better = "";
   /** @type {AbortController | undefined} */
@@ -246,14 +248,18 @@ export class Watch {
     const [nodes, replica] = [this.#nodes, this.#replica];
     const renewals = replica.renewals ? undefined : "false";
     const resume = ["", NOWHERE].includes(replica.position) ? undefined : `${replica.away}s`;
-    if ((renewals || resume) && nodes.features.get(url)?.length !== 0) {
+    const isOld = this.#refusesSavings.has(url) || nodes.features.get(url)?.length === 0;
+    if ((renewals || resume) && !isOld) {
       try {
         return await nodes.open(url, { ...request, query: { ...request.query, renewals, resume } });
       } catch (error) {
         if (!(error instanceof RefusedError) || error.status !== 400) throw error;
+        this.#refusesSavings.add(url);
       }
     }
-    return nodes.open(url, request);
+    const answer = await nodes.open(url, request);
+    this.#refusesSavings.clear();
+    return answer;
   }
 
   async #choose() {

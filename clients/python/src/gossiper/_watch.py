@@ -62,6 +62,8 @@ class Watch:
         """The stream's last status. Before `live`, it can lag behind that of the node."""
         self._is_live = False
         self._has_tombstones = False
+        # The URLs that have refused to resume. A load balancer may fail every second request.
+        self._refuses_savings: set[str] = set()
         """The present stream has begun at `NOWHERE`."""
         self._failed: str | None = None
         self._better: str | None = None
@@ -234,13 +236,16 @@ class Watch:
         savings = {} if replica.renewals else {"renewals": "false"}
         if replica.position and not self._has_tombstones:
             savings["resume"] = f"{replica.away}s"
-        if savings and self._nodes.features.get(url) != set():
+        if savings and url not in self._refuses_savings and self._nodes.features.get(url) != set():
             try:
                 return await self._nodes.open(url, replace(request, query=request.query | savings))
             except RefusedError as error:
                 if error.status != 400:
                     raise
-        return await self._nodes.open(url, request)
+                self._refuses_savings.add(url)
+        response = await self._nodes.open(url, request)
+        self._refuses_savings.clear()
+        return response
 
     async def _choose(self) -> str:
         if self._nodes.count == 1:
