@@ -57,6 +57,16 @@ pub(crate) fn rejected_values(
     };
     for (agent, all) in &by_agent {
         // If a bad file has failed alone, that explains why it has also failed together with an innocent one.
+        // The explanation still holds after a writer has restored the bad file.
+        let explains = |small: &Rejection, large: &Rejection| {
+            (1..large.files.len()).contains(&small.files.len())
+                && small
+                    .files
+                    .iter()
+                    .all(|(key, file)| large.files.get(key).is_some_and(|it| it.hash == file.hash))
+        };
+        let all =
+            Vec::from_iter(all.iter().filter(|it| !all.iter().any(|other| explains(other, it))));
         let whole = all
             .iter()
             .filter(|it| !it.files.is_empty() && it.files.iter().all(|it| is_present(&it)));
