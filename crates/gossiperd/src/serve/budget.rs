@@ -30,7 +30,9 @@ pub(super) fn apply(builder: Builder, chosen: Option<u64>, nodes: u16) -> Builde
     let default = default_for(limit / u64::from(nodes));
     let [limit_mb, default_mb] = [limit, default].map(|bytes| bytes / 1_000_000);
     match chosen {
-        None => tracing::info!("--memory-budget is {default_mb}MB, because {name} is {limit_mb}MB"),
+        None => {
+            tracing::debug!("--memory-budget is {default_mb}MB, because {name} is {limit_mb}MB")
+        }
         Some(bytes) if bytes > default => tracing::warn!(
             "{name} is {limit_mb}MB, so a node with a --memory-budget above {default_mb}MB may run out of memory"
         ),
