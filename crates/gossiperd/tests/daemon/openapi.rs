@@ -72,8 +72,11 @@ impl Description {
     /// A query with all parameters of an operation. `after` would leave the page empty.
     fn query(&self, operation: &Value) -> String {
         let all = operation["parameters"].as_array().unwrap().iter().map(|it| self.resolve(it));
-        let pairs = all.filter(|it| it["in"] == "query" && it["name"] != "after").map(
-            |it| match it["name"].as_str().unwrap() {
+        // These need an earlier answer, or `from=latest`.
+        let is_left_out =
+            |it: &Value| ["after", "resume", "renewals"].iter().any(|name| it["name"] == *name);
+        let pairs = all.filter(|it| it["in"] == "query" && !is_left_out(it)).map(|it| {
+            match it["name"].as_str().unwrap() {
                 name @ ("timeout" | "lifetime") => format!("{name}=1h"),
                 name @ ("reach" | "zones" | "limit") => format!("{name}=1"),
                 "contains" => "contains=".into(),
@@ -83,8 +86,8 @@ impl Description {
                 "conditional" => "conditional=false".into(),
                 "from" => "from=start".into(),
                 name => format!("{name}={{topic}}"),
-            },
-        );
+            }
+        });
         Vec::from_iter(pairs).join("&")
     }
 }
