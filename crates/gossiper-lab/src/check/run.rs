@@ -370,9 +370,12 @@ impl Session<'_> {
             if self.is_built_in
                 && (skipped >= SKIPPED_MAX || Instant::now() >= self.deadline + self.limit)
             {
-                return Err(vec![format!(
-                    "the node floods stdout: {skipped} other lines came instead of the answer"
-                )]);
+                if let Some(request) = Request::answered_by(expected, &self.sent) {
+                    let text =
+                        format!("the node floods stdout instead of answering `{}`", request.kind);
+                    self.complain(&request, text, None);
+                }
+                return Err(vec![format!("{skipped} other lines came")]);
             }
         }
     }

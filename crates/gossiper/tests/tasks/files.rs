@@ -68,7 +68,11 @@ fn play_test_and_compare_take_a_plain_file() {
     let folder = Folder::new();
     let source = fs::read_to_string(root().join("examples/node.py")).unwrap();
     folder.write("my node.py", &format!("\u{feff}{}", source.replace('\n', "\r\n")));
-    for (command, args) in [("play", &[][..]), ("test", &["--time-limit", "1"]), ("compare", &[])] {
+    for (command, args) in [
+        ("play", &[][..]),
+        ("test", &["--time-limit", "1", "--rate", "50", "--seed", "7"]),
+        ("compare", &[]),
+    ] {
         let args = [&[command, "my node.py", "--nodes", "2"], args].concat();
         let (code, text) = gossiper_in(&folder.0, &args, "n1 broadcast 1\nwait 1\n");
         assert_eq!(code, Some(0), "{command}: {text}");
