@@ -62,7 +62,6 @@ mod streams;
 mod tend;
 mod time;
 mod transfer;
-mod unshared;
 mod zones;
 
 pub use config::{Config, Strategy};

@@ -14,6 +14,5 @@ mod rest;
 #[path = "../support/mod.rs"]
 mod support;
 mod transfer;
-mod unshared;
 mod years;
 mod zones;
