@@ -240,7 +240,9 @@ impl Session<'_> {
         let printed = loop {
             let printed = if self.options.quick && request(&self.sent).is_some() {
                 let start = || Process::start(&self.program.command, &self.case.args);
-                twin::await_reply(&mut self.process, &self.sent, start, self.deadline, self.limit)
+                // The report of a built-in case says that `--time-limit` raises this wait.
+                let grace = if self.is_built_in { self.limit / 10 } else { Duration::ZERO };
+                twin::await_reply(&mut self.process, &self.sent, start, self.deadline, grace)
             } else {
                 Ok(self.process.next_line(self.deadline))
             };

@@ -16,7 +16,7 @@ const SUSPICION: Duration = Duration::from_millis(300);
 const POLL: Duration = Duration::from_millis(5);
 /// The node may take this many times as long as the twin.
 const PATIENCE_FACTOR: u32 = 5;
-/// After the twin has finished, the node gets at least this time, and a tenth of its time limit.
+/// After the twin has finished, the node gets at least this time.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The answers to this many requests fill a buffer of 128 KiB.
 const OVERFLOW_LINES: usize = 2000;
@@ -50,13 +50,13 @@ impl Silence {
 }
 
 /// The next line of a `process` that should reply to the last of the `sent` lines, or the proof
-/// that it won't.
+/// that it won't. The node gets at least the time of `grace` after its twin.
 pub(super) fn await_reply(
     process: &mut Process,
     sent: &[Vec<u8>],
     start: impl FnOnce() -> io::Result<Process>,
     deadline: Instant,
-    limit: Duration,
+    grace: Duration,
 ) -> Result<Printed, Silence> {
     match process.next_line(deadline.min(Instant::now() + SUSPICION)) {
         Printed::Nothing => {}
@@ -71,7 +71,7 @@ pub(super) fn await_reply(
             printed => return Ok(printed),
         }
     }
-    let patience = PATIENCE_MIN.max(limit / 10).max(started.elapsed() * PATIENCE_FACTOR);
+    let patience = PATIENCE_MIN.max(grace).max(started.elapsed() * PATIENCE_FACTOR);
     let end = Instant::now() + patience;
     match process.next_line(deadline.min(end)) {
         Printed::Nothing if end < deadline => {

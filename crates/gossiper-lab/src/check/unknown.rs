@@ -77,7 +77,7 @@ impl<S: Fn() -> io::Result<Process>> Inquiry<'_, S> {
         let deadline = Instant::now() + self.limit;
         while Instant::now() < deadline {
             let printed =
-                twin::await_reply(self.process, self.sent, &self.start, deadline, self.limit);
+                twin::await_reply(self.process, self.sent, &self.start, deadline, Duration::ZERO);
             let Ok(Printed::Line(line)) = printed else { return None };
             if let Ok(answer) = Parsed::of(&line)
                 && answer.dest == CLIENT
