@@ -106,7 +106,7 @@ impl Drop for Strays {
 }
 
 /// The children of a process.
-fn children(process: &str) -> impl Iterator<Item = u32> + use<> {
+pub(super) fn children(process: &str) -> impl Iterator<Item = u32> + use<> {
     let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
     let lists =
         threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());

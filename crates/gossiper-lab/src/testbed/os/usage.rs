@@ -14,7 +14,7 @@ pub(crate) struct Usage {
     pub(crate) cpu: Duration,
     /// How long it has waited for a CPU, by the thread that has waited longest.
     pub(crate) starved: Duration,
-    /// Whether no thread runs, or waits for a CPU or a disk.
+    /// Whether no thread runs, or waits for a CPU or a disk, here or in a child.
     pub(crate) is_blocked: bool,
 }
 
@@ -29,6 +29,9 @@ pub(crate) fn usage(process: u32) -> Option<Usage> {
         let waited = figures.split(' ').nth(1).and_then(|ns| ns.parse().ok());
         usage.starved = usage.starved.max(Duration::from_nanos(waited.unwrap_or(0)));
     }
+    // A wrapper such as that of pyenv waits for its children before it starts Python.
+    let mut children = super::strays::children(&process.to_string());
+    usage.is_blocked &= children.all(|child| self::usage(child).is_some_and(|it| it.is_blocked));
     Some(usage)
 }
 
