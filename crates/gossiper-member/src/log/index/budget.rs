@@ -22,7 +22,7 @@ const SHARE_PARTS: u64 = 8;
 const MESSAGE_BYTES: u64 = 85;
 /// What a message takes beyond that if it is a value, a tombstone, an earlier change, or a previous value.
 const VALUE_BYTES: u64 = 150;
-const TOMBSTONE_BYTES: u64 = 60;
+const TOMBSTONE_BYTES: u64 = 52;
 const EARLIER_BYTES: u64 = 30;
 const PREVIOUS_BYTES: u64 = 55;
 /// What a TTL adds to a value.

@@ -55,9 +55,8 @@ impl Offer {
             Some(ends) => Needed::through((ends + HOUR_MS).max(after(*guards_ms))),
             None => Needed::Indefinitely,
         };
-        let mut change =
+        let change =
             Change::new(*version, shown.position, needed, shown.bytes, meaning.number_bytes());
-        change.checksum = extras.checksum;
         let bare_bytes = shown.bare_bytes;
         let tombstone = |change, reason, ended| {
             let ended = Second::of(if is_preview { now } else { ended });
@@ -74,7 +73,7 @@ impl Offer {
             _ => {
                 let bare_bytes = NonZeroU32::new(bare_bytes).unwrap_or(NonZeroU32::MIN);
                 let ttl = ends.map(|ends| Ttl { ends, bare_bytes });
-                Key::Value(Value { change, since: shown.position, ttl })
+                Key::Value(Value { change, since: shown.position, ttl, checksum: extras.checksum })
             }
         };
         Some(Self {
@@ -263,7 +262,9 @@ impl Changes {
         let (from, change) = (preview.change().position, offer.state.change());
         // One of the two can be bare, or dated a moment earlier. A value that has ended stays so.
         let state = match (preview, offer.state) {
-            (Key::Value(value), Key::Value(_)) => Key::Value(Value { change, ..value }),
+            (Key::Value(value), Key::Value(Value { checksum, .. })) => {
+                Key::Value(Value { change, checksum, ..value })
+            }
             (Key::Value(_), Key::Tombstone(tombstone)) => {
                 tell_end(&offer.key, &tombstone, fx);
                 offer.state
@@ -579,7 +580,10 @@ fn is_lasting(state: &Key) -> bool {
 /// Whether both are the same value without a TTL. If two checksums are equal by chance, the key only keeps an older
 /// previous value.
 fn are_equal(one: &Key, other: &Key) -> bool {
-    let checksum = |state: &Key| state.change().checksum.filter(|_| is_lasting(state));
+    let checksum = |state: &Key| match state {
+        Key::Value(Value { ttl: None, checksum, .. }) => *checksum,
+        _ => None,
+    };
     checksum(one).is_some() && checksum(one) == checksum(other)
 }
 

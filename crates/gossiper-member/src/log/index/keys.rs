@@ -41,8 +41,6 @@ pub(crate) struct Change {
     pub(crate) version: Version,
     pub(crate) position: Position,
     pub(crate) needed: Needed,
-    /// See [`Extras::checksum`](crate::format::meaning::Extras::checksum). It fits into the padding.
-    pub(crate) checksum: Option<NonZeroU32>,
     /// The size of its record. The upper byte says how much of that its numbers take.
     size: u32,
 }
@@ -54,6 +52,8 @@ pub(crate) struct Value {
     /// The position at which it took effect. That stays when the original replaces a preview.
     pub(crate) since: Position,
     pub(crate) ttl: Option<Ttl>,
+    /// See [`Extras::checksum`](crate::format::meaning::Extras::checksum).
+    pub(crate) checksum: Option<NonZeroU32>,
 }
 
 /// The end of a value.
@@ -82,6 +82,9 @@ pub(crate) struct Tombstone {
     pub(crate) ended: Second,
 }
 
+// A node keeps a tombstone for each key that was removed within a year.
+const _: () = assert!(size_of::<Tombstone>() == 32);
+
 /// The state of a key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Key {
@@ -101,7 +104,7 @@ impl Change {
         number_bytes: u32,
     ) -> Self {
         let size = bytes.min(Self::BYTES_MAX) | number_bytes << 24;
-        Self { version, position, needed, checksum: None, size }
+        Self { version, position, needed, size }
     }
 
     pub(crate) fn bytes(&self) -> u32 {
