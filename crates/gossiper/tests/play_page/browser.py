@@ -14,6 +14,19 @@ from pathlib import Path
 # Whatever takes longer hangs. It usually takes less than a second.
 PATIENCE = 180
 
+# Swallows the events of a click unless they hit the element `window.aimedAt`.
+GUARD = """
+for (const kind of ["pointerdown", "mousedown", "pointerup", "mouseup", "click"]) {
+    addEventListener(kind, (event) => {
+        if (window.aimedAt?.contains(event.target)) window.hasHit = kind === "click";
+        else if (window.aimedAt) {
+            event.preventDefault();
+            event.stopImmediatePropagation();
+        }
+    }, true);
+}
+"""
+
 
 @contextmanager
 def play(gossiper, *args, script=""):
@@ -70,8 +83,9 @@ class Browser:
         self.session = self.call("Target.attachToTarget", targetId=target, flatten=True)[
             "sessionId"
         ]
-        for domain in ("Runtime", "Log", "Network"):
+        for domain in ("Runtime", "Log", "Network", "Page"):
             self.call(f"{domain}.enable")
+        self.call("Page.addScriptToEvaluateOnNewDocument", source=GUARD)
         self.resize(1280, 800)
 
     def close(self):
@@ -107,7 +121,7 @@ class Browser:
         elif method == "Log.entryAdded" and params["entry"]["source"] != "network":
             self.errors += [params["entry"]] if params["entry"]["level"] == "error" else []
         elif method == "Network.requestWillBeSent":
-            self.requests.append(params["request"]["url"])
+            self.requests.append((params["documentURL"], params["request"]["url"]))
 
     def resize(self, width, height, scale=1):
         metrics = {"width": width, "height": height, "deviceScaleFactor": scale, "mobile": False}
@@ -149,23 +163,36 @@ class Browser:
         for kind in ("mousePressed", "mouseReleased"):
             self.call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
 
-    def center(self, selector, text=""):
+    def aim(self, selector, text):
+        """Returns the center of an element, and lets clicks hit only that element."""
         found = f"[...document.querySelectorAll({json.dumps(selector)})]"
         found += f".filter((it) => it.innerText.includes({json.dumps(text)}))"
         found += ".find((it) => it.offsetWidth && !it.disabled)"
-        self.wait(found)
-        return self.run(f"""(async () => {{
-            {found}.scrollIntoView({{block: "nearest", behavior: "instant"}});
+        self.wait(f"window.aimedAt = {found}")
+        return self.run("""(async () => {
+            window.hasHit = false;
+            aimedAt.scrollIntoView({block: "nearest", behavior: "instant"});
             // A banner may have moved the nodes. Their buttons follow with the next refresh.
             await new Promise(requestAnimationFrame);
             await new Promise(requestAnimationFrame);
             (await import("./state.js")).refresh();
-            const box = {found}.getBoundingClientRect();
+            const box = aimedAt.getBoundingClientRect();
             return [box.x + box.width / 2, box.y + box.height / 2];
-        }})()""")
+        })()""")
+
+    def center(self, selector):
+        point = self.aim(selector, "")
+        self.run("window.aimedAt = null")
+        return point
 
     def click(self, selector, text=""):
-        self.click_at(*self.center(selector, text))
+        """Clicks again if the element has moved away before the click arrived."""
+        end = time.monotonic() + PATIENCE
+        while True:
+            self.click_at(*self.aim(selector, text))
+            if self.run("window.aimedAt = null, window.hasHit"):
+                return
+            assert time.monotonic() < end, f"no click hits {selector} {text}"
 
     def press(self, key):
         text = {"Enter": "\r"}.get(key, key if len(key) == 1 else "")

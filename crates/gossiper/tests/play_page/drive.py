@@ -63,15 +63,17 @@ class Page(unittest.TestCase):
     @contextmanager
     def session(self, *args, script=""):
         with play(GOSSIPER, *args, script=script) as address:
-            self.page.requests.clear()
-            self.page.open(address)
-            self.page.choose("#speed", "0")
-            yield address
-            self.page.call("Page.navigate", url="about:blank")
+            try:
+                self.page.open(address)
+                self.page.choose("#speed", "0")
+                yield address
+            finally:
+                self.page.call("Page.navigate", url="about:blank")
         self.assertEqual(self.page.errors, [])
-        self.assertEqual(
-            [url for url in self.page.requests if not url.startswith((address, "data:"))], []
-        )
+        # The requests of the previous test's page may be reported late.
+        urls = {url for page, url in self.page.requests if page == address}
+        self.assertIn(f"{address}main.js", urls)
+        self.assertEqual([url for url in urls if not url.startswith((address, "data:"))], [])
 
     def shows(self, name, state):
         self.page.wait(f"document.querySelector('{node(name)}')?.ariaLabel === '{name}: {state}'")
@@ -165,8 +167,11 @@ class Page(unittest.TestCase):
     def test_a_value_that_circles_stands_out(self):
         program = self.variant("node.py", ("if value not in values:", "if True:"))
         with self.session(program, "--nodes", 3, "--topology", "total"):
+            tabs = self.page.center("#tabs")
             self.page.click(node("n1"))
             self.page.wait_for_text("#findings", "42 keeps being sent")
+            # A new finding must not move a button away from under the pointer.
+            self.assertEqual(self.page.center("#tabs"), tabs)
 
     def test_a_skipped_neighbor_stands_out_although_gossip_hides_the_gap(self):
         program = self.variant("hybrid.py", ("in neighbors:", "in neighbors[:2]:"))
