@@ -11,13 +11,14 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
 use gossiper_lab::check::{self, CaseFile, Options, Program, Scope, Search, Task, Verdict};
+use gossiper_lab::testbed::{Error, Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
 
 use self::progress::Progress;
 use crate::cli::seconds;
 use crate::exit::{self, Failure, bad, crash};
 use crate::program;
-use crate::program::source::{Language, is_executable};
+use crate::program::source::Language;
 
 /// The course's cases as they were published. They require gossiper's numbering of messages.
 // `cases/` here links to the project's, so that the package contains them.
@@ -200,7 +201,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         filter: args.filter.clone(),
         quick: paths.is_empty(),
     };
-    let _strays = gossiper_lab::testbed::Strays::adopt();
+    let _strays = Strays::adopt();
     let out = &mut io::stdout().lock();
     let verdict = if paths.is_empty() {
         let published = load(&PUBLISHED).map_err(bad)?;
@@ -224,7 +225,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             fs::write(folder.join(RESULTS), serde_json::to_vec(results).map_err(crash)?)
                 .map_err(crash)?;
         }
-        results.map(|it| it.verdict())
+        results.map(|it| it.verdict()).map_err(Error::into_host_error)
     } else {
         check::run_files(&files, &program, &options, out).map(|it| it.verdict())
     };

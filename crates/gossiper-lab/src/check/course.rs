@@ -14,6 +14,7 @@ use super::results::{Criterion, Results};
 use super::tasks::{self, Search, Task};
 use super::{Options, Program, pipe, run};
 use crate::process::HostError;
+use crate::testbed::{self, Error};
 use crate::text;
 
 /// Requests that two tasks need. A node that knows one has started neither for certain, and a node
@@ -76,7 +77,8 @@ pub fn run_tasks(
     scope: Scope,
     out: &mut dyn Write,
 ) -> Result<Summary, HostError> {
-    Ok(search_tasks(files, program, options, scope, Search::default(), out)?.summary)
+    let results = search_tasks(files, program, options, scope, Search::default(), out);
+    Ok(results.map_err(Error::into_host_error)?.summary)
 }
 
 /// Like [`run_tasks`], with other seeds, and with progress.
@@ -88,8 +90,9 @@ pub fn search_tasks(
     scope: Scope,
     search: Search<'_>,
     out: &mut dyn Write,
-) -> Result<Results, HostError> {
-    let check = Check { program, options, scope, search };
+) -> Result<Results, Error> {
+    let nodes = &testbed::Program::new(program.command.clone());
+    let check = Check { program, nodes, options, scope, search };
     let mut log = Log::new(out);
     log.progress = search.progress;
     let mut started = Vec::new();
@@ -121,13 +124,14 @@ pub fn search_tasks(
             }
         }
     }
-    log.finish()
+    Ok(log.finish()?)
 }
 
 /// What to check, and how.
 #[derive(Clone, Copy)]
 struct Check<'a> {
     program: &'a Program,
+    nodes: &'a testbed::Program,
     options: &'a Options,
     scope: Scope,
     search: Search<'a>,
@@ -148,8 +152,8 @@ fn play_samples(
     own: &BTreeSet<String>,
     check: Check<'_>,
     log: &mut Log<'_>,
-) -> Result<Option<Samples>, HostError> {
-    let Check { program, options, scope, search } = check;
+) -> Result<Option<Samples>, Error> {
+    let Check { program, options, scope, search, .. } = check;
     let Some((_, Case { task, .. })) = cases.first() else { return Ok(None) };
     let optional = own.iter().cloned().chain(SHARED.map(String::from)).collect();
     let mut outcomes = Vec::new();
@@ -188,7 +192,7 @@ fn play_samples(
         && is_built_in
         && is_guess(task, scope)
         && !log.needs_init()
-        && let Err(traceback) = tasks::probe_fanout(program, options)
+        && let Err(traceback) = tasks::probe_fanout(check.nodes, options)?
     {
         skip_fanout(path, NOT_STARTED, &traceback, outcomes.len(), log)?;
         return Ok(None);
@@ -268,18 +272,18 @@ fn is_guess(task: &str, scope: Scope) -> bool {
     task == Task::Fanout.name() && scope.task.is_none()
 }
 
-fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), HostError> {
-    let Check { program, options, scope, mut search } = check;
+fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
+    let Check { options, scope, mut search, .. } = check;
     let heading = Path::new(RULES);
     let is_guess = is_guess(task.name(), scope);
     if is_guess {
         (log.progress)("fanout: waiting to see whether the node chooses peers");
-        if let Err(traceback) = tasks::probe_fanout(program, options) {
+        if let Err(traceback) = tasks::probe_fanout(check.nodes, options)? {
             return skip_fanout(heading, NOT_STARTED, &traceback, 1, log);
         }
         search = Search { shrinks: false, fails_fast: true, folder: None, ..search };
     }
-    let verdicts = task.search(program, options, search);
+    let verdicts = task.search(check.nodes, options, search)?;
     let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
     if is_guess && failures.peek().is_some() {
         return skip_fanout(heading, NOT_SOLVED, &verdicts.traceback, 1, log);
@@ -291,7 +295,7 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), HostErro
     for (rule, outcome) in task.rules().zip(verdicts.rules) {
         log.add(heading, task.name(), rule, &outcome)?;
     }
-    log.remark(heading, &verdicts.remark)
+    Ok(log.remark(heading, &verdicts.remark)?)
 }
 
 fn skip_fanout(
@@ -300,11 +304,11 @@ fn skip_fanout(
     traceback: &[String],
     cases: usize,
     log: &mut Log<'_>,
-) -> Result<(), HostError> {
+) -> Result<(), Error> {
     traceback.iter().try_for_each(|line| log.remark(path, line))?;
     let reason =
         format!("{}. --task fanout says more", reasons[usize::from(!traceback.is_empty())]);
-    log.skip_task(path, Task::Fanout.name(), &reason, cases)
+    Ok(log.skip_task(path, Task::Fanout.name(), &reason, cases)?)
 }
 
 fn does_not_know(requests: &[String]) -> String {

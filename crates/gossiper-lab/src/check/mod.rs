@@ -15,17 +15,18 @@
 mod case;
 mod compare;
 mod course;
+mod dialogue;
 mod difference;
 mod files;
 mod json;
 mod pattern;
 mod pipe;
-mod process;
 mod report;
 mod request;
 #[doc(hidden)]
 pub mod results;
 mod run;
+mod stderr;
 mod strict;
 mod tasks;
 mod twin;

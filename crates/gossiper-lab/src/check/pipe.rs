@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::case::{Case, Expected, Outgoing, Step};
 use super::compare::cut;
+use super::dialogue::{Dialogue, Printed};
 use super::pattern::Variables;
-use super::process::{Printed, Process};
 use super::report::{Failure, Severity};
 use super::{Options, Program};
 use crate::process::HostError;
@@ -38,16 +38,13 @@ pub(super) fn run(
     program: &Program,
     options: &Options,
 ) -> Result<Option<Failure>, HostError> {
-    let mut process = Process::start(&program.command, &[]).map_err(|error| HostError::Start {
-        program: program.command.first().cloned().unwrap_or_default(),
-        error,
-    })?;
+    let mut process = Dialogue::start(&program.command, &[])?;
     let (mut expected, mut transcript) = (Vec::new(), Vec::new());
     for step in &sample.steps {
         match step {
             Step::Send(Outgoing::Bytes(line)) => {
                 transcript.push(format!("> {}", String::from_utf8_lossy(line)));
-                process.send_verbatim(line.clone());
+                process.send_verbatim(line);
             }
             Step::Expect(line) => expected.push(line),
             _ => {}
@@ -83,8 +80,8 @@ pub(super) fn run(
         return Ok(Some(Failure {
             transcript,
             ended: process.ended().map(|status| format!("the process had ended ({status})")),
-            stderr: process.stderr_tail(STDERR_LINES),
-            traceback: process.traceback(),
+            stderr: process.stderr().tail(STDERR_LINES),
+            traceback: process.stderr().traceback(),
             ..Failure::of_rule(
                 &sample.name,
                 format!("with the course's sample piped in, {cause}"),
@@ -98,7 +95,7 @@ pub(super) fn run(
         loop {
             // A node whose output isn't read can't exit.
             let is_quiet = !matches!(process.next_line(Instant::now() + POLL), Printed::Line(_));
-            let status = is_quiet.then(|| process.wait_for_exit(Instant::now())).flatten();
+            let status = is_quiet.then(|| process.wait_for_exit(Instant::now() + POLL)).flatten();
             if status.is_some() || Instant::now() >= deadline {
                 break status;
             }
@@ -112,7 +109,7 @@ pub(super) fn run(
         )),
         Some(status) if !status.success() => {
             deviations.push(format!("the node exits with an error at the end of stdin ({status})"));
-            stderr = process.stderr_tail(STDERR_LINES);
+            stderr = process.stderr().tail(STDERR_LINES);
         }
         Some(_) => {}
     }
@@ -126,9 +123,9 @@ pub(super) fn run(
 
 /// Gives an `attempt` this much time, apart from the time in which the node waits for a CPU.
 fn wait<T>(
-    process: &mut Process,
+    process: &mut Dialogue,
     mut time: Duration,
-    attempt: impl Fn(&mut Process, Instant) -> Option<T>,
+    attempt: impl Fn(&mut Dialogue, Instant) -> Option<T>,
 ) -> Option<T> {
     (0..EXTENSIONS_MAX).find_map(|_| {
         let starved = process.starved();

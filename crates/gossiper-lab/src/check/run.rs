@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use super::case::{Case, Expected, Outgoing, Step};
 use super::compare::cut;
+use super::dialogue::{Dialogue, EXIT_GRACE, Printed};
 use super::difference::Pairing;
 use super::pattern::Variables;
-use super::process::{PIPES_GRACE, Printed, Process};
 use super::report::{Complaint, Failure, Outcome, Severity};
 use super::request::Request;
 use super::unknown::Inquiry;
@@ -51,9 +51,7 @@ pub(super) fn play(
         )));
     }
     let started = Instant::now();
-    let process = Process::start(&program.command, &case.args).map_err(|error| {
-        HostError::Start { program: program.command.first().cloned().unwrap_or_default(), error }
-    })?;
+    let process = Dialogue::start(&program.command, &case.args)?;
     let limit = case.time_limit.unwrap_or(options.time_limit);
     let mut session = Session {
         case,
@@ -94,7 +92,7 @@ struct Session<'a> {
     case: &'a Case,
     program: &'a Program,
     options: &'a Options,
-    process: Process,
+    process: Dialogue,
     limit: Duration,
     /// The time limit of the case.
     deadline: Instant,
@@ -133,7 +131,7 @@ impl Session<'_> {
             Step::SkipUntil(expected) => self.skip_until(expected),
             Step::Silence(time) => self.silence(*time),
             Step::Wait(time) => {
-                std::thread::sleep(*time);
+                self.process.sleep(*time);
                 self.deadline += *time;
                 self.transcript.push(format!("- waited {} ms", time.as_millis()));
                 Ok(())
@@ -156,13 +154,13 @@ impl Session<'_> {
             self.close();
         }
         self.exit(0)?;
-        match self.process.rest().first() {
-            None => Ok(()),
-            Some(line) => {
-                self.note("< ", line);
+        match self.process.next_line(Instant::now() + EXIT_GRACE) {
+            Printed::Nothing | Printed::Closed | Printed::TooLong => Ok(()),
+            Printed::Line(line) => {
+                self.note("< ", &line);
                 Err(vec![
                     "expected  nothing more".into(),
-                    format!("printed   {}", cut(&String::from_utf8_lossy(line))),
+                    format!("printed   {}", cut(&String::from_utf8_lossy(&line))),
                 ])
             }
         }
@@ -239,7 +237,7 @@ impl Session<'_> {
         };
         let printed = loop {
             let printed = if self.options.quick && request(&self.sent).is_some() {
-                let start = || Process::start(&self.program.command, &self.case.args);
+                let start = || Dialogue::start(&self.program.command, &self.case.args);
                 // The report of a built-in case says that `--time-limit` raises this wait.
                 let grace = if self.is_built_in { self.limit / 10 } else { Duration::ZERO };
                 twin::await_reply(&mut self.process, &self.sent, start, self.deadline, grace)
@@ -305,7 +303,7 @@ impl Session<'_> {
     fn has_failed_at_unknown(&mut self, optional: &BTreeSet<String>) -> bool {
         let complaint = self.complaint.as_ref().filter(|it| optional.contains(&it.request));
         let Some(complaint) = complaint else { return false };
-        let start = || Process::start(&self.program.command, &self.case.args);
+        let start = || Dialogue::start(&self.program.command, &self.case.args);
         let (process, sent) = (&mut self.process, &mut self.sent);
         let mut inquiry = Inquiry { process, sent, start, limit: self.limit };
         inquiry.is_unknown(complaint.answer.as_ref())
@@ -434,7 +432,7 @@ impl Session<'_> {
 
     fn fail(mut self, step: String, problem: Problem) -> Failure {
         let status = self.process.ended();
-        let grace = if status.is_some() { PIPES_GRACE } else { UNREAD_GRACE };
+        let grace = if status.is_some() { EXIT_GRACE } else { UNREAD_GRACE };
         let deadline = Instant::now() + grace;
         let mut unread = Vec::new();
         while unread.len() < UNREAD_LINES_SHOWN
@@ -452,9 +450,9 @@ impl Session<'_> {
             problem,
             transcript: self.transcript,
             unread,
-            stderr: self.process.stderr_tail(STDERR_LINES_SHOWN),
+            stderr: self.process.stderr().tail(STDERR_LINES_SHOWN),
             stderr_of: None,
-            traceback: self.process.traceback(),
+            traceback: self.process.stderr().traceback(),
             notes: Vec::new(),
             ended: status.map(|status| format!("the process had ended ({status})")),
         }

@@ -4,11 +4,11 @@
 //! itself: a second process, the twin, gets the same input. When the twin has finished, the first
 //! process gets several times as long again.
 
-use std::io;
 use std::time::{Duration, Instant};
 
-use super::process::{Printed, Process};
+use super::dialogue::{Dialogue, Printed};
 use super::request::Request;
+use crate::process::HostError;
 
 /// A second process starts if a reply takes this long.
 const SUSPICION: Duration = Duration::from_millis(300);
@@ -23,7 +23,7 @@ const OVERFLOW_LINES: usize = 2000;
 
 /// A second process of the node, with the same input.
 struct Twin {
-    process: Process,
+    process: Dialogue,
     first: Option<Request>,
     answers_to_first: usize,
     has_printed: bool,
@@ -41,7 +41,7 @@ pub(super) struct Silence {
 impl Silence {
     /// Tells a node that doesn't flush from one that reads all of its input first: with enough requests,
     /// the buffer of the first overflows.
-    pub(super) fn is_buffered(self, process: &mut Process, sent: &[Vec<u8>]) -> bool {
+    pub(super) fn is_buffered(self, process: &mut Dialogue, sent: &[Vec<u8>]) -> bool {
         for line in sent.first().into_iter().cycle().take(OVERFLOW_LINES) {
             process.send(line.clone());
         }
@@ -52,9 +52,9 @@ impl Silence {
 /// The next line of a `process` that should reply to the last of the `sent` lines, or the proof
 /// that it won't. The node gets at least the time of `grace` after its twin.
 pub(super) fn await_reply(
-    process: &mut Process,
+    process: &mut Dialogue,
     sent: &[Vec<u8>],
-    start: impl FnOnce() -> io::Result<Process>,
+    start: impl FnOnce() -> Result<Dialogue, HostError>,
     deadline: Instant,
     grace: Duration,
 ) -> Result<Printed, Silence> {
@@ -82,7 +82,7 @@ pub(super) fn await_reply(
 }
 
 impl Twin {
-    fn new(mut process: Process, sent: &[Vec<u8>]) -> Twin {
+    fn new(mut process: Dialogue, sent: &[Vec<u8>]) -> Twin {
         // A node with threads may not end with its input. Then a second answer to the first request
         // shows that it has read everything.
         for line in sent.iter().chain(sent.first()) {

@@ -1,12 +1,12 @@
 //! Finds out whether a node doesn't know a request.
 
-use std::io;
 use std::time::{Duration, Instant};
 
-use super::process::{Printed, Process};
+use super::dialogue::{Dialogue, Printed};
 use super::report::Answer;
 use super::{strict, twin};
 use crate::lines::{self, Parsed};
+use crate::process::HostError;
 
 /// The client that asks.
 const CLIENT: &str = "c9";
@@ -17,7 +17,7 @@ const NOT_SUPPORTED: i64 = 10;
 
 /// Asks a node further questions after it has failed at a request.
 pub(super) struct Inquiry<'a, S> {
-    pub(super) process: &'a mut Process,
+    pub(super) process: &'a mut Dialogue,
     /// All lines that the node has been sent.
     pub(super) sent: &'a mut Vec<Vec<u8>>,
     /// Starts another process of the node.
@@ -26,7 +26,7 @@ pub(super) struct Inquiry<'a, S> {
     pub(super) limit: Duration,
 }
 
-impl<S: Fn() -> io::Result<Process>> Inquiry<'_, S> {
+impl<S: Fn() -> Result<Dialogue, HostError>> Inquiry<'_, S> {
     /// Whether the node treated the request like one that doesn't exist: it ignored or refused it
     /// and goes on working, or it ends at any such request.
     pub(super) fn is_unknown(&mut self, answer: Option<&Answer>) -> bool {

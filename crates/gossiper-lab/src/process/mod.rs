@@ -11,7 +11,6 @@
 mod cluster;
 mod event;
 mod lateness;
-mod script;
 
 use std::fs;
 use std::path::PathBuf;
@@ -25,9 +24,7 @@ pub use self::cluster::Cluster;
 pub use self::cluster::Held;
 pub use self::event::{ClusterConfig, Event};
 use self::lateness::Lateness;
-pub(crate) use self::script::check_script;
 use crate::run::{Order, Phase, Run};
-pub(crate) use crate::testbed::Guard;
 #[doc(inline)]
 pub use crate::testbed::HostError;
 #[doc(hidden)]

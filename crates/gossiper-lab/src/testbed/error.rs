@@ -48,7 +48,7 @@ impl fmt::Display for HostError {
                     io::ErrorKind::PermissionDenied => {
                         write!(f, ". Is it executable? Try: chmod +x {program}")
                     }
-                    _ => match error.raw_os_error() == Some(8) {
+                    _ => match super::os::is_unknown_format(error) {
                         true => f.write_str(
                             ". A script needs a first line such as #!/usr/bin/env python3",
                         ),
@@ -90,6 +90,11 @@ impl Escape {
         Self(predicate.into())
     }
 
+    /// The program is in another language, so nobody would expect virtual time.
+    pub(crate) fn foreign() -> Self {
+        Self::new("isn't a Python file")
+    }
+
     /// Two runs with the same seed have differed.
     pub fn differs() -> Self {
         Self::new(
@@ -128,7 +133,7 @@ impl From<Escape> for Error {
 
 impl Error {
     /// The error for interfaces that are older than virtual time.
-    pub(crate) fn into_host_error(self) -> HostError {
+    pub fn into_host_error(self) -> HostError {
         match self {
             Self::Host(error) => error,
             Self::Escaped(why) => system("use virtual time")(io::Error::other(why.to_string())),

@@ -17,12 +17,14 @@ mod node;
 mod os;
 mod program;
 mod python;
+mod script;
 mod stdin;
 mod turns;
 
 pub(crate) use self::error::system;
 pub use self::error::{Error, Escape, HostError};
 pub use self::host::{Host, Output};
-pub(crate) use self::os::Guard;
-pub use self::os::{Strays, allow_files_for};
+pub(crate) use self::os::free_memory;
+pub use self::os::{Strays, allow_files_for, is_executable, is_installed};
 pub use self::program::{Clock, Program};
+pub use self::script::{BYTE_ORDER_MARK, Script};

@@ -15,6 +15,8 @@ use super::turns::Turns;
 
 /// Bytes that are read at a time; as many as a pipe holds on Linux.
 pub(super) const READ_BYTES_MAX: usize = 64 << 10;
+/// A written case may expect an answer that is longer than the protocol allows.
+const RAW_LINE_BYTES_MAX: usize = 4 * LINE_BYTES_MAX;
 
 /// The output that the host's owner hasn't taken yet, with the index of each node.
 pub(super) type Outputs = VecDeque<(usize, Output)>;
@@ -32,14 +34,19 @@ pub(super) struct Node {
     /// Whether the unfinished line is too long, and skipped.
     is_skipping: bool,
     pub(super) log: Log,
+    /// See [`Host::keep_raw`](super::Host::keep_raw).
+    is_raw: bool,
     /// When stdout was closed.
     pub(super) closed: Option<Instant>,
+    pub(super) is_stderr_closed: bool,
+    /// When the process was found to have ended, while its children still had its pipes.
+    pub(super) exited: Option<Instant>,
     /// `None` in real time.
     pub(super) turns: Option<Turns>,
 }
 
 impl Node {
-    pub(super) fn new(place: usize, started: os::Started, log: Log) -> Self {
+    pub(super) fn new(place: usize, started: os::Started, log: Log, is_raw: bool) -> Self {
         let os::Started { child, stdin, stdout, stderr } = started;
         Self {
             place,
@@ -50,7 +57,10 @@ impl Node {
             unfinished: Vec::new(),
             is_skipping: false,
             log,
+            is_raw,
             closed: None,
+            is_stderr_closed: false,
+            exited: None,
             turns: None,
         }
     }
@@ -75,7 +85,9 @@ impl Node {
             return self.log.take(bytes, |line| pass(Output::Stderr(line.into())));
         }
         // Windows ends a line with a carriage return, too.
-        let whole = |line: &[u8]| Output::Line(line.strip_suffix(b"\r").unwrap_or(line).into());
+        let (end, bytes_max): (&[u8], _) =
+            if self.is_raw { (b"", RAW_LINE_BYTES_MAX) } else { (b"\r", LINE_BYTES_MAX) };
+        let whole = |line: &[u8]| Output::Line(line.strip_suffix(end).unwrap_or(line).into());
         while let Some(end) = memchr(b'\n', bytes) {
             if self.is_skipping {
                 self.is_skipping = false;
@@ -90,7 +102,7 @@ impl Node {
         }
         if !self.is_skipping && !bytes.is_empty() {
             self.unfinished.extend_from_slice(bytes);
-            self.is_skipping = self.unfinished.len() > LINE_BYTES_MAX;
+            self.is_skipping = self.unfinished.len() > bytes_max;
             pass(match self.is_skipping {
                 true => {
                     Output::TooLong(std::mem::take(&mut self.unfinished)[..READ_BYTES_MAX].into())

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::python::Python;
-use super::{Error, Escape, Host, Output, os};
+use super::{Error, Escape, Host, Output, os, script};
 use crate::lines;
-use crate::process::check_script;
 use crate::topology::Topology;
 
 /// In a rehearsal, a node has this long after each request. Its timers get six seconds in all.
@@ -122,7 +121,7 @@ impl Program {
         }
         let unnamed = || io::Error::new(io::ErrorKind::InvalidInput, "no program is named");
         let (program, args) = self.command.split_first().ok_or_else(unnamed)?;
-        check_script(program)?;
+        script::refuse_flawed(program)?;
         let mut command = Command::new(program);
         command.args(args);
         if let Some(folder) = &self.folder {

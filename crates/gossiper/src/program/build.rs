@@ -10,10 +10,11 @@ use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
+use gossiper_lab::testbed::BYTE_ORDER_MARK;
 use gossiper_lab::text::cut;
 use memchr::memmem;
 
-use super::source::{BYTE_ORDER_MARK, Language};
+use super::source::Language;
 use crate::exit::{Failure, crash};
 
 const BUILDS: &str = "store/build";

@@ -3,7 +3,6 @@
 //! A copy of a program may be a small binary or a JVM, so no fixed number of processes fits. The runs
 //! themselves are the measure: a further one starts only while those under way answer promptly.
 
-use std::fs;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -77,20 +76,6 @@ pub(super) fn admits(
     running.is_empty()
         || total <= PROCESSES_MAX
             && free_memory().is_none_or(|free| free >= GROWTH * largest * processes as u64)
-}
-
-/// The bytes that the machine, and a container with cgroup v2, have left. Only Linux tells.
-pub(super) fn free_memory() -> Option<u64> {
-    let number = |path: &str, label: &str| {
-        let text = fs::read_to_string(path).ok()?;
-        text.lines().find_map(|line| {
-            line.strip_prefix(label)?.split_whitespace().next()?.parse::<u64>().ok()
-        })
-    };
-    let machine = number("/proc/meminfo", "MemAvailable:")? << 10;
-    let container =
-        number("/sys/fs/cgroup/memory.max", "").zip(number("/sys/fs/cgroup/memory.stat", "anon "));
-    Some(container.map_or(machine, |(limit, used)| machine.min(limit.saturating_sub(used))))
 }
 
 #[cfg(test)]

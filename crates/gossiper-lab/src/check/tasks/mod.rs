@@ -35,6 +35,7 @@ mod verdicts;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use self::dialect::Shape;
@@ -44,7 +45,8 @@ use self::search::Evidence;
 use self::trace::Trace;
 use self::verdicts::{Verdicts, describe};
 use super::results::{Criterion, Source};
-use super::{Case, Options, Program};
+use super::{Case, Options};
+use crate::testbed::{Error, Program};
 
 /// A task of the course on gossip protocols.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -107,12 +109,28 @@ struct Subject<'a> {
     forwards: Vec<Shape>,
     /// A bit for each rule that it is proven to break. All runs share these bits.
     broken: AtomicU32,
+    /// Why the host can't go on with it. All runs then end, and none of them counts.
+    error: Mutex<Option<Error>>,
 }
 
 impl<'a> Subject<'a> {
     fn new(task: Task, program: &'a Program, options: &Options) -> Self {
         let (time_limit, broken) = (options.time_limit, AtomicU32::new(0));
-        Self { task, program, time_limit, is_strict: false, forwards: Vec::new(), broken }
+        let (forwards, error) = Default::default();
+        Self { task, program, time_limit, is_strict: false, forwards, broken, error }
+    }
+
+    fn halt(&self, error: Error) {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(error);
+    }
+
+    fn is_halted(&self) -> bool {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// The error that has halted its runs, if there is one.
+    fn take_error(&self) -> Result<(), Error> {
+        self.error.lock().unwrap_or_else(PoisonError::into_inner).take().map_or(Ok(()), Err)
     }
 
     fn set_broken(&self, rule: usize) {
@@ -163,7 +181,7 @@ impl Task {
         program: &Program,
         options: &Options,
         search: Search<'_>,
-    ) -> Verdicts {
+    ) -> Result<Verdicts, Error> {
         let started = Instant::now();
         let mut subject =
             Subject { is_strict: search.is_strict, ..Subject::new(self, program, options) };
@@ -185,16 +203,22 @@ impl Task {
                 |what: &str| (search.progress)(&format!("{}, seed {seed}: {what}", self.name()));
             evidence.gather(&subject, seed, aim, &say);
         }
-        Verdicts::new(&subject, evidence, search, started.elapsed())
+        subject.take_error()?;
+        let verdicts = Verdicts::new(&subject, evidence, search, started.elapsed());
+        subject.take_error().map(|()| verdicts)
     }
 }
 
 /// Whether a program pushes different values to different peers. Fanout has no request of its own, so
 /// this is the only sign that the task was started. Otherwise, returns the lines of a traceback, if any.
-pub(super) fn probe_fanout(program: &Program, options: &Options) -> Result<(), Vec<String>> {
+pub(super) fn probe_fanout(
+    program: &Program,
+    options: &Options,
+) -> Result<Result<(), Vec<String>>, Error> {
     let task = Task::Fanout;
     let subject = Subject::new(task, program, options);
     let run = player::observe(&subject, &generate::probe(task));
+    subject.take_error()?;
     let trace = &run.trace;
     let receivers =
         |known: &trace::Known| trace.all(&known.pushes).map(|it| it.to).collect::<BTreeSet<_>>();
@@ -202,7 +226,7 @@ pub(super) fn probe_fanout(program: &Program, options: &Options) -> Result<(), V
     let chooses = choices
         .iter()
         .any(|one| choices.iter().any(|other| !one.is_subset(other) && !other.is_subset(one)));
-    if chooses { Ok(()) } else { Err(describe(run.traceback)) }
+    Ok(if chooses { Ok(()) } else { Err(describe(run.traceback)) })
 }
 
 /// The shapes in which the nodes of a probe first pass on most values: to the next node of a line, or

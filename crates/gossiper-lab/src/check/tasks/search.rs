@@ -13,6 +13,7 @@ use super::player::{self, Aim, Run};
 use super::rules::{self, CONDUCT};
 use super::scenario::Scenario;
 use super::{Subject, generate, shrink};
+use crate::testbed;
 use crate::traceback::Traceback;
 
 /// How often to look whether the machine can carry a further scenario.
@@ -60,7 +61,7 @@ fn play_all<T>(
                 let running: Vec<_> =
                     waits.keys().map(|&it| (&gauges[it], processes(it))).collect();
                 let is_full = waits.len() >= schedule.width
-                    || !capacity::admits(&running, processes(next), capacity::free_memory);
+                    || !capacity::admits(&running, processes(next), testbed::free_memory);
                 if is_full || next >= schedule.head && waits.contains_key(&0) {
                     break;
                 }
@@ -84,7 +85,7 @@ fn play_all<T>(
             }
             let Some((_, oldest)) = waits.first_key_value() else { break None };
             say(ended, oldest);
-            if schedule.deadline.is_some_and(|it| it <= Instant::now()) {
+            if subject.is_halted() || schedule.deadline.is_some_and(|it| it <= Instant::now()) {
                 break None;
             }
             match events.recv_timeout(POLL) {

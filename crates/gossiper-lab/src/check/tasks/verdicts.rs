@@ -57,7 +57,7 @@ impl Verdicts {
                 rule,
                 &run,
                 *seed,
-                search.folder.filter(|_| is_first),
+                search.folder.filter(|_| is_first && !subject.is_halted()),
             )))
         };
         let rules = (0..rules.len()).map(outcome).collect();
@@ -156,13 +156,14 @@ fn failure(
         .extend([rule.provenance(), format!("The scenario, from seed {seed}: {scenario}.")]);
     if let Some(folder) = folder {
         let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));
-        let mut recording = save::recording(&subject.program.command.join(" "), run, rule, breach);
+        let mut recording =
+            save::recording(&subject.program.command().join(" "), run, rule, breach);
         recording.head.title = format!("task {}, seed {seed}", subject.task.name());
         match fs::create_dir_all(folder).and_then(|()| recording.save(&path)) {
             Ok(()) => {
                 let file = path.display().to_string();
                 let file = shlex::try_quote(&file).unwrap_or_default();
-                let words = subject.program.command.iter().map(String::as_str);
+                let words = subject.program.command().iter().map(String::as_str);
                 let command = shlex::try_join(words).unwrap_or_default();
                 let program = shlex::try_quote(&command).unwrap_or_default();
                 failure.notes.extend([

@@ -145,6 +145,8 @@ pub struct Network<M> {
     now: Instant,
     next_id: u64,
     next_order: u64,
+    /// Whether a message can make others wait, as in Maelstrom.
+    has_input_threads: bool,
 }
 
 impl<M: Clone> Network<M> {
@@ -160,7 +162,15 @@ impl<M: Clone> Network<M> {
             now: Instant::START,
             next_id: 0,
             next_order: 0,
+            has_input_threads: true,
         }
+    }
+
+    /// The same network without Maelstrom's input threads. The fate of a message is then certain when
+    /// it is sent: a dead receiver or a cut drops it first, and otherwise it arrives exactly when it is
+    /// due, unless it is lost.
+    pub(crate) fn without_input_threads(self) -> Self {
+        Self { has_input_threads: false, ..self }
     }
 
     /// Sends a message and returns its number. Everything that is due until `now` happens before.
@@ -188,8 +198,13 @@ impl<M: Clone> Network<M> {
         self.check(to);
         let chance = self.decide(sender, receiver, conditions);
         envelope.due = now + ms(chance.latency_ms);
-        if chance.is_lost {
-            self.drop_for(DropReason::Loss, now, envelope);
+        let fates = [
+            (!self.has_input_threads && self.inboxes[receiver].is_down, DropReason::Down),
+            (!self.has_input_threads && conditions.is_cut(sender, receiver), DropReason::Cut),
+            (chance.is_lost, DropReason::Loss),
+        ];
+        if let Some((_, reason)) = fates.into_iter().find(|&(applies, _)| applies) {
+            self.drop_for(reason, now, envelope);
             return id;
         }
         let copy = chance.copy_latency_ms.map(|latency_ms| {
@@ -346,6 +361,12 @@ impl<M: Clone> Network<M> {
         } else if inbox.len() >= QUEUE_MAX {
             self.drop_for(DropReason::Overflow, now, envelope);
         } else {
+            let is_overtaken = |(_, taken): &mut (u64, Envelope<M>)| envelope.due < taken.due;
+            if !self.has_input_threads
+                && let Some((order, taken)) = inbox.taken.take_if(is_overtaken)
+            {
+                inbox.push(order, taken);
+            }
             inbox.push(order, envelope);
             self.take_up(now, node, conditions);
         }
@@ -377,7 +398,7 @@ impl<M: Clone> Network<M> {
                 return;
             };
             let is_cut = match envelope.from {
-                Address::Node(from) => conditions.is_cut(from, node),
+                Address::Node(from) => self.has_input_threads && conditions.is_cut(from, node),
                 Address::Client(_) => false,
             };
             if is_cut {

@@ -327,3 +327,19 @@ fn around_the_world_each_pair_of_nodes_has_its_own_latency() {
     }
     assert!(all.iter().min() < Some(&20) && all.iter().max() > Some(&100), "{all:?}");
 }
+
+#[test]
+fn without_input_threads_a_fate_is_certain_at_once_and_no_message_waits() {
+    let mut network = constant(3, 30).without_input_threads();
+    let cut = Weather { cuts: vec![(0, 1)], loss: 1.0, ..Weather::default() };
+    network.kill(Instant::START, 2, &Calm);
+    for (latency, payload) in [(30, "slow"), (10, "fast"), (20, "between")] {
+        network.set_latency(Latency::range(latency, latency));
+        network.send(Instant::START, Node(0), Node(1), payload, &Calm);
+    }
+    network.send(Instant::START, Node(0), Node(1), "cut", &cut);
+    network.send(Instant::START, Node(0), Node(2), "dead", &cut);
+    let dropped = [(0, "cut", Some(DropReason::Cut)), (0, "dead", Some(DropReason::Down))];
+    let arrived = [(10, "fast", None), (20, "between", None), (30, "slow", None)];
+    assert_eq!(settle(&mut network, &cut), [&dropped[..], &arrived].concat());
+}

@@ -64,6 +64,11 @@ impl Host {
         self.slots[place].node.as_ref()?.turns.as_ref()?.idle_until()
     }
 
+    /// The turns that the nodes have had. Unlike CPU time, this measure of a run's cost repeats.
+    pub fn turns(&self) -> u64 {
+        self.turns
+    }
+
     /// Gives a new node its settings, and the time of its first turn.
     pub(super) fn enroll(&self, place: usize, node: &mut Node) {
         let mut chance = Stream::new(self.seed, "nodes");
@@ -122,6 +127,7 @@ impl Host {
                 turns.push(Turn { place, ..Turn::default() });
             }
         }
+        self.turns += turns.len() as u64;
         self.await_turns(&mut turns)?;
         for Turn { place, stdout, stderr, status, .. } in turns {
             let Some(node) = &mut self.slots[place].node else { continue };
@@ -134,6 +140,7 @@ impl Host {
             }
             if let Some(status) = status {
                 node.on_closed(now, &mut self.outputs);
+                self.slots[place].exit = node.child.status();
                 self.on_ended(place, status);
             }
         }

@@ -5,6 +5,7 @@ mod real;
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant as WallClock};
 
@@ -45,6 +46,8 @@ struct Slot {
     starts: u64,
     /// The last lines of stderr of the node that ran here before.
     last_lines: String,
+    /// How that node has ended, if it has exited by itself.
+    exit: Option<ExitStatus>,
 }
 
 /// Copies of a program, by index, and their clock.
@@ -56,6 +59,7 @@ struct Slot {
 pub struct Host {
     program: Program,
     seed: u64,
+    is_raw: bool,
     slots: Vec<Slot>,
     strays: Strays,
     guard: Guard,
@@ -74,6 +78,7 @@ pub struct Host {
     /// How far a paced clock is behind real time, because it was frozen.
     lag: Duration,
     is_frozen: bool,
+    turns: u64,
 }
 
 impl Host {
@@ -87,6 +92,7 @@ impl Host {
         let mut host = Self {
             program,
             seed,
+            is_raw: false,
             slots: Vec::new(),
             strays: Strays::default(),
             guard: Guard::start().map_err(system("start /bin/sh, which guards the nodes"))?,
@@ -100,6 +106,7 @@ impl Host {
             virtual_now: Instant::START,
             lag: Duration::ZERO,
             is_frozen: false,
+            turns: 0,
         };
         host.reset(nodes)?;
         Ok(host)
@@ -109,6 +116,13 @@ impl Host {
     /// ends processes that have left a node's process group.
     pub fn own_children(&mut self) {
         self.strays = Strays::adopt();
+    }
+
+    /// Leaves to the owner what the protocol would decide, for nodes that start from now on: a line
+    /// keeps its carriage return and may be four times as long, and a node is up until its process
+    /// has exited and both of its output pipes are closed.
+    pub(crate) fn keep_raw(&mut self) {
+        self.is_raw = true;
     }
 
     /// Kills all nodes, drops their output, and makes room for this many. Time goes on.
@@ -158,12 +172,13 @@ impl Host {
             let mut started = self.program.start()?;
             // Waking up for each line of a turn would double the cost of the turn.
             self.poller.watch(place, &mut started, is_real)?;
-            Ok(Node::new(place, started, log))
+            Ok(Node::new(place, started, log, self.is_raw))
         });
         let program = self.program.command().first().cloned().unwrap_or_default();
         let mut node = node.map_err(|error| HostError::Start { program, error })?;
         self.guard.watch(node.child.id());
         self.slots[place].starts += 1;
+        self.slots[place].exit = None;
         if !is_real {
             self.enroll(place, &mut node);
         }
@@ -190,6 +205,17 @@ impl Host {
     /// Whether the node is running, or paused.
     pub fn is_up(&self, place: usize) -> bool {
         self.slots[place].node.is_some()
+    }
+
+    /// Whether the node can still print.
+    pub(crate) fn has_stdout(&self, place: usize) -> bool {
+        self.slots[place].node.as_ref().is_some_and(|node| node.closed.is_none())
+    }
+
+    /// The status of a node that has exited by itself.
+    pub(crate) fn exit_status(&self, place: usize) -> Option<ExitStatus> {
+        let slot = &self.slots[place];
+        slot.node.as_ref().map_or(slot.exit, |node| node.child.status())
     }
 
     /// Queues a line, without its line end, until the next [`Self::flush`] or [`Self::wait`].
@@ -262,6 +288,11 @@ impl Host {
         self.slots[place].node.as_ref().map_or(&[], |node| &node.unfinished)
     }
 
+    /// Turns all that a node has written to stderr into output, without waiting.
+    pub(crate) fn drain_stderr(&mut self, place: usize) {
+        self.drain(place, Pipe::Stderr);
+    }
+
     /// The last lines of stderr since a node's last start, even if it is down. Lines that were
     /// still in the pipe also become output.
     pub fn last_lines(&mut self, place: usize) -> String {
@@ -294,7 +325,7 @@ impl Host {
                 node.on_closed(now, &mut self.outputs);
                 self.next_reap = now;
             }
-            None => {}
+            None => node.is_stderr_closed = true,
         }
         bytes.is_some_and(|bytes| !bytes.is_empty())
     }

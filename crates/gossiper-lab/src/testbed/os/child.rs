@@ -2,9 +2,7 @@
 
 use std::io;
 use std::os::fd::AsRawFd as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
-use std::path::Path;
 use std::process::{self, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
@@ -88,6 +86,11 @@ impl Child {
         })
     }
 
+    /// The status that [`Self::ended`] has found.
+    pub(crate) fn status(&self) -> Option<ExitStatus> {
+        self.status
+    }
+
     pub(crate) fn pause(&self, is_paused: bool) {
         self.signal(if is_paused { Signal::STOP } else { Signal::CONT });
     }
@@ -124,9 +127,4 @@ impl Drop for Child {
     fn drop(&mut self) {
         self.kill();
     }
-}
-
-/// Whether the system would start this file by itself.
-pub(crate) fn is_executable(file: &Path) -> bool {
-    file.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }

@@ -42,6 +42,20 @@ pub(crate) fn memory(process: u32) -> Option<u64> {
     Some(kibibytes.parse::<u64>().ok()? << 10)
 }
 
+/// The bytes that the machine, and a container with cgroup v2, have left. Only Linux tells.
+pub(crate) fn free_memory() -> Option<u64> {
+    let number = |path: &str, label: &str| {
+        let text = fs::read_to_string(path).ok()?;
+        text.lines().find_map(|line| {
+            line.strip_prefix(label)?.split_whitespace().next()?.parse::<u64>().ok()
+        })
+    };
+    let machine = number("/proc/meminfo", "MemAvailable:")? << 10;
+    let container =
+        number("/sys/fs/cgroup/memory.max", "").zip(number("/sys/fs/cgroup/memory.stat", "anon "));
+    Some(container.map_or(machine, |(limit, used)| machine.min(limit.saturating_sub(used))))
+}
+
 /// The fields of the file `stat` after the program's name, beginning with the state.
 fn stat(folder: &Path) -> Option<String> {
     Some(fs::read_to_string(folder.join("stat")).ok()?.rsplit_once(") ")?.1.to_owned())

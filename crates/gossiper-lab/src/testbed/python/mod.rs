@@ -3,14 +3,11 @@
 //! The bootstrap runs in the interpreter that the program's command names. Its source travels in the
 //! environment, so that no file has to be installed or cleaned up.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::{Arc, OnceLock};
 
-use super::{Escape, os};
-use crate::process::check_script;
+use super::{Escape, Script, os};
 
 const LOADER: &str = include_str!("loader.py");
 /// Each module imports only earlier ones.
@@ -23,8 +20,6 @@ const MODULES: [(&str, &str); 7] = [
     ("forks", include_str!("bootstrap/forks.py")),
     ("main", include_str!("bootstrap/main.py")),
 ];
-/// Linux reads this many bytes of a script's first line.
-const HEAD_BYTES: u64 = 256;
 
 /// A Python program.
 #[derive(Debug)]
@@ -40,11 +35,16 @@ pub(super) struct Python {
 impl Python {
     /// Understands `python3 -u node.py 5`, and `./node.py 5` if the file's `#!` line names Python.
     pub(super) fn of(command: &[String], folder: &Path) -> Result<Self, Escape> {
-        let foreign = || Escape::new("isn't a Python file");
+        let foreign = Escape::foreign;
         let program = command.first().ok_or_else(foreign)?;
         let mut words = match is_python(program) {
             true => command.to_vec(),
-            false => [&shebang(&folder.join(program)).ok_or_else(foreign)?, command].concat(),
+            false => {
+                let interpreter =
+                    Script::read(&folder.join(program)).and_then(|it| it.interpreter());
+                let python = interpreter.filter(|it| it.first().is_some_and(|it| is_python(it)));
+                [&python.ok_or_else(foreign)?, command].concat()
+            }
         };
         let mut file = 1;
         while let Some(flag) = words.get(file).and_then(|word| word.strip_prefix('-')) {
@@ -94,19 +94,4 @@ fn is_python(program: &str) -> bool {
     let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let version = name.trim_end_matches(".exe").strip_prefix("python");
     version.is_some_and(|version| version.chars().all(|it| it.is_ascii_digit() || it == '.'))
-}
-
-/// The Python that the system would start for this file, with its flags.
-fn shebang(file: &Path) -> Option<Vec<String>> {
-    check_script(file.to_str()?).ok().filter(|()| os::is_executable(file))?;
-    let mut head = Vec::new();
-    File::open(file).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    let head = String::from_utf8_lossy(&head);
-    let words: Vec<&str> = head.strip_prefix("#!")?.lines().next()?.split_whitespace().collect();
-    let words = match &words[..] {
-        [env, "-S", rest @ ..] if env.ends_with("/env") => rest,
-        [env, _] if env.ends_with("/env") => &words[1..],
-        words => words,
-    };
-    is_python(words.first()?).then(|| words.iter().map(|&word| word.to_owned()).collect())
 }

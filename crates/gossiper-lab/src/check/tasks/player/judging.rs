@@ -108,10 +108,8 @@ impl Player<'_> {
     }
 
     pub(super) fn record(&mut self, rule: usize, violation: Violation) {
-        let stderr = self.network.copies.iter_mut().map(|(&node, process)| {
-            let lines = process.stderr_tail(STDERR_LINES);
-            (node, (process.traceback(), lines))
-        });
+        let stderr = self.network.stderr.iter();
+        let stderr = stderr.map(|(&node, it)| (node, (it.traceback(), it.tail(STDERR_LINES))));
         let (stderr, found, steps_played) = (stderr.collect(), self.trace().now, self.steps_played);
         self.breaches.insert(rule, Breach { violation, found, steps_played, stderr });
     }

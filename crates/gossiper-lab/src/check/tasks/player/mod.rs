@@ -4,7 +4,7 @@ mod judging;
 mod waiting;
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -50,6 +50,20 @@ pub(super) struct Run {
     pub(super) traceback: Option<(Node, Traceback)>,
 }
 
+impl Run {
+    fn unplayed(subject: &Subject<'_>, scenario: &Scenario) -> Self {
+        Self {
+            scenario: scenario.clone(),
+            trace: Trace::new(subject.task, scenario.cluster.clone(), subject.time_limit),
+            is_complete: false,
+            breaches: BTreeMap::new(),
+            undecided: None,
+            cases: Vec::new(),
+            traceback: None,
+        }
+    }
+}
+
 /// Plays a scenario, and reports to `say` what the run is waiting for.
 pub(super) fn play(
     subject: &Subject<'_>,
@@ -58,7 +72,9 @@ pub(super) fn play(
     gauge: &Gauge,
     say: &dyn Fn(&str),
 ) -> Run {
-    let mut player = Player::new(subject, scenario, aim, gauge, say);
+    let Some(mut player) = Player::new(subject, scenario, aim, gauge, say) else {
+        return Run::unplayed(subject, scenario);
+    };
     let mut stop = player.steps(scenario).and_then(|()| player.settle()).err();
     if matches!(stop, Some(Stop::Full)) {
         // The cause of all the traffic may be a broken rule.
@@ -70,7 +86,9 @@ pub(super) fn play(
 /// Plays a scenario as far as the program gets, without judging it.
 pub(super) fn observe(subject: &Subject<'_>, scenario: &Scenario) -> Run {
     let gauge = Gauge::default();
-    let mut player = Player::new(subject, scenario, Aim::EveryRule, &gauge, &|_| {});
+    let Some(mut player) = Player::new(subject, scenario, Aim::EveryRule, &gauge, &|_| {}) else {
+        return Run::unplayed(subject, scenario);
+    };
     player.cases.clear();
     let stop = player.steps(scenario).err();
     player.finish(scenario, stop)
@@ -84,7 +102,7 @@ struct Player<'a> {
     undecided: Option<usize>,
     network: Network<'a>,
     chance: Stream,
-    tick_began: Instant,
+    tick_began: Duration,
     /// An entry for each rule that judges the run.
     cases: Vec<usize>,
     steps_played: usize,
@@ -93,38 +111,40 @@ struct Player<'a> {
 }
 
 impl<'a> Player<'a> {
+    /// Halts the subject's search if there can be no host.
     fn new(
         subject: &'a Subject<'a>,
         scenario: &Scenario,
         aim: Aim,
         gauge: &'a Gauge,
         say: &'a dyn Fn(&str),
-    ) -> Self {
-        Self {
+    ) -> Option<Self> {
+        Some(Self {
             task: subject.task,
             subject,
             aim,
             breaches: BTreeMap::new(),
             undecided: None,
-            network: Network::new(subject, scenario, gauge),
+            network: Network::new(subject, scenario, gauge).map_err(|it| subject.halt(it)).ok()?,
             chance: Stream::new(scenario.seed, "player"),
-            tick_began: Instant::now(),
+            tick_began: Duration::ZERO,
             cases: vec![0; rules::of(subject.task).len()],
             steps_played: 0,
             syncs_sent: 0,
             say,
-        }
+        })
     }
 
     fn finish(mut self, scenario: &Scenario, stop: Option<Stop>) -> Run {
         let is_complete = stop.is_none();
+        self.network.take_last_stderr();
         if let Some(Stop::Misconduct(violation)) = stop {
             self.record(CONDUCT, violation);
             self.undecided = None;
         }
-        let Player { network: Network { trace, copies, .. }, cases, breaches, undecided, .. } =
+        let Player { network: Network { trace, stderr, .. }, cases, breaches, undecided, .. } =
             self;
-        let traceback = copies.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
+        let traceback = stderr.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
         Run {
             scenario: scenario.clone(),
             trace,
@@ -143,7 +163,7 @@ impl<'a> Player<'a> {
         if let Some(topology) = scenario.cluster.topology() {
             self.ask_all(&json!({"type": "topology", "topology": topology}))?;
         }
-        self.tick_began = Instant::now();
+        self.tick_began = self.network.now();
         for (place, step) in scenario.steps.iter().enumerate() {
             (self.say)("answers");
             self.steps_played += 1;

@@ -1,6 +1,6 @@
 //! How the player lets time pass: in ticks, which slow down with the nodes.
 
-use std::time::Instant;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -23,9 +23,9 @@ impl Player<'_> {
         (self.say)(&format!("{:.1} s to pass", (TICK * ticks).as_secs_f64()));
         // A long wait is about the nodes' clocks, so slow ticks needn't make it longer. A stream
         // must outlast the patience of the rules, which is counted in ticks.
-        let end = Instant::now() + TICK * ticks;
+        let end = self.network.now() + TICK * ticks;
         for tick in 0..ticks {
-            if traffic != Traffic::Stream && tick >= TICKS_MIN && Instant::now() >= end {
+            if traffic != Traffic::Stream && tick >= TICKS_MIN && self.network.now() >= end {
                 break;
             }
             self.beat(traffic)?;
@@ -66,9 +66,9 @@ impl Player<'_> {
         match traffic {
             Traffic::Nothing => {
                 // No answer shows how slow the nodes are, so these beats are twice as long.
-                self.network.run_until(Instant::now() + 2 * TICK, |_| false)?;
-                self.network.trace.beat(self.tick_began.elapsed(), false);
-                self.tick_began = Instant::now();
+                self.network.run_until(self.network.now() + 2 * TICK, |_| false)?;
+                let length = self.end_tick();
+                self.network.trace.beat(length, false);
             }
             Traffic::Values if beat.is_multiple_of(2) => {
                 let pairs: Vec<_> =
@@ -78,10 +78,10 @@ impl Player<'_> {
             Traffic::Stream => {
                 self.network.fill_pauses(nodes[0]);
                 let end = self.tick_began + TICK;
-                while Instant::now() < end {
+                while self.network.now() < end {
                     let value = fresh_value(&mut self.chance);
                     self.broadcast(&[(nodes[0], value)])?;
-                    self.network.run_until(Instant::now() + TICK / 10, |_| false)?;
+                    self.network.run_until(self.network.now() + TICK / 10, |_| false)?;
                 }
             }
             Traffic::Syncs => {
@@ -111,7 +111,7 @@ impl Player<'_> {
     /// Lets a tick pass. In the failure task, the nodes are also asked to look for timeouts.
     pub(super) fn tick(&mut self) -> Played {
         self.network.run_until(self.tick_began + TICK, |_| false)?;
-        let length = std::mem::replace(&mut self.tick_began, Instant::now()).elapsed();
+        let length = self.end_tick();
         let mut polls = Vec::new();
         if self.task == Task::Failure {
             let kinds = ["check_acks", "failure_stats"];
@@ -126,15 +126,20 @@ impl Player<'_> {
         self.network.trace.beat(length, true);
         // Further ticks would send further polls, so barriers alone measure this wait.
         for _ in 0..self.trace().patience() {
-            if self
-                .network
-                .run_until(Instant::now() + TICK, |it| unanswered(&it.trace, &polls).is_none())?
-            {
+            if self.network.run_until(self.network.now() + TICK, |it| {
+                unanswered(&it.trace, &polls).is_none()
+            })? {
                 return Ok(());
             }
             self.network.barrier()?;
         }
         self.expect_answers(&polls)
+    }
+
+    /// Begins the next tick, and returns the length of the last one.
+    fn end_tick(&mut self) -> Duration {
+        let now = self.network.now();
+        now - std::mem::replace(&mut self.tick_began, now)
     }
 
     /// Waits until `is_done`, for at most this many ticks.

@@ -127,11 +127,22 @@ impl Rules {
     pub fn loses(&self, from: usize, to: usize, kind: &str, body: &[u8]) -> bool {
         let purpose =
             LazyCell::new(|| Purpose::of(&serde_json::from_slice(body).unwrap_or_default()));
+        self.loses_by_purpose(from, to, kind, || Some(*purpose))
+    }
+
+    /// Like [`Self::loses`], for a caller that knows the message's purpose, or that it has none.
+    pub(crate) fn loses_by_purpose(
+        &self,
+        from: usize,
+        to: usize,
+        kind: &str,
+        purpose: impl Fn() -> Option<Purpose>,
+    ) -> bool {
         self.0.iter().any(|rule| {
             let Rule::Lose(lose) = rule else { return false };
             lose.has_link(from, to)
                 && lose.kind.as_ref().is_none_or(|it| it == kind)
-                && lose.purpose.is_none_or(|it| it == *purpose)
+                && lose.purpose.is_none_or(|it| Some(it) == purpose())
         })
     }
 

@@ -1,27 +1,77 @@
-//! Refuses scripts whose first line looks right in an editor, but not to the system.
+//! The beginning of a program's file, and its `#!` line.
 //!
-//! The system only reports that the format is wrong, or that there is no such file.
+//! A first line may look right in an editor, but not to the system, which then only reports that the
+//! format is wrong, or that there is no such file.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 
+use super::os;
+
+/// The mark with which some editors begin a file in UTF-8.
+pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// Linux reads this many bytes of a script's first line.
 const HEAD_BYTES: u64 = 256;
 
+/// The first bytes of a file that may be a script.
+#[derive(Debug)]
+pub struct Script {
+    head: Vec<u8>,
+    is_executable: bool,
+}
+
+impl Script {
+    /// Reads the beginning of a file. Returns `None` if it isn't a plain file, or can't be read.
+    pub fn read(file: &Path) -> Option<Self> {
+        // Opening a pipe would block.
+        let opened = file.is_file().then(|| File::open(file))?.ok()?;
+        let mut head = Vec::new();
+        opened.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
+        Some(Self { head, is_executable: os::is_executable(file) })
+    }
+
+    /// Whether the file is neither a compiled program nor in an encoding such as UTF-16.
+    pub fn is_text(&self) -> bool {
+        !self.head.contains(&0)
+    }
+
+    /// Whether a byte order mark stands before a `#!` line.
+    pub fn has_hidden_line(&self) -> bool {
+        self.head.starts_with(BYTE_ORDER_MARK) && !self.words().is_empty()
+    }
+
+    /// The words after the `#!` as an editor shows them, even if the system would refuse the line.
+    pub fn words(&self) -> Vec<String> {
+        let head = self.head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&self.head);
+        let head = String::from_utf8_lossy(head.strip_prefix(b"#!").unwrap_or_default());
+        let line = head.split(['\r', '\n']).next().unwrap_or_default();
+        line.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// The interpreter that the system would start for this file, and its arguments. `env` is left
+    /// out, unless it gets options. Returns `None` if the file doesn't start by itself.
+    pub fn interpreter(&self) -> Option<Vec<String>> {
+        let words = self.words();
+        let first = words.first().filter(|it| os::is_executable(Path::new(it)))?;
+        if !self.is_executable || flaw(&self.head, "").is_some() {
+            return None;
+        }
+        match &words[1..] {
+            _ if !first.ends_with("/env") => Some(words),
+            [option, rest @ ..] if option == "-S" => Some(rest.to_vec()),
+            [option, ..] if option.starts_with('-') || option.contains('=') => Some(words),
+            [_, _, ..] if !os::SPLITS_SCRIPT_ARGUMENTS => None,
+            rest => os::is_installed(rest.first()?).then(|| rest.to_vec()),
+        }
+    }
+}
+
 /// Refuses a script that the system can't start because of the way it was saved.
-pub(crate) fn check_script(program: &str) -> io::Result<()> {
-    let mut head = Vec::new();
-    // If the file can't be read, the start will show why. Opening a pipe would block.
-    if Path::new(program).is_file()
-        && let Ok(file) = File::open(program)
-    {
-        let _ = file.take(HEAD_BYTES).read_to_end(&mut head);
-    }
-    match flaw(&head, &quoted(program)) {
-        Some(flaw) => Err(io::Error::other(flaw)),
-        None => Ok(()),
-    }
+pub(super) fn refuse_flawed(program: &str) -> io::Result<()> {
+    // If the file can't be read, the start will show why.
+    let flaw = Script::read(Path::new(program)).and_then(|it| flaw(&it.head, &quoted(program)));
+    flaw.map_or(Ok(()), |flaw| Err(io::Error::other(flaw)))
 }
 
 /// The fault in a file that begins with `head`, and how to repair it.
@@ -31,7 +81,7 @@ fn flaw(head: &[u8], file: &str) -> Option<String> {
             "it is saved as {encoding}. Save it as UTF-8 without a byte order mark"
         ));
     }
-    let unmarked = head.strip_prefix(b"\xef\xbb\xbf");
+    let unmarked = head.strip_prefix(BYTE_ORDER_MARK);
     let text = unmarked.unwrap_or(head);
     let script = text.trim_ascii_start();
     if !script.starts_with(b"#!") {

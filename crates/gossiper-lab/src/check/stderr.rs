@@ -1,0 +1,70 @@
+//! What a check keeps of a node's stderr.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use crate::traceback::{Detector, Traceback};
+
+/// The lines that are kept, and the wordings that are told apart.
+const LINES_MAX: usize = 1000;
+/// The bytes that are kept of one line.
+const LINE_BYTES_MAX: usize = 4096;
+
+/// The last lines of one process, and a summary of all its lines.
+#[derive(Debug, Default)]
+pub(super) struct Stderr {
+    lines: VecDeque<String>,
+    /// The number of all lines, with those that are no longer kept.
+    count: u64,
+    /// For each [`wording`], the lines from its first use to its last.
+    wordings: BTreeMap<String, Range<u64>>,
+    tracebacks: Detector,
+}
+
+impl Stderr {
+    pub(super) fn push(&mut self, mut line: String) {
+        let end = (0..=line.len().min(LINE_BYTES_MAX)).rfind(|&it| line.is_char_boundary(it));
+        line.truncate(line[..end.unwrap_or(0)].trim_end().len());
+        // Once there are too many wordings, all further lines share one.
+        let wording = if self.wordings.len() >= LINES_MAX { "\n".into() } else { wording(&line) };
+        self.wordings.entry(wording).or_insert(self.count..self.count).end = self.count + 1;
+        self.count += 1;
+        self.tracebacks.push(&line);
+        if self.lines.len() == LINES_MAX {
+            self.lines.pop_front();
+        }
+        self.lines.push_back(line);
+    }
+
+    /// How many lines the process has written.
+    pub(super) fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Whether one of the last lines contains `text`.
+    pub(super) fn has(&self, text: &str) -> bool {
+        self.lines.iter().any(|line| line.contains(text))
+    }
+
+    /// For each [`wording`], the lines from its first use to its last.
+    pub(super) fn wordings(&self) -> Vec<Range<u64>> {
+        self.wordings.values().cloned().collect()
+    }
+
+    /// The first traceback or panic.
+    pub(super) fn traceback(&self) -> Option<Traceback> {
+        self.tracebacks.first().cloned()
+    }
+
+    /// The last `count` lines.
+    pub(super) fn tail(&self, count: usize) -> Vec<String> {
+        self.lines.iter().skip(self.lines.len().saturating_sub(count)).cloned().collect()
+    }
+}
+
+/// A line of a log without its numbers, except 0: "n2 took 15 ms" becomes "n# took # ms".
+fn wording(line: &str) -> String {
+    let runs = line.as_bytes().chunk_by(|one, next| one.is_ascii_digit() == next.is_ascii_digit());
+    let runs = runs.flat_map(|run| if run[0].is_ascii_digit() && run != b"0" { b"#" } else { run });
+    String::from_utf8_lossy(&runs.copied().collect::<Vec<u8>>()).into_owned()
+}

@@ -1,0 +1,116 @@
+//! The checker as the nodes' clients: its requests, its barriers, and how long it waits for them.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+
+use super::{FILLER, Network, Played, Stop, place};
+use crate::check::Task;
+use crate::check::tasks::message::{End, Id, Node, Role};
+use crate::check::tasks::rules::Violation;
+use crate::check::tasks::trace::Barrier;
+
+/// The `read`s that may fill pauses in one tick. A slow node needs a limit, or it never catches up.
+const FILLS_MAX: u32 = 16;
+/// A copy that doesn't even answer `init` or `read` hangs after this many time limits. It has
+/// answered both in the samples, so a slow machine is the likelier cause.
+const HANG_FACTOR: u32 = 6;
+/// The same for a copy that has spent most of its start waiting for a CPU.
+const STARVED_FACTOR: u32 = 30;
+
+impl Network<'_> {
+    /// Sends a request of a client, without waiting.
+    pub(in crate::check::tasks) fn request(
+        &mut self,
+        client: usize,
+        node: Node,
+        mut body: Json,
+    ) -> Id {
+        self.numbers[client - 1] += 1;
+        let (from, number) = (End::Client(client), self.numbers[client - 1]);
+        body["msg_id"] = number.into();
+        let id = self.inject(from, node, &body.to_string(), Role::Client);
+        self.open.insert((from, number), Some(id));
+        id
+    }
+
+    /// Has `read`s sent to a node whenever its input pauses during this beat.
+    pub(in crate::check::tasks) fn fill_pauses(&mut self, node: Node) {
+        let first = self.trace.now.beat * FILLS_MAX;
+        let line = |number| self.line(FILLER, node, &read(u64::from(first + number)));
+        let lines = (1..=FILLS_MAX).map(line).collect();
+        self.host.reserve(place(node), lines);
+    }
+
+    /// A barrier that puts every answer into the trace, even if its list hasn't changed.
+    pub(in crate::check::tasks) fn read_again(&mut self) -> Played {
+        self.lists.clear();
+        self.barrier()
+    }
+
+    /// Sends a `read` to every copy, and waits for the answers.
+    pub(in crate::check::tasks) fn barrier(&mut self) -> Played {
+        let began = self.stamp();
+        let (client, first) = (End::Client(1), self.numbers[0] + 1);
+        for node in self.trace.cluster.running.clone() {
+            self.numbers[0] += 1;
+            self.write(client, node, &read(self.numbers[0]));
+            self.open.insert((client, self.numbers[0]), None);
+        }
+        let reads = (client, first)..(client, u64::MAX);
+        self.await_or_hang("read", |it| it.open.range(reads.clone()).next().map(|(&key, _)| key))?;
+        let ended = self.stamp();
+        let stderr_lines = self.stderr.iter().map(|(&node, it)| (node, it.count())).collect();
+        self.trace.barriers.push(Barrier { began, ended, stderr_lines });
+        if self.subject.task == Task::Failure {
+            self.trace.wordings =
+                self.stderr.iter().map(|(&node, it)| (node, it.wordings())).collect();
+        }
+        self.transit.on_barrier();
+        Ok(())
+    }
+
+    /// Waits until no request is `missing` its answer. Every copy has one, with consecutive numbers.
+    pub(super) fn await_or_hang(
+        &mut self,
+        kind: &str,
+        missing: impl Fn(&Self) -> Option<(End, u64)>,
+    ) -> Played {
+        let limit = self.subject.time_limit;
+        self.asked = Some(self.now());
+        self.gauge.on_asked();
+        let (mut waits, mut starved) = (0, BTreeMap::new());
+        loop {
+            let since = self.trace.messages.len();
+            self.run_until(self.now() + limit, |network| missing(network).is_none())?;
+            let Some((_, number)) = missing(self) else { break };
+            let copy = self.stderr.keys().rev().nth((self.numbers[0] - number) as usize);
+            let &node = copy.expect("each copy got one request");
+            waits += 1;
+            let earlier = starved.insert(node, self.host.starved(place(node))).unwrap_or_default();
+            let is_starved = starved[&node] > earlier + limit / 2;
+            // A node that works through a backlog doesn't hang. The scenario is too much for the machine.
+            let mut sent =
+                self.trace.messages[since..].iter().filter(|it| it.from == node && !it.is_injected);
+            if kind != "init" && waits > 1 && sent.any(|it| is_starved || it.role == Role::Reply) {
+                self.refuse_flood()?;
+                return Err(Stop::Full);
+            }
+            if waits >= if kind == "init" && is_starved { STARVED_FACTOR } else { HANG_FACTOR } {
+                let violation =
+                    self.ended(node, format!("{node} hangs: it hasn't answered `{kind}`"));
+                return Err(
+                    Violation { ends_search: true, ..violation.waited(limit * waits) }.into()
+                );
+            }
+        }
+        self.gauge.on_answered();
+        self.asked = None;
+        Ok(())
+    }
+}
+
+/// The body of a `read`.
+fn read(number: u64) -> String {
+    format!(r#"{{"type":"read","msg_id":{number}}}"#)
+}
