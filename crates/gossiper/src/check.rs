@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
 use gossiper_lab::check::{self, CaseFile, Options, Program, Scope, Search, Task, Verdict};
-use gossiper_lab::testbed::{Error, Strays, is_executable};
+use gossiper_lab::testbed::{Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
 
 use self::progress::Progress;
@@ -19,6 +19,7 @@ use crate::cli::seconds;
 use crate::exit::{self, Failure, bad, crash};
 use crate::program;
 use crate::program::source::Language;
+use crate::test::ClockArgs;
 
 /// The course's cases as they were published. They require gossiper's numbering of messages.
 // `cases/` here links to the project's, so that the package contains them.
@@ -40,7 +41,8 @@ pub(crate) const RESULTS: &str = "results.json";
 ///
 /// First come the course's samples, each on a fresh process. With --task, a sample
 /// is also piped in at once. Then copies of your program run in scenarios that are
-/// generated from a seed, and the task's rules judge all that they send.
+/// generated from a seed, and the task's rules judge all that they send. Copies
+/// of a Python program run in virtual time, so a failure repeats with its seed.
 ///
 ///   FAIL  the node breaks a sample or a rule of the task
 ///   WARN  the node differs from a sample, and the course's judge may refuse that
@@ -123,12 +125,15 @@ pub(crate) struct SearchArgs {
     /// 2.5 s, for anything that a node should do at once.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     time_limit: Duration,
+
+    #[command(flatten)]
+    clock: ClockArgs,
 }
 
 impl SearchArgs {
     /// The same flags for a command line.
     pub(crate) fn words(&self) -> Vec<String> {
-        let &Self { strict, samples, seed, seeds, no_shrink, time_limit } = self;
+        let &Self { strict, samples, seed, seeds, no_shrink, time_limit, clock } = self;
         let switches = [("--strict", strict), ("--samples", samples), ("--no-shrink", no_shrink)];
         let mut words = vec![
             format!("--seed={seed}"),
@@ -138,6 +143,7 @@ impl SearchArgs {
         words.extend(
             switches.iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| (*flag).to_owned()),
         );
+        words.extend(clock.words().map(str::to_owned));
         words
     }
 }
@@ -192,6 +198,11 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         _ if args.task.is_some() => {
             return Err(bad("--task selects from the built-in cases; for files use --filter"));
         }
+        _ if args.search.clock.is_virtual() => {
+            return Err(bad(
+                "cases from files always run in real time; leave out --virtual and --races",
+            ));
+        }
         paths => paths.iter().map(|path| CaseFile::load(Path::new(path))).collect(),
     };
     let files = files.map_err(bad)?;
@@ -216,6 +227,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             shrinks: !args.search.no_shrink,
             is_strict: args.search.strict,
             fails_fast: args.fail_fast,
+            timing: args.search.clock.timing(),
             published: Some(&published.cases),
             folder: Some(args.grade_into.as_deref().unwrap_or(Path::new(FAILURES))),
             progress: &|text| progress.set(text),
@@ -225,14 +237,16 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             fs::write(folder.join(RESULTS), serde_json::to_vec(results).map_err(crash)?)
                 .map_err(crash)?;
         }
-        results.map(|it| it.verdict()).map_err(Error::into_host_error)
+        results
+            .map(|it| it.verdict())
+            .map_err(|error| args.search.clock.failure(&program.command.join(" "), error))
     } else {
-        check::run_files(&files, &program, &options, out).map(|it| it.verdict())
+        check::run_files(&files, &program, &options, out).map(|it| it.verdict()).map_err(crash)
     };
     if let Some(warning) = unjudged(&named, args.task) {
         writeln!(out, "  WARNING: {warning}").map_err(crash)?;
     }
-    Ok(match verdict.map_err(crash)? {
+    Ok(match verdict? {
         Verdict::Pass => 0,
         Verdict::Fail => exit::FAILED,
         Verdict::Unknown => exit::UNDECIDED,

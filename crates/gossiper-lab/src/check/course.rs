@@ -12,9 +12,9 @@ use super::report::{Failure, Outcome, Severity, Summary};
 use super::request::Request;
 use super::results::{Criterion, Results};
 use super::tasks::{self, Search, Task};
-use super::{Options, Program, pipe, run};
+use super::{Options, Program, Timekeeper, pipe, run};
 use crate::process::HostError;
-use crate::testbed::{self, Error};
+use crate::testbed::Error;
 use crate::text;
 
 /// Requests that two tasks need. A node that knows one has started neither for certain, and a node
@@ -91,7 +91,7 @@ pub fn search_tasks(
     search: Search<'_>,
     out: &mut dyn Write,
 ) -> Result<Results, Error> {
-    let nodes = &testbed::Program::new(program.command.clone());
+    let nodes = &Timekeeper::new(&program.command, search.timing)?;
     let check = Check { program, nodes, options, scope, search };
     let mut log = Log::new(out);
     log.progress = search.progress;
@@ -131,7 +131,7 @@ pub fn search_tasks(
 #[derive(Clone, Copy)]
 struct Check<'a> {
     program: &'a Program,
-    nodes: &'a testbed::Program,
+    nodes: &'a Timekeeper,
     options: &'a Options,
     scope: Scope,
     search: Search<'a>,
@@ -192,7 +192,7 @@ fn play_samples(
         && is_built_in
         && is_guess(task, scope)
         && !log.needs_init()
-        && let Err(traceback) = tasks::probe_fanout(check.nodes, options)?
+        && let Err(traceback) = probe_fanout(path, check, log)?
     {
         skip_fanout(path, NOT_STARTED, &traceback, outcomes.len(), log)?;
         return Ok(None);
@@ -278,12 +278,14 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     let is_guess = is_guess(task.name(), scope);
     if is_guess {
         (log.progress)("fanout: waiting to see whether the node chooses peers");
-        if let Err(traceback) = tasks::probe_fanout(check.nodes, options)? {
+        if let Err(traceback) = probe_fanout(heading, check, log)? {
             return skip_fanout(heading, NOT_STARTED, &traceback, 1, log);
         }
         search = Search { shrinks: false, fails_fast: true, folder: None, ..search };
     }
-    let verdicts = task.search(check.nodes, options, search)?;
+    let say = |line: &str| Ok(log.remark(heading, line)?);
+    let verdicts = check.nodes.play(say, |program| task.search(program, options, search))?;
+    log.on_searched(check.nodes.clock());
     let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
     if is_guess && failures.peek().is_some() {
         return skip_fanout(heading, NOT_SOLVED, &verdicts.traceback, 1, log);
@@ -296,6 +298,16 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
         log.add(heading, task.name(), rule, &outcome)?;
     }
     Ok(log.remark(heading, &verdicts.remark)?)
+}
+
+/// See [`tasks::probe_fanout`].
+fn probe_fanout(
+    path: &Path,
+    check: Check<'_>,
+    log: &mut Log<'_>,
+) -> Result<Result<(), Vec<String>>, Error> {
+    let say = |line: &str| Ok(log.remark(path, line)?);
+    check.nodes.play(say, |program| tasks::probe_fanout(program, check.options))
 }
 
 fn skip_fanout(

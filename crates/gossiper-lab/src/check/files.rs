@@ -10,6 +10,7 @@ use super::report::{Conclusion, Outcome, Summary};
 use super::results::{Criterion, Results};
 use super::{Options, Program, run};
 use crate::process::HostError;
+use crate::testbed::Clock;
 
 /// Plays all cases of all files, and writes the outcomes and a summary to `out`.
 pub fn run_files(
@@ -88,6 +89,10 @@ impl<'a> Log<'a> {
 
     pub(super) fn on_played(&mut self, outcome: &Outcome, options: &Options) {
         self.needs_init |= options.quick && outcome.is_failure_of("init");
+    }
+
+    pub(super) fn on_searched(&mut self, clock: Clock) {
+        self.results.clock = clock;
     }
 
     pub(super) fn needs_init(&self) -> bool {

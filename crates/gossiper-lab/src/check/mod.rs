@@ -13,6 +13,7 @@
 //! of `gossiper test`.
 
 mod case;
+mod clock;
 mod compare;
 mod course;
 mod dialogue;
@@ -35,6 +36,8 @@ mod unknown;
 use std::time::Duration;
 
 pub use case::{Case, CaseFile, LoadError};
+#[doc(hidden)]
+pub use clock::{Timekeeper, Timing};
 #[doc(hidden)]
 pub use course::search_tasks;
 pub use course::{Scope, run_course, run_tasks};

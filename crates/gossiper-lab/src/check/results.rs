@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::{Case, Summary, Verdict};
+use crate::testbed::Clock;
 
 /// Something that a node is judged by: a sample, a rule of the task, or a piece of advice.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -67,6 +68,8 @@ pub struct Results {
     pub rulings: Vec<Ruling>,
     /// Why the other criteria have no ruling.
     pub skipped: String,
+    /// The clock of the last search. Samples always run in real time.
+    pub clock: Clock,
 }
 
 impl Results {

@@ -133,7 +133,7 @@ impl From<Escape> for Error {
 
 impl Error {
     /// The error for interfaces that are older than virtual time.
-    pub fn into_host_error(self) -> HostError {
+    pub(crate) fn into_host_error(self) -> HostError {
         match self {
             Self::Host(error) => error,
             Self::Escaped(why) => system("use virtual time")(io::Error::other(why.to_string())),

@@ -7,6 +7,8 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::python::Python;
 use super::{Error, Escape, Host, Output, os, script};
 use crate::lines;
@@ -16,9 +18,11 @@ use crate::topology::Topology;
 const REHEARSAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The clock of a host and its nodes.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Clock {
     /// The nodes are plain processes.
+    #[default]
     Real,
     /// Time jumps to the next event once all nodes wait. The same seed gives the same run.
     Virtual,

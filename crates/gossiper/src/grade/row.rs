@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use gossiper_lab::check::results::{Criterion, Results, Ruling, Status};
 use gossiper_lab::check::{Task, Verdict};
+use gossiper_lab::testbed::Clock;
 use gossiper_lab::text::cut;
 use serde::Serialize;
 
@@ -47,6 +48,8 @@ pub(super) struct Row {
     /// Why the verdict isn't a pass, in one line.
     pub(super) reason: String,
     pub(super) report: String,
+    /// The clock of the search. The samples always run in real time.
+    pub(super) clock: Clock,
     /// One for each criterion of the task.
     pub(super) rules: Vec<Ruling>,
 }
@@ -90,7 +93,14 @@ impl Grader<'_> {
         };
         let [file, report] =
             [&submission.file, &folder.join(REPORT)].map(|it| it.display().to_string());
-        Row { file, verdict, reason, report, rules: self.criteria.iter().map(ruling).collect() }
+        Row {
+            file,
+            verdict,
+            reason,
+            report,
+            clock: results.clock,
+            rules: self.criteria.iter().map(ruling).collect(),
+        }
     }
 
     fn check(&self, submission: &Submission, folder: &Path) -> io::Result<Results> {

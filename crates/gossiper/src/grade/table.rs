@@ -35,7 +35,7 @@ pub(super) fn text(criteria: &[Criterion], rows: &[Row], out: &Path) -> String {
     }
     text += "\n. passes   F fails   W warning   n advice not followed   - not reached\n\n";
     text.extend(letters().flat_map(|letter| [letter, ' ']));
-    text += " passed  verdict      file\n";
+    text += " passed  verdict      clock    file\n";
     for row in rows {
         text.extend(row.rules.iter().map(|ruling| match ruling.status {
             Status::Pass => ". ",
@@ -46,9 +46,10 @@ pub(super) fn text(criteria: &[Criterion], rows: &[Row], out: &Path) -> String {
         }));
         let (passed, all) = score(row);
         text += &format!(
-            " {:>6}  {:<11}  {}\n",
+            " {:>6}  {:<11}  {:<7}  {}\n",
             format!("{passed}/{all}"),
             word(row.verdict).replace('_', " "),
+            row.clock.name(),
             file(row)
         );
     }
@@ -80,15 +81,16 @@ pub(super) fn csv(criteria: &[Criterion], rows: &[Row]) -> String {
     let ids: Vec<&str> = criteria.iter().map(|it| it.id.as_str()).collect();
     // Without the byte order mark, Excel misreads names that aren't ASCII.
     let mut csv =
-        format!("\u{feff}file,verdict,passed,required,{},reason,report\r\n", ids.join(","));
+        format!("\u{feff}file,verdict,passed,required,{},clock,reason,report\r\n", ids.join(","));
     for row in rows {
         let (passed, all) = score(row);
         let statuses: Vec<String> = row.rules.iter().map(|it| word(it.status)).collect();
         let [file, reason, report] = [&row.file, &row.reason, &row.report].map(|it| text_cell(it));
         csv += &format!(
-            "{file},{},{passed},{all},{},{reason},{report}\r\n",
+            "{file},{},{passed},{all},{},{},{reason},{report}\r\n",
             word(row.verdict),
-            statuses.join(",")
+            statuses.join(","),
+            row.clock.name()
         );
     }
     csv

@@ -1,6 +1,7 @@
 //! The flags that choose the nodes' clock. The comments of the fields are the help texts.
 
 use clap::Args;
+use gossiper_lab::check::Timing;
 use gossiper_lab::testbed::{Clock, Error, Program};
 
 use crate::exit::{Failure, bad, crash};
@@ -36,7 +37,26 @@ impl ClockArgs {
         if self.is_virtual() { Clock::Virtual } else { Clock::Real }
     }
 
-    /// A program under [that clock](Self::clock). Errors call it `name`.
+    /// The clock of a command whose default is virtual time.
+    pub(crate) fn timing(self) -> Timing {
+        match (self.real_time, self.is_virtual()) {
+            (true, _) => Timing::Real,
+            (_, true) => Timing::Virtual { has_races: self.races },
+            _ => Timing::VirtualIfPossible,
+        }
+    }
+
+    /// The same flags for a command line.
+    pub(crate) fn words(self) -> impl Iterator<Item = &'static str> {
+        let flags = [
+            ("--virtual", self.is_virtual),
+            ("--real-time", self.real_time),
+            ("--races", self.races),
+        ];
+        flags.into_iter().filter_map(|(flag, is_on)| is_on.then_some(flag))
+    }
+
+    /// A program under [the clock](Self::clock) of a command whose default is real time. Errors call it `name`.
     pub(crate) fn program(self, command: Vec<String>, name: &str) -> Result<Program, Failure> {
         let program = Program::new(command).with_races(self.races);
         match self.is_virtual() {

@@ -84,6 +84,7 @@ fn each_submission_keeps_its_own_saved_failure() {
     let (_, text, rows) = grade(&folder, &["--no-shrink"]);
     assert_eq!(rows.len(), 2);
     for row in rows {
+        assert_eq!(row["clock"], "virtual");
         let saved = fs::read_to_string(row["rules"][2]["saved"].as_str().expect(&text)).unwrap();
         assert!(
             saved.contains(&row["file"].as_str().unwrap().replace("class/", "AssertionError: "))

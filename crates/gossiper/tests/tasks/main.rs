@@ -3,6 +3,7 @@
 //!
 //! The nodes are variants of the examples. They mostly wait, so several are checked at a time.
 
+mod clocks;
 mod examples;
 mod files;
 mod grade;

@@ -15,7 +15,19 @@ const GROWTH: u64 = 3;
 
 /// The link between a run and the search that has started it.
 #[derive(Default)]
-pub(super) struct Gauge(Mutex<Readings>);
+pub(super) struct Gauge {
+    pub(super) terms: Terms,
+    readings: Mutex<Readings>,
+}
+
+/// What a run in virtual time depends on, besides its subject and its scenario. Real time ignores it.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(super) struct Terms {
+    /// A bit for each rule that was proven broken before the run.
+    pub(super) broken: u32,
+    /// The run is given up at this time.
+    pub(super) end: Option<Duration>,
+}
 
 #[derive(Clone, Copy, Default)]
 struct Readings {
@@ -29,8 +41,12 @@ struct Readings {
 }
 
 impl Gauge {
+    pub(super) fn new(terms: Terms) -> Self {
+        Self { terms, ..Self::default() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Readings> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn cancel(&self) {

@@ -16,6 +16,9 @@
 //!   in a second run.
 //! - **Chance is bounded** beside each constant that it depends on. All bounds of a task add up to
 //!   less than one in a million.
+//!
+//! In virtual time, the same precautions apply, and a run also repeats exactly. `schedule` then makes the
+//! whole search independent of the machine, and `replay` confirms that each failure comes back.
 
 mod capacity;
 mod dialect;
@@ -24,9 +27,11 @@ mod generate;
 mod message;
 mod network;
 mod player;
+mod replay;
 mod rules;
 mod save;
 mod scenario;
+mod schedule;
 mod search;
 mod shrink;
 mod trace;
@@ -45,8 +50,8 @@ use self::search::Evidence;
 use self::trace::Trace;
 use self::verdicts::{Verdicts, describe};
 use super::results::{Criterion, Source};
-use super::{Case, Options};
-use crate::testbed::{Error, Program};
+use super::{Case, Options, Timing};
+use crate::testbed::{Clock, Error, Program};
 
 /// A task of the course on gossip protocols.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -74,6 +79,8 @@ pub struct Search<'a> {
     pub is_strict: bool,
     /// Whether the first failure ends the check of its task.
     pub fails_fast: bool,
+    /// The clock of the scenarios.
+    pub timing: Timing,
     /// The samples as the course has published them, if the cases are the built-in ones. Those of a
     /// task have the same order as its cases.
     pub published: Option<&'a [Case]>,
@@ -92,6 +99,7 @@ impl Default for Search<'_> {
             shrinks: true,
             is_strict: false,
             fails_fast: false,
+            timing: Timing::Real,
             published: None,
             folder: None,
             progress: &|_| {},
@@ -107,7 +115,7 @@ struct Subject<'a> {
     is_strict: bool,
     /// The shapes in which it passes on a new value, once they are known.
     forwards: Vec<Shape>,
-    /// A bit for each rule that it is proven to break. All runs share these bits.
+    /// A bit for each rule that it is proven to break. In real time, all runs share these bits.
     broken: AtomicU32,
     /// Why the host can't go on with it. All runs then end, and none of them counts.
     error: Mutex<Option<Error>>,
@@ -133,12 +141,20 @@ impl<'a> Subject<'a> {
         self.error.lock().unwrap_or_else(PoisonError::into_inner).take().map_or(Ok(()), Err)
     }
 
+    fn is_virtual(&self) -> bool {
+        self.program.clock() == Clock::Virtual
+    }
+
+    fn broken_rules(&self) -> u32 {
+        self.broken.load(Ordering::Relaxed)
+    }
+
     fn set_broken(&self, rule: usize) {
         self.broken.fetch_or(1 << rule, Ordering::Relaxed);
     }
 
     fn is_broken(&self, rule: usize) -> bool {
-        self.broken.load(Ordering::Relaxed) & (1 << rule) != 0
+        self.broken_rules() & (1 << rule) != 0
     }
 
     fn broken_premise(&self, rule: usize) -> Option<usize> {

@@ -6,7 +6,7 @@
 mod requests;
 mod transit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use gossiper_core::Instant;
 use serde_json::{Value as Json, json};
 
 use self::transit::Transit;
-use super::capacity::Gauge;
+use super::capacity::{Gauge, Terms};
 use super::dialect::Dialect;
 use super::message::{End, Id, Message, Moment, Node, Role, Value};
 use super::rules::Violation;
@@ -36,6 +36,8 @@ const FLOOD_EVERY: usize = 25_000;
 /// A run ends without a verdict when its trace has more messages, or more bytes.
 const MESSAGES_MAX: usize = 200_000;
 const BYTES_MAX: usize = 256 << 20;
+/// The start of a node takes about as long as this many messages.
+const START_COST: usize = 100;
 /// How often a run that waits looks whether it is cancelled.
 const CANCEL_POLL: Duration = Duration::from_secs(1);
 
@@ -79,6 +81,9 @@ pub(super) struct Network<'a> {
     open: BTreeMap<(End, u64), Option<Id>>,
     /// The list in each node's last answer to `read`.
     lists: BTreeMap<Node, String>,
+    /// The nodes that have neither received nor printed anything since the `read` of a barrier,
+    /// except for its answer.
+    undisturbed: BTreeSet<Node>,
     /// When the copies got the requests that the network is waiting for.
     asked: Option<Duration>,
     bytes: usize,
@@ -106,6 +111,7 @@ impl<'a> Network<'a> {
             numbers: [0; CLIENTS],
             open: BTreeMap::new(),
             lists: BTreeMap::new(),
+            undisturbed: BTreeSet::new(),
             asked: None,
             bytes: 0,
             searched: 0,
@@ -115,6 +121,16 @@ impl<'a> Network<'a> {
     /// The time since the run began, on the nodes' clock.
     pub(super) fn now(&self) -> Duration {
         self.host.now() - Instant::START
+    }
+
+    pub(super) fn terms(&self) -> Terms {
+        self.gauge.terms
+    }
+
+    /// See [`Run::cost`](super::player::Run::cost).
+    pub(super) fn cost(&self) -> u64 {
+        let (starts, kilobytes) = (self.stderr.len(), self.bytes / 1000);
+        self.host.turns() + (START_COST * starts + self.trace.messages.len() + kilobytes) as u64
     }
 
     /// The moment of a new event.
@@ -167,7 +183,9 @@ impl<'a> Network<'a> {
     ) -> Played<bool> {
         let mut until = self.host.now();
         loop {
-            if self.gauge.is_cancelled() || self.subject.is_halted() {
+            let is_late =
+                self.subject.is_virtual() && self.terms().end.is_some_and(|it| it < self.now());
+            if is_late || self.gauge.is_cancelled() || self.subject.is_halted() {
                 return Err(Stop::Cancelled);
             }
             // The pipes are read once more after the deadline, in case this thread has waited for a CPU.
@@ -252,6 +270,7 @@ impl<'a> Network<'a> {
         if request == Some(None) {
             return self.on_read(node, &parsed.kind, parsed.body);
         }
+        self.undisturbed.remove(&node);
         let mut message = self.dialect.read(End::Node(node), to, parsed.body);
         if let Some(peer) = to.node() {
             let is_echo = |is_known| match is_known {
@@ -326,6 +345,7 @@ impl<'a> Network<'a> {
             json.as_object_mut().map(|fields| fields.remove("gossiper"));
             body = json.to_string().into();
         }
+        self.undisturbed.remove(&to);
         self.write(from, to, &body);
     }
 

@@ -1,109 +1,26 @@
-//! Plays many scenarios side by side, confirms what they find, and makes a scenario that fails smaller.
+//! Plays the scenarios of a seed, confirms what they find, and makes a scenario that fails smaller.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
-use std::sync::mpsc::channel;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use super::capacity::{self, Gauge};
+use super::capacity::{Gauge, Terms};
 use super::message::Node;
 use super::player::{self, Aim, Run};
 use super::rules::{self, CONDUCT};
 use super::scenario::Scenario;
-use super::{Subject, generate, shrink};
-use crate::testbed;
+use super::schedule::{Schedule, play_all};
+use super::{Subject, generate, replay, shrink};
 use crate::traceback::Traceback;
 
-/// How often to look whether the machine can carry a further scenario.
-const POLL: Duration = Duration::from_millis(50);
 /// How often a scenario is played again to confirm a violation that load could have faked.
-const REPEATS: usize = 2;
+const REPEATS: u64 = 2;
 /// Shrinking takes this long at most, or twice as long as the run that failed.
 const SHRINK_TIME: Duration = Duration::from_secs(8);
+/// In virtual time, that limit holds for each run, and all runs together have this [cost](Run::cost).
+const SHRINK_COST: u64 = 60_000;
 /// Smaller scenarios that are tried at a time.
 const SHRINK_WIDTH: usize = 6;
-
-enum Event {
-    Waits(usize, String),
-    /// A panic of the checker comes here too. Otherwise, the search would wait for that run forever.
-    Ended(usize, thread::Result<Box<Run>>),
-}
-
-/// How several scenarios share the machine.
-struct Schedule {
-    aim: Aim,
-    /// The scenarios that run at a time, at most.
-    width: usize,
-    /// The others start only when the first has ended, except for this many.
-    head: usize,
-    deadline: Option<Instant>,
-}
-
-/// Plays scenarios until `wanted` returns something, and returns that. Reports to `say` how many
-/// runs have ended, and what the oldest run is waiting for.
-fn play_all<T>(
-    subject: &Subject<'_>,
-    scenarios: &[Scenario],
-    schedule: &Schedule,
-    say: impl Fn(usize, &str),
-    mut wanted: impl FnMut(Run) -> Option<T>,
-) -> Option<T> {
-    let gauges: &[Gauge] = &Vec::from_iter(scenarios.iter().map(|_| Gauge::default()));
-    let (sender, events) = channel();
-    thread::scope(|scope| {
-        let mut waits: BTreeMap<usize, String> = BTreeMap::new();
-        let (mut next, mut ended) = (0, 0);
-        let found = loop {
-            while let Some(scenario) = scenarios.get(next) {
-                let processes = |place: usize| scenarios[place].cluster.running.len();
-                let running: Vec<_> =
-                    waits.keys().map(|&it| (&gauges[it], processes(it))).collect();
-                let is_full = waits.len() >= schedule.width
-                    || !capacity::admits(&running, processes(next), testbed::free_memory);
-                if is_full || next >= schedule.head && waits.contains_key(&0) {
-                    break;
-                }
-                let (sender, place) = (sender.clone(), next);
-                scope.spawn(move || {
-                    // The receiver outlives these threads.
-                    let say = |what: &str| drop(sender.send(Event::Waits(place, what.to_owned())));
-                    let play = || {
-                        Box::new(player::play(
-                            subject,
-                            scenario,
-                            schedule.aim,
-                            &gauges[place],
-                            &say,
-                        ))
-                    };
-                    drop(sender.send(Event::Ended(place, catch_unwind(AssertUnwindSafe(play)))));
-                });
-                waits.insert(place, "the nodes to start".to_owned());
-                next += 1;
-            }
-            let Some((_, oldest)) = waits.first_key_value() else { break None };
-            say(ended, oldest);
-            if subject.is_halted() || schedule.deadline.is_some_and(|it| it <= Instant::now()) {
-                break None;
-            }
-            match events.recv_timeout(POLL) {
-                Ok(Event::Waits(place, what)) => drop(waits.insert(place, what)),
-                Ok(Event::Ended(place, run)) => {
-                    if let Some(found) = wanted(*run.unwrap_or_else(|panic| resume_unwind(panic))) {
-                        break Some(found);
-                    }
-                    waits.remove(&place);
-                    ended += 1;
-                }
-                Err(_) => {}
-            }
-        };
-        gauges.iter().for_each(Gauge::cancel);
-        found
-    })
-}
 
 /// What the runs of a search have shown. Rules are named by their place in the task's list.
 #[derive(Default)]
@@ -134,17 +51,25 @@ impl Evidence {
         say: &dyn Fn(&str),
     ) {
         let scenarios = generate::scenarios(subject.task, seed);
-        let schedule = Schedule { aim, width: usize::MAX, head: 3, deadline: None };
-        let progress = |ended, what: &str| {
-            say(&format!("{ended} of {} scenarios played; waiting for {what}", scenarios.len()))
-        };
-        play_all(subject, &scenarios, &schedule, progress, |run| {
-            self.add(subject, seed, Rc::new(run), say);
-            if aim == Aim::FirstFailure && self.broken.keys().any(|&it| subject.fails_by(it)) {
-                self.stopped.get_or_insert("the search ended at the first failure");
-            }
-            self.stopped
-        });
+        let mut played = 0;
+        while played < scenarios.len() && self.stopped.is_none() && !subject.is_halted() {
+            let (first, terms) = (played, Terms { broken: subject.broken_rules(), end: None });
+            let schedule = Schedule { aim, terms, width: usize::MAX, head: 3, deadline: None };
+            let progress = |ended, what: &str| {
+                let (ended, all) = (first + ended, scenarios.len());
+                say(&format!("{ended} of {all} scenarios played; waiting for {what}"))
+            };
+            play_all(subject, &scenarios[first..], &schedule, progress, |run| {
+                played += 1;
+                self.add(subject, seed, Rc::new(run), say);
+                if aim == Aim::FirstFailure && self.broken.keys().any(|&it| subject.fails_by(it)) {
+                    self.stopped.get_or_insert("the search ended at the first failure");
+                }
+                // A run in virtual time learns nothing from others, so those under way start again.
+                let is_outdated = subject.is_virtual() && subject.broken_rules() != terms.broken;
+                (self.stopped.is_some() || is_outdated).then_some(())
+            });
+        }
     }
 
     pub(super) fn add(
@@ -166,7 +91,7 @@ impl Evidence {
         let mut seen: BTreeSet<usize> = run.breaches.keys().copied().collect();
         for &rule in run.breaches.keys() {
             self.suspects.insert(rule);
-            for _ in 0..REPEATS {
+            for repeat in 1..=REPEATS {
                 if self.stopped.is_some()
                     || subject.is_broken(rule)
                     || subject.broken_premise(rule).is_some()
@@ -174,15 +99,16 @@ impl Evidence {
                     break;
                 }
                 say(
-                    "a rule seems broken; playing the scenario again, in case the machine was busy",
+                    "a rule seems broken; playing the scenario again, in case that was a coincidence",
                 );
-                let again = player::play(
-                    subject,
-                    &run.scenario,
-                    Aim::Rule(rule),
-                    &Gauge::default(),
-                    &|_| {},
-                );
+                // In virtual time, only another seed changes the nodes' timing and their choices.
+                let offset = if subject.is_virtual() { repeat } else { 0 };
+                let scenario = Scenario {
+                    seed: run.scenario.seed.wrapping_add(offset),
+                    ..run.scenario.clone()
+                };
+                let gauge = Gauge::new(Terms { broken: subject.broken_rules(), end: None });
+                let again = player::play(subject, &scenario, Aim::Rule(rule), &gauge, &|_| {});
                 let again = Rc::new(again);
                 self.accept(subject, seed, &again, |it| {
                     !rules[it].needs_repeat || seen.contains(&it)
@@ -201,7 +127,12 @@ impl Evidence {
         run: &Rc<Run>,
         is_proven: impl Fn(usize) -> bool,
     ) {
-        for (&rule, breach) in run.breaches.iter().filter(|&(&rule, _)| is_proven(rule)) {
+        let proven = || run.breaches.iter().filter(|&(&rule, _)| is_proven(rule));
+        let new = proven().filter(|&(&rule, _)| !subject.is_broken(rule));
+        if let Some((&last, _)) = new.max_by_key(|(_, breach)| breach.found) {
+            replay::confirm(subject, run, last);
+        }
+        for (&rule, breach) in proven() {
             subject.set_broken(rule);
             self.broken.entry(rule).or_insert_with(|| (seed, Rc::clone(run)));
             if breach.violation.ends_search {
@@ -218,18 +149,34 @@ pub(super) fn shrink(
     mut run: Rc<Run>,
     say: &dyn Fn(&str),
 ) -> Rc<Run> {
-    let deadline = Some(Instant::now() + SHRINK_TIME.max(2 * run.breaches[&rule].found.at));
-    let schedule =
-        Schedule { aim: Aim::Rule(rule), width: SHRINK_WIDTH, head: usize::MAX, deadline };
+    let (original, time) = (Rc::clone(&run), SHRINK_TIME.max(2 * run.breaches[&rule].found.at));
+    let schedule = Schedule {
+        aim: Aim::Rule(rule),
+        terms: Terms { broken: 0, end: Some(time) },
+        width: SHRINK_WIDTH,
+        head: usize::MAX,
+        deadline: (!subject.is_virtual()).then(|| Instant::now() + time),
+    };
+    let mut cost = 0;
     loop {
         let scenario = run.scenario.prefix(run.breaches[&rule].steps_played);
         let progress = |_, _: &str| {
             say(&format!("a rule is broken; shrinking the scenario ({})", scenario.summary()))
         };
-        let is_alike = |other: Run| other.breaches.contains_key(&rule).then_some(other);
-        match play_all(subject, &shrink::candidates(&scenario), &schedule, progress, is_alike) {
-            Some(smaller) => run = Rc::new(smaller),
-            None => return run,
+        let decide = |other: Run| {
+            cost += other.cost;
+            match subject.is_virtual() && cost > SHRINK_COST {
+                true => Some(None),
+                false => other.breaches.contains_key(&rule).then_some(Some(other)),
+            }
+        };
+        match play_all(subject, &shrink::candidates(&scenario), &schedule, progress, decide) {
+            Some(Some(smaller)) => run = Rc::new(smaller),
+            _ => break,
         }
     }
+    if !Rc::ptr_eq(&run, &original) {
+        replay::confirm(subject, &run, rule);
+    }
+    run
 }

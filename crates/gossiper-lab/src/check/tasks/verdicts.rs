@@ -9,7 +9,7 @@ use super::message::Node;
 use super::player::Run;
 use super::rules::{self, CONDUCT};
 use super::search::{self, Evidence};
-use super::{Search, Subject, save};
+use super::{Search, Subject, replay, save};
 use crate::check::report::{Failure, Outcome, Severity};
 use crate::text::counted;
 use crate::traceback::Traceback;
@@ -52,6 +52,9 @@ impl Verdicts {
                 };
                 run = search::shrink(subject, rule, run, &say);
             }
+            if is_first {
+                run = replay::standalone(subject, run, rule);
+            }
             Outcome::Fail(Box::new(failure(
                 subject,
                 rule,
@@ -63,7 +66,7 @@ impl Verdicts {
         let rules = (0..rules.len()).map(outcome).collect();
         Self {
             rules,
-            remark: remark(&evidence, first.is_some(), search, took),
+            remark: remark(subject, &evidence, first.is_some(), search, took),
             traceback: describe(evidence.traceback),
         }
     }
@@ -74,7 +77,9 @@ fn doubt(evidence: &Evidence, rule: usize, has_failed: bool) -> Option<&'static 
     if evidence.stopped.is_some() {
         evidence.stopped
     } else if evidence.suspects.contains(&rule) {
-        Some("one run seemed to break it, but two reruns didn't; this machine may be busy")
+        Some(
+            "one run seemed to break it, but two reruns didn't; a busy machine or a coincidence may be the cause",
+        )
     } else if evidence.undecided.contains(&rule) {
         Some("a run ended early, while this rule was still waiting for the nodes")
     } else if evidence.tested.contains(&rule) {
@@ -88,8 +93,15 @@ fn doubt(evidence: &Evidence, rule: usize, has_failed: bool) -> Option<&'static 
     }
 }
 
-fn remark(evidence: &Evidence, has_failed: bool, search: Search<'_>, took: Duration) -> String {
-    let (played, took) = (counted(evidence.played, "scenario"), took.as_secs_f64());
+fn remark(
+    subject: &Subject<'_>,
+    evidence: &Evidence,
+    has_failed: bool,
+    search: Search<'_>,
+    took: Duration,
+) -> String {
+    let (clock, took) = (subject.program.clock().name(), took.as_secs_f64());
+    let played = format!("{} in {clock} time", counted(evidence.played, "scenario"));
     let cut_short = match evidence.cut_short {
         0 => String::new(),
         count if has_failed => format!(", of which {count} ended early"),

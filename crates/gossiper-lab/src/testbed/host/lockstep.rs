@@ -14,8 +14,9 @@ use crate::seed::Stream;
 use crate::testbed::Escape;
 use crate::testbed::turns::Turns;
 
-/// A node needs up to this long to start, by the seed, so that the nodes' timers don't coincide.
-const START_MS_MAX: u64 = 20;
+/// A node needs up to this long to start, by the seed, so that the nodes' timers don't coincide, and
+/// `random.seed(time.time())` gives each node choices of its own.
+const START_US_MAX: u64 = 20_000;
 /// The nodes' wall clock at the start of a virtual run: 2027-01-15, 08:00 UTC.
 const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 /// How often stdout is emptied during a turn. A node blocks while that pipe is full.
@@ -73,8 +74,8 @@ impl Host {
     pub(super) fn enroll(&self, place: usize, node: &mut Node) {
         let mut chance = Stream::new(self.seed, "nodes");
         chance.seek(place as u64, self.slots[place].starts);
-        let (epoch, start_ms) = match self.program.clock() {
-            Clock::Virtual => (EPOCH, 1 + chance.below(START_MS_MAX)),
+        let (epoch, start_us) = match self.program.clock() {
+            Clock::Virtual => (EPOCH, 1 + chance.below(START_US_MAX)),
             _ => {
                 let today = SystemTime::UNIX_EPOCH.elapsed().unwrap_or(EPOCH);
                 (today.saturating_sub(self.started.elapsed()), 0)
@@ -83,7 +84,7 @@ impl Host {
         let races = u8::from(self.program.has_races);
         let settings = format!("{} {} {races}\n", chance.next_u64(), epoch.as_nanos());
         node.stdin.push(&[settings.as_bytes()]);
-        node.turns = Some(Turns::new(self.virtual_now + Duration::from_millis(start_ms)));
+        node.turns = Some(Turns::new(self.virtual_now + Duration::from_micros(start_us)));
     }
 
     /// Moves a virtual clock to the next turn, or to `until`.

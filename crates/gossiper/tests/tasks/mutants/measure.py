@@ -2,7 +2,7 @@
 """Measures `gossiper check`: mutates sound solutions mechanically, and lists the mutants that pass.
 
 Each survivor must be in survivors.txt, with the reason why it is sound, and each mutant there must
-pass. Otherwise, the exit code is 1.
+pass, under each clock that is asked for. Otherwise, the exit code is 1.
 """
 
 import argparse
@@ -138,18 +138,20 @@ def mutants(solution):
     return sorted(result)
 
 
-def check(gossiper, mutant):
-    """Returns the case or the rule that a mutant fails, or None."""
+def check(gossiper, mutant, clock):
+    """Returns the case or rule that a mutant fails, or None, and why it has left virtual time."""
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "node.py").write_text(mutant.source)
-        program = [sys.executable, "--", "-I", "-S", "node.py"]
+        program = [sys.executable, "--", "-S", "node.py"]
+        program[:0] = ["--real-time"] * (clock == "real")
         command = [gossiper, "check", "--task", mutant.task, "--no-shrink", "--fail-fast", *program]
         done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if done.returncode not in (0, 1, 2):
         sys.exit(f"{mutant.name}: {done.stderr}")
     label = "  FAIL" if done.returncode == 1 else "  skip"
     verdicts = (it for it in done.stdout.splitlines() if it.startswith(label))
-    return next(verdicts).split(": ", 1)[1] if done.returncode else None
+    escape = done.stdout.partition("runs in real time, because ")[2].partition(".\n")[0]
+    return next(verdicts).split(": ", 1)[1] if done.returncode else None, escape
 
 
 def main():
@@ -158,7 +160,9 @@ def main():
     parser.add_argument("names", nargs="*", help="check only these mutants")
     parser.add_argument("--each", type=int, default=40, help="mutants of each solution [40]")
     parser.add_argument("--jobs", type=int, default=3, help="checks at a time [3]")
-    parser.add_argument("--tries", type=int, default=1, help="checks of a wrong survivor [1]")
+    parser.add_argument("--tries", type=int, default=1, help="real checks of a wrong survivor [1]")
+    clocks = ["virtual", "real", "both"]
+    parser.add_argument("--clock", choices=clocks, default="virtual", help="[virtual]")
     parser.add_argument("--print", action="store_true", help="print the mutants instead")
     args = parser.parse_intermixed_args()
 
@@ -179,14 +183,22 @@ def main():
     lines = (HERE / "survivors.txt").read_text().splitlines()
     sound = {it.split()[0] for it in lines if it.startswith(tuple(SOLUTIONS))}
 
-    def judge(mutant):
-        tries = range(1 if mutant.name in sound else args.tries)
-        failed = next(filter(None, (check(args.gossiper.resolve(), mutant) for _ in tries)), None)
+    def judge_by(clock, mutant):
+        for _ in range(args.tries):
+            failed, escape = check(args.gossiper.resolve(), mutant, clock)
+            if failed or mutant.name in sound or (clock == "virtual" and not escape):
+                break
         verdict = f'fails "{failed}"' if failed else "survives"
-        is_wrong = bool(failed) == (mutant.name in sound)
+        where = f"real time, because {escape}" if escape else f"{clock} time"
+        return bool(failed), f"{verdict} in {where}"
+
+    def judge(mutant):
+        chosen = clocks[:2] if args.clock == "both" else [args.clock]
+        failed, verdicts = zip(*(judge_by(clock, mutant) for clock in chosen), strict=True)
+        is_wrong = (mutant.name in sound) in failed
         note = ", UNLIKE survivors.txt" * is_wrong
-        print(f"{mutant.name}  {mutant.change}: {verdict}{note}\n", end="", flush=True)
-        return bool(failed), is_wrong
+        print(f"{mutant.name}  {mutant.change}: {'; '.join(verdicts)}{note}\n", end="", flush=True)
+        return failed[0], is_wrong
 
     with ThreadPoolExecutor(args.jobs) as pool:
         failed, wrong = map(sum, zip(*pool.map(judge, chosen), strict=True))

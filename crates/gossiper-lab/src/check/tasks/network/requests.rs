@@ -45,15 +45,21 @@ impl Network<'_> {
     /// A barrier that puts every answer into the trace, even if its list hasn't changed.
     pub(in crate::check::tasks) fn read_again(&mut self) -> Played {
         self.lists.clear();
+        self.undisturbed.clear();
         self.barrier()
     }
 
-    /// Sends a `read` to every copy, and waits for the answers.
+    /// Sends a `read` to every copy whose answer isn't known, and waits for the answers.
     pub(in crate::check::tasks) fn barrier(&mut self) -> Played {
         let began = self.stamp();
         let (client, first) = (End::Client(1), self.numbers[0] + 1);
         for node in self.trace.cluster.running.clone() {
             self.numbers[0] += 1;
+            // In virtual time, the host may know that a node hasn't run since its last answer.
+            let is_idle = self.host.idle_until(place(node)).is_some_and(|it| it > self.host.now());
+            if !self.undisturbed.insert(node) && is_idle {
+                continue;
+            }
             self.write(client, node, &read(self.numbers[0]));
             self.open.insert((client, self.numbers[0]), None);
         }
@@ -70,7 +76,7 @@ impl Network<'_> {
         Ok(())
     }
 
-    /// Waits until no request is `missing` its answer. Every copy has one, with consecutive numbers.
+    /// Waits until no request is `missing` its answer. The copies have consecutive numbers.
     pub(super) fn await_or_hang(
         &mut self,
         kind: &str,
@@ -78,7 +84,9 @@ impl Network<'_> {
     ) -> Played {
         let limit = self.subject.time_limit;
         self.asked = Some(self.now());
-        self.gauge.on_asked();
+        if !self.subject.is_virtual() {
+            self.gauge.on_asked();
+        }
         let (mut waits, mut starved) = (0, BTreeMap::new());
         loop {
             let since = self.trace.messages.len();

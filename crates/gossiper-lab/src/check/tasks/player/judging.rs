@@ -38,8 +38,12 @@ pub(in crate::check::tasks) struct Breach {
 impl Player<'_> {
     /// Whether this run or an earlier one has broken a rule, so that there is no need to judge by it.
     fn is_broken(&self, rule: usize) -> bool {
+        let elsewhere = match self.subject.is_virtual() {
+            true => self.network.terms().broken,
+            false => self.subject.broken_rules(),
+        };
         self.aim != Aim::Rule(rule)
-            && (self.breaches.contains_key(&rule) || self.subject.is_broken(rule))
+            && (self.breaches.contains_key(&rule) || elsewhere & (1 << rule) != 0)
     }
 
     fn is_open(&self, rule: usize) -> bool {

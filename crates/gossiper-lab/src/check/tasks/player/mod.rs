@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 pub(super) use self::judging::{Aim, Breach};
-use super::capacity::Gauge;
+use super::capacity::{Gauge, Terms};
 use super::generate::fresh_value;
 use super::message::{End, Id, Message, Node, Role, Value};
 use super::network::{CLIENTS, Network, Played, Stop};
@@ -48,6 +48,9 @@ pub(super) struct Run {
     pub(super) cases: Vec<usize>,
     /// The first traceback of any node.
     pub(super) traceback: Option<(Node, Traceback)>,
+    pub(super) terms: Terms,
+    /// The work that the run has taken in virtual time. A unit is about as much as one short message.
+    pub(super) cost: u64,
 }
 
 impl Run {
@@ -60,7 +63,14 @@ impl Run {
             undecided: None,
             cases: Vec::new(),
             traceback: None,
+            terms: Terms::default(),
+            cost: 0,
         }
+    }
+
+    /// Whether the rules have judged the run, which was not merely [observed](observe).
+    pub(super) fn is_judged(&self) -> bool {
+        !self.cases.is_empty()
     }
 }
 
@@ -142,6 +152,7 @@ impl<'a> Player<'a> {
             self.record(CONDUCT, violation);
             self.undecided = None;
         }
+        let (terms, cost) = (self.network.terms(), self.network.cost());
         let Player { network: Network { trace, stderr, .. }, cases, breaches, undecided, .. } =
             self;
         let traceback = stderr.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
@@ -153,6 +164,8 @@ impl<'a> Player<'a> {
             undecided,
             cases,
             traceback,
+            terms,
+            cost,
         }
     }
 

@@ -18,6 +18,8 @@ from typing import NoReturn
 # All times are in nanoseconds.
 # Two readings of the clock differ, because programs use them as ids, and divide by differences.
 READING = 1_000
+# Output has the time of its turn, so the readings of one turn may add only this much to the clock.
+LEAD_MAX = 1_000_000
 # A line of input takes time. Otherwise, a value that circles without latency would stop the clock.
 LINE = 50_000
 # Timers fire at multiples of this time, so that timers that are close share a turn.
@@ -47,6 +49,7 @@ class Scheduler:
     def __init__(self) -> None:
         # The node's clock. It is ahead of the host's clock by the work of the current turn.
         self.now = 0
+        self.host_now = 0
         self.work = 0
         self.polls = 0
         self.input = bytearray()
@@ -77,7 +80,16 @@ class Scheduler:
     def read_clock(self) -> int:
         self.count_poll()
         self.now += READING
+        if self.now > self.host_now + LEAD_MAX:
+            self.await_host()
         return self.now
+
+    def await_host(self) -> None:
+        """Ends the turn, so that the host's clock catches up. No other thread runs meanwhile."""
+        polls, work, self.work = self.polls, self.work, 0
+        self.report(0)
+        self.take_turn()
+        self.polls, self.work = polls, self.work + work
 
     def count_poll(self) -> None:
         self.polls += 1
@@ -122,16 +134,18 @@ class Scheduler:
                 if condition():
                     self.wake(waiter)
             if not self.ready:
-                self.report()
+                self.report(self.next_timer())
                 self.take_turn()
         self.ready.popleft().gate.release()
 
-    def report(self) -> None:
+    def next_timer(self) -> int:
         timers = self.timers
         while timers and timers[0][2].is_over:
             heappop(timers)
+        return timers[0][0] if timers else NEVER
+
+    def report(self, due: int) -> None:
         self.now += self.work
-        due = timers[0][0] if timers else NEVER
         write(self.reports, b"\0gossiper:idle %d %d %d\n" % (self.now, due, self.polls))
 
     def take_turn(self) -> None:
@@ -142,7 +156,7 @@ class Scheduler:
         lines = self.turns.read(size)
         self.input += lines
         self.is_input_closed = bool(is_closed)
-        self.now = max(self.now, now)
+        self.now = self.host_now = max(self.now, now)
         self.work = LINE * lines.count(b"\n")
         self.polls = 0
         timers = self.timers

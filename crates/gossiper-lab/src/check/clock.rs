@@ -1,0 +1,84 @@
+//! Chooses the clock of the search, and falls back on real time.
+
+use std::cell::{Cell, RefCell};
+
+use crate::testbed::{Clock, Error, Escape, Program};
+
+/// The clock that the user wants for the search. Cases and samples always run in real time.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub enum Timing {
+    /// The nodes are plain processes.
+    #[default]
+    Real,
+    /// Virtual time if the program can run in it, and otherwise real time.
+    VirtualIfPossible,
+    /// Virtual time, or an error.
+    Virtual {
+        /// Whether threads also switch at writes and flushes.
+        has_races: bool,
+    },
+}
+
+/// A program, and the clock that its copies run by from now on.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Timekeeper {
+    timing: Cell<Timing>,
+    real: Program,
+    /// The program in virtual time, once it has passed its rehearsal.
+    rehearsed: RefCell<Option<Program>>,
+}
+
+impl Timekeeper {
+    /// Starts no process.
+    ///
+    /// # Errors
+    ///
+    /// If the user insists on virtual time, and the command rules that out.
+    pub fn new(command: &[String], mut timing: Timing) -> Result<Self, Error> {
+        let has_races = timing == Timing::Virtual { has_races: true };
+        let real = Program::new(command.to_vec()).with_races(has_races);
+        match (timing, real.with_clock(Clock::Virtual)) {
+            (Timing::Virtual { .. }, Err(_)) => drop(real.rehearsed()?),
+            (_, Err(why)) if why == Escape::foreign() => timing = Timing::Real,
+            _ => {}
+        }
+        Ok(Self { timing: timing.into(), real, rehearsed: RefCell::default() })
+    }
+
+    /// The clock of the last call of [`Self::play`].
+    pub fn clock(&self) -> Clock {
+        if self.rehearsed.borrow().is_some() { Clock::Virtual } else { Clock::Real }
+    }
+
+    /// Calls `play` with the program. If the program escapes from virtual time, `say` gets one line
+    /// about that, and `play` and all later calls get the program in real time.
+    ///
+    /// # Errors
+    ///
+    /// If a node can't be started, or escapes although the user insists on virtual time.
+    pub fn play<T>(
+        &self,
+        say: impl FnOnce(&str) -> Result<(), Error>,
+        play: impl Fn(&Program) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        if self.timing.get() == Timing::Real {
+            return play(&self.real);
+        }
+        let played =
+            self.rehearsed.take().map_or_else(|| self.real.rehearsed(), Ok).and_then(|it| {
+                let result = play(&it)?;
+                self.rehearsed.replace(Some(it));
+                Ok(result)
+            });
+        match played {
+            Err(Error::Escaped(why)) if self.timing.get() == Timing::VirtualIfPossible => {
+                self.timing.set(Timing::Real);
+                say(&format!("Your node runs in real time, because {why}."))?;
+                play(&self.real)
+            }
+            played => played,
+        }
+    }
+}
