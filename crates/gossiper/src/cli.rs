@@ -3,6 +3,7 @@
 use std::io::{Write as _, stderr};
 use std::time::Duration;
 
+use clap::builder::styling::Style;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossiper_maelstrom::Strategy;
 use log::LevelFilter;
@@ -23,26 +24,39 @@ pub(crate) fn times_and_codes() -> String {
     format!("{TIMES}\n\n{}", exit::CODES)
 }
 
-/// Shown on a terminal by `gossiper` without arguments.
-pub(crate) const FIRST_STEPS: &str = "\
-gossiper runs and tests broadcast nodes. Three things to try:
-
-  gossiper play                                talk to a small live cluster
-  gossiper check                               play the course's cases
-  gossiper test ./my_node.py --challenge 3a    test a node of your own
-
-Input from a file or a pipe goes to a node: gossiper < example.txt
-All commands: gossiper --help
+/// The top of the help. The first command writes the files that the others name.
+const FIRST_STEPS: &str = "  \
+  gossiper examples                 Write a starter and solutions, in Python
+  gossiper check examples/starter.py --task fanout
+                                    See what the starter lacks for task 1
+  gossiper play examples/fanout.py  Run five nodes; then type: n1 broadcast 42
 ";
 
-/// Broadcast without a broker: a tree for speed, gossip for certainty.
-///
-/// Give a value to any node of a cluster, and every node gets it. The nodes speak Maelstrom's
-/// protocol: one JSON object per line, on stdin and stdout.
-///
-/// Without a command, input from a file or a pipe goes to `gossiper node`.
+const ABOUT_NODES: &str = "\
+A node is a program in any language that speaks Maelstrom's protocol: one JSON
+object per line, on stdin and stdout. Without a command, input from a file or a
+pipe goes to `gossiper node`.";
+
+/// Shown on a terminal by `gossiper` without arguments.
+pub(crate) fn first_steps() -> String {
+    format!(
+        "gossiper runs and tests broadcast nodes. Start here:\n\n{FIRST_STEPS}\n{ABOUT_NODES}\n\n\
+         All commands: gossiper --help\n"
+    )
+}
+
+fn help_template() -> String {
+    let heading = Style::new().bold().underline();
+    format!(
+        "{{about-with-newline}}\n{heading}Start here:{heading:#}\n{FIRST_STEPS}\n\
+         {{usage-heading}} {{usage}}\n\n{{all-args}}{{after-help}}"
+    )
+}
+
+/// Learn gossip protocols, and test your own broadcast node
 #[derive(Parser, Debug)]
-#[command(name = "gossiper", version, max_term_width = 100, after_long_help = exit::CODES)]
+#[command(name = "gossiper", version, max_term_width = 100, help_template = help_template())]
+#[command(after_help = ABOUT_NODES, after_long_help = format!("{ABOUT_NODES}\n\n{}", exit::CODES))]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -126,7 +140,7 @@ pub(crate) enum Command {
     },
 }
 
-/// Run one node on stdin and stdout
+/// Run gossiper's own node on stdin and stdout
 ///
 /// The node reads and writes one JSON message per line, and logs to stderr. It
 /// ends when stdin ends.

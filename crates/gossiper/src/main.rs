@@ -23,7 +23,7 @@ fn main() -> ExitCode {
     if args.len() < 2 {
         if stdin().is_terminal() {
             // If stdout is closed, there is nothing left to do.
-            let _ = stdout().write_all(cli::FIRST_STEPS.as_bytes());
+            let _ = stdout().write_all(cli::first_steps().as_bytes());
             return ExitCode::SUCCESS;
         }
         // Input without a command is for a node.

@@ -1,5 +1,6 @@
 //! The command line: its texts and exit codes.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Output, Stdio};
 
@@ -36,6 +37,68 @@ impl Drop for CaseFile {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.0);
     }
+}
+
+/// The commands in the program's help.
+fn commands() -> Vec<String> {
+    let help = text(&gossiper(&["-h"]).stdout);
+    let list = help.split("\n\n").find(|it| it.starts_with("Commands:")).unwrap();
+    let lines = list.lines().skip(1).filter(|line| !line.starts_with("   "));
+    let names = Vec::from_iter(lines.map(|it| it.split_whitespace().next().unwrap().to_owned()));
+    assert!(names.len() >= 8, "{help}");
+    names
+}
+
+fn piped(args: &[&str], input: &str) -> String {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_gossiper"));
+    let mut child =
+        command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    text(&child.wait_with_output().unwrap().stdout)
+}
+
+#[test]
+fn the_first_sample_of_the_readme_prints_what_it_shows() {
+    let page = include_str!("../../../README.md");
+    let between = |start, end| page.split_once(start).unwrap().1.split_once(end).unwrap().0;
+    let mut args = Vec::from_iter(between("\ngossiper ", " <<'END'").split(' '));
+    // No timed round may come in between.
+    args.extend(["--gossip-interval", "1h", "--ack-timeout", "1h"]);
+    assert_eq!(piped(&args, between("<<'END'\n", "END")), between("```json\n", "```"));
+}
+
+#[test]
+fn the_help_begins_with_steps_that_need_no_checkout() {
+    let help = text(&gossiper(&["--help"]).stdout);
+    let steps = help.split("\n\n").nth(1).unwrap();
+    assert!(steps.starts_with("Start here:\n  gossiper examples "), "{help}");
+    let files = Vec::from_iter(steps.split(' ').filter_map(|it| it.strip_prefix("examples/")));
+    assert!(!files.is_empty(), "{steps}");
+    let folder = std::env::temp_dir().join(format!("gossiper-{}-steps", std::process::id()));
+    assert!(gossiper(&["examples", folder.to_str().unwrap()]).status.success());
+    assert!(files.iter().all(|file| folder.join(file).exists()), "{steps}");
+    std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn no_help_names_a_file_of_the_repository() {
+    let pages = commands().into_iter().map(|it| text(&gossiper(&["help", &it]).stdout));
+    for page in pages.chain([text(&gossiper(&["--help"]).stdout), piped(&["play"], "help\n")]) {
+        assert!(page.lines().count() > 3, "{page}");
+        for part in [".md", "docs/", "plans/", "cases/"] {
+            assert!(!page.contains(part), "{part} in {page}");
+        }
+    }
+}
+
+#[test]
+fn the_plan_in_the_help_of_the_simulator_runs() {
+    let help = text(&gossiper(&["sim", "--help"]).stdout);
+    let plan = help.lines().filter(|line| line.contains(" = ") || line.contains("[["));
+    let file = CaseFile::new("plan", &Vec::from_iter(plan).join("\n"));
+    let output = gossiper(&["sim", file.path()]);
+    assert!(output.status.success(), "{}", text(&output.stderr));
+    assert!(text(&output.stdout).contains("What does a crashed hub cost?"));
 }
 
 #[test]
@@ -184,9 +247,7 @@ fn no_flag_answers_a_wrong_value_in_rusts_words() {
         let lines = help.lines().filter_map(|line| line.strip_prefix(indent));
         lines.filter_map(|line| line.split(' ').next()).map(str::to_owned).collect()
     };
-    let commands = first_words(&gossiper(&["-h"]), "  ");
-    assert!(commands.len() >= 8, "{commands:?}");
-    for command in commands.iter().filter(|it| it.starts_with(char::is_alphabetic)) {
+    for command in &commands() {
         for flag in first_words(&gossiper(&[command, "--help"]), "      --") {
             for value in ["x", "99999999999999999999999"] {
                 // If the value is valid, the help ends the command before it does anything.

@@ -16,9 +16,10 @@ const CLUSTER: &str = "Cluster and network";
 const LOAD: &str = "Load";
 const FAULTS: &str = "Faults";
 const PROTOCOL: &str = "Protocol";
-const SWARM: &str = "Swarm of random runs";
+const DAEMON: &str = "Clusters of the daemon, gossiperd";
+const SWARM: &str = "Search for bugs in gossiper itself";
 
-/// Compare protocols on a simulated cluster, in virtual time
+/// Simulate gossiper's own protocols on clusters of up to a million nodes
 ///
 /// Runs the protocol of gossiper's own node on a simulated network, without
 /// processes and without waiting. It shows how many nodes each value reached, how
@@ -29,12 +30,12 @@ const SWARM: &str = "Swarm of random runs";
 ///   gossiper sim --nodes 100 --report report.html
 ///   gossiper sim --strategy hybrid --nodes 60 --crash hub@1s --loss 0.02 --json
 ///   gossiper sim --nodes 25 --broadcasts 100 --partition majority@1s..5s
-///   gossiper sim --nodes 60 --zones 3 --latency 80
-///   gossiper sim plans/faults.toml
-///   gossiper sim --network --nodes 1000 --latency 50
-///   gossiper sim --swarm --seeds 10000
 ///
-/// Times count from the first broadcast. docs/learn/simulation.md explains the figures.
+/// Times count from the first broadcast. In the output, coverage is the share of
+/// the live nodes that have a value at the end, and redundancy is the number of
+/// extra copies of a value that are sent per node.
+///
+/// To measure your own node instead, use `gossiper test` or `gossiper compare`.
 #[derive(Args, Debug)]
 #[command(
     verbatim_doc_comment,
@@ -47,8 +48,20 @@ const SWARM: &str = "Swarm of random runs";
                       [--trace | --json]"
 )]
 pub(crate) struct SimArgs {
-    /// A plan of many runs, instead of the options for one run; docs/learn/simulation.md has the keys
+    /// A plan of many runs, instead of the options for one run
+    ///
+    /// Keys are named like the options, and a list runs every combination:
+    ///
+    ///   question = "What does a crashed hub cost?"
+    ///   nodes = [25, 100]
+    ///   strategy = ["tree", "hybrid"]
+    ///   seeds = 5
+    ///
+    ///   [[faults]]
+    ///   name = "hub"
+    ///   crash = "hub@1s"
     #[arg(
+        verbatim_doc_comment,
         value_name = "PLAN.toml",
         conflicts_with_all = [
             "strategy", "nodes", "broadcasts", "rate", "senders", "latency", "latency_dist",
@@ -69,7 +82,7 @@ pub(crate) struct SimArgs {
     /// Write a report with charts: one HTML file, which needs no network
     ///
     /// It compares how fast values spread, and how many messages that takes. Unless you ask for faults, it
-    /// also plays the run with 5 % loss, with a crash of the busiest node, and with a partition.
+    /// also repeats the run with 5 % loss, with a crash of the busiest node, and with a partition.
     #[arg(long, value_name = "FILE")]
     pub(super) report: Option<PathBuf>,
 
@@ -121,22 +134,6 @@ pub(crate) struct SimArgs {
         help_heading = CLUSTER
     )]
     pub(super) latency_dist: Option<Distribution>,
-
-    /// Deal the nodes to this many zones, or to the regions of `world`, and show the traffic between them
-    ///
-    /// Within a zone, a message takes 1 ms, and --latency holds between zones. Tree and hybrid use the
-    /// zones if the nodes compute their tree.
-    #[arg(
-        long,
-        value_name = "N",
-        conflicts_with_all = ["plan", "report", "swarm"],
-        help_heading = CLUSTER
-    )]
-    pub(super) zones: Option<Sites>,
-
-    /// Don't tell the nodes their zones, to see what these are worth
-    #[arg(long, requires = "zones", help_heading = CLUSTER)]
-    pub(super) hide_zones: bool,
 
     /// How much each node can send per second, such as 100mbit [default: no limit]
     #[arg(
@@ -196,7 +193,7 @@ pub(crate) struct SimArgs {
     )]
     pub(super) senders: Option<usize>,
 
-    /// How long the run goes on after the last broadcast and the last fault [default: 10s]
+    /// How long the run continues after the last broadcast and the last fault [default: 10s]
     #[arg(
         long,
         value_name = "TIME",
@@ -286,6 +283,38 @@ pub(crate) struct SimArgs {
     )]
     pub(super) pace: Option<Duration>,
 
+    /// Spread the nodes evenly over this many zones (data centers), and show the traffic between zones
+    ///
+    /// Within a zone, a message takes 1 ms, and --latency applies between zones. `--zones world` uses
+    /// nineteen regions of the world. Tree and hybrid build one tree per zone, unless --topology is
+    /// itself a tree. Flood and gossip ignore zones.
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with_all = ["plan", "report", "swarm"],
+        help_heading = DAEMON
+    )]
+    pub(super) zones: Option<Sites>,
+
+    /// Keep the latencies of --zones, but don't tell the nodes their zones, for comparison
+    #[arg(long, requires = "zones", help_heading = DAEMON)]
+    pub(super) hide_zones: bool,
+
+    /// Simulate up to 4000 nodes of gossiperd, with their connections and member lists
+    ///
+    /// Shows how many connections a node has, and how fast the cluster forms, delivers, and heals.
+    /// With --swarm, the nodes' disks, clocks, and connections fail.
+    #[arg(
+        long,
+        conflicts_with_all = [
+            "strategy", "broadcasts", "rate", "senders", "topology", "loss", "crash", "partition",
+            "fault_plan", "settle", "fanout", "bandwidth", "bytes", "gossip_interval",
+            "ack_timeout", "pace", "report", "plan",
+        ],
+        help_heading = DAEMON
+    )]
+    pub(super) network: bool,
+
     /// Look for bugs: run a random cluster, load, and faults for each seed, and check every step
     ///
     /// Without --seeds, --seed N runs that seed alone.
@@ -300,22 +329,7 @@ pub(crate) struct SimArgs {
     )]
     pub(super) swarm: bool,
 
-    /// Play whole nodes of the network instead, with their connections and member lists
-    ///
-    /// Shows with how many others a node talks, and how fast the cluster forms, delivers, and heals.
-    /// With --swarm, their disks, clocks, and connections fail.
-    #[arg(
-        long,
-        conflicts_with_all = [
-            "strategy", "broadcasts", "rate", "senders", "topology", "loss", "crash", "partition",
-            "fault_plan", "settle", "fanout", "bandwidth", "bytes", "gossip_interval",
-            "ack_timeout", "pace", "report", "plan",
-        ],
-        help_heading = CLUSTER
-    )]
-    pub(super) network: bool,
-
-    /// With --network, also draw wrong clocks, snapshots, copied folders, and unequal limits
+    /// With --network, also generate wrong clocks, snapshots, copied folders, and unequal limits
     #[arg(long, requires_all = ["swarm", "network"], conflicts_with = "replay", help_heading = SWARM)]
     pub(super) exotic: bool,
 
@@ -339,7 +353,7 @@ pub(crate) struct SimArgs {
     )]
     pub(super) out: Option<PathBuf>,
 
-    /// Run such a scenario again
+    /// Run a scenario from --out again
     #[arg(
         long,
         value_name = "FILE",

@@ -27,8 +27,8 @@ const RESULTS: &str = "Results";
 /// Put a broadcast node to the test, as Maelstrom does
 ///
 /// Runs any node program as real processes over a simulated network, under load
-/// and faults, and judges it. Flags, defaults, and verdict are Maelstrom's;
-/// docs/learn/workbench.md lists the exceptions.
+/// and faults, and judges it. Flags, defaults, and verdict are Maelstrom's, but the
+/// checker is stricter: for example, values that circle forever fail the run.
 ///
 ///   gossiper test                             tests gossiper's own node
 ///   gossiper test ./node.py --challenge 3d    tests yours

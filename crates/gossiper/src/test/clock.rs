@@ -13,7 +13,7 @@ pub(crate) struct ClockArgs {
     /// Run Python nodes in virtual time, and refuse a program for which that is impossible
     ///
     /// gossiper then controls the program's clock, its random choices, and the order of its
-    /// threads. Virtual time hides slow handlers; docs/learn/virtual-time.md has the details.
+    /// threads. A handler takes no virtual time, so only a run in real time shows a slow one.
     #[arg(long = "virtual", help_heading = CLOCK)]
     is_virtual: bool,
 

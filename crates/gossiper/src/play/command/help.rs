@@ -41,14 +41,14 @@ replay               run the script of the file that --recording has opened
 help                 print this list
 quit                 stop all nodes and leave, like Ctrl-D
 
-The Tab key completes words. PROTOCOL.md describes every request.";
+The Tab key completes words. After a node's name, it lists all requests.";
 
 /// The help for gossiper's own nodes, or for those of another program.
 pub(in crate::play) fn help(is_own: bool) -> String {
     if is_own {
         return HELP.into();
     }
-    let is_for_all = |line: &&str| !line.starts_with("strategy") && !line.contains("PROTOCOL.md");
+    let is_for_all = |line: &&str| !line.starts_with("strategy") && !line.contains("Tab key");
     let lines: Vec<&str> = HELP.lines().filter(is_for_all).collect();
     lines.join("\n").replace("configure fanout=3", "share values=[1,2]").replace(", empty", "")
         + "\nThe Tab key completes words."
