@@ -37,7 +37,8 @@ Exit codes:
   1  failure; for `get`, the key has no value
   2  invalid arguments
   3  `get` has failed, so the key may have a value
-  4  the condition of a write doesn't hold, so nothing has changed")]
+  4  the condition of a write doesn't hold, so nothing has changed
+  5  after `sync --once`, some files lack their newest value")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -70,11 +71,13 @@ pub(crate) enum Command {
     Get(GetArgs),
     /// Print the keys of a topic with their values
     Keys(KeysArgs),
-    /// Remove a key, or all with a prefix, at every node
+    /// Remove a key, or all keys with a prefix, at every node
     Remove(RemoveArgs),
     /// Print the changes of a key with their authors and times, newest first
     History(HistoryArgs),
-    /// Set a key to an earlier value again
+    /// Set one key to an earlier value again
+    ///
+    /// This doesn't restore a backup. For that, give the backup's path to `gossiperd serve --data`.
     Restore(RestoreArgs),
     /// Print the keys of a topic as a file for `import`
     Export(ExportArgs),
@@ -98,11 +101,11 @@ pub(crate) enum Command {
     ///
     /// It skips links and hidden entries, and names them.
     Upload(UploadArgs),
-    /// Show each stage's revision and machines, what holds a change, and what to do about it
+    /// Show each stage's revision and machines, and why a change is waiting
     Rollout(RolloutArgs),
     /// Return a topic to the newest other revision that all stages have proven
     ///
-    /// It shows the diff, and asks. It skips revisions that someone has undone.
+    /// It shows the diff, and asks for confirmation. It skips revisions that someone has undone.
     Rollback(RollbackArgs),
     /// Let a topic's present values pass all stages of its `sync` agents at once
     ///
@@ -250,7 +253,7 @@ pub(crate) struct SubscribeArgs {
     #[arg(long, value_name = "N", value_parser = values::positive::<u64>)]
     pub(crate) count: Option<u64>,
 
-    /// Be this durable consumer, which resumes after its last acknowledged message
+    /// Read as this durable consumer, which resumes after its last acknowledged message
     ///
     /// A message is acknowledged after it is printed, and has been read if stdout is a pipe. A new
     /// reader begins with the history.
@@ -302,7 +305,7 @@ pub(crate) struct WatchArgs {
     #[arg(long, value_name = "TEXT")]
     pub(crate) prefix: Option<String>,
 
-    /// Leave out values that haven't changed: renewals, and those after a lost connection
+    /// Don't print an unchanged value again after a TTL renewal or a lost connection
     #[arg(long)]
     pub(crate) changes: bool,
 

@@ -29,7 +29,7 @@ fn id(text: &str) -> Result<MessageId, &'static str> {
 /// How a change is made.
 #[derive(Args, Debug)]
 pub(crate) struct ChangeArgs {
-    /// Only if the key's value has this id; this is no lock, because each node checks by itself
+    /// Write only if the key's value has this id; this isn't a lock, because each node checks only its own copy
     #[arg(long, value_name = "ID", value_parser = id)]
     pub(crate) if_match: Option<MessageId>,
 
@@ -57,7 +57,7 @@ pub(crate) struct SetArgs {
     #[arg(long, visible_alias = "ttl", value_name = "TIME")]
     pub(crate) lifetime: Option<humantime::Duration>,
 
-    /// Only if the key has no value
+    /// Write only if the key has no value
     #[arg(long, conflicts_with = "if_match")]
     pub(crate) if_absent: bool,
 
@@ -84,7 +84,7 @@ pub(crate) struct RemoveArgs {
     #[arg(required_unless_present = "prefix")]
     pub(crate) key: Option<String>,
 
-    /// Instead of one key, remove all that begin with this, and print their number
+    /// Instead of one key, remove all keys that begin with this text, and print their number
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["key", "if_match", "idempotency_key"])]
     pub(crate) prefix: Option<String>,
@@ -132,7 +132,7 @@ pub(crate) struct RestoreArgs {
     #[command(flatten)]
     pub(crate) key: KeyArgs,
 
-    /// A change that `history` shows; without it, the value before the current one
+    /// A change that `history` shows; without it, the last value that differs from the current one
     #[arg(value_parser = id)]
     pub(crate) id: Option<MessageId>,
 

@@ -45,7 +45,7 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = timeout)]
     pub(crate) gather: Duration,
 
-    /// Replace a key's file even if someone else has written or edited it, or another cluster has
+    /// Replace a key's file even if someone else has written or edited it, or it is from another cluster
     #[arg(long)]
     pub(crate) take_over: bool,
 
@@ -58,7 +58,7 @@ pub(crate) struct SyncArgs {
     #[arg(long, default_value_t = crate::system::host_name(), hide_default_value = true)]
     pub(crate) name: String,
 
-    /// Keep the journal in DIR/.gossiper-sync, on the folder's file system; an existing one moves there
+    /// Keep the journal in DIR/.gossiper-sync, on the folder's file system; an existing journal moves there
     #[arg(long, value_name = "DIR")]
     pub(crate) state_dir: Option<PathBuf>,
 
@@ -66,16 +66,16 @@ pub(crate) struct SyncArgs {
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = dead_after)]
     pub(crate) dead_after: Duration,
 
-    /// Remove the agent's report when it stops, so that nobody waits for a machine that is gone
+    /// Remove the agent's report when it stops, so that no rollout waits for a machine that is gone
     #[arg(long)]
     pub(crate) deregister: bool,
 
-    /// Write the files and exit, with 0 only if all are in place, and with 5 if the folder has earlier
-    /// ones instead; it leaves no report
+    /// Sync the folder once, and exit without leaving a report; the exit code is 0 if all files have their
+    /// newest values, and 5 if some have earlier values
     #[arg(long, help_heading = "New machines")]
     pub(crate) once: bool,
 
-    /// If the folder was never filled, tell systemd that the agent is ready only once it is
+    /// On a new machine, tell systemd that the agent is ready only after its first files have passed the check
     #[arg(long, help_heading = "New machines")]
     pub(crate) ready_when_filled: bool,
 

@@ -53,3 +53,11 @@ fn the_manual_has_every_command_and_flag() {
         }
     }
 }
+
+#[test]
+fn no_help_names_a_file_of_the_repository() {
+    let pages = commands(GOSSIPERD).into_iter().map(|it| help(GOSSIPERD, &[&it, "--help"]));
+    for page in pages.chain([help(GOSSIPERD, &["--help"])]) {
+        assert!(![".md", "docs/", "deploy/"].iter().any(|it| page.contains(it)), "{page}");
+    }
+}
