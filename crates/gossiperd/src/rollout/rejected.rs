@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::client::sync::plan::{Change, Changes};
-use crate::client::sync::report::{Report, Verdict};
-use crate::client::sync::stage::{Departure, RejectedFile, Rejection, SetId};
+use crate::client::sync::report::{Report, STILL_RELOADING, Verdict};
+use crate::client::sync::stage::{Departure, RejectedFile, Rejection};
 
 /// The errors of hooks begin like this. Others, such as a full disk, say nothing about a value.
 const HOOKS: [&str; 3] = ["check: ", "reload: ", "health: "];
@@ -35,7 +35,6 @@ pub(crate) fn rejected_values(
     departures: &[Departure],
     is_cleared: impl Fn(&str, u64) -> bool,
 ) -> Vec<RejectedValue> {
-    let current = SetId::of(changes.iter().filter_map(|(key, it)| Some((key, it.hash()?))));
     let mut found = BTreeMap::new();
     let mut add = |key: &String, instead, agent: &str, error: &str| {
         let value = || RejectedValue {
@@ -82,15 +81,16 @@ pub(crate) fn rejected_values(
             }
         }
     }
-    // Older agents, those without stages, and those whose reload fails only have errors of single keys.
-    let is_explained = |it: &Rejection| it.revision == current && !it.files.is_empty();
-    for (agent, report) in reports
-        .iter()
-        .filter(|it| !it.1.errors.is_empty() && !it.1.rollout.rejections.iter().any(is_explained))
-    {
+    for (agent, report) in reports.iter().filter(|it| !it.1.errors.is_empty()) {
+        // An agent that applies whole revisions gives an error to each file of a rejected one, also to the innocent
+        // files. Its rejections have said all, except which files a reload still fails with.
+        let counts = |error: &str| match report.rollout.revision {
+            Some(_) => error.ends_with(STILL_RELOADING),
+            None => HOOKS.iter().any(|hook| error.starts_with(hook)),
+        };
         for (key, change) in report.keys.keys().filter_map(|key| changes.get_key_value(key)) {
             if let Verdict::Failed(error) = report.verdict(key, &change.stamp)
-                && HOOKS.iter().any(|hook| error.starts_with(hook))
+                && counts(error)
             {
                 add(key, None, agent, error);
             }

@@ -29,7 +29,7 @@ pub(super) use self::status::Status;
 use self::topic::Topic;
 pub(super) use self::topic::{News, Source};
 use super::folder::{Folder, Meta};
-use super::report::Report;
+use super::report::{Report, STILL_RELOADING};
 use crate::client::RETRY_PAUSE;
 
 /// Without changes, the agent looks at the other agents and at its files this often.
@@ -362,7 +362,7 @@ impl Rounds {
         let Some((outcome, time)) = self.service.reload().await? else { return Ok(()) };
         if let Err(error) = &outcome {
             fates.wants_retry = true;
-            let error = format!("{error} (it has the new files, and tries again)");
+            let error = format!("{error}{STILL_RELOADING}");
             for key in unloaded {
                 fates.errors.entry(key).or_insert_with(|| error.clone());
             }

@@ -30,6 +30,9 @@ const RESERVED_BYTES: usize = EARLIER_BYTES + REJECTIONS_BYTES + (64 << 10);
 /// Stands for the errors that have no room.
 const SEE_LOG: &str = "many keys have failed; the agent's log says why";
 
+/// Ends the error of a file that is in the folder, but that the service hasn't loaded.
+pub(crate) const STILL_RELOADING: &str = " (it has the new files, and tries again)";
+
 /// The topic in which each agent has a key. It is another one, so agents need no permission to change
 /// the configuration.
 pub(crate) fn topic_of_reports(topic: &str) -> String {

@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::commands::scripts::signal_process;
 use crate::support::{Cluster, GOSSIPERD, Node, Process, error_of, run, stdout, wait_until};
 
 /// A busy machine must not make an agent or a hook late.
@@ -60,6 +61,10 @@ impl Agent {
     /// `kill -9`.
     pub(crate) fn kill(&mut self) {
         self.process = None;
+    }
+
+    fn signal(&self, signal: Signal) {
+        signal_process(self.process.as_ref().unwrap().0.id(), signal);
     }
 
     fn file(&self, key: &str) -> Option<String> {

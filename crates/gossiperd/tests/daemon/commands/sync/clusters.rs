@@ -1,16 +1,11 @@
 //! Folders of another cluster, and clusters that were restored from a backup.
 
 use super::*;
-use crate::commands::scripts::signal_process;
 
 impl Agent {
     fn wait_until_it_knows_its_cluster(&self) {
         let state = || self.file(".gossiper-sync/state").unwrap_or_default();
         wait_until("the folder has its cluster", || state().contains("\"cluster\":[\""));
-    }
-
-    fn signal(&self, signal: Signal) {
-        signal_process(self.process.as_ref().unwrap().0.id(), signal);
     }
 }
 

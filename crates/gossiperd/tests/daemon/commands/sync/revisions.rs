@@ -93,8 +93,11 @@ fn the_person_on_call_sees_what_holds_a_change_and_returns_the_topic() {
     );
     assert!(error_of(&["rollback", "t", &url]).contains("add --yes"));
     assert_eq!(node.api.payloads("t").len(), count);
+    // The second command can come before the canary has reported on the first.
+    canary.signal(Signal::STOP);
     paste(&error, "gossiperd restore");
     paste(&error, "gossiperd override");
+    canary.signal(Signal::CONT);
     fleet.wait_for_file("block list", Some("urgent"));
     wait_until_good(&node);
 
