@@ -6,6 +6,9 @@
 //! Once the estimate has reached the budget, a topic without keys gets none. Other topics share a *reserve* on top of the
 //! budget: a topic may grow while its keys take at most [a part](SHARE_PARTS) of what is left of the reserve. So large
 //! topics stop first, and leave room for smaller ones. Only the node's own clients are ever refused.
+//!
+//! The budget never refuses a publish, so messages count only up to [a limit](KEYS_PARTS). Otherwise, one busy topic could
+//! keep all others from having keys.
 
 use super::keys::Keys;
 use super::topic::Topic;
@@ -14,6 +17,8 @@ use crate::model::selection::INTERNAL;
 
 /// The budget is so many times the reserve.
 const RESERVE_PARTS: u64 = 10;
+/// Keys may always take one in so many parts of the budget.
+const KEYS_PARTS: u64 = 10;
 /// A topic may take one in so many parts of the rest of the reserve.
 const SHARE_PARTS: u64 = 8;
 
@@ -171,7 +176,8 @@ impl Log {
         let payloads = if self.0.disk.is_some() { 0 } else { index.messages.bytes_in_memory() };
         let Budget { limit, sum, full_with, refusals, .. } = &mut index.topics.budget;
         let (keys, messages) = (sum.keys, sum.messages + index.attempts.usage().bytes + payloads);
-        let is_full = limit.is_some_and(|limit| keys + messages >= limit);
+        let counted = limit.map_or(0, |limit| messages.min(limit - limit / KEYS_PARTS));
+        let is_full = limit.is_some_and(|limit| keys + counted >= limit);
         match (full_with.is_some(), is_full) {
             (false, true) => tracing::warn!(
                 "the memory budget is used up, with {keys} bytes for keys and {messages} for messages: \
@@ -180,7 +186,7 @@ impl Log {
             (true, false) => tracing::debug!("the memory budget has room for new keys again"),
             _ => {}
         }
-        *full_with = is_full.then(|| full_with.map_or(messages, |least| least.min(messages)));
+        *full_with = is_full.then(|| full_with.map_or(counted, |least| least.min(counted)));
         MemoryUsage { keys, messages, budget: *limit, refusals: *refusals }
     }
 }

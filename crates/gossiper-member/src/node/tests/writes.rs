@@ -53,6 +53,17 @@ impl Host {
 }
 
 #[test]
+fn a_node_at_its_memory_budget_removes_a_key_whose_value_has_not_arrived() {
+    let mut host = Host::new();
+    host.node.cx.log.set_memory_budget(0);
+    for (ttl, succeeds) in [(None, false), (Some(0), true)] {
+        let mut answer = host.begin(Draft::value("k", ttl), None);
+        host.wake_up();
+        assert_eq!(answer.try_recv().unwrap().is_ok(), succeeds);
+    }
+}
+
+#[test]
 fn conditions_hold_as_if_each_write_were_stored_at_once() {
     for seed in 0..100 {
         let (mut host, mut random) = (Host::new(), Random(seed));

@@ -79,3 +79,15 @@ fn a_folder_far_beyond_the_budget_opens_and_its_small_topics_grow() {
     node.receive("large", Some(removal.at(Version(TIME_MS))));
     assert!(node.set("new", 0));
 }
+
+#[test]
+fn messages_alone_leave_keys_a_part_of_the_budget() {
+    let mut node = Node::open(&disk());
+    (0..8_000).for_each(|_| node.receive("orders", None));
+    assert!(node.writer.log().memory().messages > BUDGET);
+    assert!(node.set("switch", 0));
+    (0..1_000).for_each(|key| _ = node.set("flood", key));
+    let memory = node.writer.log().memory();
+    assert!((BUDGET / 10..BUDGET / 5).contains(&memory.keys), "{memory:?}");
+    assert!(!node.set("new", 0) && node.set("switch", 1));
+}
