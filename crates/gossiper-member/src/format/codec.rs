@@ -22,7 +22,7 @@ use crate::format::identity::Identity;
 use crate::format::member;
 use crate::format::packet::Packet;
 use crate::format::packet::{
-    Capacity, Custody, Inventory, Searched, Size, put_predecessor, take_predecessor,
+    Custody, Headroom, Inventory, Searched, Size, put_predecessor, take_predecessor,
 };
 use crate::format::record::Record;
 use crate::format::source::Source;
@@ -336,10 +336,8 @@ impl Encoder {
                 if let Some(custody) = inventory.custody {
                     put_with(out, 6, |out| put_number(out, custody as u64));
                 }
-                inventory
-                    .limits
-                    .iter()
-                    .for_each(|&it| put_with(out, 7, |out| Capacity::put(it, out)));
+                inventory.headrooms.iter().for_each(|it| put_with(out, 7, |out| it.put(out)));
+                put_with(out, 8, |out| put_digest(out, &inventory.unaccounted));
             }
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
             Packet::Flood { origin, number, question } => {
@@ -522,13 +520,21 @@ impl Decoder {
                 let digests = |tag| {
                     Ok(take_each(reader.clone(), tag, take_digest)?.pop().unwrap_or_default())
                 };
-                let (previews, awaited) = (digests(4)?, digests(5)?);
+                let (previews, awaited, unaccounted) = (digests(4)?, digests(5)?, digests(8)?);
                 let custody = take_each(reader.clone(), 6, Custody::take)?.pop();
-                let limits = take_each(reader.clone(), 7, Capacity::take)?;
+                let headrooms = take_each(reader.clone(), 7, Headroom::take)?;
                 let sizes = take_each(reader, 3, Size::take)?;
                 Packet::Audited {
                     query,
-                    inventory: Inventory { lacking, previews, awaited, sizes, custody, limits },
+                    inventory: Inventory {
+                        lacking,
+                        previews,
+                        awaited,
+                        sizes,
+                        custody,
+                        unaccounted,
+                        headrooms,
+                    },
                 }
             }
             NEED => take_numbers(reader).map(|[is_needed]| Packet::Need(is_needed != 0))?,

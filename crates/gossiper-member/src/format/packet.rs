@@ -205,8 +205,11 @@ pub struct Inventory {
     pub sizes: Vec<Size>,
     /// How it keeps its messages. Versions up to 0.5 don't say.
     pub custody: Option<Custody>,
-    /// For each topic, the limits that account for all that it has removed, if any do. Versions up to 0.5 don't say.
-    pub limits: Vec<Option<Capacity>>,
+    /// Those of the lacking messages that may be gone for another reason than its present retention settings. Versions up
+    /// to 0.5 don't say.
+    pub unaccounted: Vec<StreamDigest>,
+    /// Each topic, in the order of the question. Versions up to 0.5 don't say.
+    pub headrooms: Vec<Headroom>,
 }
 
 /// How durably a member keeps its messages. The least durable way comes first.
@@ -228,6 +231,32 @@ impl Custody {
             2 => Self::Disk,
             _ => Self::Leaving,
         })
+    }
+}
+
+/// How close a topic is to its limits at one node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Headroom {
+    /// The node's present settings.
+    pub limits: Capacity,
+    /// The size of the largest message that the topic could take in addition. Short-lived messages have limits of their own.
+    pub bytes: u64,
+    /// The age of the message that a limit removes next, or 0 in an empty topic.
+    pub oldest_ms: u64,
+}
+
+impl Headroom {
+    /// Appends its numbers.
+    pub fn put(self, out: &mut Vec<u8>) {
+        put_number(out, self.bytes);
+        put_number(out, self.oldest_ms);
+        Capacity::put(Some(self.limits), out);
+    }
+
+    /// Reads what [`put`](Self::put) writes.
+    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let (bytes, oldest_ms) = (reader.number()?, reader.number()?);
+        Ok(Self { bytes, oldest_ms, limits: Capacity::take_numbers(reader)? })
     }
 }
 
@@ -272,12 +301,13 @@ impl Capacity {
     }
 
     /// Reads what [`put`](Self::put) writes.
-    pub fn take(mut reader: Reader) -> Result<Option<Self>, Malformed> {
-        if reader.is_empty() {
-            return Ok(None);
-        }
+    pub fn take(reader: Reader) -> Result<Option<Self>, Malformed> {
+        if reader.is_empty() { Ok(None) } else { Self::take_numbers(reader).map(Some) }
+    }
+
+    fn take_numbers(mut reader: Reader) -> Result<Self, Malformed> {
         let (age_ms, count) = (reader.number()?, reader.number()?);
-        Ok(Some(Self { age_ms, count, bytes: reader.number()?, total: reader.number()? }))
+        Ok(Self { age_ms, count, bytes: reader.number()?, total: reader.number()? })
     }
 }
 

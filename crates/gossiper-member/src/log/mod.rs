@@ -9,6 +9,7 @@ mod read;
 mod tests;
 pub mod write;
 
+pub(crate) use self::read::holdings::Removable;
 pub use index::attempts::blocks::AttemptsUsage;
 pub use index::budget::{MemoryUsage, OverBudget};
 pub use index::damage::Damage;

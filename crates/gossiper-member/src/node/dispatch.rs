@@ -54,7 +54,6 @@ impl Node {
             Input::Gone(Gone { expired, beyond_total, evicted }) => {
                 if !evicted.is_empty() {
                     self.search.on_evicted(cx);
-                    self.audits.on_evicted();
                 }
                 self.run_core(core::Input::Forget([expired, beyond_total, evicted].concat()));
             }

@@ -9,7 +9,7 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::{AUDITED_MAX, Audited, Departure};
 use crate::format::packet::Size;
-use crate::log::Log;
+use crate::log::{Log, Removable};
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
 use crate::model::numbers::Offset;
@@ -52,6 +52,7 @@ pub enum HandOverStep {
 ///
 /// A message is handed over if a peer that stays keeps it as durably as this node, or has removed it under retention
 /// settings that are no lower. A peer's preview is a copy only of a preview, because subscribers never get previews.
+/// If the peer can't say why a message is gone, the message counts only if those settings would remove it now.
 /// Peers of version 0.5 and earlier say too little for this rule, so they may lack only the [edge](Log::edge) of a topic.
 ///
 /// In each *round*, the node asks the peers in turn about the messages that none has confirmed yet. A *pass* repeats
@@ -86,8 +87,8 @@ pub struct HandOver {
     open: Vec<(Offset, RumorId)>,
     /// The open messages of the last round that this round hasn't asked about yet.
     earlier: VecDeque<(Offset, RumorId)>,
-    /// For each peer of this round, the messages that have yet to reach it.
-    awaited: BTreeMap<NodeId, IdSet>,
+    /// What each peer of this round has said about the messages that it lacks.
+    lacks: BTreeMap<NodeId, Lacks>,
     /// The log's edge in this round, if it has an older peer.
     edge: BTreeMap<RumorId, Arc<str>>,
     audited: Offset,
@@ -117,17 +118,24 @@ enum Asking {
     /// Under which limits it has removed messages of the topics in `part`. The `rest` comes later.
     Limits {
         peer: usize,
-        part: Vec<Removable>,
-        rest: Vec<Removable>,
+        part: Vec<OpenTopic>,
+        rest: Vec<OpenTopic>,
     },
 }
 
 /// The open messages of one topic that retention can remove.
 #[derive(Debug)]
-struct Removable {
+struct OpenTopic {
     topic: Arc<str>,
-    /// See [`Log::removable`].
-    ids: Vec<(RumorId, bool)>,
+    /// The newest comes first.
+    messages: Vec<Removable>,
+}
+
+/// See the fields of [`Audited`].
+#[derive(Debug, Default)]
+struct Lacks {
+    awaited: IdSet,
+    unaccounted: IdSet,
 }
 
 impl HandOver {
@@ -158,7 +166,7 @@ impl HandOver {
             asking: Asking::Nothing,
             open: Vec::new(),
             earlier: VecDeque::new(),
-            awaited: BTreeMap::new(),
+            lacks: BTreeMap::new(),
             edge: BTreeMap::new(),
             audited: Offset::default(),
             is_complete: false,
@@ -181,7 +189,7 @@ impl HandOver {
             peers.truncate(FIRST_PEERS);
         }
         self.peers = peers;
-        self.awaited.clear();
+        self.lacks.clear();
         self.earlier = mem::take(&mut self.open).into();
         self.earlier.retain(|&(offset, _)| self.log.has(offset));
         self.next_part()
@@ -206,8 +214,9 @@ impl HandOver {
                 }
                 self.has_older_peer |= answer.custody.is_none();
                 self.has_newer_peer |= answer.custody.is_some();
-                let awaited = self.awaited.entry(self.peers[peer]).or_default();
-                answer.awaited.into_iter().for_each(|id| awaited.add(id));
+                let lacks = self.lacks.entry(self.peers[peer]).or_default();
+                answer.awaited.into_iter().for_each(|id| lacks.awaited.add(id));
+                answer.unaccounted.into_iter().for_each(|id| lacks.unaccounted.add(id));
                 self.ask_messages(peer + 1, part, is_last)
             }
             (Asking::Messages { peer, part, is_last }, None) => {
@@ -291,7 +300,7 @@ impl HandOver {
         }
         self.edge = if self.has_older_peer { self.log.edge() } else { BTreeMap::new() };
         let may_count = |&(_, id): &(Offset, RumorId)| {
-            self.awaited.values().any(|awaited| !awaited.contains(id))
+            self.lacks.values().any(|lacks| !lacks.awaited.contains(id))
                 && (self.has_newer_peer || self.edge.contains_key(&id))
         };
         if !self.open.iter().all(may_count) {
@@ -301,10 +310,12 @@ impl HandOver {
         if topics.values().map(Vec::len).sum::<usize>() < self.open.len() {
             return self.retry();
         }
-        self.next_topics(topics.into_iter().map(|(topic, ids)| Removable { topic, ids }).collect())
+        self.next_topics(
+            topics.into_iter().map(|(topic, messages)| OpenTopic { topic, messages }).collect(),
+        )
     }
 
-    fn next_topics(&mut self, mut topics: Vec<Removable>) -> HandOverStep {
+    fn next_topics(&mut self, mut topics: Vec<OpenTopic>) -> HandOverStep {
         if topics.is_empty() {
             return self.confirm();
         }
@@ -315,8 +326,8 @@ impl HandOver {
     fn ask_limits(
         &mut self,
         peer: usize,
-        part: Vec<Removable>,
-        rest: Vec<Removable>,
+        part: Vec<OpenTopic>,
+        rest: Vec<OpenTopic>,
     ) -> HandOverStep {
         if part.is_empty() {
             return self.next_topics(rest);
@@ -328,19 +339,26 @@ impl HandOver {
     }
 
     /// Takes the messages out of `part` that a peer has removed under limits that are no lower.
-    fn accept_removals(&self, peer: NodeId, answer: &Audited, part: &mut Vec<Removable>) {
-        let Some(awaited) = self.awaited.get(&peer) else { return };
-        for (at, Removable { topic, ids }) in part.iter_mut().enumerate() {
+    fn accept_removals(&self, peer: NodeId, answer: &Audited, part: &mut Vec<OpenTopic>) {
+        let Some(Lacks { awaited, unaccounted }) = self.lacks.get(&peer) else { return };
+        for (at, OpenTopic { topic, messages }) in part.iter_mut().enumerate() {
             if answer.custody.is_some() && !Bug::LeaveComparesOnlySizes.is_back() {
-                let limits =
-                    answer.limits.get(at).copied().flatten().zip(self.log.size(topic).capacity);
-                let are_no_lower = limits.is_some_and(|(peer, own)| peer.is_at_least(own));
-                ids.retain(|&(id, is_passed)| awaited.contains(id) || !(are_no_lower || is_passed));
+                let own = self.log.size(topic).capacity;
+                let headroom = answer.headrooms.get(at);
+                let headroom =
+                    headroom.filter(|peer| own.is_some_and(|own| peer.limits.is_at_least(own)));
+                let mut is_beyond_limits = false;
+                messages.retain(|it| {
+                    is_beyond_limits |= headroom.is_some_and(|peer| it.exceeds(peer));
+                    let has_expired = headroom.is_some() && !unaccounted.contains(it.id)
+                        || is_beyond_limits && !it.is_short_lived;
+                    awaited.contains(it.id) || !(has_expired || it.is_passed)
+                });
             } else if answer.sizes.get(at).is_some_and(|&it| has_cut_alike(&self.log, topic, it)) {
-                ids.retain(|(id, _)| awaited.contains(*id) || !self.edge.contains_key(id));
+                messages.retain(|it| awaited.contains(it.id) || !self.edge.contains_key(&it.id));
             }
         }
-        part.retain(|topic| !topic.ids.is_empty());
+        part.retain(|topic| !topic.messages.is_empty());
     }
 
     fn retry(&mut self) -> HandOverStep {

@@ -59,8 +59,6 @@ pub struct Past {
     held: Vec<StreamDigest>,
     /// See [`Writer::evicted_at`].
     pub(crate) evicted_at: Option<LogTime>,
-    /// See [`Writer::note_retention`].
-    pub(crate) had_other_retention: bool,
     pub(crate) is_on_disk: bool,
     /// See [`MISSED_KEYS`].
     pub(crate) missed_at: Option<LogTime>,
@@ -93,7 +91,6 @@ impl Past {
         let incarnation = next_incarnation(last.unwrap_or(0), now, random);
         writer.set_number(INCARNATION, incarnation);
         let evicted_at = writer.evicted_at()?;
-        let had_other_retention = writer.note_retention();
         let missed_at = writer.number(MISSED_KEYS)?.map(|ms| LogTime(ms as i64));
         // Both numbers are on disk before anyone else sees them.
         writer.commit_notes()?;
@@ -114,7 +111,6 @@ impl Past {
             is_new,
             held,
             evicted_at,
-            had_other_retention,
             is_on_disk: writer.is_on_disk(),
             missed_at,
             last_short_lived: writer.note(LAST_SHORT_LIVED).cloned(),

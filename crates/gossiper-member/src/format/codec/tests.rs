@@ -12,7 +12,7 @@ use crate::format::identity::Fingerprint;
 use crate::format::meaning::{Attempt, Digest};
 use crate::format::member::Key;
 use crate::format::member::Member;
-use crate::format::packet::Capacity;
+use crate::format::packet::{Capacity, Custody, Headroom};
 use crate::format::record::Previous;
 use crate::format::survey::{Step, Via};
 use crate::format::zone::{Claim, Placement};
@@ -131,7 +131,9 @@ fn packet() -> impl Strategy<Value = Packet> {
             let capacity = (query % 2 == 0).then_some(Capacity { age_ms: query, count, bytes, total: u64::MAX });
             let (previews, awaited) = (lacking.iter().take(1).cloned().collect(), lacking.iter().skip(1).cloned().collect());
             let custody = [None, Some(Custody::Leaving), Some(Custody::Memory), Some(Custody::Disk)][count as usize % 4];
-            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, limits: vec![None, capacity], sizes: vec![Size { count, bytes, capacity }] } }
+            let headrooms = Vec::from_iter(capacity.map(|limits| Headroom { limits, bytes, oldest_ms: count }));
+            let unaccounted = lacking.iter().skip(count as usize % 3).cloned().collect();
+            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, sizes: vec![Size { count, bytes, capacity }] } }
         }),
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))

@@ -11,6 +11,7 @@ use tokio::sync::futures::OwnedNotified;
 use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
+use crate::model::progress::Progress;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::time::{LogTime, Now};
@@ -120,6 +121,8 @@ pub(crate) struct Index {
     pub(crate) nearly_full: Option<NearlyFull>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
+    /// Covers the messages that a full volume, other settings, or an earlier release may have removed.
+    pub(crate) other_removals: Progress,
     /// When retention last ran.
     pub(crate) retained_at: LogTime,
     /// Wakes the subscribers that wait for a damaged message.

@@ -159,6 +159,11 @@ impl Ranking {
         large.map(|(_, name)| name.clone()).collect()
     }
 
+    /// The most that any topic has without its next victim. The [fair size](Self::fair_size) has last been above this.
+    pub(super) fn largest_remainder(&self) -> u64 {
+        self.by_remainder.first().map_or(0, |(remainder, _)| remainder.0)
+    }
+
     /// The sizes above this one that any topic has.
     pub(super) fn sizes_above(&self, size: u64) -> impl Iterator<Item = u64> {
         self.histogram.counts.range((Excluded(size), Unbounded)).map(|(&size, _)| size)

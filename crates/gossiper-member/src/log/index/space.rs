@@ -219,6 +219,16 @@ impl Index {
         self.topics.sizes().of(life)
     }
 
+    /// The size of the largest lasting message that the total limit would let a topic keep in addition.
+    pub(crate) fn headroom_in_total(&mut self, name: &str) -> u64 {
+        let Some(total) = self.retentions.total else { return u64::MAX };
+        let held = self.topics.held();
+        let pinned = held.iter().map(|it| it.pinned.bytes()).sum::<u64>().min(total / 2);
+        let free = (total - pinned).saturating_sub(held.iter().map(|it| it.evictable).sum());
+        let own = self.topics.get(name).map_or(0, |it| it.evictable_bytes_of(Life::Long));
+        free.max(self.ranking(Life::Long).largest_remainder().saturating_sub(own))
+    }
+
     /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.
     fn shrink(&mut self, life: Life, max: u64, now: LogTime) -> u64 {
         let fair = self.ranking(life).fair_size(max);

@@ -37,6 +37,7 @@ mod short_lived;
 use duplicates::Requests;
 pub use loss::Discarded;
 pub(crate) use previous::{Lists, PreviousValues};
+pub(crate) use read::EDGE_MS;
 pub(crate) use short_lived::Life;
 
 /// The messages of a topic, and what follows from them.

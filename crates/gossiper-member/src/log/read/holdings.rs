@@ -1,17 +1,40 @@
 //! The messages that a node must find at other members before it leaves.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use crate::format::packet::{Capacity, Size};
+use crate::format::packet::{Capacity, Headroom, Size};
 use crate::log::Log;
 use crate::log::index::Index;
-use crate::log::index::timeline::{Role, Sums, Timeline};
-use crate::log::index::topic::{Life, Topic};
+use crate::log::index::timeline::{Item, Role, Sums, Timeline};
+use crate::log::index::topic::{EDGE_MS, Life, Topic};
 use crate::model::numbers::Offset;
+use crate::model::progress::Progress;
 use crate::model::retention::{Margin, Retention};
+use crate::model::time::LogTime;
+
+/// A message that retention can remove.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Removable {
+    pub(crate) id: RumorId,
+    /// Whether retention has passed it already, so that it only stays as the previous value of its key.
+    pub(crate) is_passed: bool,
+    pub(crate) is_short_lived: bool,
+    bytes: u64,
+    age_ms: u64,
+}
+
+impl Removable {
+    /// Whether a peer's limits would remove this message at once if the peer had it. They would then remove all older
+    /// messages of the topic, too.
+    pub(crate) fn exceeds(&self, peer: &Headroom) -> bool {
+        let is_oldest = self.age_ms.saturating_add_signed(EDGE_MS) >= peer.oldest_ms;
+        !self.is_short_lived && is_oldest && self.bytes > peer.bytes
+    }
+}
 
 impl Log {
     /// The next `max` messages after an offset, including hidden ones and previews, with their offsets.
@@ -24,72 +47,63 @@ impl Log {
     /// How much this node keeps of a topic, and how much it may keep.
     pub fn size(&self, topic: &str) -> Size {
         let index = self.lock();
-        let retention = index.retentions.of(topic);
-        let capacity = Capacity {
-            age_ms: u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX),
-            count: retention.count as u64,
-            bytes: retention.bytes,
-            total: index.retentions.total.unwrap_or(u64::MAX),
-        };
         let (count, bytes) = index.topics.get(topic).map_or((0, 0), |it| (it.len(), it.bytes()));
-        Size { count: count as u64, bytes, capacity: Some(capacity) }
+        Size { count: count as u64, bytes, capacity: Some(capacity(&index, topic)) }
     }
 
-    /// The limits of a topic, if they account for the messages of it that this node has had or given up, and lacks now.
-    ///
-    /// The log doesn't record why each message went. If it `has_other_removals`, or has missed messages, the limits count
-    /// only while the topic is full. Otherwise, raising a limit would pass off earlier losses as retention.
-    pub(crate) fn removing_limits(&self, name: &str, has_other_removals: bool) -> Option<Capacity> {
-        let (capacity, pinned, bytes) =
-            (self.size(name).capacity, self.pinned().bytes(), self.bytes());
-        let index = self.lock();
-        let has_missed = index.losses.topics().contains_key(name)
-            || !index.losses.anywhere().positions().is_empty();
-        let margin = match (has_other_removals, has_missed) {
-            (true, _) => Margin::Twentieth,
-            (false, true) => Margin::Message,
-            (false, false) => return capacity,
-        };
-        let is_at_total = index
-            .retentions
-            .total
-            .is_some_and(|total| margin.reaches(pinned.min(total / 2) + bytes, total));
-        let (topic, retention) = (index.topics.get(name), index.retentions.of(name));
-        let is_full = |life| {
-            let sums = topic.and_then(|it| it.timeline_of(life)).map(Timeline::sums);
-            sums.is_some_and(|sums| reaches_retention(sums, &retention, margin))
-        };
-        let is_among_largest = index.nearly_full.is_some_and(|node| {
-            Margin::Message.reaches(
-                topic.map_or(0, Topic::evictable_bytes),
-                node.evicts_from[Life::Long as usize],
-            )
-        });
-        // A full share for short-lived messages doesn't explain why lasting ones were evicted.
-        let is_explained = is_full(Life::Long) || is_full(Life::Short) && !has_other_removals;
-        capacity.filter(|_| is_explained || is_at_total && is_among_largest)
+    /// How close a topic is to its limits.
+    pub(crate) fn headroom(&self, name: &str) -> Headroom {
+        let (now, mut index) = (self.log_time(), self.lock());
+        let (limits, in_total) = (capacity(&index, name), index.headroom_in_total(name));
+        let timeline = index.topics.get(name).and_then(Topic::timeline);
+        let limited = timeline.map(Timeline::sums).unwrap_or_default().limited;
+        let has_place = (limited.count as u64) < limits.count;
+        let in_topic = if has_place { limits.bytes.saturating_sub(limited.bytes) } else { 0 };
+        let oldest_ms = timeline.and_then(Timeline::oldest).map_or(0, |it| age_ms(&it, now));
+        Headroom { limits, bytes: in_topic.min(in_total), oldest_ms }
     }
 
-    /// Those of some messages that retention can remove, by topic. It never removes the newest change of a key.
+    fn log_time(&self) -> LogTime {
+        self.sources().log_time()
+    }
+
+    /// Covers the messages that may be gone for another reason than the present retention settings.
     ///
-    /// Each comes with whether retention has passed it already, so that it only stays as the previous value of its key.
-    pub(crate) fn removable(&self, offsets: &[Offset]) -> BTreeMap<Arc<str>, Vec<(RumorId, bool)>> {
+    /// Besides the log's own [other removals](Index::other_removals), those are the messages that it has given up, because
+    /// it doesn't know why its peers had removed them.
+    pub(crate) fn unaccounted(&self) -> Progress {
+        let Index { other_removals, losses, .. } = &*self.lock();
+        let missed = losses.topics().values().map(|topic| &topic.lost);
+        let all = missed.chain([other_removals, losses.unattributed(), &losses.crowd().lost]);
+        all.flat_map(Progress::ids).copied().collect()
+    }
+
+    /// Those of some messages that retention can remove, by topic, the newest first. It never removes the newest change
+    /// of a key.
+    pub(crate) fn removable(&self, offsets: &[Offset]) -> BTreeMap<Arc<str>, Vec<Removable>> {
         let (mut all, mut positions) = (BTreeMap::new(), self.lock().messages.positions(offsets));
         positions.sort_unstable();
         let Some((&first, &last)) = positions.first().zip(positions.last()) else { return all };
+        let now = self.log_time();
         self.walk_topics(|index, (name, topic)| {
             let items = topic
                 .runs_after(first.previous())
                 .flat_map(|run| run.take_while(|it| it.position <= last));
-            let items = items.filter(|it| {
+            let mut items = Vec::from_iter(items.filter(|it| {
                 it.role() != Role::Deciding && positions.binary_search(&it.position).is_ok()
-            });
-            let ids = Vec::from_iter(items.filter_map(|item| {
-                let is_passed = topic.timeline().is_some_and(|it| it.is_passed(item.position));
-                Some((index.messages.id(item.position)?, is_passed))
             }));
-            if !ids.is_empty() {
-                all.insert(name.clone(), ids);
+            items.sort_unstable_by_key(|item| Reverse(item.age_order()));
+            let messages = Vec::from_iter(items.into_iter().filter_map(|item| {
+                Some(Removable {
+                    id: index.messages.id(item.position)?,
+                    is_passed: topic.timeline().is_some_and(|it| it.is_passed(item.position)),
+                    is_short_lived: topic.timeline().and_then(|it| it.get(item.position)).is_none(),
+                    bytes: item.bytes(),
+                    age_ms: age_ms(item, now),
+                })
+            }));
+            if !messages.is_empty() {
+                all.insert(name.clone(), messages);
             }
         });
         all
@@ -153,6 +167,20 @@ impl Log {
     }
 }
 
+fn capacity(index: &Index, topic: &str) -> Capacity {
+    let retention = index.retentions.of(topic);
+    Capacity {
+        age_ms: u64::try_from(retention.age.as_millis()).unwrap_or(u64::MAX),
+        count: retention.count as u64,
+        bytes: retention.bytes,
+        total: index.retentions.total.unwrap_or(u64::MAX),
+    }
+}
+
+fn age_ms(item: &Item, now: LogTime) -> u64 {
+    u64::try_from(now - item.time.start()).unwrap_or(0)
+}
+
 /// Whether one more message of a kind can make a topic lose one, for its own limits or for the node's space. A change counts
 /// twice, because the value that it replaces can count again.
 fn is_full(
@@ -163,13 +191,11 @@ fn is_full(
     margin: Margin,
 ) -> bool {
     let Some(sums) = topic.timeline_of(life).map(Timeline::sums) else { return false };
-    reaches_retention(sums, retention, margin)
+    let Sums { limited, evictable_bytes, .. } = sums;
+    limited.count + 1 >= retention.count
+        || margin.reaches(limited.bytes, retention.bytes)
         || index.nearly_full.is_some_and(|node| {
             node.margin <= margin
-                && margin.reaches(sums.evictable_bytes, node.evicts_from[life as usize])
+                && margin.reaches(evictable_bytes, node.evicts_from[life as usize])
         })
-}
-
-fn reaches_retention(Sums { limited, .. }: Sums, retention: &Retention, margin: Margin) -> bool {
-    limited.count + 1 >= retention.count || margin.reaches(limited.bytes, retention.bytes)
 }

@@ -8,7 +8,7 @@ pub(super) mod export;
 pub(super) mod feed;
 mod frontier;
 pub(super) mod history;
-mod holdings;
+pub(super) mod holdings;
 mod lag;
 mod notices;
 pub(super) mod readers;

@@ -25,6 +25,7 @@ mod compaction;
 mod loss_notes;
 pub mod missed;
 mod notes;
+mod other_removals;
 pub mod previews;
 mod recovery;
 pub mod reorder;
@@ -38,6 +39,7 @@ use missed::Outlook;
 /// | file | job |
 /// | --- | --- |
 /// | `recovery.rs`, `notes.rs` | open a folder, and keep what its entries don't say |
+/// | `other_removals.rs` | remember which messages may be gone for another reason than retention |
 /// | `reorder.rs`, `missed.rs` | decide when a message becomes visible |
 /// | `append.rs` | write entries, and show them to readers |
 /// | `space.rs`, `compaction.rs` | evict messages, and free the space of removed ones |

@@ -9,7 +9,6 @@ use gossiper_core::{NodeId, RumorId};
 use super::Writer;
 use super::loss_notes::read_removals;
 use crate::format::epochs::Epochs;
-use crate::format::meaning::Digest;
 use crate::log::index::losses::gaps::Gaps;
 use crate::log::{Expiry, Gap};
 use crate::model::numbers::{Offset, Position};
@@ -28,8 +27,6 @@ pub(super) const UNWRITTEN: &str = "unwritten";
 const EVICTED_AT: &str = "evicted at";
 /// The note in which version 0.2 lists such messages.
 const EVICTED_IN_0_2: &str = "evicted";
-/// The note with a hash of the retention settings, as long as the log has never had others.
-const RETENTION: &str = "retention";
 /// The note with the log's [gaps](crate::log::Gap).
 const GAPS: &str = "gaps";
 /// The note with the log's [`Epochs`].
@@ -69,6 +66,11 @@ impl Writer {
         self.set_number(EVICTED_AT, now.0 as u64);
     }
 
+    /// Whether a full volume has ever forced messages out.
+    pub(super) fn has_evicted(&self) -> bool {
+        self.note(EVICTED_AT).or(self.note(EVICTED_IN_0_2)).is_some()
+    }
+
     /// When the node last removed messages for lack of room, by the log's clock.
     pub fn evicted_at(&mut self) -> io::Result<Option<LogTime>> {
         if self.note(EVICTED_IN_0_2).is_some() {
@@ -76,15 +78,6 @@ impl Writer {
             self.set_note(EVICTED_IN_0_2, Bytes::new());
         }
         Ok(self.number(EVICTED_AT)?.map(|ms| LogTime(ms as i64)))
-    }
-
-    /// At a start: returns whether the log may have removed messages under other settings than the present ones.
-    pub fn note_retention(&mut self) -> bool {
-        // If a later version prints the settings differently, they only count as changed.
-        let hash = Bytes::copy_from_slice(&Digest::of(&[&format!("{:?}", self.retentions)]).0);
-        let is_same = self.note(RETENTION) == Some(&hash) || self.held().is_empty();
-        self.set_note(RETENTION, if is_same { hash } else { Bytes::new() });
-        !is_same
     }
 
     /// Tells the log which gaps have opened and closed.
@@ -102,7 +95,9 @@ impl Writer {
     pub(super) fn begin_epoch(&mut self, mut epochs: Epochs, number: u32) {
         epochs.begin(self.newest, number);
         let note = self.log.set_epochs(epochs).encode();
-        self.note_checked(&self.note(EPOCHS).cloned().unwrap_or_default(), &note);
+        let old = self.note(EPOCHS).cloned().unwrap_or_default();
+        self.note_checked(&old, &note);
+        self.note_retention(&old, &note);
         self.set_note(EPOCHS, note);
     }
 
@@ -135,6 +130,7 @@ impl Writer {
         self.log.lock().losses.gaps = Gaps::load(gaps);
         self.newest = self.newest.max(Position(self.number(NEWEST)?.unwrap_or(0)));
         self.load_losses()?;
+        self.load_other_removals()?;
         if has_new_damage {
             self.newest.0 += OFFSETS_LOST;
         }

@@ -6,6 +6,8 @@
 
 use std::io;
 
+use bytes::Bytes;
+
 use self::share::{Reading, Share};
 use super::{Gone, Writer};
 use crate::log::write::commit::SpaceTaken;
@@ -91,18 +93,27 @@ impl Writer {
 
     /// Returns whether other files have taken space that the log had.
     fn measure_share(&mut self) -> bool {
+        // A log that has evicted before has outgrown its volume, and an empty one has nothing to lose.
+        let is_in_doubt =
+            self.volume.share.is_none() && !self.has_evicted() && self.log.bytes() > 0;
         let Some(store) = &mut self.store else { return false };
         self.volume.measured_at = store.next_file();
         let Some(free) = store.free_bytes() else { return false };
         let reading =
             Reading { used: store.used_bytes(), free, segment: store.file_bytes().into() };
         let noted = store.note(SHARE).and_then(|note| Share::decode(note));
-        let share = self.volume.share.get_or_insert(noted.unwrap_or(Share::new(reading)));
+        let first = if is_in_doubt { Share::in_doubt(reading) } else { Share::new(reading) };
+        let share = self.volume.share.get_or_insert(noted.unwrap_or(first));
         share.measure(reading);
         if noted.is_none_or(|noted| noted.differs_from(share, reading.segment)) {
             store.set_note(SHARE, share.encode());
         }
         share.is_taken(reading)
+    }
+
+    /// At a start: an earlier release has changed the log without measuring its share.
+    pub(super) fn forget_share(&mut self) {
+        self.set_note(SHARE, Bytes::new());
     }
 
     /// Evicts messages beyond the total limit. Returns their places in the core.
@@ -230,6 +241,7 @@ impl Writer {
         }
         if !evicted.is_empty() {
             self.note_eviction();
+            self.mark_other_removals();
             let count = evicted.len();
             tracing::warn!("the volume is nearly full, so the {count} oldest messages are evicted");
         }

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
-use crate::format::packet::{Capacity, Custody, Inventory, Packet, Size};
+use crate::format::packet::{Custody, Headroom, Inventory, Packet, Size};
 use crate::log::write::commit::Task;
 use crate::model::bugs::Bug;
+use crate::model::id_set::IdSet;
 use crate::model::ranges::{digests_of, ids_of};
 use crate::node::context::Context;
 use crate::node::past::Past;
@@ -29,8 +30,10 @@ pub struct Audited {
     pub sizes: Vec<Size>,
     /// See [`Inventory::custody`].
     pub custody: Option<Custody>,
-    /// See [`Inventory::limits`].
-    pub limits: Vec<Option<Capacity>>,
+    /// See [`Inventory::unaccounted`].
+    pub unaccounted: Vec<RumorId>,
+    /// See [`Inventory::headrooms`].
+    pub headrooms: Vec<Headroom>,
 }
 
 /// Both sides of the query.
@@ -38,8 +41,6 @@ pub(in crate::node) struct Audits {
     /// This node's own questions, by number. The application decides how long it waits.
     open: BTreeMap<u64, oneshot::Sender<Audited>>,
     custody: Custody,
-    /// Whether a full volume or other retention settings may ever have removed messages from the log.
-    has_other_removals: bool,
 }
 
 impl Audits {
@@ -47,18 +48,12 @@ impl Audits {
         Self {
             open: BTreeMap::new(),
             custody: if past.is_on_disk { Custody::Disk } else { Custody::Memory },
-            has_other_removals: past.had_other_retention || past.evicted_at.is_some(),
         }
     }
 
     /// How this node keeps its messages while it stays.
     pub(in crate::node) fn custody(&self) -> Custody {
         self.custody
-    }
-
-    /// A full volume has forced messages out.
-    pub(in crate::node) fn on_evicted(&mut self) {
-        self.has_other_removals = true;
     }
 
     pub(in crate::node) fn ask(
@@ -113,19 +108,37 @@ impl Audits {
             Size { capacity: size.capacity.filter(|_| !has_evicted), ..size }
         };
         let sizes = topics.iter().take(AUDITED_MAX).map(size).collect();
-        let limits = |topic: &String| cx.log.removing_limits(topic, self.has_other_removals);
-        let limits = topics.iter().take(AUDITED_MAX).map(limits).collect();
+        let headrooms = topics.iter().take(AUDITED_MAX).map(|it| cx.log.headroom(it)).collect();
+        let (custody, unaccounted) = (Some(self.custody), unaccounted_among(cx, intact));
         let inventory =
-            Inventory { lacking, previews, awaited, sizes, custody: Some(self.custody), limits };
+            Inventory { lacking, previews, awaited, sizes, custody, unaccounted, headrooms };
         cx.batch.tasks.push(Task::StoreHidden);
         cx.batch.packets.push((from, Packet::Audited { query, inventory }));
     }
 
     pub(in crate::node) fn on_answer(&mut self, query: u64, inventory: Inventory) {
         let Some(answer) = self.open.remove(&query) else { return };
-        let Inventory { lacking, previews, awaited, sizes, custody, limits } = inventory;
-        let [lacking, previews, awaited] =
-            [lacking, previews, awaited].map(|it| ids_of(&it).take(AUDITED_MAX).collect());
-        _ = answer.send(Audited { lacking, previews, awaited, sizes, custody, limits });
+        let Inventory { lacking, previews, awaited, sizes, custody, unaccounted, headrooms } =
+            inventory;
+        let [lacking, previews, awaited, unaccounted] = [lacking, previews, awaited, unaccounted]
+            .map(|it| ids_of(&it).take(AUDITED_MAX).collect());
+        _ = answer.send(Audited {
+            lacking,
+            previews,
+            awaited,
+            sizes,
+            custody,
+            unaccounted,
+            headrooms,
+        });
     }
+}
+
+/// See [`Inventory::unaccounted`]. The log's records end with a stream, so nothing is known about a retired one.
+fn unaccounted_among(cx: &Context, lacking: Vec<RumorId>) -> Vec<StreamDigest> {
+    if lacking.is_empty() {
+        return Vec::new();
+    }
+    let (unaccounted, held) = (cx.log.unaccounted(), IdSet::from_iter(&cx.core.held()));
+    digests_of(lacking.into_iter().filter(|&id| unaccounted.covers(id) || !held.contains(id)))
 }

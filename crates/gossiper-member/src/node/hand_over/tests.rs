@@ -1,5 +1,5 @@
 use super::*;
-use crate::format::packet::{Capacity, Custody};
+use crate::format::packet::{Capacity, Custody, Headroom};
 use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::log::write::Writer;
 use crate::log::write::tests::{TIME_MS, now};
@@ -211,20 +211,38 @@ fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
     let size = writer.log().size("t");
     let own = size.capacity.unwrap();
     for (limits, counts) in [
-        (Some(own), true),
-        (Some(Capacity { count: u64::MAX, ..own }), true),
-        (Some(Capacity { count: own.count - 1, ..own }), false),
-        (Some(Capacity { bytes: own.bytes - 1, ..own }), false),
-        (Some(Capacity { age_ms: own.age_ms - 1, ..own }), false),
-        (Some(Capacity { total: own.total - 1, ..own }), false),
-        (None, false),
+        (own, true),
+        (Capacity { count: u64::MAX, ..own }, true),
+        (Capacity { count: own.count - 1, ..own }, false),
+        (Capacity { bytes: own.bytes - 1, ..own }, false),
+        (Capacity { age_ms: own.age_ms - 1, ..own }, false),
+        (Capacity { total: own.total - 1, ..own }, false),
     ] {
         let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
         hand_over.begin(vec![NodeId(2)], now().at);
         hand_over.on_answer(Some(Audited { custody, ..lacks(&[2]) }), now().at);
-        let answer = Audited { custody, limits: vec![limits], sizes: vec![size], ..lacks(&[]) };
+        let headrooms = vec![Headroom { limits, bytes: 1_000, oldest_ms: 0 }];
+        let answer = Audited { custody, headrooms, sizes: vec![size], ..lacks(&[]) };
         let step = hand_over.on_answer(Some(answer), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{limits:?}");
+    }
+}
+
+#[test]
+fn a_removal_with_an_unknown_cause_counts_only_if_the_limits_would_repeat_it() {
+    let writer = three_messages();
+    let (limits, size) =
+        (writer.log().size("t").capacity.unwrap(), writer.log().size("t").bytes / 3);
+    // In the last case, the peer's topic is full of older messages, which its limits would remove first.
+    for (bytes, oldest_ms, counts) in [(size - 1, 0, true), (size, 0, false), (0, 60_000, false)] {
+        let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
+        hand_over.begin(vec![NodeId(2)], now().at);
+        let answer = Audited { custody, unaccounted: vec![id(2)], ..lacks(&[2]) };
+        hand_over.on_answer(Some(answer), now().at);
+        let headrooms = vec![Headroom { limits, bytes, oldest_ms }];
+        let step =
+            hand_over.on_answer(Some(Audited { custody, headrooms, ..lacks(&[]) }), now().at);
+        assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{bytes}, {oldest_ms}");
     }
 }
 

@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 use super::hearsay::values_without_history;
 use crate::format::meaning::Draft;
 use crate::format::packet::Packet;
-use crate::format::record::Record;
+use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::model::retention::{Retention, Retentions};
 use crate::node::{Departure, HandOver, HandOverStep, Input};
 
@@ -142,5 +142,81 @@ fn raising_a_limit_does_not_hand_over_what_the_lower_one_has_removed() {
     cluster.run_for(3 * SECOND);
     cluster.crash(1);
     cluster.connect(0, 1);
+    assert!(!may_leave(&mut cluster, 0, 1));
+}
+
+#[test]
+fn a_small_limit_does_not_hand_over_what_the_peer_has_missed() {
+    let by_bytes = Retention { bytes: 10_000, ..Retention::default() };
+    for equal in [
+        Retentions { default: by_bytes, ..Retentions::default() },
+        Retentions { total: Some(10_000), ..Retentions::default() },
+    ] {
+        let mut cluster = Cluster::retaining(3, equal);
+        cluster.retentions.default.count = 2;
+        cluster.crash(2);
+        cluster.connect(0, 2);
+        (0..9).for_each(|_| publish(&mut cluster, 0, 1_000));
+        cluster.run_for(3 * SECOND);
+        cluster.disconnect(0, 2);
+        cluster.connect(1, 2);
+        cluster.run_until(|it| it.history(1, "t").len() == 3);
+        cluster.connect(0, 1);
+        cluster.run_for(3 * SECOND);
+        assert_eq!(cluster.history(0, "t").len(), 9);
+        assert_eq!(cluster.history(1, "t")[0].split('(').next(), Some("Truncated"));
+        assert!(!may_leave(&mut cluster, 0, 1));
+    }
+}
+
+#[test]
+fn raising_a_limit_by_one_message_does_not_hand_over_that_message() {
+    let mut cluster = two_nodes(Retention { bytes: 99_000, ..Retention::default() });
+    cluster.retentions.default.bytes = 100_000;
+    cluster.crash(0);
+    cluster.connect(0, 1);
+    (0..200).for_each(|_| publish(&mut cluster, 0, 900));
+    cluster.run_for(3 * SECOND);
+    cluster.crash(1);
+    cluster.connect(0, 1);
+    assert_eq!(cluster.history(0, "t").len(), cluster.history(1, "t").len() + 1);
+    assert!(!may_leave(&mut cluster, 0, 1));
+}
+
+#[test]
+fn a_peer_that_had_other_limits_accounts_for_later_messages() {
+    let mut cluster = two_nodes(Retention { count: 2, ..Retention::default() });
+    cluster.connect(0, 1);
+    (0..2).for_each(|at| publish(&mut cluster, at, 1));
+    cluster.run_for(3 * SECOND);
+    cluster.retentions.default = Retention { bytes: 1_100, ..Retention::default() };
+    (0..2).for_each(|at| cluster.crash(at));
+    // One node drops only the large message, and the other one also the small message in front of it.
+    publish(&mut cluster, 0, 1_000);
+    publish(&mut cluster, 1, 1);
+    cluster.connect(0, 1);
+    cluster.run_for(2 * SECOND);
+    publish(&mut cluster, 0, 200);
+    cluster.run_for(3 * SECOND);
+    assert!(cluster.history(0, "t").len() > cluster.history(1, "t").len());
+    assert!(may_leave(&mut cluster, 0, 1));
+}
+
+#[test]
+fn a_topic_that_is_full_of_short_lived_messages_does_not_excuse_evictions() {
+    let mut cluster = two_nodes(Retention { count: 101, ..Retention::default() });
+    cluster.hosts[1].disk.state().room = 600_000;
+    cluster.connect(0, 1);
+    cluster.publish(1, 0..30);
+    cluster.run_for(SECOND);
+    cluster.publish(0, 30..100);
+    let lifetime = Lifetime::new(60 * SECOND);
+    let fields = ShortLived { lifetime, channel: None, is_sharded: false, author: None };
+    for _ in 0..101 {
+        let record = Record::short_lived("logs", cluster.now.wall().0 as u64, b"m", fields);
+        cluster.pass(0, Input::Publish { record, publisher: oneshot::channel().0 });
+    }
+    cluster.run_for(3 * SECOND);
+    assert!(cluster.hosts[1].node.backlog().evicted() > 0);
     assert!(!may_leave(&mut cluster, 0, 1));
 }

@@ -18,7 +18,7 @@ use crate::model::time::{LogTime, TOLERANCE_MS};
 
 /// Two nodes can disagree on the order of messages whose ages differ by less than this. Each dates the other's messages by a
 /// packet, which can be held up for the five seconds after which a silent connection ends.
-const EDGE_MS: i64 = 2 * (TOLERANCE_MS + 5_000);
+pub(crate) const EDGE_MS: i64 = 2 * (TOLERANCE_MS + 5_000);
 
 impl Topic {
     pub(crate) fn timeline(&self) -> Option<&Timeline> {

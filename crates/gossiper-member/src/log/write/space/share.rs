@@ -16,6 +16,11 @@ impl Reading {
     fn share(self) -> u64 {
         self.used.saturating_add(self.free)
     }
+
+    /// The most that the log grows at a time. A file is a little longer than its entries.
+    fn step(self) -> u64 {
+        self.segment + self.segment / 8
+    }
 }
 
 /// Remembers the log's *share* of its volume: its own files plus the free space.
@@ -36,12 +41,16 @@ impl Share {
         Self { largest: [reading.share(); 2], used: reading.used }
     }
 
+    /// For a log whose earlier share is unknown. Its space counts as taken until it has grown by a segment.
+    pub(super) fn in_doubt(reading: Reading) -> Self {
+        let share = reading.share();
+        Self { largest: [share.saturating_add(reading.step() + 1), share], used: reading.used }
+    }
+
     /// Whether other files have taken space that the log had.
     pub(super) fn is_taken(&self, reading: Reading) -> bool {
-        // A file is a little longer than its entries.
-        let step = reading.segment + reading.segment / 8;
         let [last, before] = self.largest.map(|share| share.saturating_sub(reading.share()));
-        last > step || before > 2 * step
+        last > reading.step() || before > 2 * reading.step()
     }
 
     pub(super) fn measure(&mut self, reading: Reading) {

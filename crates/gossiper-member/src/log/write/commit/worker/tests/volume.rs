@@ -67,6 +67,13 @@ impl Machine {
         (0..count).filter(is_acknowledged).count()
     }
 
+    /// Starts again as if an earlier release had run, which doesn't keep these notes up to date.
+    fn upgrade(mut self) -> Self {
+        self.worker.writer.set_note("kept under", Default::default());
+        self.worker.writer.commit().unwrap();
+        Self::start(self.disk.copy())
+    }
+
     fn evicted(&self) -> u64 {
         self.committer.backlog().evicted()
     }
@@ -125,4 +132,23 @@ fn removals_and_expiry_free_space_that_other_files_have_left_to_the_log() {
         }
         assert_eq!((machine.compete(100, 0), machine.evicted()), (100, 0));
     }
+}
+
+#[test]
+fn a_log_of_an_earlier_release_keeps_its_history_on_a_volume_that_is_already_filled() {
+    let machine = Machine::with_history(200);
+    machine.take(VOLUME);
+    let mut machine = machine.upgrade();
+    machine.compete(100, 0);
+    assert_eq!((machine.publish(), machine.evicted()), (false, 0));
+
+    machine.disk.state().room += 3 * SEGMENT;
+    assert_eq!(machine.compete(200, 0), 199, "it recovers, and then outgrows the rest by itself");
+    assert!(machine.evicted() > 0);
+}
+
+#[test]
+fn a_log_of_an_earlier_release_that_has_outgrown_its_volume_goes_on_evicting() {
+    let mut machine = Machine::with_history(2_000).upgrade();
+    assert_eq!(machine.compete(200, 0), 200);
 }
