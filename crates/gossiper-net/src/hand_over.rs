@@ -72,8 +72,8 @@ impl Gossiper {
     }
 
     /// Like [`drain`](Self::drain), but waits at most `time`, and goes on accepting writes. Stop the node's publishers
-    /// first, and then [`leave`](Self::leave). After a success, no other node can hand its messages over to this one
-    /// until it restarts.
+    /// first, and then [`leave`](Self::leave). After this call, the node vouches for the messages of others again, so use
+    /// `drain` if several nodes may leave at once.
     ///
     /// # Errors
     ///
@@ -81,13 +81,7 @@ impl Gossiper {
     pub async fn hand_over(&self, time: Duration) -> Result<(), HandOverError> {
         let (departure, mut outcome) = (Departure::accepting_writes(), HandOverError::Unconfirmed);
         let result = timeout(time, self.wait_for_copies(&departure, time, &mut outcome)).await;
-        result.unwrap_or(Err(outcome))?;
-        let (_, end) = self.0.links.watch();
-        tokio::spawn(async move {
-            end.cancelled().await;
-            drop(departure);
-        });
-        Ok(())
+        result.unwrap_or(Err(outcome))
     }
 
     /// Waits until members have confirmed each message. Meanwhile, `outcome` says why they haven't.

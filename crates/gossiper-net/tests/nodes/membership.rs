@@ -117,3 +117,12 @@ async fn members_have_zones_and_a_message_reaches_them() {
         builder("d", None).zone("eu west").start(secret(), "127.0.0.1:0".parse().unwrap(), []);
     assert!(matches!(wrong.await, Err(StartError::InvalidZone(_))));
 }
+
+#[tokio::test]
+async fn a_node_that_stays_after_its_hand_over_takes_the_messages_of_another() {
+    let a = Node::start("a", builder("a", None), None).await;
+    let b = Node::start("b", builder("b", None), Some(&a)).await;
+    a.gossiper.topic("t").publish("1").await.unwrap().reached(2).await.unwrap();
+    assert_eq!(a.gossiper.hand_over(PATIENCE).await, Ok(()));
+    assert_eq!(b.gossiper.hand_over(PATIENCE).await, Ok(()));
+}
