@@ -34,7 +34,7 @@ pub(super) enum Seen {
 #[derive(Clone, Debug)]
 pub(super) struct Guess {
     pub(super) seen: Seen,
-    /// It knows of the TTLs that have ended before this time.
+    /// Of the values that it has seen, it knows those that have expired before this time.
     pub(super) left_at: LogTime,
     /// Such a watcher doesn't know the newest ids of values with a TTL.
     pub(super) skips_renewals: bool,
@@ -47,12 +47,10 @@ impl Guess {
     }
 
     pub(super) fn has_end(&self, tombstone: &Tombstone, index: &Index) -> bool {
-        match tombstone.reason {
-            EndReason::Expired => tombstone.ended < Second::of(self.left_at),
-            EndReason::Removed => {
-                self.has_seen(tombstone.change.position, tombstone.change.position, index)
-            }
-        }
+        let position = tombstone.change.position;
+        self.has_seen(position, position, index)
+            && (tombstone.reason == EndReason::Removed
+                || tombstone.ended < Second::of(self.left_at))
     }
 
     fn has_seen(&self, since: Position, message: Position, index: &Index) -> bool {

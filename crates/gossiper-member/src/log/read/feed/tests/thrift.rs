@@ -157,6 +157,22 @@ fn a_watcher_resumes_at_any_node_with_only_what_it_has_missed() {
     }
 }
 
+/// The watcher's last node was partitioned, and never had the value. The digest can't show that a tombstone is missing.
+#[test]
+fn a_watcher_learns_of_an_old_expiry_if_it_has_never_seen_the_value() {
+    let mut log = Fixture::new(Retention::default());
+    log.set("same", "1");
+    let mut first = watch(&log, "t", Known::Nothing, "");
+    events(&log, &mut first);
+    let bookmark = first.bookmark();
+    log.change("unseen", Some(1_000), "1");
+    (0..3).for_each(|_| log.wait(20_000));
+    let known = Known::Upto(Bookmark { epoch: bookmark.epoch ^ 1, ..bookmark });
+    let watch = Watch { known, away: Some(Duration::ZERO), ..Watch::default() };
+    let events = events(&log, &mut open(&log, "t", watch));
+    assert!(events.starts_with("Restarted unseen:Expired Resumed("), "{events}");
+}
+
 #[test]
 fn only_a_renewal_with_the_same_payload_and_ttl_is_skipped() {
     let mut log = Fixture::new(Retention::default());
