@@ -46,7 +46,7 @@ pub(crate) use self::transfer::{export, import};
 pub(crate) use self::upload::upload;
 pub(crate) use self::watch::watch;
 use crate::cli::{Client, ReachArgs};
-use crate::remote::{NodeState, Remote, refusal};
+use crate::remote::{NodeState, Remote, may_be_rotating, refusal};
 use crate::{Failure, note, print};
 
 /// How long a command waits before it connects again.
@@ -91,7 +91,8 @@ fn check_reach(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
 fn is_final(error: &Failure) -> bool {
     use StatusCode as Status;
     let refusals = [Status::UNAUTHORIZED, Status::FORBIDDEN, Status::UNPROCESSABLE_ENTITY];
-    refusal(error).is_some_and(|status| refusals.contains(&status)) || error.is::<io::Error>()
+    let is_refused = refusal(error).is_some_and(|status| refusals.contains(&status));
+    (is_refused && !may_be_rotating(error)) || error.is::<io::Error>()
 }
 
 /// Whether the request for a stream can never succeed.

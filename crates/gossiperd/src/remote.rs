@@ -53,6 +53,8 @@ pub(crate) struct Remote {
 struct Refused {
     status: StatusCode,
     reason: String,
+    /// See [`may_be_rotating`].
+    may_be_rotating: bool,
 }
 
 impl fmt::Display for Refused {
@@ -80,6 +82,11 @@ pub(crate) fn idempotency_key() -> Result<String, Failure> {
 /// The status of the answer, if the error is one.
 pub(crate) fn refusal(error: &Failure) -> Option<StatusCode> {
     error.downcast_ref::<Refused>().map(|refused| refused.status)
+}
+
+/// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
+pub(crate) fn may_be_rotating(error: &Failure) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| refused.may_be_rotating)
 }
 
 impl Remote {
@@ -172,9 +179,13 @@ impl Remote {
 
     async fn success(&self, node: usize, response: Response) -> Result<Response, Failure> {
         if response.status().is_success() {
+            self.token.iter().for_each(Token::on_accepted);
             return Ok(response);
         }
-        Err(self.refused(node, response).await.into())
+        let mut refused = self.refused(node, response).await;
+        refused.may_be_rotating = refused.status == StatusCode::UNAUTHORIZED
+            && self.token.as_ref().is_some_and(|token| token.on_refused(self.timeout));
+        Err(refused.into())
     }
 
     /// Asks one node. A refusal that the others would repeat counts as an answer.
@@ -243,7 +254,7 @@ impl Remote {
         if let Some(target) = response.headers().get(LOCATION) {
             let target = String::from_utf8_lossy(target.as_bytes());
             let reason = format!("{url} redirects to {target}: change --url to match");
-            return Refused { status, reason };
+            return Refused { status, reason, may_be_rotating: false };
         }
         let body = self.body(response).await.unwrap_or_default();
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -257,7 +268,7 @@ impl Remote {
         if url.origin().ascii_serialization() != origin {
             reason += &format!(". {origin} redirects to {url}: change --url to match");
         }
-        Refused { status, reason }
+        Refused { status, reason, may_be_rotating: false }
     }
 
     /// Reads a whole body. That can take any time, as long as it makes progress.

@@ -3,11 +3,14 @@
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use reqwest::Certificate;
 use reqwest::header::HeaderValue;
 
 use crate::Failure;
+use crate::memory::lock;
 use crate::tokens::read_token;
 
 /// Several times the bundle of all public authorities.
@@ -15,22 +18,48 @@ const CA_FILE_MAX: u64 = 4 << 20;
 
 pub(super) enum Token {
     /// It is read for each request, so a command that runs for long follows a rotation.
-    File(PathBuf),
+    File(PathBuf, Mutex<Standing>),
     /// It came from a pipe, as with `<(…)`, which can be read only once.
     Fixed(HeaderValue),
+}
+
+/// How the nodes have answered to the token of a file.
+#[derive(Clone, Copy)]
+pub(super) enum Standing {
+    NeverAccepted,
+    Accepted,
+    RefusedSince(Instant),
 }
 
 impl Token {
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let header = authorization(path)?;
-        Ok(if path.is_file() { Self::File(path.into()) } else { Self::Fixed(header) })
+        let standing = Mutex::new(Standing::NeverAccepted);
+        Ok(if path.is_file() { Self::File(path.into(), standing) } else { Self::Fixed(header) })
     }
 
     pub(super) fn header(&self) -> Result<HeaderValue, Failure> {
         match self {
-            Self::File(path) => authorization(path),
+            Self::File(path, _) => authorization(path),
             Self::Fixed(header) => Ok(header.clone()),
         }
+    }
+
+    pub(super) fn on_accepted(&self) {
+        if let Self::File(_, standing) = self {
+            *lock(standing) = Standing::Accepted;
+        }
+    }
+
+    /// Returns whether a rotation may be under way: the file has worked before, and the nodes have refused it for less
+    /// than `patience`. The nodes and the file never get a new token at the same moment.
+    pub(super) fn on_refused(&self, patience: Duration) -> bool {
+        let Self::File(_, standing) = self else { return false };
+        let mut standing = lock(standing);
+        if matches!(*standing, Standing::Accepted) {
+            *standing = Standing::RefusedSince(Instant::now());
+        }
+        matches!(*standing, Standing::RefusedSince(since) if since.elapsed() < patience)
     }
 }
 
