@@ -309,6 +309,10 @@ pub(crate) struct WatchArgs {
     #[arg(long)]
     pub(crate) changes: bool,
 
+    /// Don't receive the writes that only renew a TTL; the node says when a key expires
+    #[arg(long)]
+    pub(crate) no_renewals: bool,
+
     /// Also print `live` after the first values, and `current` or `stale` whenever that changes
     #[arg(long)]
     pub(crate) status: bool,

@@ -146,7 +146,7 @@ impl<'a> Follower<'a> {
             match item.transpose()? {
                 Some(Item::Event(event)) => self.handle(event)?,
                 Some(Item::Lost(reason)) => return Ok(Some(reason)),
-                Some(Item::Status(..)) | None => {}
+                Some(Item::Status(..) | Item::Heartbeat) | None => {}
             }
         }
         Ok(None)

@@ -25,6 +25,8 @@ const VIGILANT_SILENCE: Duration = Duration::from_secs(3);
 pub(super) enum Item {
     Event(Event),
     Status(Status, ClusterIds),
+    /// The node has sent bytes that complete no event.
+    Heartbeat,
     /// The connection is over, for this reason.
     Lost(String),
 }
@@ -105,30 +107,28 @@ impl<'a> Stream<'a> {
 
     /// This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<Item, Failure> {
-        loop {
-            if let Some(event) = self.parser.next()? {
-                return self.item(event);
-            }
-            let silent_at = *self.waiting_since.get_or_insert_with(Instant::now) + self.silence_max;
-            let reason = tokio::select! {
-                biased;
-                reason = &mut self.lookout => return Ok(Item::Lost(reason)),
-                chunk = self.response.chunk() => {
-                    if let Ok(Some(chunk)) = chunk {
-                        self.parser.feed(chunk);
-                        self.waiting_since = None;
-                        continue;
-                    }
-                    "the connection is lost".into()
-                }
-                () = sleep_until(silent_at) => {
-                    let silence = format_duration(self.silence_max);
-                    format!("the node has sent no heartbeat for {silence}")
-                }
-            };
-            self.remote.abandon();
-            return Ok(Item::Lost(reason));
+        if let Some(event) = self.parser.next()? {
+            return self.item(event);
         }
+        let silent_at = *self.waiting_since.get_or_insert_with(Instant::now) + self.silence_max;
+        let reason = tokio::select! {
+            biased;
+            reason = &mut self.lookout => return Ok(Item::Lost(reason)),
+            chunk = self.response.chunk() => {
+                if let Ok(Some(chunk)) = chunk {
+                    self.parser.feed(chunk);
+                    self.waiting_since = None;
+                    return self.parser.next()?.map_or(Ok(Item::Heartbeat), |it| self.item(it));
+                }
+                "the connection is lost".into()
+            }
+            () = sleep_until(silent_at) => {
+                let silence = format_duration(self.silence_max);
+                format!("the node has sent no heartbeat for {silence}")
+            }
+        };
+        self.remote.abandon();
+        Ok(Item::Lost(reason))
     }
 
     fn item(&mut self, event: Event) -> Result<Item, Failure> {

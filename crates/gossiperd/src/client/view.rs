@@ -9,6 +9,8 @@
 mod cases;
 mod cluster;
 mod entry;
+#[cfg(test)]
+mod histories;
 mod input;
 mod link;
 mod lost;
@@ -71,8 +73,11 @@ pub(crate) struct Options {
     pub(crate) prefix: String,
     /// Fail if no node has answered after this time, or if the URL isn't a node's.
     pub(crate) first_answer_within: Option<Duration>,
-    /// Report every tombstone that a node has, also for keys that the view never had.
+    /// Report every tombstone that a node has, also for keys that the view never had. After a reconnect, it may
+    /// report only the new ones.
     pub(crate) has_tombstones: bool,
+    /// Ask the node to leave out the changes that only renew a TTL.
+    pub(crate) skips_renewals: bool,
 }
 
 pub(crate) struct View {
@@ -91,7 +96,7 @@ impl View {
         options: Options,
     ) -> Result<Self, Failure> {
         let (remote, (sender, inputs)) = (Remote::for_reads(client)?, mpsc::channel(QUEUE));
-        let (state, doubt) = (State::new(options.has_tombstones), Arc::new(Notify::new()));
+        let (state, doubt) = (State::new(&options), Arc::new(Notify::new()));
         let heard = doubt.clone();
         let link = tokio::spawn(async move {
             let Err(error) = Link::new(&remote, patterns, options, &sender, &heard).run().await;

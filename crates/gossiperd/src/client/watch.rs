@@ -26,6 +26,9 @@ pub(crate) async fn watch(args: WatchArgs) -> Result<(), Failure> {
     if args.prefix.is_some() || args.changes || args.status {
         return Err("--prefix, --changes, and --status only work with --from latest".into());
     }
+    if args.no_renewals {
+        return Err("--no-renewals only works with --from latest".into());
+    }
     messages(&args).await
 }
 
@@ -34,6 +37,7 @@ async fn values(args: &WatchArgs) -> Result<(), Failure> {
     let options = Options {
         prefix: args.prefix.clone().unwrap_or_default(),
         first_answer_within: if args.wait { None } else { Some(args.client.timeout) },
+        skips_renewals: args.no_renewals,
         ..Options::default()
     };
     let mut view = View::open(&args.client, args.patterns.clone(), options)?;

@@ -9,6 +9,7 @@ pub(crate) mod scripts;
 pub(crate) mod sync;
 mod terminal;
 mod tls;
+mod views;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

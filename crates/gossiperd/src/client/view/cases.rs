@@ -2,7 +2,6 @@
 //!
 //! This view has no cache file, so a case ends where it would load one. An agent keeps its own records
 //! instead, and the daemon's tests in `commands/sync/clusters.rs` take those to other clusters.
-//! The commands show renewals, so this view never asks to do without them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,9 +16,9 @@ use crate::remote::NodeState;
 
 /// A consumer that stores what its view tells it, as an agent does.
 #[derive(Default)]
-struct Consumer {
-    bench: Bench,
-    values: BTreeMap<String, String>,
+pub(super) struct Consumer {
+    pub(super) bench: Bench,
+    pub(super) values: BTreeMap<String, String>,
     is_node_old: bool,
 }
 
@@ -52,6 +51,7 @@ impl Consumer {
         data["payload"] = version.into();
         data["time_ms"] = (TIME_MS - option(words, "age").map_or(0, number) * 1000).into();
         data["expires_in_ms"] = option(words, "ttl").map(|ttl| number(ttl) * 1000).into();
+        data["lifetime_ms"] = data["expires_in_ms"].clone();
         data["version"] = (!self.is_node_old).then(|| number(version)).into();
         data
     }
@@ -69,6 +69,7 @@ impl Consumer {
                 Input::Resumed(words.iter().map(part).fold(0, u64::wrapping_add))
             }
             "live" => Input::Live,
+            "beat" => Input::Heartbeat,
             "lost" => Input::Reset,
             "restarted" => Input::Restarted,
             "damaged" => Input::Damaged { topic: "t".into(), key: words[0].into() },
@@ -95,7 +96,7 @@ impl Consumer {
         }
     }
 
-    fn step(&mut self, title: &str, step: &str) {
+    pub(super) fn step(&mut self, title: &str, step: &str) {
         let words = Vec::from_iter(step.trim_end_matches(" +").split(' '));
         let (state, (&kind, words)) = (&self.bench.state, words.split_first().unwrap());
         match kind {
@@ -112,6 +113,10 @@ impl Consumer {
                 assert_eq!(keys, words, "{title}: {step}");
             }
             "doubt" => assert!(self.bench.state.take_doubt(), "{title}"),
+            "no_renewals" => {
+                self.bench.state =
+                    State::new(&Options { skips_renewals: true, ..Options::default() });
+            }
             "wait" => self.bench.wait(number(words[0])),
             _ => {
                 let input = self.input(kind, words);
@@ -135,9 +140,7 @@ fn the_shared_cases_hold() {
         let (title, steps) = case.split_once('\n').unwrap();
         let mut consumer = Consumer::default();
         let steps = steps.lines().flat_map(|line| line.split("; "));
-        steps
-            .take_while(|it| !it.starts_with("reload") && *it != "no_renewals")
-            .for_each(|it| consumer.step(title, it));
+        steps.take_while(|it| !it.starts_with("reload")).for_each(|it| consumer.step(title, it));
     }
 }
 

@@ -23,6 +23,8 @@ pub(super) enum Input {
     Live,
     /// A change that only takes effect together with the next one.
     Together(Box<Input>),
+    /// The node has sent a sign of life.
+    Heartbeat,
     /// Time has passed.
     Tick,
 }

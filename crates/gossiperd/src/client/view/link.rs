@@ -45,6 +45,13 @@ pub(super) struct Link<'a> {
     left_at: Option<Instant>,
     /// The present stream has sent `live`.
     is_live: bool,
+    /// The present stream has begun at [`NOWHERE`].
+    has_all_tombstones: bool,
+    /// The last change only takes effect with the next one, so the view doesn't have the node's position yet.
+    is_in_run: bool,
+    /// A node has refused to leave anything out. That lasts until a stream opens, because a load balancer may fail
+    /// every second request.
+    refuses_savings: bool,
     /// The last problem that stderr has got.
     problem: Option<String>,
 }
@@ -66,6 +73,9 @@ impl<'a> Link<'a> {
             position: None,
             left_at: None,
             is_live: false,
+            has_all_tombstones: false,
+            is_in_run: false,
+            refuses_savings: false,
             problem: None,
         }
     }
@@ -129,31 +139,48 @@ impl<'a> Link<'a> {
         }
     }
 
-    fn resumes_at(&self) -> Option<&str> {
-        if self.options.has_tombstones { Some(NOWHERE) } else { self.position.as_deref() }
+    /// Opens a stream that leaves out what the view doesn't need, or else a full one.
+    async fn open(&mut self) -> Result<Response, Failure> {
+        let mut savings = Vec::new();
+        if self.options.skips_renewals {
+            savings.push(("renewals", "false".to_owned()));
+        }
+        let left_at = self.left_at.filter(|_| self.position.as_deref() != Some(NOWHERE));
+        if let Some(left_at) = left_at {
+            savings.push(("resume", format!("{}s", left_at.elapsed().as_secs() + 1)));
+        }
+        if !savings.is_empty() && !self.refuses_savings {
+            match self.request(&savings, left_at.is_some()).await {
+                // Version 0.5 doesn't know the parameters.
+                Err(error) if refusal(&error) == Some(StatusCode::BAD_REQUEST) => {
+                    self.refuses_savings = true;
+                }
+                result => return result,
+            }
+        }
+        let response = self.request(&[], false).await?;
+        self.refuses_savings = false;
+        Ok(response)
     }
 
-    async fn open(&self) -> Result<Response, Failure> {
+    async fn request(
+        &mut self,
+        savings: &[(&str, String)],
+        resumes: bool,
+    ) -> Result<Response, Failure> {
         let mut query = Vec::from_iter(self.patterns.iter().map(|it| ("topic", it.as_str())));
         query.push(("from", "latest"));
         if !self.options.prefix.is_empty() {
             query.push(("prefix", &self.options.prefix));
         }
+        query.extend(savings.iter().map(|(name, value)| (*name, value.as_str())));
         let mut request = self.remote.request(Method::GET, &["v1", "events"])?.query(&query);
-        if let Some(position) = self.resumes_at() {
+        let needs_all = self.options.has_tombstones && !resumes;
+        let position = if needs_all { Some(NOWHERE) } else { self.position.as_deref() };
+        if let Some(position) = position {
             request = request.header("last-event-id", position);
         }
-        if let Some(left_at) = self.left_at.filter(|_| self.resumes_at() != Some(NOWHERE))
-            && let Some(copy) = request.try_clone()
-        {
-            let resuming =
-                copy.query(&[("resume", format!("{}s", left_at.elapsed().as_secs() + 1))]);
-            match Stream::open_again(self.remote, resuming, Care::Vigilant).await {
-                // Version 0.5 doesn't know the parameter.
-                Err(error) if refusal(&error) == Some(StatusCode::BAD_REQUEST) => {}
-                result => return result,
-            }
-        }
+        self.has_all_tombstones = position == Some(NOWHERE);
         Stream::open_again(self.remote, request, Care::Vigilant).await
     }
 
@@ -172,15 +199,19 @@ impl<'a> Link<'a> {
         }
         // The consumer needn't know of the stream that only follows a vouch.
         let mut hides_restart = vouched.is_some();
-        let has_tombstones = self.resumes_at() == Some(NOWHERE);
+        self.is_in_run = false;
         loop {
             let item = tokio::select! {
                 item = stream.next() => item?,
                 members = &mut vouching, if self.is_live => return Ok(End::Vouched { members }),
-                () = self.doubt.notified(), if !has_tombstones => return Ok(End::Doubted),
+                () = self.doubt.notified(), if !self.has_all_tombstones => return Ok(End::Doubted),
             };
             match item {
                 Item::Lost(reason) => return Ok(End::Lost(reason)),
+                Item::Heartbeat if self.options.skips_renewals => {
+                    self.send(Input::Heartbeat).await?
+                }
+                Item::Heartbeat => {}
                 Item::Status(status, cluster) => {
                     if status.is_caught_up() {
                         self.problem = None;
@@ -204,16 +235,20 @@ impl<'a> Link<'a> {
     }
 
     fn input(&mut self, event: Event) -> Result<Option<Input>, Failure> {
+        let mut data: Value =
+            event.data.as_deref().map_or(Ok(Value::Null), serde_json::from_str)?;
+        // The view leaves out some changes, so the field would mislead those who read its output.
+        let together = data.as_object_mut().and_then(|fields| fields.remove("together"));
+        let is_together = together == Some(Value::Bool(true));
+        if data["key"].is_string() || event.kind.as_deref() == Some("restarted") {
+            self.is_in_run = is_together;
+        }
         // Every node accepts a position with a dot.
-        if let Some(id) = event.id
+        if let Some(id) = event.id.filter(|_| !self.is_in_run)
             && (id.contains('.') || self.position.as_ref().is_none_or(|it| !it.contains('.')))
         {
             self.position = Some(id);
         }
-        let Some(data) = event.data else { return Ok(None) };
-        let mut data: Value = serde_json::from_str(&data)?;
-        // The view leaves out some changes, so the field would mislead those who read its output.
-        let together = data.as_object_mut().and_then(|fields| fields.remove("together"));
         let is_wanted = data["key"].as_str().is_some_and(|it| it.starts_with(&self.options.prefix));
         let input = match event.kind.as_deref() {
             None if is_wanted => Some(Input::Value(Entry::parse(data)?)),
@@ -229,7 +264,6 @@ impl<'a> Link<'a> {
             Some("live") => Some(Input::Live),
             _ => None,
         };
-        let is_together = together == Some(Value::Bool(true));
         Ok(input.map(|input| if is_together { Input::Together(Box::new(input)) } else { input }))
     }
 

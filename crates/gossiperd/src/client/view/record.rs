@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use gossiper_net::MessageId;
 use tokio::time::Instant;
@@ -59,6 +60,11 @@ impl Record {
 
     pub(super) fn entry(&self) -> Option<&Arc<Entry>> {
         if let Content::Value(entry) = &self.content { Some(entry) } else { None }
+    }
+
+    /// The whole TTL of its value.
+    pub(super) fn ttl(&self) -> Option<Duration> {
+        self.entry()?.json["lifetime_ms"].as_u64().map(Duration::from_millis)
     }
 
     /// Nodes order changes by version and id. Without versions, only one publisher's changes have an order.

@@ -10,7 +10,10 @@
 //! - So is a value that a trusted node lacks without a newer tombstone, while the node has an older value in
 //!   that topic: the removal of the topic would have ended the older value, too.
 //! - The node ends the TTLs of the values that it has. The view ends the others.
+//! - Without renewals, keys with a TTL get some [`Grace`] when the view loses a current node.
 
+mod expiry;
+mod grace;
 mod lacking;
 mod resumption;
 
@@ -18,22 +21,18 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::time::Instant;
 
+use self::grace::Grace;
 use super::entry::{Entry, Removal};
 use super::input::{Input, Run};
 use super::lost::LostKeys;
 use super::record::{Content, Name, Record, Records};
 use super::trust::Trust;
-use super::{ClusterIds, Update};
+use super::{ClusterIds, Options, Update};
 use crate::remote::NodeState;
 
-/// While the view changes nodes, TTLs wait this long: the next node may have their renewals.
-const FAILOVER_WAIT: Duration = Duration::from_secs(2);
-/// The view looks for ended TTLs at most this often, because that takes a scan.
-const EXPIRY_STEP: Duration = Duration::from_millis(250);
 /// How far the clocks of the view and of a node may differ. Beyond it, new keys can be late.
 const CLOCK_TOLERANCE_MS: u64 = 60_000;
 
@@ -72,11 +71,14 @@ pub(super) struct State {
     /// The consumer has got [`Update::Live`], and no [`Update::Restarted`] since.
     has_said_live: bool,
     reports_tombstones: bool,
+    skips_renewals: bool,
+    grace: Grace,
 }
 
 impl State {
-    pub(super) fn new(reports_tombstones: bool) -> Self {
-        Self { reports_tombstones, ..Self::default() }
+    pub(super) fn new(options: &Options) -> Self {
+        let &Options { has_tombstones: reports_tombstones, skips_renewals, .. } = options;
+        Self { reports_tombstones, skips_renewals, ..Self::default() }
     }
 
     pub(super) fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
@@ -108,8 +110,7 @@ impl State {
     }
 
     /// Whether the view has kept a value that the node lacks, or has failed to resume, since the last call.
-    /// The node must then send
-    /// all its tombstones, because a stream leaves out those before its position.
+    /// The node must then send all its tombstones, because a stream leaves out those before its position.
     pub(super) fn take_doubt(&mut self) -> bool {
         mem::take(&mut self.has_doubt)
     }
@@ -126,7 +127,9 @@ impl State {
         let was_current = self.is_current();
         let is_tick = matches!(input, Input::Tick);
         let must_merge = self.take_in(input, now);
-        if (self.trust.judge(now) || must_merge) && self.trust.is_usable {
+        let has_more_trust = self.trust.judge(now);
+        let has_grace_ended = self.tend_grace(!is_tick, now);
+        if (must_merge || has_more_trust || has_grace_ended) && self.trust.is_usable {
             self.merge_all(now);
         }
         if self.is_caught_up() && self.recheck_at.is_some_and(|at| at <= now) {
@@ -184,7 +187,7 @@ impl State {
                 self.pass.has_all = true;
                 return true;
             }
-            Input::Tick => {}
+            Input::Heartbeat | Input::Tick => {}
             Input::Together(change) => self.pass.run.add(*change),
             change if self.pass.run.is_empty() => self.hear(change, now),
             change => {
@@ -196,6 +199,7 @@ impl State {
     }
 
     fn begin_pass(&mut self, now: Instant) {
+        self.begin_grace();
         if mem::take(&mut self.pass).has_all {
             self.live_until = Some(now);
         }
@@ -265,10 +269,12 @@ impl State {
             if order.is_some_and(|it| it.is_lt() || told.ends.is_none()) {
                 self.lost.suspect(name, now);
             }
+            if self.skips_renewals {
+                self.look_at(told.ends);
+            }
         }
         if !self.is_at_node(name) {
-            let ends = self.records.get(name).and_then(|it| it.ends);
-            self.next_end = self.next_end.into_iter().chain(ends).min();
+            self.look_at(self.records.get(name).and_then(|it| it.ends));
         }
     }
 
@@ -284,6 +290,10 @@ impl State {
         let value = held.as_ref().filter(|held| held.has_value());
         if value.is_some() && !self.pass.has_all {
             // Removals follow the first values, which may have replaced pointers to them.
+            return;
+        }
+        if removal.is_expiry() && self.grace.end_of(name) > Some(now) {
+            // The node may only have missed the renewals.
             return;
         }
         let order = held.as_ref().and_then(|held| told.compare(held));
@@ -321,6 +331,9 @@ impl State {
         had_ours: bool,
         is_change: bool,
     ) -> bool {
+        if held.is_some_and(|held| self.takes_as_renewal(told, held)) {
+            return true;
+        }
         let order = held.and_then(|held| told.compare(held));
         if held.is_none_or(Record::is_inferred) {
             if self.trust.is_trusted {
@@ -347,35 +360,6 @@ impl State {
         both.is_some_and(|(held, told)| Arc::ptr_eq(held, told))
     }
 
-    fn next_expiry(&self) -> Option<Instant> {
-        let at = self.next_end.filter(|_| self.trust.is_usable)?;
-        let live_until = self.live_until.filter(|_| !self.pass.has_all);
-        Some(live_until.map_or(at, |until| at.max(until + FAILOVER_WAIT)))
-    }
-
-    fn postpone_end(&mut self, name: &Name, now: Instant) {
-        let Some(held) = self.records.get(name) else { return };
-        let Some(entry) = held.entry().cloned() else { return };
-        let ends = held.ends.max(Some(now + FAILOVER_WAIT));
-        let record = Record { ends, content: Content::Value(entry), ..**held };
-        self.records.insert(name, Arc::new(record));
-        self.next_end = self.next_end.into_iter().chain(ends).min();
-    }
-
-    /// Ends the TTLs whose end no node will report.
-    fn expire(&mut self, now: Instant) {
-        let own =
-            self.records.iter().filter(|(name, it)| it.ends.is_some() && !self.is_at_node(name));
-        let (ended, running): (Vec<_>, Vec<_>) =
-            own.map(|it| (it.0.clone(), it.1.clone())).partition(|(_, it)| it.ends <= Some(now));
-        let next_end = running.iter().filter_map(|(_, it)| it.ends).min();
-        self.next_end = next_end.map(|at| at.max(now + EXPIRY_STEP));
-        for (name, held) in ended {
-            let entry = held.entry().expect("only a node's value has a TTL");
-            self.infer_end(&name, &held, Removal::expiry(entry));
-        }
-    }
-
     fn infer_end(&mut self, name: &Name, held: &Record, removal: Removal) {
         self.store(name, Arc::new(Record { ends: None, content: Content::InferredEnd, ..*held }));
         self.updates.push_back(Update::Removed(removal));
@@ -383,6 +367,9 @@ impl State {
 
     fn store(&mut self, name: &Name, record: Arc<Record>) {
         let old = self.records.insert(name, record.clone());
+        if old.as_ref().and_then(|old| old.ttl()) != record.ttl() {
+            self.grace.end(name);
+        }
         if !record.has_value() && self.pass.records.get(name).is_some_and(|it| !it.has_value()) {
             self.pass.records.remove(name);
         }

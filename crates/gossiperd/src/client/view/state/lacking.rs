@@ -37,7 +37,9 @@ impl State {
                 && (is_recent || self.lost.has(name))
                 && oldest.get(&*name.0).is_some_and(|&(version, _)| Some(version) < held.version)
         };
-        let lacking = self.records.iter().filter(|(name, it)| it.has_value() && is_lacking(name));
+        let lacking = self.records.iter().filter(|(name, it)| {
+            it.has_value() && is_lacking(name) && self.grace.end_of(name) <= Some(now)
+        });
         let (kept, ended): (BTreeMap<_, _>, BTreeMap<_, _>) = lacking
             .map(|it| (it.0.clone(), it.1.clone()))
             .partition(|(name, it)| is_lost(name, it));

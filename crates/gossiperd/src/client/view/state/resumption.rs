@@ -1,14 +1,16 @@
 //! Completes a pass whose node has left out the values that the view already has.
 
-use super::{Name, Pass, State};
+use super::{Name, Pass, Record, State};
 
 impl State {
     /// If the view's values that the node hasn't mentioned have this digest, they count as sent.
     pub(super) fn resume(&mut self, digest: u64) {
         let Pass { records, damaged, .. } = &self.pass;
         let is_unmentioned = |name: &Name| !records.contains_key(name) && !damaged.contains(name);
+        // Without renewals, the ids of values with a TTL are out of date, so the node sends all of those.
+        let is_exact = |it: &Record| it.has_value() && !(self.skips_renewals && it.ends.is_some());
         let kept = Vec::from_iter(
-            self.records.iter().filter(|(name, it)| it.has_value() && is_unmentioned(name)),
+            self.records.iter().filter(|(name, it)| is_exact(it) && is_unmentioned(name)),
         );
         let parts = kept.iter().filter_map(|(_, it)| Some(it.id?.digest(it.version.unwrap_or(0))));
         if parts.fold(0, u64::wrapping_add) != digest {

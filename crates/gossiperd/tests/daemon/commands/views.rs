@@ -1,0 +1,201 @@
+//! What the views of `watch` and `sync` get on the wire, and how they follow new credentials.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::{mem, thread};
+
+use crate::skip;
+use crate::support::{Cluster, GOSSIPERD, Node, Process, start, wait_until};
+use crate::upgrade::{LATEST, daemon_of};
+
+/// Forwards connections to a node, and records what the node sends.
+#[derive(Clone)]
+struct Relay {
+    url: String,
+    shared: Arc<Mutex<Shared>>,
+}
+
+#[derive(Default)]
+struct Shared {
+    node: String,
+    clients: Vec<TcpStream>,
+    received: Vec<u8>,
+}
+
+impl Relay {
+    fn new(node: &Node) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let relay = Self { url, shared: Arc::default() };
+        relay.switch_to(node);
+        let copy = relay.clone();
+        thread::spawn(move || listener.incoming().flatten().for_each(|it| _ = copy.forward(it)));
+        relay
+    }
+
+    fn forward(&self, mut client: TcpStream) -> io::Result<()> {
+        let mut shared = self.shared.lock().unwrap();
+        let mut node = TcpStream::connect(&shared.node)?;
+        shared.clients.push(client.try_clone()?);
+        let (mut from, mut to, shared) =
+            (client.try_clone()?, node.try_clone()?, self.shared.clone());
+        thread::spawn(move || (io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both)));
+        thread::spawn(move || {
+            let mut buffer = [0; 4096];
+            while let Ok(count @ 1..) = node.read(&mut buffer) {
+                let mut shared = shared.lock().unwrap();
+                if client.write_all(&buffer[..count]).is_ok() {
+                    shared.received.extend(&buffer[..count]);
+                }
+            }
+            _ = client.shutdown(Shutdown::Both);
+        });
+        Ok(())
+    }
+
+    /// Cuts all connections, and forgets what they have carried.
+    fn switch_to(&self, node: &Node) {
+        let next = Shared { node: node.api.0.clone(), ..Shared::default() };
+        let mut shared = self.shared.lock().unwrap();
+        mem::replace(&mut *shared, next)
+            .clients
+            .iter()
+            .for_each(|it| _ = it.shutdown(Shutdown::Both));
+    }
+
+    /// How often the node has sent this text.
+    fn count(&self, text: &str) -> usize {
+        String::from_utf8_lossy(&self.shared.lock().unwrap().received).matches(text).count()
+    }
+}
+
+/// Sends a request such as `PUT k?lifetime=1h&` to a key of the topic `t`, and waits until two nodes have the change.
+fn write(node: &Node, request: &str, value: &str) {
+    let request = request.replacen(' ', " /v1/topics/t/keys/", 1);
+    node.api.expect(200, &format!("{request}reach=2&timeout=100s"), value);
+}
+
+#[test]
+fn an_agent_fails_over_with_only_what_it_has_missed() {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes(2, &[]);
+    for request in ["PUT unchanged?", "PUT ancient?", "DELETE ancient?", "PUT gone?", "PUT k?"] {
+        write(&nodes[0], request, "1");
+    }
+    let (relay, folder) = (Relay::new(&nodes[0]), cluster.path("web"));
+    fs::create_dir(&folder).unwrap();
+    let (_agent, _) = start(&["sync", "t", &folder, "--url", &relay.url]);
+    let file = |name: &str| fs::read_to_string(format!("{folder}/{name}")).ok();
+    wait_until("it has its files", || file("k").is_some() && file("gone").is_some());
+    assert!(relay.count(r#""key":"ancient""#) > 0);
+
+    relay.switch_to(&nodes[1]);
+    write(&nodes[1], "DELETE gone?", "");
+    write(&nodes[1], "PUT k?", "2");
+    wait_until("it has the changes", || file("k").unwrap() == "2" && file("gone").is_none());
+    assert!(relay.count("event: resumed") > 0);
+    assert_eq!(relay.count(r#""key":"unchanged""#), 0);
+    assert_eq!(file("unchanged").unwrap(), "1");
+}
+
+/// Returns how often `watch --no-renewals` gets a key that is renewed once, and after a failover, another key.
+fn watch_without_renewals(program: &str) -> [usize; 2] {
+    let cluster = Cluster::new();
+    let nodes = cluster.nodes_of(program, 2, &[]);
+    write(&nodes[0], "PUT held?lifetime=1h&", "v");
+    write(&nodes[0], "PUT unchanged?", "v");
+    let relay = Relay::new(&nodes[0]);
+    let (_watch, mut lines) =
+        start(&["watch", "t", "--changes", "--no-renewals", "--url", &relay.url]);
+    assert!(lines.by_ref().take(2).eq(["t held=v", "t unchanged=v"]));
+    wait_until("the view has all values", || relay.count("event: live") > 0);
+    write(&nodes[0], "PUT held?lifetime=1h&", "v");
+    write(&nodes[0], "PUT k?", "1");
+    assert_eq!(lines.next().unwrap(), "t k=1");
+    let renewed = relay.count(r#""key":"held""#);
+
+    relay.switch_to(&nodes[1]);
+    write(&nodes[1], "PUT k?", "2");
+    assert_eq!(lines.next().unwrap(), "t k=2");
+    write(&nodes[1], "DELETE held?", "");
+    assert_eq!(lines.next().unwrap(), "t held removed");
+    [renewed, relay.count(r#""key":"unchanged""#)]
+}
+
+#[test]
+fn watch_resumes_and_can_do_without_renewals() {
+    assert_eq!(watch_without_renewals(GOSSIPERD), [1, 0]);
+}
+
+#[test]
+#[ignore = "needs GOSSIPERD_0_5_0; .ci/run builds it"]
+fn watch_gets_everything_from_released_nodes() {
+    assert!(watch_without_renewals(&daemon_of(LATEST)).iter().all(|&count| count > 0));
+}
+
+const CERTIFICATES: &str = "
+    new() { name=$1; shift; openssl req -x509 -nodes -days 1 -newkey ed25519 -subj /CN=$name \
+        -addext subjectAltName=IP:127.0.0.1 -keyout $name.key -out $name.crt \"$@\"; }
+    new ca -addext basicConstraints=CA:TRUE
+    new node -addext basicConstraints=CA:FALSE -CA ca.crt -CAkey ca.key";
+
+#[test]
+fn watch_outlasts_a_rotation_of_its_ca_and_its_token_but_not_a_revocation() {
+    if !skip::has_programs(&["openssl"]) {
+        return;
+    }
+    let cluster = Cluster::new();
+    let rotate = |token: &str| {
+        let mut command = Command::new("sh");
+        let made = command.args(["-ec", CERTIFICATES]).current_dir(cluster.path("")).output();
+        assert!(made.as_ref().unwrap().status.success(), "{made:?}");
+        cluster.write("token", token);
+    };
+    let hand_over =
+        |name: &str| fs::copy(cluster.path(name), cluster.path(&format!("own.{name}"))).unwrap();
+    rotate("old");
+    _ = ["token", "ca.crt"].map(hand_over);
+    let [certificate, key, token] = ["node.crt", "node.key", "token"].map(|it| cluster.path(it));
+    let node =
+        cluster.node("a", &["--tls-cert", &certificate, "--tls-key", &key, "--token-file", &token]);
+    let command = |words: &str| {
+        let mut command = Command::new(GOSSIPERD);
+        command.args(words.split(' ')).arg(format!("--url=https://{}", node.api.0));
+        command
+            .args(["--token-file=own.token", "--ca-file=own.ca.crt"])
+            .current_dir(cluster.path(""));
+        command
+    };
+    let set = |value: &str| {
+        assert!(command(&format!("set t k {value}")).output().unwrap().status.success())
+    };
+    let watch = |words: &str, log: &str| {
+        let mut command = command(words);
+        command.stdout(Stdio::piped()).stderr(File::create(cluster.path(log)).unwrap());
+        let mut process = Process(command.spawn().unwrap());
+        let lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
+        (process, lines.map(Result::unwrap))
+    };
+    let logged = |text: &str| fs::read_to_string(cluster.path("watch.log")).unwrap().contains(text);
+    set("1");
+    let (_process, mut lines) = watch("watch t --changes --timeout=100s", "watch.log");
+    assert_eq!(lines.next().unwrap(), "t k=1");
+
+    rotate("new");
+    node.reload();
+    wait_until("it has refused the certificate", || logged("--ca-file names the authority"));
+    hand_over("ca.crt");
+    wait_until("the node has refused the token", || logged("this isn't the API's token"));
+    hand_over("token");
+    set("2");
+    assert_eq!(lines.next().unwrap(), "t k=2");
+
+    let (mut impatient, mut lines) = watch("watch t --wait --timeout=1s", "impatient.log");
+    assert_eq!(lines.next().unwrap(), "t k=2");
+    cluster.write("token", "# revoked");
+    node.reload();
+    assert!(!impatient.0.wait().unwrap().success());
+}
