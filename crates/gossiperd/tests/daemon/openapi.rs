@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use crate::support::{Api, Cluster};
+use crate::support::{Api, Cluster, Events};
 
 struct Description(Value);
 
@@ -72,7 +72,7 @@ impl Description {
     /// A query with all parameters of an operation. `after` would leave the page empty.
     fn query(&self, operation: &Value) -> String {
         let all = operation["parameters"].as_array().unwrap().iter().map(|it| self.resolve(it));
-        // These need an earlier answer, or `from=latest`.
+        // These need an earlier answer, or `from=latest`. The test of watches has the last two.
         let is_left_out =
             |it: &Value| ["after", "resume", "renewals"].iter().any(|name| it["name"] == *name);
         let pairs = all.filter(|it| it["in"] == "query" && !is_left_out(it)).map(|it| {
@@ -151,4 +151,58 @@ fn the_description_matches_the_routes_and_their_answers() {
     assert_eq!([forget(), forget()], [200, 404]);
     let leave = |request| description.call(api, &paths["/v1/leave"]["post"], request, "");
     assert_eq!(["POST /v1/leave", "POST /v1/leave?force=true"].map(leave), [409, 200]);
+}
+
+#[test]
+fn the_description_matches_the_parameters_and_events_of_a_watch() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (api, description) = (&node.api, Description(node.api.get("/v1/openapi.json")));
+    for (path, topic, query) in
+        [("/v1/topics/{topic}/events", "one", ""), ("/v1/events", "other", "&topic=other")]
+    {
+        let operation = &description.0["paths"][path]["get"];
+        let write = |request: &str| {
+            api.expect(200, &request.replacen(' ', &format!(" /v1/topics/{topic}/keys/"), 1), "v");
+        };
+        // Returns the events up to `live`, and the last position.
+        let watch = |parameters: Value, headers: &str, then: &[&str]| {
+            let mut request = format!("GET {}?from=latest{query}", path.replace("{topic}", topic));
+            for (name, value) in parameters.as_object().unwrap() {
+                let all = operation["parameters"].as_array().unwrap().iter();
+                let found = all.map(|it| description.resolve(it)).find(|it| it["name"] == **name);
+                description.check(&found.unwrap()["schema"], value);
+                request = format!("{request}&{name}={}", value.to_string().trim_matches('"'));
+            }
+            let (status, reader) = api.send(&request, headers, b"").unwrap();
+            assert_eq!(status, 200, "{request}");
+            let schemas =
+                &operation["responses"]["200"]["content"]["text/event-stream"]["x-events"];
+            let (mut seen, mut position) = (Vec::new(), String::new());
+            for event in Events::of(reader) {
+                let kind = if event.kind.is_empty() { "message" } else { &event.kind };
+                description.check(&schemas[kind], &event.data);
+                seen.push(format!("{kind} {}", event.data["key"].as_str().unwrap_or_default()));
+                if kind == "live" {
+                    position = event.id.clone();
+                    then.iter().copied().for_each(write);
+                }
+                if (kind == "live" && then.is_empty()) || event.data["key"] == "last" {
+                    break;
+                }
+            }
+            (Vec::from_iter(seen.iter().map(|it| it.trim_end())).join(", "), position)
+        };
+        ["PUT same", "PUT gone"].into_iter().for_each(write);
+        let (_, position) = watch(json!({ "status": true }), "", &[]);
+        ["DELETE gone", "PUT held?lifetime=1h"].into_iter().for_each(write);
+        let (seen, _) = watch(
+            json!({ "resume": "1s", "renewals": false }),
+            &format!("Last-Event-ID: {position}\r\n"),
+            &["PUT held?lifetime=1h", "PUT last"],
+        );
+        // A key that ends in the second in which the stream begins can come twice.
+        let seen = seen.replace("held, removed gone", "held");
+        assert_eq!(seen, "restarted, removed gone, message held, resumed, live, message last");
+    }
 }

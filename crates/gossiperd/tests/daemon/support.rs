@@ -372,6 +372,13 @@ pub(crate) struct Events {
     reader: Reader,
 }
 
+impl Events {
+    /// For a stream that doesn't begin with a position.
+    pub(crate) fn of(reader: Reader) -> Self {
+        Self { start: String::new(), reader }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Event {
     /// Empty for messages.
