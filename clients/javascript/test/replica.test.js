@@ -1,6 +1,7 @@
 // The rules of views and `latest()`, without nodes and without waiting.
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
@@ -31,69 +32,152 @@ async function reloaded(memory, renewals) {
   return replica;
 }
 
+/** Returns the replica, and the values that it has delivered. */
+async function play(steps) {
+  const values = new Map();
+  let [replica, now, isOld] = [new Replica(["t"], "", () => {}), performance.now(), false];
+  const handle = (kind, data) => {
+    for (const { key, payload } of replica.handle({ id: "", kind, data }, now)) {
+      if (payload) values.set(key, payload);
+      else values.delete(key);
+    }
+  };
+  for (const step of steps) {
+    const [kind, ...words] = step.replace(/ \+$/, "").split(" ");
+    const together = step.endsWith(" +");
+    if (kind === "has") {
+      assert.deepEqual([...values].map((it) => it.join("=")).sort(), words, step);
+    } else if (kind === "current" || kind === "stale") {
+      assert.equal(replica.isCurrent, kind === "current", step);
+    } else if (kind === "lost_keys") {
+      assert.deepEqual(
+        replica.lost.names.map(([, key]) => key),
+        words,
+        step,
+      );
+    } else if (kind === "reload") {
+      replica = await reloaded(
+        { ...replica.memory, ...(words[0] && { cluster: [] }) },
+        replica.renewals,
+      );
+    } else if (kind === "no_renewals") {
+      replica = new Replica(["t"], "", () => {}, undefined, false);
+    } else if (kind === "doubt") {
+      assert.ok(replica.hasDoubt);
+    } else if (kind === "beat") {
+      handle("heartbeat");
+    } else if (kind === "resumed") {
+      const digest = digestOf(words.map((version) => ({ data: dataOf(["k", version]) })));
+      handle(kind, { digest: digest.toString(16) });
+    } else if (kind === "connect" || kind === "status") {
+      const counts = words.find((it) => it.includes("/")) ?? "3/3";
+      const [members_up, members] = counts.split("/").map(Number);
+      const cluster = /of=(.*)/.exec(step)?.[1].split(",");
+      const data = { status: words[0], members_up, members, cluster };
+      isOld = words[0] === "unknown";
+      if (kind === "connect") handle("connected", isOld ? UNKNOWN : statusOfEvent(data));
+      if (!isOld) handle("status", data);
+    } else if (kind === "wait") {
+      now += words[0] * 1000;
+      handle("tick");
+    } else if (kind === "set") {
+      handle("message", { ...dataOf(words, isOld), payload: words[1], together });
+    } else if (kind === "removed" || kind === "expired") {
+      handle("removed", { ...dataOf(words), reason: kind, together });
+    } else if (kind === "dropped") {
+      handle("removed", { ...dataOf([words[0]]), version: Number(words[1]) });
+    } else if (kind === "damaged") {
+      handle("truncated", dataOf(words));
+    } else {
+      handle(kind);
+    }
+  }
+  return { replica, values };
+}
+
 const cases = readFileSync(`${PACKAGE}../replica-cases.txt`, "utf8").trim().split("\n\n").slice(1);
 for (const [title, ...steps] of cases.map((block) => block.split(/; |\n/))) {
-  test(title, async () => {
-    const values = new Map();
-    let [replica, now, isOld] = [new Replica(["t"], "", () => {}), performance.now(), false];
-    const handle = (kind, data) => {
-      for (const { key, payload } of replica.handle({ id: "", kind, data }, now)) {
-        if (payload) values.set(key, payload);
-        else values.delete(key);
-      }
-    };
-    for (const step of steps) {
-      const [kind, ...words] = step.replace(/ \+$/, "").split(" ");
-      const together = step.endsWith(" +");
-      if (kind === "has") {
-        assert.deepEqual([...values].map((it) => it.join("=")).sort(), words, step);
-      } else if (kind === "current" || kind === "stale") {
-        assert.equal(replica.isCurrent, kind === "current", step);
-      } else if (kind === "lost_keys") {
-        assert.deepEqual(
-          replica.lost.names.map(([, key]) => key),
-          words,
-          step,
-        );
-      } else if (kind === "reload") {
-        replica = await reloaded(
-          { ...replica.memory, ...(words[0] && { cluster: [] }) },
-          replica.renewals,
-        );
-      } else if (kind === "no_renewals") {
-        replica = new Replica(["t"], "", () => {}, undefined, false);
-      } else if (kind === "doubt") {
-        assert.ok(replica.hasDoubt);
-      } else if (kind === "beat") {
-        handle("heartbeat");
-      } else if (kind === "resumed") {
-        const digest = digestOf(words.map((version) => ({ data: dataOf(["k", version]) })));
-        handle(kind, { digest: digest.toString(16) });
-      } else if (kind === "connect" || kind === "status") {
-        const counts = words.find((it) => it.includes("/")) ?? "3/3";
-        const [members_up, members] = counts.split("/").map(Number);
-        const cluster = /of=(.*)/.exec(step)?.[1].split(",");
-        const data = { status: words[0], members_up, members, cluster };
-        isOld = words[0] === "unknown";
-        if (kind === "connect") handle("connected", isOld ? UNKNOWN : statusOfEvent(data));
-        if (!isOld) handle("status", data);
-      } else if (kind === "wait") {
-        now += words[0] * 1000;
-        handle("tick");
-      } else if (kind === "set") {
-        handle("message", { ...dataOf(words, isOld), payload: words[1], together });
-      } else if (kind === "removed" || kind === "expired") {
-        handle("removed", { ...dataOf(words), reason: kind, together });
-      } else if (kind === "dropped") {
-        handle("removed", { ...dataOf([words[0]]), version: Number(words[1]) });
-      } else if (kind === "damaged") {
-        handle("truncated", dataOf(words));
-      } else {
-        handle(kind);
-      }
-    }
-  });
+  test(title, () => play(steps));
 }
+
+// A view stays at each node for this many seconds.
+const VISIT = 8;
+
+/**
+ * Yields the nodes of some failovers. A key has its version, and when its value ends: 0 for a
+ * removal, and `Infinity` without a TTL.
+ */
+function* history(seed) {
+  let [log, version, draws] = [[], 0, 0];
+  const below = (count) => createHash("md5").update(`${seed} ${draws++}`).digest()[0] % count;
+  const pick = (choices) => choices[below(choices.length)];
+  for (let now = 0, end = (2 + below(6)) * VISIT; now < end; now += VISIT) {
+    // A restore from a backup.
+    if (below(7) === 0) log = log.slice(0, -1 - below(5));
+    for (let count = below(5); count > 0; count--) {
+      const ends = pick([Infinity, Infinity, 0, now + (1 + below(3)) * VISIT - 1]);
+      // A change without a key removes the topic.
+      log.push({ version: ++version, key: pick([..."abcdabcdabcd", undefined]), ends });
+    }
+    const isPartitioned = below(3) === 0;
+    const known = log.filter((_, at) => !isPartitioned || at < log.length - 8 || below(2) === 0);
+    const keys = new Map();
+    for (const change of known) {
+      if (change.key) keys.set(change.key, change);
+      else keys.clear();
+    }
+    const state = pick(["caught_up", "caught_up", "isolated", "catching_up"]);
+    yield { state, now, keys: [...keys.values()], known: known.map((it) => it.version) };
+  }
+}
+
+function stepOf({ key, version, ends }, now) {
+  if (ends <= now) return `${ends ? "expired" : "removed"} ${key} ${version}`;
+  return `set ${key} ${version}${ends < Infinity ? ` ttl=${ends - now}` : ""}`;
+}
+
+/** A view that resumes doesn't get the versions that it has `seen`. */
+function connection({ state, now, keys }, seen) {
+  const isSeen = (it) => seen?.includes(it.version);
+  const changes = keys.filter((it) => !isSeen(it)).map((it) => stepOf(it, now));
+  const kept = keys.filter((it) => isSeen(it) && it.ends > now).map((it) => it.version);
+  const resumed = seen ? [["resumed", ...kept].join(" ")] : [];
+  return ["lost", `connect ${state} of=c`, "restarted", ...changes, ...resumed, "live"];
+}
+
+test("a resumed view equals a freshly loaded one", async () => {
+  const outcome = async (steps) => {
+    const { replica, values } = await play(steps);
+    const lost = replica.lost.names.map(([, key]) => key).sort();
+    return { values, isCurrent: replica.isCurrent, lost };
+  };
+  let [resumptions, fallbacks] = [0, 0];
+  for (let seed = 0; seed < Number(process.env.SEEDS ?? 150); seed++) {
+    const [resuming, loading] = [[], []];
+    let seen;
+    for (const node of history(seed)) {
+      const [full, end] = [connection(node), node.now + VISIT];
+      const ended = node.keys.filter((it) => node.now < it.ends && it.ends <= end);
+      const wait = `wait ${VISIT / 2}`;
+      const stay = [wait, ...ended.map((it) => stepOf(it, end)), wait];
+      resuming.push(...connection(node, seen));
+      if (seen && (await play(resuming)).replica.hasDoubt) {
+        resuming.push(...full);
+        fallbacks++;
+      } else if (seen?.length) resumptions++;
+      resuming.push(...stay);
+      loading.push(...full, ...stay);
+      seen = node.known;
+      const [resumed, steps] = [await outcome(resuming), resuming.join("; ")];
+      assert.deepEqual(resumed, await outcome(loading), steps);
+      if (node.state !== "caught_up") continue;
+      const fresh = await outcome([...full, ...stay]);
+      const differing = [..."abcd"].filter((it) => resumed.values.get(it) !== fresh.values.get(it));
+      assert.deepEqual([resumed.isCurrent, resumed.lost], [!differing.length, differing], steps);
+    }
+  }
+  assert.ok(resumptions > fallbacks && fallbacks > 0);
+});
 
 test("a kept key costs a scan only when the oldest value changes", (t) => {
   const replica = new Replica(["t"], "", () => {});

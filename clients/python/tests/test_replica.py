@@ -1,5 +1,8 @@
 """The rules of views and `latest()`, without nodes and without waiting."""
 
+import itertools
+import math
+import os
 import random
 import re
 import time
@@ -122,6 +125,74 @@ def test_a_replica_names_each_key_in_which_it_differs_from_a_caught_up_node(tmp_
         assert (replica.lost.names, replica.is_current) == (differing, not differing), "; ".join(
             steps
         )
+
+
+# A view stays at each node for this many seconds.
+VISIT = 8
+
+
+def history(dice):
+    """Yields the nodes of some failovers: each one's state, time, keys, and known versions.
+
+    A key has its version, and when its value ends: 0 for a removal, and `inf` without a TTL.
+    """
+    log, versions = [], itertools.count(1)
+    for now in range(0, dice.randint(2, 7) * VISIT, VISIT):
+        if dice.random() < 0.15:
+            del log[-dice.randint(1, 5) :]  # A restore from a backup.
+        for _ in range(dice.randrange(5)):
+            ends = dice.choice([math.inf, math.inf, 0, now + dice.randint(1, 3) * VISIT - 1])
+            # A change without a key removes the topic.
+            log.append((next(versions), dice.choice([*"abcd" * 3, None]), ends))
+        is_partitioned = dice.random() < 0.3
+        known = log[:-8] + [it for it in log[-8:] if not is_partitioned or dice.random() < 0.5]
+        keys = {}
+        for version, key, ends in known:
+            keys = keys | {key: (version, ends)} if key else {}
+        state = dice.choice(["caught_up", "caught_up", "isolated", "catching_up"])
+        yield state, now, keys, {version for version, _, _ in known}
+
+
+def step_of(key, version, ends, now):
+    if ends <= now:
+        return f"{'expired' if ends else 'removed'} {key} {version}"
+    return f"set {key} {version}" + (f" ttl={ends - now}" if ends < math.inf else "")
+
+
+def connection(state, now, keys, seen=None):
+    """A view that resumes doesn't get the versions that it has `seen`."""
+    steps = ["lost", f"connect {state} of=c", "restarted"]
+    steps += [step_of(key, *it, now) for key, it in keys.items() if it[0] not in (seen or ())]
+    if seen is not None:
+        kept = [str(version) for version, ends in keys.values() if version in seen and ends > now]
+        steps.append(" ".join(["resumed", *kept]))
+    return [*steps, "live"]
+
+
+def test_a_resumed_view_equals_a_freshly_loaded_one(tmp_path):
+    def outcome(steps):
+        replica, values = play(steps, tmp_path)
+        return values, replica.is_current, {key for _, key in replica.lost.names}
+
+    resumptions = fallbacks = 0
+    for seed in range(int(os.environ.get("SEEDS", 150))):
+        resuming, loading, seen = [], [], None
+        for state, now, keys, known in history(random.Random(seed)):
+            full, end = connection(state, now, keys), now + VISIT
+            ended = [step_of(key, *it, end) for key, it in keys.items() if now < it[1] <= end]
+            stay = [f"wait {VISIT // 2}", *ended, f"wait {VISIT // 2}"]
+            resuming += connection(state, now, keys, seen)
+            if seen is not None and play(resuming, tmp_path)[0].has_doubt:
+                resuming, fallbacks = resuming + full, fallbacks + 1
+            elif seen:
+                resumptions += 1
+            resuming, loading, seen = resuming + stay, loading + full + stay, known
+            values, is_current, lost = resumed = outcome(resuming)
+            assert resumed == outcome(loading), "; ".join(resuming)
+            if state == "caught_up":
+                differing = {key for key, _ in values.items() ^ outcome(full + stay)[0].items()}
+                assert (is_current, lost) == (not differing, differing), "; ".join(resuming)
+    assert resumptions > fallbacks > 0
 
 
 def test_tombstones_are_bounded():
