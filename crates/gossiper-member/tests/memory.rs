@@ -18,6 +18,8 @@ const COUNT: u64 = 12_000;
 const TIME_MS: u64 = 1_800_000_000_000;
 /// The protocol core adds this to each message of a running node, once the log is open.
 const CORE_BYTES: u64 = 27;
+/// The largest item is a topic with one key.
+const ITEM_BYTES_MAX: u64 = 1_000;
 /// A few segments.
 const FIXED_BYTES: u64 = 200_000;
 
@@ -85,6 +87,7 @@ fn a_start_takes_little_more_than_running_and_the_estimate_is_close() {
             start(|writer| messages(workload).for_each(|(id, it)| writer.add(id, it, now().at)));
         println!("{title}: {:?}", figures.map(|bytes| bytes / COUNT));
         let is_close = (running * 9 / 10..running * 7 / 5).contains(&estimate);
+        assert!(running / COUNT <= ITEM_BYTES_MAX, "{title}");
         faults.extend((peak > running * 13 / 10 + FIXED_BYTES || !is_close).then_some(title));
     }
     assert_eq!(faults, [""; 0]);

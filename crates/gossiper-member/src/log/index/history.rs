@@ -88,35 +88,34 @@ impl Keyed for Conditional {
     }
 }
 
-/// Sorted entries about messages. An entry outlasts its message until a sweep finds it, because a message
+/// The search for entries whose messages are gone. An entry outlasts its message until a sweep finds it, because a message
 /// that goes doesn't say which key it had.
-#[derive(Debug)]
-struct Swept<T> {
-    entries: PackedSet<T>,
-    /// The last entry that a sweep has looked at.
-    last: Option<T>,
+#[derive(Debug, Default)]
+struct Sweep {
+    /// How many messages have gone since the last sweep.
+    gone: usize,
+    /// The last entries that it has looked at.
+    earlier: Option<Earlier>,
+    conditional: Option<Conditional>,
 }
 
-impl<T> Default for Swept<T> {
-    fn default() -> Self {
-        Self { entries: PackedSet::default(), last: None }
+/// Looks at the entries after the `last` one, and drops those that are stale.
+fn sweep_after<T: Keyed<Key = T> + Ord + Copy>(
+    entries: &mut PackedSet<T>,
+    last: &mut Option<T>,
+    count: usize,
+    is_stale: impl Fn(&T) -> bool,
+) {
+    let rest = entries.from(last.as_ref().map_or(Unbounded, Excluded));
+    let mut stale = Vec::new();
+    for (&entry, _) in rest.chain(entries.iter()).take(count.min(entries.len())) {
+        *last = Some(entry);
+        if is_stale(&entry) {
+            stale.push(entry);
+        }
     }
-}
-
-impl<T: Keyed<Key = T> + Ord + Copy> Swept<T> {
-    /// Looks at the next entries, and drops those that are stale.
-    fn sweep(&mut self, count: usize, is_stale: impl Fn(&T) -> bool) {
-        let rest = self.entries.from(self.last.as_ref().map_or(Unbounded, Excluded));
-        let mut stale = Vec::new();
-        for (&entry, _) in rest.chain(self.entries.iter()).take(count.min(self.entries.len())) {
-            self.last = Some(entry);
-            if is_stale(&entry) {
-                stale.push(entry);
-            }
-        }
-        for entry in &stale {
-            self.entries.remove(entry);
-        }
+    for entry in &stale {
+        entries.remove(entry);
     }
 }
 
@@ -132,10 +131,10 @@ impl<T: Keyed<Key = T> + Ord + Copy> Swept<T> {
 /// doesn't decide, and `conditional` every visible conditional write.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    earlier: Swept<Earlier>,
-    conditional: Swept<Conditional>,
-    /// How many messages have gone since the last sweep.
-    gone: usize,
+    earlier: PackedSet<Earlier>,
+    conditional: PackedSet<Conditional>,
+    /// `None` until a message goes, which keeps small topics small.
+    sweep: Option<Box<Sweep>>,
     previous: PackedSet<Previous>,
     replacers: PackedSet<(Position, KeyHash)>,
 }
@@ -143,13 +142,13 @@ pub(crate) struct History {
 impl History {
     /// Lists a change that has lost, or was replaced.
     pub(crate) fn add(&mut self, change: Earlier) {
-        self.earlier.entries.add(change);
+        self.earlier.add(change);
     }
 
     /// The listed changes of a key up to a version, the highest version first. Some may be gone.
     pub(crate) fn earlier(&self, key: KeyHash, upto: Version) -> impl Iterator<Item = &Earlier> {
         let end = Earlier { key, version: upto, position: Position::END };
-        self.earlier.entries.back_from(&end).take_while(move |it| it.key == key)
+        self.earlier.back_from(&end).take_while(move |it| it.key == key)
     }
 
     /// The next few changes that lie between an earlier change and the one that decides its key, in the order of their
@@ -157,7 +156,7 @@ impl History {
     pub(crate) fn between(&self, change: Earlier, messages: &Messages) -> Vec<Earlier> {
         let rank = |it: &Earlier| Some((it.version, messages.id(it.position)?));
         let first = Earlier { position: Position::START, ..change };
-        let next = self.earlier.entries.from(Included(&first)).map(|(it, _)| *it).take(BETWEEN_MAX);
+        let next = self.earlier.from(Included(&first)).map(|(it, _)| *it).take(BETWEEN_MAX);
         let mut later =
             Vec::from_iter(next.filter(|it| it.key == change.key && rank(it) > rank(&change)));
         later.sort_unstable_by_key(rank);
@@ -166,21 +165,23 @@ impl History {
 
     /// The listed changes of all keys. Some may be gone.
     pub(crate) fn all_earlier(&self) -> impl Iterator<Item = &Earlier> {
-        self.earlier.entries.iter().map(|(earlier, _)| earlier)
+        self.earlier.iter().map(|(earlier, _)| earlier)
     }
 
     /// The message of a change is gone.
     pub(crate) fn on_gone(&mut self) {
-        self.gone += 1;
+        self.sweep.get_or_insert_default().gone += 1;
     }
 
     /// Drops entries whose messages are gone. The work is in proportion to how many have gone.
     pub(crate) fn sweep(&mut self, messages: &Messages) {
-        if self.gone > 0 {
-            let count = SWEEP_EACH * mem::take(&mut self.gone);
-            self.earlier.sweep(count, |it| messages.id(it.position).is_none());
-            self.conditional.sweep(count, |it| messages.id(it.position).is_none());
-        }
+        let Some(Sweep { gone: gone @ 1.., earlier, conditional }) = self.sweep.as_deref_mut()
+        else {
+            return;
+        };
+        let (count, is_gone) = (SWEEP_EACH * mem::take(gone), |at| messages.id(at).is_none());
+        sweep_after(&mut self.earlier, earlier, count, |it| is_gone(it.position));
+        sweep_after(&mut self.conditional, conditional, count, |it| is_gone(it.position));
     }
 
     /// Notes the condition of a visible change, if it has one. Returns whether it is in a conflict.
@@ -192,7 +193,7 @@ impl History {
         messages: &Messages,
     ) -> bool {
         let Some(write) = Conditional::of(key, extras, position) else { return false };
-        self.conditional.entries.add(write);
+        self.conditional.add(write);
         self.conflicts(key, extras, messages).any(|(other, _)| other != position)
     }
 
@@ -205,11 +206,7 @@ impl History {
     ) -> impl Iterator<Item = (Position, RumorId)> + use<'a> {
         let own = Conditional::of(key, extras, Position::END);
         own.into_iter().flat_map(move |own| {
-            let same = self
-                .conditional
-                .entries
-                .back_from(&own)
-                .take_while(move |it| it.state == own.state);
+            let same = self.conditional.back_from(&own).take_while(move |it| it.state == own.state);
             let others = same.filter(move |it| it.attempt.is_none() || it.attempt != own.attempt);
             others.filter_map(|it| Some((it.position, messages.id(it.position)?)))
         })
@@ -256,8 +253,8 @@ impl History {
 
     /// Drops the entries of all messages but these, without waiting for a sweep.
     pub(crate) fn retain(&mut self, stays: impl Fn(Position) -> bool) {
-        self.earlier.entries.retain(|it| stays(it.position));
-        self.conditional.entries.retain(|it| stays(it.position));
+        self.earlier.retain(|it| stays(it.position));
+        self.conditional.retain(|it| stays(it.position));
     }
 
     /// Another message takes the place of one that may have replaced a value.

@@ -196,7 +196,8 @@ pub(crate) struct Keys {
     by_position: PackedSet<(Position, Arc<str>)>,
     ttls: PackedSet<Timer>,
     tombstones: PackedNames<Tombstone>,
-    sweep: Sweep,
+    /// `None` until the topic has had a tombstone.
+    sweep: Option<Box<Sweep>>,
     /// The length of all keys together.
     name_bytes: u64,
     value_bytes: u64,
@@ -357,7 +358,7 @@ impl Keys {
             }
         }
         if moves_later {
-            moved.sweep = mem::take(&mut self.sweep);
+            moved.sweep = self.sweep.take();
             (moved.forgotten, moved.highest) = (self.forgotten, self.highest);
             mem::swap(self, &mut moved);
         }
@@ -394,7 +395,8 @@ impl Keys {
     /// Makes sure that a round of the search for old tombstones begins by this time.
     pub(crate) fn sweep_by(&mut self, time: Option<LogTime>) {
         if !self.tombstones.is_empty() {
-            self.sweep.due = self.sweep.due.into_iter().chain(time).min();
+            let sweep = self.sweep.get_or_insert_default();
+            sweep.due = sweep.due.into_iter().chain(time).min();
         }
     }
 
@@ -407,7 +409,7 @@ impl Keys {
         now: LogTime,
         is_retained: impl Fn(Position) -> bool,
     ) -> Vec<Position> {
-        let Sweep { due, after } = &mut self.sweep;
+        let Some(Sweep { due, after }) = self.sweep.as_deref_mut() else { return Vec::new() };
         if after.is_none() && due.take_if(|due| *due <= now).is_none() {
             return Vec::new();
         }
@@ -435,9 +437,11 @@ impl Keys {
 
     /// When a TTL ends, or a tombstone may be old.
     pub(crate) fn next_due(&self) -> Option<Due> {
-        if self.sweep.after.is_some() {
+        let sweep = self.sweep.as_deref();
+        if sweep.is_some_and(|it| it.after.is_some()) {
             return Some(Due::Now);
         }
-        self.first_ttl().map(|&(ends, _)| ends).into_iter().chain(self.sweep.due).min().map(Due::At)
+        let ends = self.first_ttl().map(|&(ends, _)| ends);
+        ends.into_iter().chain(sweep.and_then(|it| it.due)).min().map(Due::At)
     }
 }

@@ -51,7 +51,7 @@ pub(crate) struct Origins {
 #[derive(Debug, Default)]
 struct Live {
     /// The publishers that have messages, sorted.
-    publishers: Vec<Publisher>,
+    publishers: Box<[Publisher]>,
     /// In the order of their positions.
     checkpoints: VecDeque<Checkpoint>,
     /// How many messages come after the last checkpoint.
@@ -196,8 +196,10 @@ impl Origins {
         let live = self.live.get_or_insert_default();
         let at = live.find(id.origin).unwrap_or_else(|at| {
             let (last, earlier) = (removed.unwrap_or(mark), Box::default());
-            live.publishers.reserve_exact(1);
-            live.publishers.insert(at, Publisher { last, earlier, count: 0, time: Second::FIRST });
+            let mut all = mem::take(&mut live.publishers).into_vec();
+            all.reserve_exact(1);
+            all.insert(at, Publisher { last, earlier, count: 0, time: Second::FIRST });
+            live.publishers = all.into();
             at
         });
         let publisher = &mut live.publishers[at];
@@ -301,7 +303,9 @@ impl Origins {
         let Ok(at) = live.find(publisher) else { return };
         live.publishers[at].count -= count;
         if live.publishers[at].count == 0 {
-            live.publishers.remove(at);
+            let mut all = mem::take(&mut live.publishers).into_vec();
+            all.remove(at);
+            live.publishers = all.into();
         }
         if live.publishers.is_empty() {
             debug_assert!(live.tail_count == 0 && live.checkpoints.is_empty());

@@ -203,7 +203,7 @@ fn the_index_of_the_history_follows_what_is_kept() {
     }
     let listed = |log: &Fixture| {
         let index = log.log().lock();
-        index.topics.get("t").unwrap().changes().unwrap().history().earlier.entries.len()
+        index.topics.get("t").unwrap().changes().unwrap().history().earlier.len()
     };
     assert!((40..80).contains(&listed(&log)), "{}", listed(&log));
     log.wait(2 * DAY_MS);
