@@ -18,7 +18,7 @@
 //! The module `testbed` hosts the processes, in real time, or in virtual time for Python programs.
 //!
 //! All three exchange the lines that the private module `lines` describes, and judge a node's lines by
-//! the rules there.
+//! the rules there. `dialect` infers what the messages between nodes mean.
 //!
 //! [`simulation`] plays whole clusters of the core's own nodes in virtual time, without JSON.
 //! [`swarm`] exposes such clusters to random faults and checks every step. Both play in a `world`, which
@@ -32,6 +32,8 @@
 mod blackbox;
 pub mod check;
 mod conditions;
+#[doc(hidden)]
+pub mod dialect;
 pub mod input;
 mod lines;
 pub mod process;
@@ -53,8 +55,6 @@ pub use self::blackbox::{
     challenge, figures, history, in_memory, load, propagation, report, run, verdict,
 };
 pub use self::conditions::{fault, network, seed, topology};
-#[doc(hidden)]
-pub use self::lines::dialect;
 #[doc(hidden)]
 pub use self::simulator::world;
 pub use self::simulator::{simulation, swarm};

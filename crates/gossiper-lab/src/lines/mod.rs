@@ -5,9 +5,7 @@
 //! [`flaw`] explains what is wrong with a line that isn't a message.
 
 pub(crate) mod answer;
-pub mod dialect;
 pub(crate) mod flaw;
-mod integers;
 
 use std::borrow::Cow;
 use std::fmt::{Display, Write as _};
@@ -17,8 +15,6 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use self::integers::NO_VALUES;
-pub(crate) use self::integers::{carried, integers};
 use crate::topology::Topology;
 use crate::verdict::What;
 

@@ -22,9 +22,10 @@ use self::setup::Stage;
 use self::tape::Tape;
 use self::wire::{Message, Moved, Wire};
 use super::event::{ClusterConfig, Event};
+use crate::dialect::Seen;
 use crate::lines::{self, flaw};
 use crate::network::DropReason;
-use crate::recording::{Cause, Entry, Event as Recorded};
+use crate::recording::{Cause, Event as Recorded, Head, Recording, named};
 use crate::testbed::{Error, Host, HostError, Output, Program};
 use crate::traceback::Detector;
 use crate::verdict::{Misconducts, What};
@@ -52,6 +53,8 @@ pub struct Cluster {
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
     links: Option<Vec<Vec<usize>>>,
     wire: Wire,
+    /// The name of the program in the recording; `None` if nothing is recorded.
+    title: Option<String>,
     tape: Tape,
     requests: u64,
     misconducts: Misconducts,
@@ -69,11 +72,12 @@ impl Cluster {
     pub fn start(config: ClusterConfig) -> Result<Self, HostError> {
         let links = config.topology.neighbors(config.nodes.len());
         let host = Host::new(Program::new(config.command.clone()), config.nodes.len(), 0)?;
-        Self::open(config, host, Some(links), false)
+        Self::open(config, host, Some(links), None)
     }
 
     /// Starts all nodes on this host, with these links instead of those of the settings, and
-    /// records what happens. The owner has to call [`Self::take_entries`] regularly.
+    /// records what happens, with `title` as the program. The owner has to call
+    /// [`Self::take_entries`] regularly.
     ///
     /// # Errors
     ///
@@ -83,15 +87,16 @@ impl Cluster {
         config: ClusterConfig,
         host: Host,
         links: Option<Vec<Vec<usize>>>,
+        title: String,
     ) -> Result<Self, HostError> {
-        Self::open(config, host, links, true)
+        Self::open(config, host, links, Some(title))
     }
 
     fn open(
         config: ClusterConfig,
         mut host: Host,
         links: Option<Vec<Vec<usize>>>,
-        is_recorded: bool,
+        title: Option<String>,
     ) -> Result<Self, HostError> {
         let count = config.nodes.len();
 
@@ -101,14 +106,15 @@ impl Cluster {
             host,
             links,
             wire: Wire::new(count, config.latency, config.seed),
-            tape: Tape::new(is_recorded, Instant::START, count),
+            title,
+            tape: Tape::new(None, Instant::START, count),
             requests: 0,
             misconducts: Misconducts::default(),
             mistakes: Vec::new(),
             happened: Vec::new(),
             config,
         };
-        cluster.record_faults();
+        cluster.begin_tape(Instant::START);
         (0..count).try_for_each(|place| cluster.start_node(place))?;
         Ok(cluster)
     }
@@ -123,17 +129,17 @@ impl Cluster {
         &mut self,
         nodes: Vec<String>,
         links: Option<Vec<Vec<usize>>>,
+        title: String,
     ) -> Result<(), HostError> {
         let count = nodes.len();
         self.host.reset(count)?;
         self.slots = (0..count).map(|_| Slot::default()).collect();
-        (self.config.nodes, self.links) = (nodes, links);
+        (self.config.nodes, self.links, self.title) = (nodes, links, Some(title));
         self.wire = Wire::new(count, self.config.latency, self.config.seed);
-        self.tape = Tape::new(self.tape.is_on(), self.now(), count);
         self.misconducts = Misconducts::default();
         self.mistakes.clear();
         self.happened.clear();
-        self.record_faults();
+        self.begin_tape(self.now());
         for place in 0..count {
             if let Err(error) = self.start_node(place) {
                 (place..count).for_each(|place| self.kill(place));
@@ -141,6 +147,19 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    fn begin_tape(&mut self, start: Instant) {
+        let head = self.title.is_some().then(|| self.head());
+        self.tape = Tape::new(head.as_ref(), start, self.slots.len());
+        self.record_faults();
+    }
+
+    /// The description of the cluster in its recording.
+    #[doc(hidden)]
+    pub fn head(&self) -> Head {
+        let (nodes, title) = (&self.config.nodes, self.title.as_deref().unwrap_or_default());
+        Recording::new(title, nodes.clone(), self.links().map(|links| named(nodes, links))).head
     }
 
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
@@ -155,9 +174,15 @@ impl Cluster {
         self.tape.push(self.now(), event);
     }
 
+    /// Records the values that a node has listed, as canonical texts.
+    #[doc(hidden)]
+    pub fn record_list(&mut self, place: usize, list: &[String]) {
+        self.tape.listed(self.now(), place, list);
+    }
+
     /// The entries of the recording since the last call, and the recording's current time.
     #[doc(hidden)]
-    pub fn take_entries(&mut self) -> (Vec<Entry>, Duration) {
+    pub fn take_entries(&mut self) -> (Vec<Seen>, Duration) {
         let now = self.now();
         (self.tape.take(now), now - self.tape.start)
     }
@@ -296,16 +321,14 @@ impl Cluster {
     fn move_messages(&mut self) {
         for moved in self.wire.advance(self.host.now(), |place| self.host.is_up(place)) {
             let (event, message) = match &moved {
-                Moved::Delivered(_, it) => (Recorded::Delivered { id: it.number }, it),
+                Moved::Delivered(_, it) => (Recorded::Delivered { id: it.ticket.number }, it),
                 Moved::Dropped(cause, it) => {
-                    (Recorded::Dropped { id: it.number, cause: *cause }, it)
+                    (Recorded::Dropped { id: it.ticket.number, cause: *cause }, it)
                 }
-                Moved::Held(it) => (Recorded::Held { id: it.number }, it),
-                Moved::Resumed(it) => (Recorded::Resumed { id: it.number }, it),
+                Moved::Held(it) => (Recorded::Held { id: it.ticket.number }, it),
+                Moved::Resumed(it) => (Recorded::Resumed { id: it.ticket.number }, it),
             };
-            if message.is_recorded {
-                self.record(event);
-            }
+            self.tape.add(self.host.now(), event, message.ticket.is_skipped);
             match moved {
                 Moved::Delivered(id, Message { from, to, line, body, .. }) => {
                     let [src, dest] = [from, to].map(|place| &self.config.nodes[place]);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::dialect::Role;
 use crate::network::DropReason;
 
 /// An event and its time.
@@ -30,7 +31,8 @@ impl Entry {
 #[allow(missing_docs, reason = "the comment of each variant explains its fields")]
 pub enum Event {
     /// A node or a client has sent a message with this JSON body. Later events name it by `id`.
-    /// A `copy` is the network's duplicate of the message before it.
+    /// A `copy` is the network's duplicate of the message before it. `gossiper check` also records
+    /// the `purpose` that it has judged the message by, because it knows the program's task.
     Sent {
         id: u64,
         from: String,
@@ -38,6 +40,8 @@ pub enum Event {
         body: String,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         copy: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        purpose: Option<Role>,
     },
     /// The receiver has got a message.
     Delivered { id: u64 },
@@ -75,6 +79,13 @@ pub enum Event {
     /// The nodes sent or logged too much, and this many messages and lines weren't recorded.
     /// If both numbers are 0, the recording is only a part of its run.
     Skipped { messages: u64, lines: u64 },
+}
+
+impl Event {
+    /// A message that is no copy, and whose purpose is still open.
+    pub fn sent(id: u64, from: &str, to: &str, body: String) -> Self {
+        Self::Sent { id, from: from.into(), to: to.into(), body, copy: false, purpose: None }
+    }
 }
 
 /// Why a message never arrived.

@@ -66,6 +66,17 @@ pub struct Head {
     pub value: Option<String>,
 }
 
+impl Head {
+    /// The program in a recording of gossiper's own nodes. The strategy follows.
+    pub const OWN_PROGRAM: &str = "gossiper node --strategy ";
+
+    /// Whether the recording is of gossiper's own nodes.
+    pub fn is_own(&self) -> bool {
+        let rest = self.program.strip_prefix("gossiper node");
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', ',']))
+    }
+}
+
 /// A rule that the recorded run breaks.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub struct Mark {
@@ -116,10 +127,7 @@ impl Recording {
 
     /// Adds a message with a JSON body, and its fate. The caller chooses a different `id` for each.
     pub fn message(&mut self, id: u64, at: Duration, from: &str, to: &str, body: &str, fate: Fate) {
-        self.push(
-            at,
-            Event::Sent { id, from: from.into(), to: to.into(), body: body.into(), copy: false },
-        );
+        self.push(at, Event::sent(id, from, to, body.into()));
         match fate {
             Fate::Delivered(end) => self.push(end.max(at), Event::Delivered { id }),
             Fate::Dropped(end, cause) => self.push(end.max(at), Event::Dropped { id, cause }),

@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
 use super::{Cause, Event, Faults, Mark, NODES_MAX, Recording};
+use crate::dialect;
 use crate::fault::{Change, FaultPlan, FaultState};
-use crate::lines;
 use crate::topology::Topology;
 
 /// The recording has this many bytes of messages, which a page can still show. Of a larger run, it
@@ -182,14 +182,15 @@ fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Resu
             last_ms = sent_ms;
         }
         if let Some(body) = body.as_ref().filter(|_| kind == "read_ok") {
-            let list = lines::carried(body.get().as_bytes());
+            let list = dialect::numbers(body.get().as_bytes(), |_| true);
             reads.entry(src.clone()).or_default().push((sent_ms, list));
         }
         // The file leaves long bodies out.
         let stub = || format!(r#"{{"type":{},… ({size} bytes)"#, serde_json::json!(kind));
         let body = body.map_or_else(stub, |body| body.get().to_owned());
         bytes += body.len() as u64 + 100;
-        recording.push(time(sent_ms), Event::Sent { id, from: src, to: dest, body, copy });
+        let event = Event::Sent { id, from: src, to: dest, body, copy, purpose: None };
+        recording.push(time(sent_ms), event);
         if let Some(ended_ms) = ended_ms {
             let cause = serde_json::from_value::<Cause>(fate.into());
             let event = cause.map_or(Event::Delivered { id }, |cause| Event::Dropped { id, cause });

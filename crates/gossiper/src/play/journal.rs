@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use gossiper_lab::dialect::{Observer, Seen};
 use gossiper_lab::recording::{Entry, Event, Head, NODES_MAX, Recording};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::findings::{Finding, History};
-use super::observer::{Observer, Seen, listed, wrapped};
 
 /// The JSON of all entries. This is ten minutes of 25 nodes that gossip once per second.
 const BYTES_MAX: usize = 16 << 20;
@@ -76,19 +76,8 @@ impl Journal {
         let mut observer = Observer::new(&head);
         let mut journal = Self::new(head);
         for entry in entries {
-            let at = entry.at;
-            let list = match &entry.event {
-                Event::Sent { from, body, .. } => {
-                    listed(wrapped(body).as_bytes()).map(|list| (from.clone(), list))
-                }
-                _ => None,
-            };
-            journal.add(observer.see(entry));
-            for event in list.map(|(node, list)| observer.compare(&node, &list)).unwrap_or_default()
-            {
-                journal.add(observer.see(Entry { at, event }));
-            }
-            journal.now = at;
+            journal.now = entry.at;
+            observer.see_saved(entry).into_iter().for_each(|seen| journal.add(seen));
         }
         Ok(journal)
     }
@@ -100,7 +89,7 @@ impl Journal {
 
     pub(super) fn extend(&mut self, seen: Vec<Seen>, now: Duration) {
         self.now = now.as_micros().try_into().unwrap_or(u64::MAX);
-        seen.into_iter().for_each(|seen| self.add(seen));
+        seen.into_iter().filter(|seen| !seen.is_skipped).for_each(|seen| self.add(seen));
         if self.bytes > BYTES_MAX {
             self.fold();
         }
@@ -121,18 +110,19 @@ impl Journal {
         self.keep(seen);
     }
 
-    fn keep(&mut self, Seen { entry, meaning }: Seen) {
+    fn keep(&mut self, seen: Seen) {
         // The page knows the meaning of a message from its first entry.
-        let json = match (&entry.event, meaning) {
-            (Event::Sent { .. }, meaning) => to_raw_value(&Seen { entry: entry.clone(), meaning }),
+        let entry = &seen.entry;
+        let json = match (&entry.event, &seen.meaning) {
+            (Event::Sent { .. }, _) => to_raw_value(&seen),
             (Event::Delivered { id }, Some(meaning)) => to_raw_value(&serde_json::json!(
                 { "at": entry.at, "event": "delivered", "id": id, "duplicate": meaning.duplicate }
             )),
-            _ => to_raw_value(&entry),
+            _ => to_raw_value(entry),
         };
         let json = json.expect("all keys are strings");
         self.bytes += json.get().len();
-        self.entries.push((entry, json));
+        self.entries.push((seen.entry, json));
     }
 
     fn fold(&mut self) {
@@ -149,7 +139,7 @@ impl Journal {
         let (kept, values) = lasting(&old);
         self.entries = (0..).zip(old).filter(|(at, _)| kept.contains(at)).map(|it| it.1).collect();
         for entry in values {
-            self.keep(Seen { entry, meaning: None });
+            self.keep(Seen { entry, meaning: None, is_skipped: false });
         }
         self.entries.sort_by_key(|(entry, _)| entry.at);
         self.entries.extend(recent);
@@ -234,8 +224,7 @@ mod tests {
             let [gained, lost] = [gained, lost].map(|it| it.iter().map(|&it| it.into()).collect());
             Event::Values { node: "n1".into(), gained, lost }
         };
-        let sent =
-            |id, body| Event::Sent { id, from: "n1".into(), to: "n2".into(), body, copy: false };
+        let sent = |id, body| Event::sent(id, "n1", "n2", body);
         let killed = Event::Killed { node: "n2".into() };
         let start = [
             values(&["1", "2"], &[]),
@@ -247,7 +236,7 @@ mod tests {
         let flood =
             (1..5000).flat_map(|id| [sent(id, "x".repeat(10_000)), Event::Delivered { id }]);
         for (at, event) in (0..).zip(start.into_iter().chain(flood)) {
-            let seen = Seen { entry: Entry { at, event }, meaning: None };
+            let seen = Seen { entry: Entry { at, event }, meaning: None, is_skipped: false };
             journal.extend(vec![seen], Duration::from_micros(at));
             assert!(journal.bytes <= BYTES_MAX);
         }

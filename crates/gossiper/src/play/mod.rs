@@ -1,16 +1,15 @@
 //! `gossiper play`: a small cluster and a prompt to talk to it.
 //!
 //! [`command`] parses what the user types at the [`prompt`] or clicks in the [`web`] page, and a
-//! [`session`] carries it out on a cluster. A [`story`] describes how values travel. The cluster
-//! records every message; an [`observer`] says what each message is for, and the [`journal`] keeps
-//! the recent ones for the page and for `save`, with their [`findings`]. The prompt runs in the main
+//! [`session`] carries it out on a cluster. A [`story`] describes how values travel. It reads the
+//! cluster's stream of events, in which each message has its meaning. The [`journal`] keeps the
+//! recent events for the page and for `save`, with their [`findings`]. The prompt runs in the main
 //! thread, because it must restore the terminal at the end.
 
 mod command;
 mod experiment;
 mod findings;
 mod journal;
-mod observer;
 mod prompt;
 mod session;
 mod shape;
@@ -120,14 +119,15 @@ impl PlayArgs {
 
 /// The script of the opened recording, or why `replay` is refused.
 fn replay(args: &PlayArgs, opened: Option<&Recording>) -> Result<Vec<String>, String> {
-    match opened {
-None => Err("no recording is open; start with: gossiper play --web --recording FILE".into()),
-// A file must not choose a program, and another program's replay would mislead.
-Some(opened) if args.is_own() && !observer::is_own(&opened.head) => Err(
-            "this is the recording of another program than gossiper's own node. To replay it, name \
-             that program: gossiper play --web --recording FILE PROGRAM".into()),
-Some(opened) => Ok(opened.script.clone()),
-}
+    let no_file = "no recording is open; start with: gossiper play --web --recording FILE";
+    let opened = opened.ok_or(no_file)?;
+    // A file must not choose a program, and another program's replay would mislead.
+    if args.is_own() && !opened.head.is_own() {
+        let why = "this is the recording of another program than gossiper's own node. To replay \
+                   it, name that program: gossiper play --web --recording FILE PROGRAM";
+        return Err(why.into());
+    }
+    Ok(opened.script.clone())
 }
 
 /// The command that starts a node.

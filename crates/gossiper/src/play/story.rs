@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use gossiper_core::Instant;
-use gossiper_lab::dialect;
-use gossiper_lab::network::DropReason;
+use gossiper_lab::dialect::{Meaning, Role};
 use gossiper_lab::process::Cluster;
+use gossiper_lab::recording::Cause;
 use gossiper_lab::text;
-use gossiper_wire::{Body, Envelope, Rumor, Value};
 
 use super::shape::is_tree;
 use crate::cli::StrategyArg;
@@ -23,9 +22,9 @@ const LOOK: Duration = Duration::from_secs(2);
 /// The memory for values that no client has sent. A node that invents values can't take more.
 const INVENTED_BYTES_MAX: usize = 1 << 20;
 
-/// The purpose of a message that carries values.
+/// How a sentence names the message that has brought a value.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(super) enum Way {
+enum Way {
     /// Pushed to a neighbor, or directly to a node behind a silent one.
     Push,
     /// Pushed to a random peer.
@@ -34,40 +33,6 @@ pub(super) enum Way {
     Repair,
     /// In a message of this type, from another program. Only its author knows the purpose.
     Other(String),
-}
-
-/// The values that a message carries, as canonical texts. If its type isn't gossiper's, these are
-/// the `known` values that appear anywhere in it. With `is_own`, gossiper's own node has sent it.
-pub(super) fn carried(
-    line: &[u8],
-    known: &BTreeSet<String>,
-    is_own: bool,
-) -> Option<(Way, Vec<String>)> {
-    let key = |value: Value<'_>| value.key().to_owned();
-    let keys =
-        |rumors: Vec<Rumor<'_>>| rumors.into_iter().map(|rumor| key(rumor.message)).collect();
-    let body = Envelope::decode(line).ok().and_then(|envelope| envelope.body().ok());
-    let (way, values) = match body {
-        Some(Body::Broadcast { message, .. }) => (Way::Push, vec![key(message)]),
-        // Frames without a number carry what a comparison found missing.
-        Some(Body::GossiperFrame { number: 0, rumors, .. }) => (Way::Repair, keys(rumors)),
-        Some(Body::GossiperFrame { rumors, .. }) => (Way::Push, keys(rumors)),
-        Some(Body::Gossip { message, .. }) => (Way::Gossip, vec![key(message)]),
-        // A `read_ok` is the answer to a node that asked for all values.
-        Some(Body::GossipSync { messages } | Body::ReadOk { messages }) => {
-            (Way::Repair, messages.iter().flatten().map(key).collect())
-        }
-        Some(_) if is_own => return None,
-        _ => {
-            let line: serde_json::Value = serde_json::from_slice(line).ok()?;
-            (Way::Other(String::new()), dialect::values(&line["body"], known))
-        }
-    };
-    if is_own {
-        return Some((way, values));
-    }
-    let line: serde_json::Value = serde_json::from_slice(line).ok()?;
-    Some((Way::Other(line["body"]["type"].as_str().unwrap_or_default().to_owned()), values))
 }
 
 /// How a value arrived at a node.
@@ -141,13 +106,22 @@ impl Story {
         self.values.insert(value.to_owned())
     }
 
-    /// A node has sent a message.
-    pub(super) fn on_sent(&mut self, now: Instant, from: usize, to: usize, line: &[u8]) {
-        if !self.has_tree || from == to {
+    fn way(&self, message: &Meaning) -> Way {
+        match message.role {
+            _ if !self.is_own => Way::Other(message.kind.clone()),
+            _ if message.kind == "gossip" => Way::Gossip,
+            Role::Gossip | Role::Reply => Way::Repair,
+            _ => Way::Push,
+        }
+    }
+
+    /// A message has been sent.
+    pub(super) fn on_sent(&mut self, now: Instant, message: &Meaning) {
+        let Some((from, to)) = message.from.zip(message.to) else { return };
+        if !self.has_tree || from == to || self.way(message) != Way::Push {
             return;
         }
-        let Some((Way::Push, values)) = carried(line, &self.values, true) else { return };
-        for value in values {
+        for value in message.carried.iter().cloned() {
             if self.neighbors[from].contains(&to) {
                 self.pushes.entry((from, to, value)).or_insert(now);
                 continue;
@@ -174,10 +148,10 @@ impl Story {
         sentences.collect()
     }
 
-    /// A node has received a message from a node or a client.
-    pub(super) fn on_arrived(&mut self, now: Instant, from: Option<usize>, to: usize, line: &[u8]) {
-        let Some((way, values)) = carried(line, &self.values, self.is_own) else { return };
-        for value in values {
+    /// A message has been delivered.
+    pub(super) fn on_arrived(&mut self, now: Instant, message: &Meaning) {
+        let (from, Some(to), way) = (message.from, message.to, self.way(message)) else { return };
+        for value in message.carried.iter().cloned() {
             if !self.follow(&value, from.is_none()) {
                 continue;
             }
@@ -197,37 +171,28 @@ impl Story {
 
     /// A message will never arrive. Reports it if it was a push with a new value for a running
     /// node.
-    pub(super) fn on_dropped(
-        &self,
-        from: usize,
-        to: usize,
-        line: &[u8],
-        reason: DropReason,
-    ) -> Option<String> {
-        let (way, mut values) = carried(line, &self.values, self.is_own)?;
-        values.retain(|value| !self.has(to, value));
-        if values.is_empty() || way == Way::Repair {
+    pub(super) fn on_dropped(&self, message: &Meaning, cause: Cause) -> Option<String> {
+        let (from, to) = message.from.zip(message.to)?;
+        let lacking = message.carried.iter().filter(|value| !self.has(to, value));
+        let values: Vec<&str> = lacking.map(String::as_str).collect();
+        if values.is_empty() || self.way(message) == Way::Repair {
             return None;
         }
         let (from, to) = (&self.names[from], &self.names[to]);
-        let why = match reason {
-            DropReason::Cut => format!("the link from {from} is cut"),
-            DropReason::Loss => format!("the message from {from} was lost"),
-            DropReason::Down => return None,
-            DropReason::Overflow => "too many messages wait for it".into(),
+        let why = match cause {
+            Cause::Cut => format!("the link from {from} is cut"),
+            Cause::Loss | Cause::Choice => format!("the message from {from} was lost"),
+            Cause::Down => return None,
+            Cause::Overflow => "too many messages wait for it".into(),
         };
         Some(format!("{} didn't reach {to}: {why}", values.join(", ")))
     }
 
     /// A node has listed its values.
-    pub(super) fn on_read(&mut self, node: usize, line: &[u8]) -> Vec<String> {
-        let envelope = Envelope::decode(line);
-        let Ok(Ok(Body::ReadOk { messages })) = envelope.as_ref().map(Envelope::body) else {
-            return Vec::new();
-        };
+    pub(super) fn on_read(&mut self, node: usize, list: &[String]) -> Vec<String> {
         let mut news: BTreeMap<Arrival, Vec<String>> = BTreeMap::new();
         let mut changed = Vec::new();
-        for value in messages.iter().flatten().map(|value| value.key().to_owned()) {
+        for value in list.iter().cloned() {
             let place = (node, value.clone());
             if let Some(original) = self.original(&value).cloned() {
                 if self.held.insert(place) {
@@ -326,31 +291,5 @@ impl Story {
         };
         let mut neighbors = self.neighbors[from].iter().copied();
         neighbors.find(|&neighbor| is_behind(neighbor)).expect("a tree links all nodes")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_body_of_an_unknown_message_carries_values() {
-        let known = ["1", "2", r#""n1""#, r#""share""#].map(String::from).into();
-        for (kind, told) in [(r#""type":"share","#, "share"), ("", "")] {
-            let line = format!(
-                r#"{{"id":1,"src":"n1","dest":"n2","body":{{{kind}"msg_id":"1","new":[2]}}}}"#
-            );
-            let carried = carried(line.as_bytes(), &known, false);
-            assert_eq!(carried, Some((Way::Other(told.into()), vec!["2".into()])));
-        }
-    }
-
-    #[test]
-    fn only_gossipers_own_messages_have_a_known_purpose() {
-        let line = br#"{"src":"n1","dest":"n2","body":{"type":"broadcast","message":2}}"#;
-        for (is_own, way) in [(true, Way::Push), (false, Way::Other("broadcast".into()))] {
-            let carried = carried(line, &BTreeSet::new(), is_own);
-            assert_eq!(carried, Some((way, vec!["2".into()])));
-        }
     }
 }

@@ -7,9 +7,6 @@
 
 use std::collections::HashMap;
 
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-
 use super::cause::Cause;
 use super::message::{Ask, Message};
 use super::{Phase, Run};
@@ -23,32 +20,11 @@ fn victims(event: &Event) -> Option<&Group> {
     }
 }
 
-/// A `gossiper_frame`, as PROTOCOL.md defines it. Its other numbers often happen to equal a value.
-#[derive(Deserialize)]
-struct Frame {
-    #[serde(default)]
-    rumors: Vec<(IgnoredAny, IgnoredAny, IgnoredAny, IgnoredAny, u32)>,
-}
-
 impl Run {
     /// The values in a message between nodes. Only a kill can orphan a value, so other runs don't look.
     pub(super) fn values_at_stake(&self, message: &Message) -> Vec<u32> {
         if !self.config.faults.events().iter().any(|event| victims(event).is_some()) {
             return Vec::new();
-        }
-        let kind = self.kinds.name(message.kind);
-        // A gossiper node's acknowledgements have no values, although they say `"gossiper": 2`.
-        if ["broadcast_ack", "gossip_sync_ok"].contains(&kind)
-            && memchr::memmem::find(&message.line, br#""gossiper""#).is_some()
-        {
-            return Vec::new();
-        }
-        if kind == "gossiper_frame"
-            && let Ok(Frame { rumors }) =
-                serde_json::from_slice(&message.line[message.body.clone()])
-        {
-            let values = rumors.into_iter().map(|(.., value)| value);
-            return values.filter(|&value| value < self.history.broadcasts()).collect();
         }
         self.values_in(message)
     }

@@ -26,7 +26,7 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::Run;
-use crate::lines::integers;
+use crate::dialect;
 
 /// The time from a message to the probe, so that a node with several threads has handled the
 /// message. This doesn't affect any figure, because a value counts from the message's arrival.
@@ -389,8 +389,8 @@ impl Probes {
         let mut places: HashMap<i64, &mut Instant> =
             found.iter_mut().map(|(value, at)| (i64::from(*value), at)).collect();
         for handed in candidates() {
-            for integer in integers(&handed.line) {
-                if let Some(at) = places.remove(&integer) {
+            for value in dialect::numbers(&handed.line, |it| places.contains_key(&it)) {
+                if let Some(at) = places.remove(&value) {
                     *at = handed.at;
                 }
             }

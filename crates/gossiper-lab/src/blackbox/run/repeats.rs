@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use crate::lines::integers;
+use crate::dialect;
 
 /// Only the first messages are searched for values, up to this size in all.
 const BYTES_MAX: usize = 2 << 20;
@@ -55,12 +55,11 @@ impl Repeats {
             self.answered.insert((from, to));
             return;
         }
-        let found = integers(line).filter_map(|integer| u32::try_from(integer).ok());
-        let mut found = found.filter(|&value| value < values).peekable();
-        let count = if found.peek().is_some() { &mut self.full } else { &mut self.empty };
+        let found = dialect::numbers(line, |it| (0..i64::from(values)).contains(&it));
+        let count = if found.is_empty() { &mut self.empty } else { &mut self.full };
         *count += 1;
         for value in found {
-            *self.sent.entry((from, to, value)).or_default() += 1;
+            *self.sent.entry((from, to, value as u32)).or_default() += 1;
         }
     }
 

@@ -9,9 +9,9 @@ use super::flow::Passage;
 use super::journal::{Fate, Name};
 use super::message::Message;
 use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
-use crate::lines;
 use crate::network::{self, Address, DropReason, Envelope};
 use crate::verdict::What;
+use crate::{dialect, lines};
 
 /// An unfinished line is kept up to this length, which is enough for most answers.
 const UNFINISHED_BYTES_MAX: usize = 4096;
@@ -129,8 +129,9 @@ impl Run {
         if values == 0 {
             return Vec::new();
         }
-        let numbers = lines::carried(&message.line[message.body.clone()]).into_iter();
-        numbers.filter_map(|number| u32::try_from(number).ok()).filter(|&it| it < values).collect()
+        let is_known = |number| (0..i64::from(values)).contains(&number);
+        let numbers = dialect::numbers(&message.line[message.body.clone()], is_known);
+        numbers.into_iter().map(|number| number as u32).collect()
     }
 
     fn hand_over(&mut self, node: usize, at: Instant, envelope: &Envelope<Message>) {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
+pub(super) use crate::dialect::Role;
 use crate::recording::Cause;
 use crate::text;
 
@@ -81,23 +82,6 @@ pub(super) struct Moment {
     pub(super) beat: u32,
     /// The time since the cluster started.
     pub(super) at: Duration,
-}
-
-/// The purpose of a message. The tasks leave most types open, so the checker infers it.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Role {
-    /// A request of a client, or the answer to one.
-    Client,
-    /// It passes a new value on: a push to a random peer, a forward, or a direct delivery.
-    Push,
-    /// It belongs to the periodic gossip.
-    Gossip,
-    /// It resembles a forward, but has other fields or another type. It may be a push or gossip.
-    Unclear,
-    /// It answers a peer's message.
-    Reply,
-    /// It carries no value, and the task has no use for it.
-    Other,
 }
 
 /// A message between two nodes, or between a node and a client.

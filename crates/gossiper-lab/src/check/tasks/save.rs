@@ -7,7 +7,6 @@ use super::player::{Breach, Run};
 use super::rules::{Rule, Violation};
 use super::scenario::Faults;
 use super::trace::Trace;
-use crate::dialect::Purpose;
 use crate::recording::{self, Event, Fate, Mark, Recording};
 
 /// A shorter pause isn't worth a line of the script.
@@ -33,7 +32,7 @@ pub(super) fn recording(program: &str, run: &Run, rule: &Rule, breach: &Breach) 
 
     let mut commands: Vec<(Moment, String)> = Vec::new();
     for (since, faults) in trace.faults[1..].iter().filter(|(since, _)| *since <= end) {
-        let faults = of_play(trace, faults);
+        let faults = of_play(faults);
         let lines = ["heal".to_owned(), format!("latency {}ms", faults.latency)].into_iter();
         let loss = (faults.loss > 0.0).then(|| format!("loss {:.0}%", faults.loss * 100.0));
         let lose = faults.lose.iter().map(|what| format!("lose {what}"));
@@ -95,16 +94,12 @@ fn is_idle_poll(trace: &Trace, message: &Message, violation: &Violation) -> bool
 }
 
 /// The closest faults that `gossiper play` has.
-fn of_play(trace: &Trace, faults: &Faults) -> recording::Faults {
-    let pattern = |it: &Message| format!("{} role={}", it.kind(), Purpose::of(&it.fields).name());
-    let push =
-        trace.messages.iter().find(|it| it.role == Role::Push).map_or("broadcast".into(), pattern);
+fn of_play(faults: &Faults) -> recording::Faults {
     let isolated =
         faults.isolated.iter().flat_map(|node| [format!("{node} *"), format!("* {node}")]);
     let cuts = faults.cuts.iter().map(|(from, to)| format!("{from} {to}"));
-    let unpushed = faults.unpushed.iter().map(|node| format!("* {node} {push}"));
-    let gossip = trace.messages.iter().find(|it| faults.loses_gossip && it.role == Role::Gossip);
-    let gossip = gossip.map(|it| format!("* * {}", pattern(it)));
+    let unpushed = faults.unpushed.iter().map(|node| format!("* {node} role=push"));
+    let gossip = faults.loses_gossip.then(|| "* * role=gossip".to_owned());
     recording::Faults {
         loss: if faults.is_single_file { 0.5 } else { faults.loss },
         lose: isolated.chain(cuts).chain(unpushed).chain(gossip).collect(),

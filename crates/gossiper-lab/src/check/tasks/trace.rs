@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::Task;
 use super::message::{End, Id, Message, Moment, Node, Role, Value};
 use super::scenario::{Cluster, Faults};
+use crate::dialect::mentions;
 
 /// The shortest time that a tick takes.
 pub(super) const TICK: Duration = Duration::from_millis(50);
@@ -255,10 +256,7 @@ impl Trace {
             let meant: Vec<Id> = open.iter().copied().filter(|&it| is_meant(it)).collect();
             (!meant.is_empty()).then_some(meant)
         };
-        let is_named = |it: Id| {
-            let mut numbers = crate::lines::integers(ack.body.as_bytes());
-            numbers.any(|named| *number(it) == named)
-        };
+        let is_named = |it: Id| number(it).as_i64().is_some_and(|it| mentions(&ack.body, it));
         let meant = match ack.role {
             Role::Reply if !reply_to.is_null() => all(&|it| number(it) == reply_to).or_else(|| {
                 all(&|it| number(it).is_null() && self.messages[it].values == ack.values)

@@ -98,7 +98,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn held(&self) -> impl Iterator<Item = Held<'_>> {
         self.wire.held().map(|message| Held {
-            number: message.number,
+            number: message.ticket.number,
             from: message.from,
             to: message.to,
             body: &message.line[message.body.clone()],

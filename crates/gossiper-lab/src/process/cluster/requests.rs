@@ -119,9 +119,9 @@ impl Cluster {
                 let (now, body) = (self.now(), parsed.body.as_bytes());
                 let mut record =
                     |is_copy| self.tape.sent(now, &parsed.src, &parsed.dest, body, is_copy);
-                let (number, is_recorded) = record(false);
+                let ticket = record(false);
                 let body = parsed.body_start..parsed.body_start + body.len();
-                let message = Message { number, is_recorded, from, to, line: line.clone(), body };
+                let message = Message { ticket, from, to, line: line.clone(), body };
                 self.wire.send(now, message, &parsed.kind, || record(true));
                 self.happened.push(Event::Sent { from, to, line });
                 return;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
+use super::tape::Ticket;
 use crate::fault::Rules;
 use crate::network::{Address, Conditions as _, Envelope, Latency, Network, Outcome};
 use crate::recording::{Cause, Faults};
@@ -20,9 +21,7 @@ const OVERHEAD_BYTES: usize = 256;
 /// A message between nodes.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
-    /// The number in the recording.
-    pub(super) number: u64,
-    pub(super) is_recorded: bool,
+    pub(super) ticket: Ticket,
     pub(super) from: usize,
     pub(super) to: usize,
     /// The line as it was printed.
@@ -46,9 +45,8 @@ pub(super) enum Moved {
 pub(super) struct Wire {
     network: Network<Message>,
     pub(super) rules: Rules,
-    /// For each message whose duplicate is in `network`: the duplicate's number, and whether it is
-    /// recorded.
-    copies: BTreeMap<u64, (u64, bool)>,
+    /// For each message whose duplicate is in `network`: the duplicate's ticket.
+    copies: BTreeMap<u64, Ticket>,
     latency: Latency,
     is_holding: bool,
     /// By number, so the oldest message is first.
@@ -98,10 +96,10 @@ impl Wire {
         now: Instant,
         message: Message,
         kind: &str,
-        record_copy: impl FnOnce() -> (u64, bool),
+        record_copy: impl FnOnce() -> Ticket,
     ) {
-        let Message { number, from, to, .. } = message;
-        if self.rules.loses(from, to, kind, &message.line[message.body.clone()]) {
+        let Message { ticket: Ticket { number, role, .. }, from, to, .. } = message;
+        if self.rules.loses(from, to, kind, role) {
             self.moved.push(Moved::Dropped(Cause::Choice, message));
         } else if self.bytes > FLIGHT_BYTES_MAX {
             self.moved.push(Moved::Dropped(Cause::Overflow, message));
@@ -119,8 +117,8 @@ impl Wire {
 
     /// Gives a duplicate that leaves the network its own number.
     fn renumber(&mut self, Envelope { is_copy, payload, .. }: &mut Envelope<Message>) {
-        if *is_copy && let Some(own) = self.copies.remove(&payload.number) {
-            (payload.number, payload.is_recorded) = own;
+        if *is_copy && let Some(own) = self.copies.remove(&payload.ticket.number) {
+            payload.ticket = own;
         }
     }
 
@@ -159,7 +157,7 @@ impl Wire {
 
     fn stop(&mut self, envelope: Envelope<Message>) {
         self.moved.push(Moved::Held(envelope.payload.clone()));
-        self.held.insert(envelope.payload.number, envelope);
+        self.held.insert(envelope.payload.ticket.number, envelope);
     }
 
     fn end(&mut self, Envelope { id, payload, .. }: Envelope<Message>, cause: Option<Cause>) {
@@ -231,6 +229,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::dialect::Role;
     use crate::fault::Rule;
 
     proptest! {
@@ -243,18 +242,19 @@ mod tests {
             wire.rules.add(Rule::Duplicate(0.3));
             let (mut now, mut sent) = (Instant::START, 0);
             let (mut ended, mut stepped) = (BTreeSet::new(), BTreeSet::new());
+            let ticket = |number| Ticket { number, role: Role::Push, is_skipped: false };
             let finish = [(4, 0, 0), (7, 0, 0), (7, 0, 0), (7, 0, 0), (7, 0, 0)];
             for (step, from, to) in steps.into_iter().chain(finish) {
-                let held = wire.held().nth(from).map(|message| message.number);
+                let held = wire.held().nth(from).map(|message| message.ticket.number);
                 match (step, held) {
                     (0 | 1, _) => {
                         sent += 1;
                         let (line, body) = (Arc::from(&b"{}"[..]), 0..2);
                         let message =
-                            Message { number: sent, is_recorded: true, from, to, line, body };
+                            Message { ticket: ticket(sent), from, to, line, body };
                         wire.send(now, message, "", || {
                             sent += 1;
-                            (sent, true)
+                            ticket(sent)
                         });
                     }
                     (2, Some(number)) => wire.drop_held(number),
@@ -272,10 +272,10 @@ mod tests {
                 }
                 for moved in wire.advance(now, |_| true) {
                     if let Moved::Delivered(_, message) = &moved {
-                        prop_assert!(!wire.is_holding() || stepped.contains(&message.number));
+                        prop_assert!(!wire.is_holding() || stepped.contains(&message.ticket.number));
                     }
                     if let Moved::Delivered(_, message) | Moved::Dropped(_, message) = moved {
-                        prop_assert!(ended.insert(message.number));
+                        prop_assert!(ended.insert(message.ticket.number));
                     }
                 }
             }

@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use gossiper_lab::dialect::{Meaning, Route, Seen};
 use gossiper_lab::recording::{Event, Head};
 use gossiper_lab::traceback;
-
-use crate::play::observer::{Meaning, Role, Seen, is_own};
 
 /// Stands for any client as a sender or a receiver.
 pub(super) const CLIENT: usize = usize::MAX;
@@ -35,12 +34,13 @@ pub(super) struct Message {
     pub(super) end: f64,
     pub(super) from: usize,
     pub(super) to: usize,
-    pub(super) role: Role,
+    pub(super) route: Route,
     pub(super) kind: String,
     pub(super) values: Vec<usize>,
     pub(super) is_duplicate: bool,
     pub(super) is_lost: bool,
     pub(super) is_list: bool,
+    pub(super) says_gossip: bool,
     pub(super) is_reply: bool,
     pub(super) wants_reply: bool,
     pub(super) reply: Option<u64>,
@@ -146,7 +146,7 @@ impl History {
             Node { name: name.clone(), neighbors, lives, ..Node::default() }
         };
         Self {
-            is_own: is_own(head),
+            is_own: head.is_own(),
             nodes: head.nodes.iter().map(node).collect(),
             ..Self::default()
         }
@@ -177,7 +177,7 @@ impl History {
         });
     }
 
-    pub(in crate::play) fn add(&mut self, Seen { entry, meaning }: &Seen) {
+    pub(in crate::play) fn add(&mut self, Seen { entry, meaning, .. }: &Seen) {
         let at = self.time(entry.at);
         match (&entry.event, meaning) {
             // The network's duplicates say nothing about a program.
@@ -240,12 +240,12 @@ impl History {
     }
 
     fn on_sent(&mut self, at: f64, id: u64, from: &str, to: &str, meaning: &Meaning) {
-        let Meaning { role, kind, form, .. } = meaning;
-        self.has_gaps |= form.is_cut && *role != Role::Client;
+        let Meaning { route, kind, form, .. } = meaning;
+        self.has_gaps |= form.is_cut && *route != Route::Client;
         let asks = form
             .msg_id
             .as_ref()
-            .filter(|_| form.answers.is_none() && *role != Role::Ack && kind != "gossiper_frame");
+            .filter(|_| form.answers.is_none() && *route != Route::Ack && kind != "gossiper_frame");
         if let Some(msg_id) = asks {
             self.open.entry([from, to, msg_id].map(String::from)).or_default().push(id);
         }
@@ -260,12 +260,13 @@ impl History {
             end: f64::INFINITY,
             from: self.place(from),
             to: self.place(to),
-            role: *role,
+            route: *route,
             kind: kind.clone(),
             values: meaning.values.iter().map(|it| self.value(it, at, kind != "read_ok")).collect(),
             is_duplicate: meaning.duplicate,
             is_lost: false,
             is_list: form.has_list,
+            says_gossip: form.says_gossip,
             is_reply: form.answers.is_some(),
             wants_reply: asks.is_some(),
             reply: None,

@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use gossiper_lab::dialect::Route;
 use gossiper_lab::text::counted;
 
 use super::history::Message;
 use super::{Finding, Moment, REPLY_TIME, Tone, grouped};
-use crate::play::observer::Role;
 use crate::play::shape::is_tree;
 
 /// A node may need this long to read a message that has been delivered. All times are in ms.
@@ -25,7 +25,7 @@ const ROUNDS_CHECKED: usize = 200;
 fn pushes<'a>(it: &Moment<'a>) -> impl Iterator<Item = &'a Message> + use<'a> {
     it.messages
         .iter()
-        .filter(|one| one.role != Role::Client && one.values.len() == 1 && !one.is_list)
+        .filter(|one| one.route != Route::Client && one.values.len() == 1 && !one.is_list)
 }
 
 /// The first of some messages as a finding, which says how many others are like it.
@@ -67,7 +67,7 @@ pub(super) fn detours(it: &Moment<'_>) -> Vec<Finding> {
     let source = |push: &Message| it.nodes[push.from].holding(push.values[0], push.at)?.1.source;
     let back = pushes(it).filter(|push| {
         !it.history.is_own
-            && push.role != Role::Bypass
+            && push.route != Route::Bypass
             && push.from != push.to
             && source(push) == Some(push.to)
     });
@@ -106,10 +106,10 @@ pub(super) fn bypasses(it: &Moment<'_>) -> Vec<Finding> {
         (push.from, &push.kind, push.values[0])
     });
     let needless = groups.iter().filter_map(|all| {
-        let mut along = all.iter().filter(|push| push.role == Role::Tree).peekable();
+        let mut along = all.iter().filter(|push| push.route == Route::Tree).peekable();
         let first = along.peek()?.at;
         let late = first + it.history.network(first).latency.max(2.0) / 2.0;
-        let direct = all.iter().find(|push| push.role != Role::Tree && push.at > late)?;
+        let direct = all.iter().find(|push| push.route != Route::Tree && push.at > late)?;
         let is_read = |reply: &Message| !reply.is_lost && reply.end <= direct.at - READING_TIME;
         along.all(|push| it.history.reply_to(push).is_some_and(is_read)).then_some(*direct)
     });
@@ -132,7 +132,7 @@ pub(super) fn skipped_neighbors(it: &Moment<'_>) -> Vec<Finding> {
     }
     // A push to a random peer may follow a link by chance.
     let random: BTreeSet<_> =
-        pushes(it).filter(|push| push.role == Role::Gossip).map(|push| &push.kind).collect();
+        pushes(it).filter(|push| push.route == Route::Gossip).map(|push| &push.kind).collect();
     let forwards = pushes(it).filter(|push| !random.contains(&push.kind));
     let groups = grouped(forwards, |push| (push.from, push.values[0]));
     Vec::from_iter(groups.iter().find_map(|forwards| skipped_by(it, forwards)))
@@ -142,7 +142,7 @@ pub(super) fn skipped_neighbors(it: &Moment<'_>) -> Vec<Finding> {
 fn skipped_by(it: &Moment<'_>, forwards: &[&Message]) -> Option<Finding> {
     let (at, from, value) = (forwards[0].at, forwards[0].from, forwards[0].values[0]);
     if at > it.t - REPLY_TIME
-        || forwards.iter().any(|push| push.role != Role::Tree)
+        || forwards.iter().any(|push| push.route != Route::Tree)
         || !it.nodes[from].runs(at, at + REPLY_TIME)
     {
         return None;
@@ -150,7 +150,7 @@ fn skipped_by(it: &Moment<'_>, forwards: &[&Message]) -> Option<Finding> {
     let carriers = || it.messages.iter().filter(|one| one.values.contains(&value));
     let is_source = |one: &Message| one.to == from && one.at <= at;
     let is_skipped = |&near: &usize| {
-        let serves = |one: &Message| (one.from, one.to, one.role) == (from, near, Role::Tree);
+        let serves = |one: &Message| (one.from, one.to, one.route) == (from, near, Route::Tree);
         it.nodes[near].runs(at, at)
             && !it.nodes[near].has(value, at)
             && forwards.iter().all(|push| push.to != near)
@@ -173,7 +173,11 @@ fn skipped_by(it: &Moment<'_>, forwards: &[&Message]) -> Option<Finding> {
 }
 
 pub(super) fn rounds(it: &Moment<'_>) -> Vec<Finding> {
-    let is_round = |one: &&Message| one.role == Role::Gossip && one.is_list && !one.is_reply;
+    // A list for a neighbor may also be a batch of retries, which rightly stops.
+    let is_round = |one: &&Message| {
+        (one.route == Route::Gossip && one.is_list && !one.is_reply)
+            && (one.says_gossip || !it.nodes[one.from].neighbors.contains(&one.to))
+    };
     let all: Vec<&Message> =
         it.messages.iter().filter(|one| !it.history.is_own && is_round(one)).collect();
     let (mut stopped, mut loyal) = (Vec::new(), None);

@@ -1,10 +1,10 @@
 //! Findings about where the values are.
 
+use gossiper_lab::dialect::Route;
 use gossiper_lab::text::counted;
 
 use super::history::{Message, Node};
 use super::{Finding, Moment, REPLY_TIME, Tone};
-use crate::play::observer::Role;
 
 /// A value that takes longer than this, beyond four latencies, stands out. In ms.
 const SPREAD_TIME: f64 = 3000.0;
@@ -48,7 +48,7 @@ pub(super) fn missing(it: &Moment<'_>) -> Vec<Finding> {
     let findings =
         all.filter(|(_, nodes)| !nodes.is_empty()).take(NAMED_MAX).map(|(value, nodes)| {
             let why = explain(it, value, &nodes);
-            let quiet = match it.messages.iter().rfind(|one| one.role != Role::Client) {
+            let quiet = match it.messages.iter().rfind(|one| one.route != Route::Client) {
                 _ if it.history.has_gaps => String::new(),
                 None => " No node has sent anything.".into(),
                 Some(last) if it.t - last.at <= SPREAD_TIME => String::new(),
@@ -90,7 +90,7 @@ fn explain(it: &Moment<'_>, value: usize, nodes: &[usize]) -> Finding {
         odd("The recording lacks some messages, so it can’t show why.")
     } else if there().next().is_some() {
         odd("No message has carried it there since the restart.")
-    } else if let Some(one) = all.iter().rfind(|one| one.role == Role::Tree && is_lost(one)) {
+    } else if let Some(one) = all.iter().rfind(|one| one.route == Route::Tree && is_lost(one)) {
         let link = format!("{} and {}", it.name(one.from), it.name(one.to));
         odd(&format!("It was lost between {link}, and no bypass or gossip has carried it there."))
             .about(one)
@@ -121,7 +121,7 @@ pub(super) fn spread(it: &Moment<'_>) -> Vec<Finding> {
     let changes = holdings.map(|(at, _)| *at).chain(lives.map(|(at, _)| *at));
     let first = changes.filter(|&at| completed(at).is_some()).fold(it.t, f64::min);
     let seconds = (completed(first).unwrap_or(current) - it.history.values[value].at) / 1000.0;
-    let sent = || carriers(it, value).filter(|one| one.role != Role::Client);
+    let sent = || carriers(it, value).filter(|one| one.route != Route::Client);
     let duplicates =
         match sent().filter(|one| one.is_duplicate && !one.is_lost && one.end <= it.t).count() {
             0 => String::new(),

@@ -3,15 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
+use gossiper_lab::dialect::notation;
 use gossiper_lab::recording::{Event, Faults, Recording};
 use gossiper_lab::text;
 
 use super::events::{HELD_SHOWN_MAX, Told, indented};
 use super::goal::{ANSWER_MAX, Goal, WAIT_MAX};
-use super::{Lane, SAID_CHARS_MAX, Session, Shared, head};
+use super::{Lane, SAID_CHARS_MAX, Session, Shared, title};
 use crate::play::command::{Command, Nodes, Pick, help, typo};
 use crate::play::node_command;
-use crate::play::observer::{Observer, notation};
 use crate::play::shape::Shape;
 use crate::play::story::Story;
 
@@ -256,16 +256,15 @@ impl Session<'_> {
         let faults = self.cluster.faults();
         let was_sound = faults == Faults { latency: faults.latency, ..Faults::default() };
         self.watch.reset();
-        let started = self.cluster.start_again(names, links);
+        let title = title(&self.cluster.config().command, self.strategy);
+        let started = self.cluster.start_again(names, links, title);
         // The system may have refused a larger cluster.
         if self.cluster.config().nodes == nodes.names() {
             self.names.set_range(nodes);
         }
         self.shape = shape;
         self.story = Story::new(&self.cluster, self.strategy);
-        let head = head(&self.cluster, self.strategy);
-        self.observer = Observer::new(&head);
-        Shared::lock(&self.shared).journal.restart(head);
+        Shared::lock(&self.shared).journal.restart(self.cluster.head());
         // The lane that has asked for the restart waits for nothing. The goals of the other lanes
         // are gone with the old cluster.
         if self.waits.iter().any(|wait| wait.lane == Lane::Experiment) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
+use gossiper_lab::dialect::{Route, Seen, listed, notation};
 use gossiper_lab::process::Event;
 use gossiper_lab::recording::{Cause, Event as Recorded};
 use gossiper_lab::testbed::Error;
@@ -13,7 +14,6 @@ use serde_json::value::RawValue;
 use super::goal::Goal;
 use super::{Lane, Session, Shared, Status};
 use crate::exit;
-use crate::play::observer::{Role, Seen, listed, notation};
 
 /// The time between two checks of a node that may have new values.
 const LOOK_INTERVAL: Duration = Duration::from_millis(20);
@@ -68,12 +68,8 @@ impl Session<'_> {
         let events = self.cluster.try_turn()?;
         self.publish();
         let mut failures = Vec::new();
-        let mut losses = 0;
         for event in events {
-            losses += usize::from(matches!(event, Event::Dropped { .. }));
-            if losses <= LOSSES_MAX || !matches!(event, Event::Dropped { .. }) {
-                failures.extend(self.on_event(event).err());
-            }
+            failures.extend(self.on_event(event).err());
         }
         self.tell_tracebacks(false);
         for mut text in self.cluster.take_mistakes() {
@@ -101,11 +97,29 @@ impl Session<'_> {
         Ok(if own.is_empty() { Ok(()) } else { Err(own.join("\n")) })
     }
 
-    /// Passes the new entries of the recording on to `trace` and to the page.
+    /// Passes the cluster's new events on to `trace`, to the story, and to the page.
     pub(super) fn publish(&mut self) {
-        let (entries, now) = self.cluster.take_entries();
-        let seen: Vec<Seen> = entries.into_iter().map(|entry| self.observer.see(entry)).collect();
-        seen.iter().for_each(|seen| self.trace(seen));
+        let (seen, now) = self.cluster.take_entries();
+        seen.iter().filter(|seen| !seen.is_skipped).for_each(|seen| self.trace(seen));
+        let mut losses = Vec::new();
+        for Seen { entry, meaning, .. } in &seen {
+            let Some(message) = meaning else { continue };
+            match entry.event {
+                Recorded::Sent { copy: false, .. } => {
+                    self.story.on_sent(self.cluster.now(), message)
+                }
+                Recorded::Delivered { .. } => {
+                    self.heard
+                        .extend(message.from.and(message.to).map(|it| (it, self.cluster.now())));
+                    self.story.on_arrived(self.cluster.now(), message);
+                }
+                Recorded::Dropped { cause, .. } if losses.len() < LOSSES_MAX => {
+                    losses.extend(self.story.on_dropped(message, cause));
+                }
+                _ => {}
+            }
+        }
+        losses.iter().for_each(|loss| self.say(loss));
         let strategy = self.strategy.and_then(|strategy| strategy.to_possible_value());
         let mut shared = Shared::lock(&self.shared);
         shared.journal.extend(seen, now);
@@ -143,8 +157,8 @@ impl Session<'_> {
         self.told.next_findings = self.cluster.now() + FINDINGS_INTERVAL;
     }
 
-    fn trace(&mut self, Seen { entry, meaning }: &Seen) {
-        let Some(meaning) = meaning.as_ref().filter(|it| it.role != Role::Client) else { return };
+    fn trace(&mut self, Seen { entry, meaning, .. }: &Seen) {
+        let Some(meaning) = meaning.as_ref().filter(|it| it.route != Route::Client) else { return };
         let (id, fate) = match entry.event {
             Recorded::Held { id } => (id, ", held"),
             Recorded::Delivered { id } => (id, if meaning.duplicate { ", duplicate" } else { "" }),
@@ -162,11 +176,11 @@ impl Session<'_> {
             _ => self.followed.remove(&id),
         };
         if is_wanted || self.is_tracing {
-            let role = match meaning.role {
-                Role::Tree => "tree",
-                Role::Gossip | Role::Client => "gossip",
-                Role::Bypass => "bypass",
-                Role::Ack => "acknowledgement",
+            let role = match meaning.route {
+                Route::Tree => "tree",
+                Route::Gossip | Route::Client => "gossip",
+                Route::Bypass => "bypass",
+                Route::Ack => "acknowledgement",
             };
             let seconds = Duration::from_micros(entry.at).as_secs_f64();
             self.say(&format!("{seconds:8.3} s  #{id} {}  ({role}{fate})", meaning.summary));
@@ -248,20 +262,13 @@ impl Session<'_> {
 
     /// Reports an event. Fails if a node has ended by itself, or doesn't know a misspelled request.
     fn on_event(&mut self, event: Event) -> Result<(), (Lane, String)> {
-        let now = self.cluster.now();
         match event {
-            Event::Sent { from, to, line } => self.story.on_sent(now, from, to, &line),
-            Event::Arrived { from, to, line } => {
-                self.heard.extend(from.map(|_| (to, now)));
-                self.story.on_arrived(now, from, to, &line);
-            }
-            Event::Dropped { from, to, line, reason } => {
-                let told = self.story.on_dropped(from, to, &line, reason);
-                told.iter().for_each(|told| self.say(told));
-            }
             Event::Answered { node, request, line } => return self.on_answer(node, request, &line),
-            // The cluster reports it as a mistake.
-            Event::Stray { .. } => {}
+            // The recording has the messages, and the cluster reports a stray line as a mistake.
+            Event::Sent { .. }
+            | Event::Arrived { .. }
+            | Event::Dropped { .. }
+            | Event::Stray { .. } => {}
             Event::Ended { node, status, last_lines } => {
                 self.forget(node);
                 // A replay should end the node, too.
@@ -290,15 +297,15 @@ impl Session<'_> {
     }
 
     fn on_answer(&mut self, node: usize, request: u64, line: &[u8]) -> Result<(), (Lane, String)> {
-        self.story.on_read(node, line).iter().for_each(|news| self.say(news));
+        let list = listed(line);
+        let news = self.story.on_read(node, list.as_deref().unwrap_or_default());
+        news.iter().for_each(|news| self.say(news));
         if self.looks.get(&node) == Some(&request) {
             self.looks.remove(&node);
         }
-        let list = listed(line);
         // The node may have ended since it answered.
         if let Some(list) = list.as_ref().filter(|_| self.cluster.is_up(node)) {
-            let events = self.observer.compare(&self.names.of(node), list);
-            events.into_iter().for_each(|event| self.cluster.record(event));
+            self.cluster.record_list(node, list);
         }
         if self.asked.remove(&request) {
             self.say(&format!("{}: {}", self.names.of(node), answer(line)));

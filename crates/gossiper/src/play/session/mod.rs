@@ -19,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use clap::ValueEnum as _;
 use gossiper_core::Instant;
 use gossiper_lab::process::{Cluster, ClusterConfig};
-use gossiper_lab::recording::{Event, Head, Recording, named};
+use gossiper_lab::recording::{Event, Head, Recording};
 use gossiper_lab::text;
 use gossiper_lab::topology::Topology;
 use serde::Serialize;
@@ -30,7 +30,6 @@ use self::transcript::Transcript;
 use self::watch::Watch;
 use super::command::{Command, Names};
 use super::journal::Journal;
-use super::observer::{OWN_PROGRAM, Observer};
 use super::shape::Shape;
 use super::story::Story;
 use super::{PlayArgs, node_command};
@@ -114,7 +113,6 @@ pub(super) struct Session<'a> {
     script: VecDeque<Line>,
     lines_taken: usize,
     story: Story,
-    observer: Observer,
     shared: Arc<Mutex<Shared>>,
     watch: Watch,
     /// The script of the opened recording, or why there is none to replay.
@@ -166,10 +164,10 @@ impl<'a> Session<'a> {
         let links = args.topology.links(&config.nodes).map_err(bad)?;
         let watch = Watch::new(if args.is_own() { &[] } else { &config.command });
         let (host, why_real) = clock::host(args, &config.command)?;
-        let cluster = Cluster::start_recorded(config, host, links).map_err(crash)?;
         let strategy = args.is_own().then_some(args.strategy);
-        let head = head(&cluster, strategy);
-        let (observer, journal) = (Observer::new(&head), Journal::new(head));
+        let title = title(&config.command, strategy);
+        let cluster = Cluster::start_recorded(config, host, links, title).map_err(crash)?;
+        let journal = Journal::new(cluster.head());
         let shared =
             Shared { journal, status: Status::default(), transcript: Transcript::new(args) };
         let mut session = Self {
@@ -182,7 +180,6 @@ impl<'a> Session<'a> {
             why_real,
             script: VecDeque::new(),
             lines_taken: 0,
-            observer,
             shared: Arc::new(Mutex::new(shared)),
             watch,
             replay,
@@ -329,13 +326,10 @@ impl<'a> Session<'a> {
     }
 }
 
-/// The description of a cluster in its recording.
-fn head(cluster: &Cluster, strategy: Option<StrategyArg>) -> Head {
-    let ClusterConfig { nodes, command, .. } = cluster.config();
-    let program = match strategy.and_then(|strategy| strategy.to_possible_value()) {
-        Some(strategy) => format!("{OWN_PROGRAM}{}", strategy.get_name()),
+/// The name of the program in its recording.
+fn title(command: &[String], strategy: Option<StrategyArg>) -> String {
+    match strategy.and_then(|strategy| strategy.to_possible_value()) {
+        Some(strategy) => format!("{}{}", Head::OWN_PROGRAM, strategy.get_name()),
         None => command.join(" "),
-    };
-    let links = cluster.links().map(|links| named(nodes, links));
-    Recording::new(&program, nodes.clone(), links).head
+    }
 }

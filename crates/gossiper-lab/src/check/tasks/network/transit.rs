@@ -167,13 +167,7 @@ impl Network<'_> {
             }
             self.transit.heads.insert(value, to);
         }
-        let purpose = || match message.role {
-            Role::Push => Some(Purpose::Push),
-            Role::Gossip => Some(Purpose::Gossip),
-            Role::Reply => Some(Purpose::Ack),
-            Role::Unclear | Role::Other | Role::Client => None,
-        };
-        if self.transit.rules.loses_by_purpose(place(from), place(to), message.kind(), purpose) {
+        if self.transit.rules.loses(place(from), place(to), message.kind(), message.role) {
             return Some(Cause::Choice);
         }
         if !matches!(message.role, Role::Gossip | Role::Unclear) {

@@ -5,10 +5,8 @@
 
 mod text;
 
-use std::cell::LazyCell;
-
 use super::{Direction, Fault, Kind};
-use crate::dialect::Purpose;
+use crate::dialect::{Purpose, Role};
 use crate::network::Conditions;
 
 /// A fault of the network. Nodes are given by index, and a side has a flag for each node.
@@ -43,7 +41,7 @@ pub struct Lose {
     pub to: Option<usize>,
     /// The body's `type`.
     pub kind: Option<String>,
-    /// The purpose that the body names.
+    /// The message's role.
     pub purpose: Option<Purpose>,
 }
 
@@ -123,26 +121,13 @@ impl Rules {
         self.0.retain(|rule| *rule != Rule::Cut(one.min(other), one.max(other)));
     }
 
-    /// Whether a [`Rule::Lose`] matches a message. The body is parsed only if a rule needs that.
-    pub fn loses(&self, from: usize, to: usize, kind: &str, body: &[u8]) -> bool {
-        let purpose =
-            LazyCell::new(|| Purpose::of(&serde_json::from_slice(body).unwrap_or_default()));
-        self.loses_by_purpose(from, to, kind, || Some(*purpose))
-    }
-
-    /// Like [`Self::loses`], for a caller that knows the message's purpose, or that it has none.
-    pub(crate) fn loses_by_purpose(
-        &self,
-        from: usize,
-        to: usize,
-        kind: &str,
-        purpose: impl Fn() -> Option<Purpose>,
-    ) -> bool {
+    /// Whether a [`Rule::Lose`] matches a message.
+    pub fn loses(&self, from: usize, to: usize, kind: &str, role: Role) -> bool {
         self.0.iter().any(|rule| {
             let Rule::Lose(lose) = rule else { return false };
             lose.has_link(from, to)
                 && lose.kind.as_ref().is_none_or(|it| it == kind)
-                && lose.purpose.is_none_or(|it| Some(it) == purpose())
+                && lose.purpose.is_none_or(|it| Some(it) == Purpose::of(role))
         })
     }
 

@@ -178,6 +178,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::dialect::Role;
     use crate::fault::{FaultState, Intensity, Kind, PlanConfig, Target};
     use crate::network::Conditions as _;
     use crate::run::RunConfig;
@@ -196,7 +197,7 @@ mod tests {
         for nodes in 2..9 {
             let names = RunConfig::node_names(Some(nodes));
             let effect = |it: &Rules| {
-                let is_lost = |from, to| it.is_cut(from, to) || it.loses(from, to, "", b"{}");
+                let is_lost = |from, to| it.is_cut(from, to) || it.loses(from, to, "", Role::Push);
                 let links: Vec<bool> =
                     (0..nodes * nodes).map(|it| is_lost(it / nodes, it % nodes)).collect();
                 (links, it.loss(), it.duplicate(), it.reorder(), it.latency_factor())
@@ -227,8 +228,8 @@ mod tests {
         let (names, command) = (RunConfig::node_names(None), ["lose * n2 share role=push".into()]);
         let rules = parsed(&command, &names);
         assert_eq!(rules.commands(&names)[1..], command);
-        assert!(rules.loses(0, 1, "share", br#"{"type":"share"}"#));
-        assert!(!rules.loses(0, 1, "share", br#"{"type":"share","via":"gossip"}"#));
-        assert!(!rules.loses(0, 2, "share", br#"{"type":"share"}"#));
+        assert!(rules.loses(0, 1, "share", Role::Push));
+        assert!(!rules.loses(0, 1, "share", Role::Gossip));
+        assert!(!rules.loses(0, 2, "share", Role::Push));
     }
 }

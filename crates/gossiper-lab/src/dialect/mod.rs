@@ -1,0 +1,205 @@
+//! The interpreter of messages, for `check`, `test`, `compare`, and `play`.
+//!
+//! A program chooses the types and fields of its messages itself, so the lab has to infer what they
+//! mean. Each question is answered in one place:
+//!
+//! | question | answered by |
+//! | --- | --- |
+//! | Which values does a message carry? | `values`, from a `scan` of its bytes |
+//! | Is it a push, gossip, or a reply? | `Dialect::role`, from its `words` and from earlier messages |
+//! | Does a push follow the tree, and is it a duplicate? | the [`Observer`], which follows a stream of events |
+//!
+//! `test` and `compare` ask only the first question, and only when they need the answer.
+
+mod meaning;
+mod observer;
+mod scan;
+#[cfg(test)]
+mod tests;
+mod values;
+mod words;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+pub use self::meaning::{Form, Meaning, Route, Seen};
+pub use self::observer::Observer;
+use self::values::Values;
+pub use self::values::listed;
+pub(crate) use self::values::{Value, mentions, numbers};
+pub use self::words::notation;
+pub(crate) use self::words::{Outline, Shape};
+use crate::check::Task;
+
+/// A program that invents ever new formats can't make a dialect remember more than this many.
+const FORMATS_MAX: usize = 1000;
+
+/// The purpose of a message.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// A request of a client, or the answer to one.
+    Client,
+    /// It passes a new value on: a push to a random peer, a forward, or a direct delivery.
+    Push,
+    /// It belongs to the periodic gossip.
+    Gossip,
+    /// It resembles a forward, but has other fields or another type. It may be a push or gossip.
+    Unclear,
+    /// It answers a peer's message.
+    Reply,
+    /// It carries no value, and the task has no use for it.
+    Other,
+}
+
+/// The roles that a fault can single out.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Purpose {
+    /// [`Role::Reply`].
+    Ack,
+    /// [`Role::Gossip`].
+    Gossip,
+    /// [`Role::Push`].
+    Push,
+}
+
+impl Purpose {
+    /// All purposes.
+    pub const ALL: [Self; 3] = [Self::Push, Self::Gossip, Self::Ack];
+
+    pub(crate) fn of(role: Role) -> Option<Self> {
+        match role {
+            Role::Push => Some(Self::Push),
+            Role::Gossip => Some(Self::Gossip),
+            Role::Reply => Some(Self::Ack),
+            Role::Unclear | Role::Other | Role::Client => None,
+        }
+    }
+
+    /// The word after `role=` in a rule.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Ack => "ack",
+            Self::Gossip => "gossip",
+            Self::Push => "push",
+        }
+    }
+}
+
+/// The message formats of a program, as they are learned during one run.
+#[derive(Debug)]
+pub(crate) struct Dialect {
+    pub(crate) values: Values,
+    /// Only `check` knows which task a program solves.
+    task: Option<Task>,
+    /// The shapes in which the program passes on a new value.
+    forwards: Vec<Shape>,
+    /// The types that have brought a value to a node that hadn't sent it.
+    offers: BTreeSet<String>,
+    /// The types that have acknowledged a value without a word such as `ack`.
+    echoes: BTreeSet<String>,
+    /// The shapes that are named like gossip, and were sent when no forward can have timed out.
+    gossip: BTreeSet<Shape>,
+}
+
+impl Dialect {
+    /// With a task, a run of their own has found the `forwards`. Without one, the caller
+    /// [points them out](Self::on_first_pass).
+    pub(crate) fn new(task: Option<Task>, forwards: Vec<Shape>) -> Self {
+        let (offers, echoes, gossip) = Default::default();
+        Self { values: Values::new(task.is_some()), task, forwards, offers, echoes, gossip }
+    }
+
+    /// A node passes on a new value for the first time, in a message with this many values. That is
+    /// a forward, unless it is a list that calls itself gossip.
+    fn on_first_pass(&mut self, fields: &Json, values: usize) {
+        let is_single = values == 1 && words::is_flat(fields);
+        let shape = Shape::of(fields);
+        if !words::is_reply(fields)
+            && (is_single || !words::says(fields, &words::GOSSIP))
+            && self.forwards.len() < FORMATS_MAX
+            && !self.forwards.contains(&shape)
+        {
+            self.forwards.push(shape);
+        }
+    }
+
+    /// The purpose of a message between nodes, which has these [fields](Outline::fields) and this
+    /// many values.
+    ///
+    /// It `is_echo` if its receiver has just sent all its values to its sender. A type that only ever
+    /// does so is an acknowledgement, whatever it is called. `is_echo` learns whether the type has been
+    /// one before: load may delay such a message for any time.
+    ///
+    /// A name decides only where the behavior doesn't: a forward may be called `gossip`, and so may a
+    /// single value that the sender `may_bypass` with.
+    pub(crate) fn role(
+        &mut self,
+        fields: &Json,
+        values: usize,
+        may_bypass: bool,
+        is_echo: impl FnOnce(bool) -> bool,
+    ) -> Role {
+        let kind = words::kind(fields).to_ascii_lowercase();
+        if kind == words::FRAME {
+            return match [fields.get("number"), fields.get("acked")] {
+                [Some(_), _] => Role::Push,
+                [None, Some(_)] => Role::Reply,
+                [None, None] => Role::Gossip,
+            };
+        }
+        if words::is_reply(fields) {
+            return Role::Reply;
+        }
+        let shape = Shape::of(fields);
+        let is_gossip = match self.task {
+            Some(Task::Fanout) => kind.contains("sync"),
+            Some(Task::Rounds) => kind == "gossip_sync",
+            _ => words::says(fields, &words::GOSSIP),
+        };
+        let is_direct = words::says(fields, &["direct", "bypass", "retry"]);
+        // A program of an unknown task may have both forwards and gossip.
+        let is_hybrid = self.task.is_none_or(|it| it == Task::Hybrid) && !self.forwards.is_empty();
+        // One value in a field of its own may be a direct delivery under any name.
+        let is_single = values == 1 && words::is_flat(fields);
+        let is_forward = self.forwards.contains(&shape) && values > 0;
+        let is_bypass = self.task == Some(Task::Failure)
+            && may_bypass
+            && is_single
+            && !self.gossip.contains(&shape);
+        if is_gossip && !is_forward && !is_bypass {
+            remember(&mut self.gossip, shape);
+            return Role::Gossip;
+        }
+        if values == 0 {
+            // Before the first forward, an empty list is the only sign of gossip.
+            let is_digest = self.task.is_none() && !words::is_flat(fields);
+            return if is_hybrid || is_digest { Role::Gossip } else { Role::Other };
+        }
+        let has_kind = is_hybrid && self.forwards.iter().any(|forward| forward.kind == shape.kind);
+        if !is_direct
+            && !has_kind
+            && !self.offers.contains(&kind)
+            && is_echo(self.echoes.contains(&kind))
+        {
+            remember(&mut self.echoes, kind);
+            return Role::Reply;
+        }
+        remember(&mut self.offers, kind);
+        if !is_hybrid || is_direct || is_forward {
+            Role::Push
+        } else if has_kind || is_single {
+            Role::Unclear
+        } else {
+            Role::Gossip
+        }
+    }
+}
+
+fn remember<T: Ord>(formats: &mut BTreeSet<T>, format: T) {
+    if formats.len() < FORMATS_MAX {
+        formats.insert(format);
+    }
+}

@@ -1,0 +1,366 @@
+//! Gives each message in a stream of events its meaning.
+//!
+//! A live cluster and a saved recording have the same stream. So the faults, the terminal, the page,
+//! and the findings of `gossiper play` all use the same meaning of a message.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+
+use super::values::{declared, listed, wrapped};
+use super::{Dialect, Form, Meaning, Outline, Role, Route, Seen, Value, notation, words};
+use crate::recording::{Entry, Event, Head};
+use crate::text;
+
+/// The page and the findings follow no further values. Nobody could tell them apart.
+const VALUES_MAX: usize = 1000;
+/// They cut a longer value.
+pub(super) const VALUE_CHARS_MAX: usize = 200;
+/// The memory for values that no client has sent. A node that invents values can't take more.
+const INVENTED_BYTES_MAX: usize = 1 << 20;
+/// The summary of a message is cut after this many characters.
+const SUMMARY_CHARS_MAX: usize = 120;
+/// The unacknowledged pushes that are remembered for each node.
+const PUSHES_MAX: usize = 1000;
+/// A node may acknowledge a value again for this many microseconds. A later message with that value
+/// may be a direct delivery, because the failure task has a timeout of 500 ms.
+const ECHO_TIME: u64 = 480_000;
+
+/// The history of one value at one node.
+#[derive(Debug, Default)]
+struct Known {
+    /// The peers that have pushed the value or may have been the first to bring it, and when.
+    offers: BTreeMap<usize, u64>,
+    /// Whether the value is new from a client or from a push, and the node hasn't sent it yet.
+    awaits_pass: bool,
+    is_pushed: bool,
+}
+
+/// The observations about a node since its last start.
+#[derive(Debug, Default)]
+struct Node {
+    /// The followed values that it lists.
+    listed: BTreeSet<String>,
+    /// The values that it has received or pushed.
+    known: BTreeMap<String, Known>,
+    /// The values of unacknowledged pushes, by neighbor and `msg_id`.
+    pushes: BTreeMap<(usize, String), Arc<[String]>>,
+    /// When it last acknowledged a push of each peer.
+    acks: BTreeMap<usize, u64>,
+    ignores_topology: bool,
+    has_repeated: bool,
+}
+
+impl Node {
+    /// When the peer last offered each value, if it did.
+    fn offers(&self, peer: usize, values: &[String]) -> impl Iterator<Item = Option<u64>> {
+        values.iter().map(move |it| self.known.get(it)?.offers.get(&peer).copied())
+    }
+}
+
+/// Follows the events of one cluster, from its start.
+#[derive(Debug)]
+pub struct Observer {
+    dialect: Dialect,
+    names: Vec<String>,
+    nodes: Vec<Node>,
+    neighbors: Vec<Vec<usize>>,
+    is_own: bool,
+    /// Whether they are gossiper's own nodes, and send every value to random peers.
+    only_gossips: bool,
+    /// Whether the topology is a tree. If it isn't, gossiper's own nodes compute their own.
+    has_tree: bool,
+    followed: BTreeSet<String>,
+    invented_bytes: usize,
+    flights: BTreeMap<u64, Meaning>,
+    now: u64,
+}
+
+impl Observer {
+    /// An observer for this cluster.
+    pub fn new(head: &Head) -> Self {
+        let place = |name: &String| head.nodes.iter().position(|it| it == name);
+        let near = |name| {
+            let near = head.topology.iter().filter_map(|links| links.get(name)).flatten();
+            near.filter_map(place).collect()
+        };
+        let neighbors: Vec<Vec<usize>> = head.nodes.iter().map(near).collect();
+        let strategy = head.program.strip_prefix(Head::OWN_PROGRAM);
+        let mut observer = Self {
+            dialect: Dialect::new(None, Vec::new()),
+            names: head.nodes.clone(),
+            nodes: head.nodes.iter().map(|_| Node::default()).collect(),
+            has_tree: neighbors.iter().map(Vec::len).sum::<usize>() + 2 == 2 * head.nodes.len(),
+            neighbors,
+            is_own: head.is_own(),
+            only_gossips: strategy
+                .is_some_and(|it| it.starts_with("gossip") || head.topology.is_none()),
+            followed: head.value.iter().cloned().collect(),
+            invented_bytes: 0,
+            flights: BTreeMap::new(),
+            now: 0,
+        };
+        head.value.iter().for_each(|value| observer.issue(value, true));
+        observer
+    }
+
+    /// Takes the next entry.
+    pub fn see(&mut self, entry: Entry) -> Seen {
+        self.now = entry.at;
+        let meaning = match &entry.event {
+            Event::Sent { id, from, to, body, purpose, .. } => {
+                let meaning = self.on_sent(from, to, body, *purpose);
+                self.flights.insert(*id, meaning.clone());
+                Some(meaning)
+            }
+            Event::Delivered { id } => self.flights.remove(id).map(|it| self.on_delivered(it)),
+            Event::Dropped { id, .. } => self.flights.remove(id),
+            Event::Held { id } => self.flights.get(id).cloned(),
+            event => {
+                self.on_node(event);
+                None
+            }
+        };
+        Seen { entry, meaning, is_skipped: false }
+    }
+
+    /// Takes the next entry of a file. An answer to `read` is followed by the changes that it shows.
+    pub fn see_saved(&mut self, entry: Entry) -> Vec<Seen> {
+        let list = match &entry.event {
+            Event::Sent { from, body, .. } => {
+                self.place(from).and_then(|node| Some((node, listed(wrapped(body).as_bytes())?)))
+            }
+            _ => None,
+        };
+        let (at, mut seen) = (entry.at, vec![self.see(entry)]);
+        for event in list.map(|(node, list)| self.compare(node, &list)).unwrap_or_default() {
+            seen.push(self.see(Entry { at, event }));
+        }
+        seen
+    }
+
+    fn place(&self, name: &str) -> Option<usize> {
+        self.names.iter().position(|it| it == name)
+    }
+
+    fn on_node(&mut self, event: &Event) {
+        let (Event::Started { node }
+        | Event::Killed { node }
+        | Event::Ended { node, .. }
+        | Event::Topology { node, .. }
+        | Event::Values { node, .. }) = event
+        else {
+            return;
+        };
+        let Some(node) = self.place(node) else { return };
+        match event {
+            Event::Topology { accepted, .. } => self.nodes[node].ignores_topology = !accepted,
+            Event::Values { gained, lost, .. } => {
+                gained.iter().for_each(|value| self.issue(value, false));
+                let gained = self.follow(gained);
+                self.nodes[node].listed.extend(gained);
+                self.nodes[node].listed.retain(|value| !lost.contains(value));
+            }
+            _ => self.nodes[node] = Node::default(),
+        }
+    }
+
+    /// From now on, messages may carry this value, if there is memory for it.
+    fn issue(&mut self, text: &str, is_from_client: bool) {
+        let value = Value::of(text);
+        if !is_from_client {
+            if self.dialect.values.is_issued(&value) || self.invented_bytes > INVENTED_BYTES_MAX {
+                return;
+            }
+            // Each entry of a set takes some memory besides its text.
+            self.invented_bytes += text.len() + 100;
+        }
+        self.dialect.values.issue(value);
+    }
+
+    /// Those of the values that are followed, each once.
+    fn follow(&mut self, values: &[String]) -> Vec<String> {
+        let mut distinct = BTreeSet::new();
+        let followed = values.iter().filter_map(|value| {
+            // A followed value has been cut already.
+            let known = self.followed.get(value).cloned();
+            let value = known.unwrap_or_else(|| text::cut(value, VALUE_CHARS_MAX));
+            if self.followed.len() < VALUES_MAX {
+                self.followed.insert(value.clone());
+            }
+            (self.followed.contains(&value) && distinct.insert(value.clone())).then_some(value)
+        });
+        followed.collect()
+    }
+
+    /// The values in a message between nodes, each once.
+    fn search(&mut self, body: &str) -> Vec<String> {
+        // The user may paste a message with new values. `[42, 1]` is rather a value with its hops.
+        for text in declared(body) {
+            let values = &self.dialect.values;
+            if !values.is_issued(&Value::of(&text)) && !values.is_part_of(&text) {
+                self.issue(&text, false);
+            }
+        }
+        let (found, mut distinct) = (self.dialect.values.find(body), BTreeSet::new());
+        found.iter().filter(|&value| distinct.insert(value)).map(Value::to_string).collect()
+    }
+
+    fn on_sent(&mut self, src: &str, dest: &str, body: &str, purpose: Option<Role>) -> Meaning {
+        let whole = Outline::of(body);
+        let is_cut = whole.is_none();
+        // The first field of a long body is usually its type.
+        let first_field = || Outline::of(&format!("{}}}", body.split(',').next()?));
+        let Outline { fields, has_list, has_object } =
+            whole.or_else(first_field).unwrap_or_default();
+        let number = |name| fields.get(name).filter(|it| !it.is_null()).map(Json::to_string);
+        let (msg_id, answers) = (number("msg_id"), number("in_reply_to"));
+        let says_gossip = words::says(&fields, &words::GOSSIP);
+        let form = Form { msg_id, answers, has_list, says_gossip, is_cut };
+        let (from, to) = (self.place(src), self.place(dest));
+        let (role, route, carried) = if let Some((from, to)) = from.zip(to) {
+            let mut carried = if is_cut { Vec::new() } else { self.search(body) };
+            let role = self.role(from, to, &fields, &carried);
+            let role = purpose.unwrap_or(role);
+            // An acknowledgement may repeat the values of its message.
+            let is_repeat = || self.nodes[from].offers(to, &carried).all(|at| at.is_some());
+            if role == Role::Reply && (!has_list && !has_object || is_repeat()) {
+                carried.clear();
+            }
+            let route = match role {
+                Role::Reply if carried.is_empty() => Route::Ack,
+                Role::Reply | Role::Gossip => Route::Gossip,
+                // Only the task tells a forward that is called gossip from a push to a random peer.
+                _ if says_gossip && purpose.is_none() => Route::Gossip,
+                _ => self.route(from, to, &fields, &carried),
+            };
+            (role, route, carried)
+        } else {
+            let carried = declared(body);
+            carried.iter().for_each(|value| self.issue(value, from.is_none()));
+            (Role::Client, Route::Client, carried)
+        };
+        let values = self.follow(&carried);
+        let meaning = Meaning {
+            role,
+            route,
+            kind: text::cut(words::kind(&fields), SUMMARY_CHARS_MAX),
+            duplicate: to.is_some_and(|to| self.has_had(to, &carried)),
+            carried: carried.into(),
+            values,
+            from,
+            to,
+            form,
+            summary: format!("{src} → {dest}  {}", text::cut(&notation(body), SUMMARY_CHARS_MAX)),
+        };
+        self.note_sent(&meaning);
+        meaning
+    }
+
+    fn role(&mut self, from: usize, to: usize, fields: &Json, values: &[String]) -> Role {
+        let (node, now) = (&self.nodes[from], self.now);
+        // A leaf has nobody to forward to, so its first message with a value may well be gossip.
+        let is_onward = |known: &Known| {
+            known.offers.is_empty()
+                || self.neighbors[from].contains(&to) && !known.offers.contains_key(&to)
+        };
+        let mut known = values.iter().filter_map(|value| node.known.get(value));
+        if known.any(|it| it.awaits_pass && is_onward(it)) {
+            self.dialect.on_first_pass(fields, values.len());
+        }
+        let is_open = |at| node.acks.get(&to).is_none_or(|&ack| ack < at) || now - at < ECHO_TIME;
+        let is_echo = |is_known| {
+            node.offers(to, values).all(|at| at.is_some_and(|at| is_known || is_open(at.min(now))))
+        };
+        self.dialect.role(fields, values.len(), false, is_echo)
+    }
+
+    /// The route of a message that is neither gossip nor a reply.
+    fn route(&self, from: usize, to: usize, fields: &Json, values: &[String]) -> Route {
+        let (sender, is_frame) = (&self.nodes[from], words::kind(fields) == words::FRAME);
+        let is_overdue = |pushed: &Arc<[String]>| pushed.iter().any(|it| values.contains(it));
+        if is_frame && values.is_empty() {
+            Route::Ack
+        } else if self.only_gossips {
+            Route::Gossip
+        } else if !sender.ignores_topology && self.neighbors[from].contains(&to) {
+            Route::Tree
+        } else if self.is_own || is_frame {
+            if self.has_tree { Route::Bypass } else { Route::Tree }
+        } else if sender.pushes.values().any(is_overdue)
+            || words::says(fields, &["direct", "bypass"])
+        {
+            Route::Bypass
+        } else {
+            Route::Gossip
+        }
+    }
+
+    fn note_sent(&mut self, message: &Meaning) {
+        let Some((from, to)) = message.from.zip(message.to) else { return };
+        let node = &mut self.nodes[from];
+        for value in message.carried.iter() {
+            if let Some(known) = node.known.get_mut(value) {
+                known.awaits_pass = false;
+                known.is_pushed |= message.role == Role::Push;
+            }
+        }
+        if message.role == Role::Reply && !message.form.says_gossip {
+            node.acks.insert(to, self.now);
+        }
+        if let (Route::Tree, Some(msg_id)) = (message.route, &message.form.msg_id) {
+            if node.pushes.len() == PUSHES_MAX {
+                node.pushes.pop_first();
+            }
+            node.pushes.insert((to, msg_id.clone()), Arc::clone(&message.carried));
+        }
+    }
+
+    fn has_had(&self, node: usize, values: &[String]) -> bool {
+        let Node { listed, known, .. } = &self.nodes[node];
+        !values.is_empty() && values.iter().all(|it| listed.contains(it) || known.contains_key(it))
+    }
+
+    fn on_delivered(&mut self, mut message: Meaning) -> Meaning {
+        let Some(to) = message.to else { return message };
+        message.duplicate = self.has_had(to, &message.carried);
+        let node = &mut self.nodes[to];
+        for value in message.carried.iter() {
+            let awaits_pass = matches!(message.role, Role::Client | Role::Push);
+            let known = node.known.entry(value.clone());
+            let known = known.or_insert_with(|| Known { awaits_pass, ..Known::default() });
+            if message.role == Role::Push || !known.is_pushed && !node.listed.contains(value) {
+                known.offers.extend(message.from.map(|from| (from, self.now)));
+            }
+        }
+        if let Some(push) = message.from.zip(message.form.answers.clone()) {
+            node.pushes.remove(&push);
+        }
+        message
+    }
+
+    /// The events that follow from a node's list of values. The caller has to [see](Self::see) them.
+    pub(crate) fn compare(&mut self, place: usize, list: &[String]) -> Vec<Event> {
+        let followed = self.follow(list);
+        let (node, name) = (&mut self.nodes[place], &self.names[place]);
+        let now: BTreeSet<&String> = followed.iter().collect();
+        let lost: Vec<String> =
+            node.listed.iter().filter(|it| !now.contains(it)).cloned().collect();
+        let gained: Vec<String> =
+            followed.iter().filter(|it| !node.listed.contains(*it)).cloned().collect();
+        let mut events = Vec::new();
+        if !gained.is_empty() || !lost.is_empty() {
+            node.listed = followed.into_iter().collect();
+            events.push(Event::Values { node: name.clone(), gained, lost });
+        }
+        let mut distinct = BTreeSet::new();
+        if let Some(value) = list.iter().find(|&value| !distinct.insert(value))
+            && !std::mem::replace(&mut node.has_repeated, true)
+        {
+            let value = text::cut(value, VALUE_CHARS_MAX);
+            events.push(Event::Mistake { text: format!("{name} lists {value} more than once") });
+        }
+        events
+    }
+}
