@@ -89,13 +89,18 @@ pub(crate) struct PlayArgs {
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
-    /// Show the session in a browser too; only this machine can open the address
+    /// Show the session in a browser too; the server listens only on this machine
     #[arg(long)]
     web: bool,
 
     /// The port of the page on 127.0.0.1 [default: any free port]
     #[arg(long, value_name = "PORT", requires = "web")]
     web_port: Option<u16>,
+
+    /// Also admit a browser that reaches that port through a forward at this address, such as
+    /// https://lab.example.org
+    #[arg(long, value_name = "URL", requires = "web")]
+    web_origin: Option<web::Origin>,
 
     /// Open the page at a trace that `gossiper check` or the command `save` has written, or at the
     /// folder of a run of `gossiper test`
@@ -147,7 +152,8 @@ pub(crate) fn run(args: &PlayArgs) -> ExitCode {
 
 fn try_run(args: &PlayArgs) -> Result<u8, Failure> {
     let opened = args.recording.as_deref().map(Recording::open).transpose().map_err(bad)?;
-    let server = args.web.then(|| web::listen(args.web_port.unwrap_or(0))).transpose()?;
+    let listen = || web::listen(args.web_port.unwrap_or(0), args.web_origin.clone());
+    let server = args.web.then(listen).transpose()?;
     let names = Names::new(args.nodes, args.is_own());
     let is_terminal = stdin().is_terminal() && stdout().is_terminal();
     let (prompt, print): (_, Print) = match is_terminal.then(|| Prompt::open(&names)) {
@@ -161,7 +167,7 @@ fn try_run(args: &PlayArgs) -> Result<u8, Failure> {
     let session = Session::start(args, names, replay, prompt.is_none(), print)?;
     let (clicker, clicks) = mpsc::channel();
     if let Some(server) = server {
-        say(&format!("The page is at {}", server.address()));
+        say(&server.directions());
         if prompt.is_none() {
             say("Ctrl-C stops the server.");
         }

@@ -382,6 +382,21 @@ class Page(unittest.TestCase):
             for part in ["default-src 'none'", "script-src 'self';", "frame-ancestors 'none'"]:
                 self.assertIn(part, policy)
 
+    def test_the_page_works_through_a_forwarded_port_only_if_a_flag_names_it(self):
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            port = unused.getsockname()[1]
+        # Chromium resolves this name to loopback by itself, and the server takes it for a stranger's.
+        name = f"lab.localhost:{port}"
+        flags = ["--nodes", 1, "--web-port", port, "--web-origin", f"http://{name}"]
+        with self.session(*flags) as address:
+            self.page.click(node("n1"))
+            self.shows("n1", "has 42")
+            local = address.replace("lab.localhost", "127.0.0.1")
+            self.assertEqual(request(local, "/live", Host=name)[0].status, 403)
+        with play(GOSSIPER, "--nodes", 1) as address:
+            self.assertEqual(request(address, "", Host=name)[0].status, 403)
+
     def test_the_server_limits_what_it_holds_and_recovers(self):
         with play(GOSSIPER, "--nodes", 1) as address, ExitStack() as stack:
             url = urlsplit(address)

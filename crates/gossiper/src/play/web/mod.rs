@@ -20,6 +20,7 @@ use std::thread;
 
 use serde_json::json;
 
+pub(super) use self::guard::Origin;
 use self::guard::{Source, admit};
 use self::http::{Answer, Request, TEXT, answer};
 use super::journal::Journal;
@@ -33,17 +34,19 @@ pub(super) struct Listener {
     server: TcpListener,
     address: SocketAddr,
     secret: String,
+    forwarded: Option<Origin>,
 }
 
 /// The state that the request handlers need.
 struct Site {
     secret: String,
+    forwarded: Option<Origin>,
     shared: Arc<Mutex<Shared>>,
     opened: Option<Journal>,
     clicks: Sender<Click>,
 }
 
-pub(super) fn listen(port: u16) -> Result<Listener, Failure> {
+pub(super) fn listen(port: u16, forwarded: Option<Origin>) -> Result<Listener, Failure> {
     let server = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|error| {
         bad(format!("cannot listen on port {port}: {error}. Choose another one with --web-port"))
     })?;
@@ -51,12 +54,22 @@ pub(super) fn listen(port: u16) -> Result<Listener, Failure> {
     let mut secret = [0; 16];
     getrandom::fill(&mut secret)
         .map_err(|error| crash(format!("cannot get a random secret for the page: {error}")))?;
-    Ok(Listener { server, address, secret: format!("{:032x}", u128::from_le_bytes(secret)) })
+    let secret = format!("{:032x}", u128::from_le_bytes(secret));
+    Ok(Listener { server, address, secret, forwarded })
 }
 
 impl Listener {
-    pub(super) fn address(&self) -> String {
-        format!("http://{}/{}/", self.address, self.secret)
+    /// Tells the user where the page is.
+    pub(super) fn directions(&self) -> String {
+        let Self { address, secret, .. } = self;
+        match &self.forwarded {
+            None => format!("The page is at http://{address}/{secret}/"),
+            Some(origin) => format!(
+                "The page is at {origin}/{secret}/\n\
+                 Forward that address to {address}. Anyone who has the whole address can control \
+                 this session."
+            ),
+        }
     }
 
     /// Answers requests in the background, until the process ends.
@@ -66,7 +79,7 @@ impl Listener {
         opened: Option<Journal>,
         clicks: Sender<Click>,
     ) {
-        let site = Site { secret: self.secret, shared, opened, clicks };
+        let site = Site { secret: self.secret, forwarded: self.forwarded, shared, opened, clicks };
         thread::spawn(move || http::serve(&self.server, move |request| site.route(request)));
     }
 }
@@ -76,7 +89,8 @@ impl Site {
         let [host, origin, site] =
             ["Host", "Origin", "Sec-Fetch-Site"].map(|it| request.header(it));
         let (source, is_get) = (Source { host, origin, site }, request.method == "GET");
-        let path = match admit(&self.secret, &request.url, source, !is_get) {
+        let path = match admit(&self.secret, self.forwarded.as_ref(), &request.url, source, !is_get)
+        {
             Ok(path) => path,
             Err(why) => return answer(403, TEXT, why),
         };
