@@ -386,7 +386,7 @@ class Page(unittest.TestCase):
         with socket.socket() as unused:
             unused.bind(("127.0.0.1", 0))
             port = unused.getsockname()[1]
-        # Chromium resolves this name to loopback by itself, and the server takes it for a stranger's.
+        # Chromium resolves this name to loopback, and the server takes it for a foreign one.
         name = f"lab.localhost:{port}"
         flags = ["--nodes", 1, "--web-port", port, "--web-origin", f"http://{name}"]
         with self.session(*flags) as address:
