@@ -23,9 +23,9 @@ const INVENTED_BYTES_MAX: usize = 1 << 20;
 const SUMMARY_CHARS_MAX: usize = 120;
 /// The unacknowledged pushes that are remembered for each node.
 const PUSHES_MAX: usize = 1000;
-/// A node may acknowledge a value again for this many microseconds. A later message with that value
-/// may be a direct delivery, because the failure task has a timeout of 500 ms.
-const ECHO_TIME: u64 = 480_000;
+/// The failure task's timeout of 500 ms, with a margin, in microseconds. From then on, a message with
+/// a value may be a direct delivery.
+const TIMEOUT: u64 = 480_000;
 
 /// The history of one value at one node.
 #[derive(Debug, Default)]
@@ -35,6 +35,8 @@ struct Known {
     /// Whether the value is new from a client or from a push, and the node hasn't sent it yet.
     awaits_pass: bool,
     is_pushed: bool,
+    /// When the node first sent the value along the tree.
+    forwarded: Option<u64>,
 }
 
 /// The observations about a node since its last start.
@@ -269,7 +271,7 @@ impl Observer {
         if known.any(|it| it.awaits_pass && is_onward(it)) {
             self.dialect.on_first_pass(fields, values.len());
         }
-        let is_open = |at| node.acks.get(&to).is_none_or(|&ack| ack < at) || now - at < ECHO_TIME;
+        let is_open = |at| node.acks.get(&to).is_none_or(|&ack| ack < at) || now - at < TIMEOUT;
         let is_echo = |is_known| {
             node.offers(to, values).all(|at| at.is_some_and(|at| is_known || is_open(at.min(now))))
         };
@@ -280,6 +282,8 @@ impl Observer {
     fn route(&self, from: usize, to: usize, fields: &Json, values: &[String]) -> Route {
         let (sender, is_frame) = (&self.nodes[from], words::kind(fields) == words::FRAME);
         let is_overdue = |pushed: &Arc<[String]>| pushed.iter().any(|it| values.contains(it));
+        // A forward without a `msg_id` has no acknowledgement that could be matched with it.
+        let mut forwarded = values.iter().filter_map(|it| sender.known.get(it)?.forwarded);
         if is_frame && values.is_empty() {
             Route::Ack
         } else if self.only_gossips {
@@ -289,6 +293,7 @@ impl Observer {
         } else if self.is_own || is_frame {
             if self.has_tree { Route::Bypass } else { Route::Tree }
         } else if sender.pushes.values().any(is_overdue)
+            || forwarded.any(|at| self.now.saturating_sub(at) >= TIMEOUT)
             || words::says(fields, &["direct", "bypass"])
         {
             Route::Bypass
@@ -304,6 +309,9 @@ impl Observer {
             if let Some(known) = node.known.get_mut(value) {
                 known.awaits_pass = false;
                 known.is_pushed |= message.role == Role::Push;
+                if message.route == Route::Tree {
+                    known.forwarded.get_or_insert(self.now);
+                }
             }
         }
         if message.role == Role::Reply && !message.form.says_gossip {
