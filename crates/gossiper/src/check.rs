@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
-use gossiper_lab::check::{self, CaseFile, Options, Program, Scope, Search, Task, Verdict};
+use gossiper_lab::check::{self, CaseFile, Options, Program, Rerun, Scope, Search, Task, Verdict};
 use gossiper_lab::testbed::{Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
 
@@ -49,7 +49,8 @@ pub(crate) const RESULTS: &str = "results.json";
 ///   note  the node doesn't follow gossiper's advice
 ///   skip  the check didn't reach this rule, and says why
 ///
-/// The first broken rule is shrunk, and saved in store/check/ for `gossiper play`.
+/// The first broken rule is shrunk, and saved in store/check/. The commands
+/// below it show that run in a browser, and judge your program by it again.
 ///
 /// A task is skipped if your node doesn't know its requests yet. With --task, the
 /// exit code is then 2. To judge many files, use `gossiper grade`.
@@ -74,6 +75,13 @@ pub(crate) struct CheckArgs {
     /// End the check of a task at its first failure, instead of judging the other rules too
     #[arg(long)]
     fail_fast: bool,
+
+    /// Play a saved failure to your program again, and judge it by the rule that it broke
+    ///
+    /// The exit code is 1 while the rule is broken, and 0 once it is kept. The saved clock and time
+    /// limit apply, unless you give others.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["task", "filter", "bytes", "samples", "seed", "seeds"])]
+    rerun: Option<PathBuf>,
 
     // `gossiper grade` sets this: the folder for the saved run and the results.
     #[arg(long, hide = true)]
@@ -182,7 +190,29 @@ fn seeds(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn run(args: &CheckArgs) -> ExitCode {
-    exit::with(try_run(args))
+    exit::with(args.rerun.as_deref().map_or_else(|| try_run(args), |file| rerun(args, file)))
+}
+
+fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
+    let saved = Rerun::open(file).map_err(bad)?;
+    let command = program::named(args.bin.as_ref(), &args.program, &args.args).map_err(bad)?;
+    // A file must not choose a program, and gossiper's own node would only pass.
+    let command =
+        command.ok_or_else(|| bad("name your program: gossiper check --rerun FILE PROGRAM"))?;
+    let (SearchArgs { time_limit, clock, .. }, mut options) = (&args.search, Options::default());
+    options.time_limit =
+        if *time_limit == options.time_limit { saved.time_limit() } else { *time_limit };
+    let timing = Some(clock.timing()).filter(|_| clock.real_time || clock.is_virtual());
+    let (_strays, progress) = (Strays::adopt(), Progress::start());
+    let search = Search {
+        timing: timing.unwrap_or_else(|| saved.timing()),
+        progress: &|text| progress.set(text),
+        ..Search::default()
+    };
+    let program = Program::foreign(command);
+    let results = saved.judge(&program, &options, search, &mut io::stdout().lock());
+    let results = results.map_err(|error| clock.failure(&program.command.join(" "), error))?;
+    Ok(exit_code(results.verdict()))
 }
 
 fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
@@ -229,6 +259,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             fails_fast: args.fail_fast,
             timing: args.search.clock.timing(),
             published: Some(&published.cases),
+            rerun: None,
             folder: Some(args.grade_into.as_deref().unwrap_or(Path::new(FAILURES))),
             progress: &|text| progress.set(text),
         };
@@ -246,11 +277,15 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
     if let Some(warning) = unjudged(&named, args.task) {
         writeln!(out, "  WARNING: {warning}").map_err(crash)?;
     }
-    Ok(match verdict? {
+    verdict.map(exit_code)
+}
+
+fn exit_code(verdict: Verdict) -> u8 {
+    match verdict {
         Verdict::Pass => 0,
         Verdict::Fail => exit::FAILED,
         Verdict::Unknown => exit::UNDECIDED,
-    })
+    }
 }
 
 /// A warning if the user seems to have named several programs, as in `gossiper check *.py`.

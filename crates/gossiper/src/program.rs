@@ -22,7 +22,7 @@ fn is_exact(command: &str, flag: &str) -> bool {
     match flag {
         "races" | "real-time" | "web-origin" => true,
         "virtual" => command != "test",
-        "seed" | "seeds" | "no-shrink" | "strict" | "fail-fast" | "grade-into" => {
+        "seed" | "seeds" | "no-shrink" | "strict" | "fail-fast" | "rerun" | "grade-into" => {
             command == "check"
         }
         _ => false,

@@ -33,7 +33,7 @@ const CHECK_ACKS: &str = r#"[{
 }]"#;
 
 /// The heading of the rules.
-const RULES: &str = "The rules of the tasks";
+pub(super) const RULES: &str = "The rules of the tasks";
 
 /// Why fanout is skipped: without a traceback, and below one.
 const NOT_STARTED: [&str; 2] = [

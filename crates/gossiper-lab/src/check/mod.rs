@@ -44,9 +44,9 @@ pub use course::{Scope, run_course, run_tasks};
 pub use files::run_files;
 pub use report::{Failure, Outcome, Summary, Verdict};
 pub use run::run;
-#[doc(hidden)]
-pub use tasks::Search;
 pub use tasks::Task;
+#[doc(hidden)]
+pub use tasks::{Rerun, Search};
 
 /// The node program.
 #[derive(Clone, Debug)]

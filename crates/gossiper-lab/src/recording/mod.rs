@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::entry::{Cause, Entry, Event, Faults};
 use crate::input;
+use crate::testbed::Clock;
 
 /// The most nodes that a page shows. Nobody could watch more.
 pub const NODES_MAX: usize = 50;
@@ -64,6 +65,12 @@ pub struct Head {
     /// The value that shows best what went wrong, if the mark doesn't tell.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
+    /// The clock of a run of `gossiper check`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clock: Option<Clock>,
+    /// What `gossiper check --rerun` needs to play that run again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rerun: Option<serde_json::Value>,
 }
 
 impl Head {
@@ -115,8 +122,9 @@ impl Recording {
     /// An empty recording of these nodes.
     pub fn new(program: &str, nodes: Vec<String>, topology: Option<Links>) -> Self {
         let (title, program) = (String::new(), program.to_owned());
+        let (mark, value, clock, rerun) = Default::default();
         let head =
-            Head { format: FORMAT, title, program, nodes, topology, mark: None, value: None };
+            Head { format: FORMAT, title, program, nodes, topology, mark, value, clock, rerun };
         Self { head, script: Vec::new(), entries: Vec::new() }
     }
 
@@ -145,6 +153,9 @@ impl Recording {
         }
         text += "# Replay:  gossiper play PROGRAM < FILE\n";
         text += "# Watch:   gossiper play --web --recording FILE PROGRAM\n";
+        if self.head.rerun.is_some() {
+            text += "# Judge:   gossiper check --rerun FILE PROGRAM\n";
+        }
         for line in &self.script {
             let _ = writeln!(text, "{}", one_line(line));
         }

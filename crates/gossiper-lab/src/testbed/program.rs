@@ -46,7 +46,7 @@ pub struct Program {
     /// `None` exactly if the clock is real.
     python: Option<Arc<Python>>,
     may_fork: bool,
-    pub(super) has_races: bool,
+    pub(crate) has_races: bool,
 }
 
 impl Program {

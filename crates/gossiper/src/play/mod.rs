@@ -162,9 +162,8 @@ fn try_run(args: &PlayArgs) -> Result<u8, Failure> {
         }
         _ => (None, Box::new(say)),
     };
-    let replay = replay(args, opened.as_ref());
+    let session = Session::start(args, names, opened.as_ref(), prompt.is_none(), print)?;
     let opened = opened.map(Journal::of).transpose().map_err(bad)?;
-    let session = Session::start(args, names, replay, prompt.is_none(), print)?;
     let (clicker, clicks) = mpsc::channel();
     if let Some(server) = server {
         say(&server.directions());

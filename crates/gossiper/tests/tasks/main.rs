@@ -10,6 +10,7 @@ mod grade;
 mod mistakes;
 mod mutants;
 mod page;
+mod rerun;
 mod samples;
 #[path = "../skip/mod.rs"]
 mod skip;

@@ -1,8 +1,12 @@
 //! Plays the sessions of the pages, and compares what they print.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
-use super::{each, gossiper, python, root};
+use super::rerun::printed_command;
+use super::{Folder, GOSSIPER, each, gossiper, gossiper_in, python, root};
 
 /// The page's blocks that begin with a command of the shell.
 fn sessions(page: &str) -> Vec<String> {
@@ -55,22 +59,52 @@ fn the_page_on_the_four_tasks_shows_what_its_experiments_print() {
     each(&sessions, |session| play(&python, session));
 }
 
+/// Runs `gossiper play --web`, and returns what its page gets about the recording and the live cluster.
+fn watch(folder: &Folder, args: &[String]) -> [serde_json::Value; 2] {
+    let mut command = Command::new(GOSSIPER);
+    command.args(args).current_dir(&folder.0).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut play = command.spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(play.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+    let get = |path: &str| {
+        let (host, secret) = line.trim_end().split_once("http://")?.1.split_once('/')?;
+        let (mut stream, mut answer) = (TcpStream::connect(host).ok()?, String::new());
+        write!(stream, "GET /{secret}{path} HTTP/1.1\r\nHost: {host}\r\n\r\n").ok()?;
+        stream.read_to_string(&mut answer).ok()?;
+        serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()
+    };
+    let answers = ["opened", "live"].map(get);
+    play.kill().unwrap();
+    play.wait().unwrap();
+    answers.map(|answer| answer.expect(&line))
+}
+
 #[test]
-fn the_page_on_the_check_shows_what_it_prints() {
-    let Some(python) = python() else { return };
-    let sessions = sessions("docs/learn/check.md");
-    assert!(!sessions.is_empty());
-    each(&sessions, |session| {
-        // How far a scenario shrinks depends on the machine's speed, and so do its nodes and values.
-        // The commands below a failure name the interpreter that this test has chosen.
-        let is_settled =
-            |line: &&str| !line.contains("The scenario, ") && !line.contains("gossiper play");
-        let plain = |line: &str| timeless(line).replace(|it: char| it.is_ascii_digit(), "");
-        let [shown, printed] = run(&python, session).map(|text| {
-            text.lines().filter(is_certain).filter(is_settled).map(plain).collect::<Vec<_>>()
-        });
-        assert_eq!(shown, printed);
+fn the_page_on_the_check_shows_what_it_prints_and_the_commands_below_its_failure_work() {
+    let Some(_) = python() else { return };
+    let [session] = &sessions("docs/learn/check.md")[..] else { panic!("it has one session") };
+    let (command, shown) = session.split_once('\n').unwrap();
+    let folder = Folder::new();
+    std::os::unix::fs::symlink(root().join("examples"), folder.0.join("examples")).unwrap();
+    let (_, printed) = gossiper_in(&folder.0, &Vec::from_iter(command.split(' ')), "");
+    // Another Python may shrink the scenario to other nodes and values.
+    let is_settled = |line: &&str| !line.contains("The scenario, ");
+    let plain = |line: &str| timeless(line).replace(|it: char| it.is_ascii_digit(), "");
+    let [expected, found] = [shown, &printed].map(|text| {
+        text.lines().filter(is_certain).filter(is_settled).map(plain).collect::<Vec<_>>()
     });
+    assert_eq!(expected, found);
+
+    let failure = shown.lines().find(|line| line.starts_with("  FAIL")).unwrap();
+    let rerun = printed_command(shown, "Run it again");
+    let (code, text) =
+        gossiper_in(&folder.0, &Vec::from_iter(rerun.iter().map(String::as_str)), "");
+    assert!(code == Some(1) && text.contains(failure), "{text}");
+
+    let [opened, live] = watch(&folder, &printed_command(shown, "Watch this run"));
+    assert!(failure.ends_with(opened[0]["head"]["mark"]["rule"].as_str().unwrap()), "{opened}");
+    assert_eq!(live[0]["head"]["program"], "examples/starter.py");
+    assert!(live[1]["no_replay"].is_null(), "{live}");
 }
 
 #[test]

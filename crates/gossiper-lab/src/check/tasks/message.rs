@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 pub(super) use crate::dialect::Role;
@@ -21,7 +22,7 @@ pub(super) type Value = i64;
 pub(super) type Id = usize;
 
 /// A node's number: `n1` is `Node(1)`.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub(super) struct Node(pub(super) usize);
 
 impl fmt::Display for Node {

@@ -3,7 +3,7 @@
 //! `generate` makes scenarios from a seed. The `player` plays one to copies of the program, with the
 //! checker as their `network`, and records a `trace`. The `rules` judge that trace, and know nothing
 //! else. `search` plays many scenarios, and makes one that fails smaller with `shrink`. `save` turns the
-//! run into a script for `gossiper play`, and `verdicts` gives each rule its outcome.
+//! run into a file for `gossiper play` and for `rerun`, and `verdicts` gives each rule its outcome.
 //!
 //! A sound node must pass on any machine, which takes four precautions:
 //!
@@ -20,6 +20,8 @@
 //! In virtual time, the same precautions apply, and a run also repeats exactly. `schedule` then makes the
 //! whole search independent of the machine, and `replay` confirms that each failure comes back.
 
+#[cfg(test)]
+mod agreement;
 mod capacity;
 mod dialect;
 mod flood;
@@ -28,6 +30,7 @@ mod message;
 mod network;
 mod player;
 mod replay;
+mod rerun;
 mod rules;
 mod save;
 mod scenario;
@@ -43,9 +46,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use serde::{Deserialize, Serialize};
+
 use self::dialect::Shape;
 use self::message::{Message, Node, Role};
 use self::player::Aim;
+pub use self::rerun::Rerun;
 use self::search::Evidence;
 use self::trace::Trace;
 use self::verdicts::{Verdicts, describe};
@@ -54,7 +60,8 @@ use super::{Case, Options, Timing};
 use crate::testbed::{Clock, Error, Program};
 
 /// A task of the course on gossip protocols.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Task {
     /// Push each new value to K random peers.
     Fanout,
@@ -84,6 +91,8 @@ pub struct Search<'a> {
     /// The samples as the course has published them, if the cases are the built-in ones. Those of a
     /// task have the same order as its cases.
     pub published: Option<&'a [Case]>,
+    /// A saved failure, whose rule is the only one that the search is for.
+    pub rerun: Option<&'a Rerun>,
     /// Where to save a run that fails.
     pub folder: Option<&'a Path>,
     /// A callback that reports what the check is waiting for. It gets an empty text before each
@@ -101,6 +110,7 @@ impl Default for Search<'_> {
             fails_fast: false,
             timing: Timing::Real,
             published: None,
+            rerun: None,
             folder: None,
             progress: &|_| {},
         }
@@ -181,6 +191,12 @@ impl Task {
         }
     }
 
+    /// Whether all gossip is lost. A program may solve several tasks, but its rounds must not do the
+    /// work of these two.
+    fn loses_gossip(self) -> bool {
+        matches!(self, Self::Fanout | Self::Failure)
+    }
+
     /// The task's rules and its advice, in the order of the report.
     #[doc(hidden)]
     pub fn rules(self) -> impl Iterator<Item = Criterion> {
@@ -217,7 +233,10 @@ impl Task {
             }
             let say =
                 |what: &str| (search.progress)(&format!("{}, seed {seed}: {what}", self.name()));
-            evidence.gather(&subject, seed, aim, &say);
+            match search.rerun {
+                Some(rerun) => rerun.gather(&subject, &mut evidence, &say),
+                None => evidence.gather(&subject, seed, aim, &say),
+            }
         }
         subject.take_error()?;
         let verdicts = Verdicts::new(&subject, evidence, search, started.elapsed());

@@ -362,6 +362,6 @@ impl<'a> Network<'a> {
 }
 
 /// A node's index in the host and in the lab's network.
-fn place(node: Node) -> usize {
+pub(super) fn place(node: Node) -> usize {
     node.0 - 1
 }

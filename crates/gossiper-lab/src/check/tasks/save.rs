@@ -1,109 +1,184 @@
-//! Turns a run that breaks a rule into a recording for `gossiper play`.
+//! Saves a run that breaks a rule: its events for the page, its requests and faults as a script for
+//! `gossiper play`, and its scenario for a [`Rerun`].
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
+use std::{fs, io};
 
-use super::message::{Message, Moment, Role};
-use super::player::{Breach, Run};
-use super::rules::{Rule, Violation};
+use super::message::{Id, Message, Moment, Node, Role};
+use super::network::place;
+use super::player::Run;
+use super::rerun::Rerun;
 use super::scenario::Faults;
 use super::trace::Trace;
-use crate::recording::{self, Event, Fate, Mark, Recording};
+use super::{Subject, rules};
+use crate::dialect::Purpose;
+use crate::fault::{Lose, Rule, Rules};
+use crate::recording::{self, Cause, Event, Mark, Recording};
 
 /// A shorter pause isn't worth a line of the script.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-pub(super) fn recording(program: &str, run: &Run, rule: &Rule, breach: &Breach) -> Recording {
-    let (trace, violation, end) = (&run.trace, &breach.violation, breach.found);
-    let nodes = trace.cluster.nodes().map(|node| node.to_string()).collect();
-    let mut recording = Recording::new(program, nodes, trace.cluster.topology());
-    let messages = violation.messages.iter().map(|&id| id as u64).collect();
-    recording.head.mark =
-        Some(Mark { rule: rule.sentence.into(), detail: violation.text.clone(), messages });
-
-    let tree = trace.cluster.topology().and_then(|it| serde_json::to_string(&it).ok());
-    recording.script = vec![
-        format!("nodes {} {}", trace.cluster.size, tree.as_deref().unwrap_or("none")),
-        "latency 0".into(),
-    ];
-    for node in trace.cluster.nodes().filter(|node| !trace.logs.contains_key(node)) {
-        recording.script.push(format!("kill {node}"));
-        recording.push(Duration::ZERO, Event::Killed { node: node.to_string() });
-    }
-
-    let mut commands: Vec<(Moment, String)> = Vec::new();
-    for (since, faults) in trace.faults[1..].iter().filter(|(since, _)| *since <= end) {
-        let faults = of_play(faults);
-        let lines = ["heal".to_owned(), format!("latency {}ms", faults.latency)].into_iter();
-        let loss = (faults.loss > 0.0).then(|| format!("loss {:.0}%", faults.loss * 100.0));
-        let lose = faults.lose.iter().map(|what| format!("lose {what}"));
-        commands
-            .extend(lines.chain(loss).chain(lose).map(|line| (*since, line.replace(" 0ms", " 0"))));
-        recording.push(since.at, Event::Network(faults));
-    }
-    for message in
-        trace.messages.iter().filter(|it| it.sent <= end && !is_idle_poll(trace, it, violation))
-    {
-        let fate = match (message.lost, message.delivered) {
-            (Some(cause), _) => Fate::Dropped(message.sent.at, cause),
-            (None, None) if message.link().is_some() => Fate::InFlight,
-            (None, _) => Fate::Delivered(message.arrived().at),
-        };
-        let (from, to) = (message.from.to_string(), message.to.to_string());
-        recording.message(message.id as u64, message.sent.at, &from, &to, &message.body, fate);
-        if message.is_injected && !["init", "topology"].contains(&message.kind()) {
-            let sender =
-                message.from.node().map(|node| format!("from {node} ")).unwrap_or_default();
-            commands.push((message.sent, format!("{to} {sender}{}", message.body)));
-        }
-    }
+/// Writes the file. Returns the commands that use it, as lines for the report.
+pub(super) fn write(
+    subject: &Subject<'_>,
+    run: &Run,
+    rule: usize,
+    seed: u64,
+    path: &Path,
+) -> io::Result<[String; 2]> {
+    let (trace, breach) = (&run.trace, &run.breaches[&rule]);
+    let (violation, end, command) = (&breach.violation, breach.found, subject.program.command());
+    let kept = kept(trace, end, &violation.messages);
+    let mut recording = recording(&command.join(" "), trace, &kept, end);
+    recording.head.title = format!("task {}, seed {seed}", subject.task.name());
+    recording.head.mark = Some(Mark {
+        rule: rules::of(subject.task)[rule].sentence.into(),
+        detail: violation.text.clone(),
+        messages: violation.messages.iter().map(|&id| id as u64).collect(),
+    });
+    recording.head.clock = Some(subject.program.clock());
+    recording.head.rerun = Some(serde_json::to_value(Rerun::new(subject, run, rule, seed))?);
     // If a wrong answer has broken the rule, later commands would only bury that answer.
-    let last = trace.all(&violation.messages).next_back();
-    if let Some(answer) =
-        last.filter(|it| it.role == Role::Client && !it.is_injected && it.kind() != "read_ok")
-    {
-        commands.retain(|(moment, _)| *moment <= answer.sent);
-    }
-    commands.push((end, "show".into()));
-    commands.sort_by_key(|(moment, _)| *moment);
-    let mut clock = commands[0].0.at;
-    for (moment, command) in commands {
-        if moment.at >= clock + PAUSE_MIN {
-            recording.script.push(format!("sleep {}ms", (moment.at - clock).as_millis()));
-            clock = moment.at;
-        }
-        recording.script.push(command);
-    }
-
+    let is_answer = |it: &&Message| it.role == Role::Client && !it.is_injected;
+    let last = trace.all(&violation.messages).next_back().filter(is_answer);
+    let last = last.filter(|it| it.kind() != "read_ok").map_or(end, |it| it.sent);
+    recording.script = script(trace, &kept, last, end);
     for (node, (traceback, _)) in &breach.stderr {
         if let Some(traceback) = traceback {
-            recording.push(
-                end.at,
-                Event::Crash { node: node.to_string(), text: traceback.lines.join("\n") },
-            );
+            let (node, text) = (node.to_string(), traceback.lines.join("\n"));
+            recording.push(end.at, Event::Crash { node, text });
         }
     }
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    recording.save(path)?;
+
+    let quoted = |text: &str| shlex::try_quote(text).unwrap_or_default().into_owned();
+    let program = shlex::try_join(command.iter().map(String::as_str)).unwrap_or_default();
+    let (file, program) = (quoted(&path.display().to_string()), quoted(&program));
+    Ok([
+        format!("Watch this run: gossiper play --web --recording {file} {program}"),
+        format!("Run it again: gossiper check --rerun {file} {program}"),
+    ])
+}
+
+/// The messages up to a moment, without most of the failure task's polls that found nothing. The
+/// last such poll before another request stays, because it may have changed the answer.
+fn kept<'a>(trace: &'a Trace, end: Moment, marked: &[Id]) -> Vec<&'a Message> {
+    let (mut idle, mut last_polls) = (BTreeSet::new(), BTreeMap::new());
+    let messages = trace.messages.iter().take_while(|it| it.sent <= end);
+    for request in messages.clone().filter(|it| it.role == Role::Client && it.is_injected) {
+        let Some(answer) = request.answer.map(|it| &trace[it]) else { continue };
+        let (pair, is_poll) = ([request.id, answer.id], answer.kind() == "check_acks_ok");
+        let is_idle =
+            answer.kind() == "failure_stats_ok" || is_poll && answer.fields["timed_out"] == 0;
+        if is_idle && !pair.iter().any(|id| marked.contains(id)) {
+            idle.extend(pair);
+            last_polls.extend(is_poll.then_some((request.to, pair)));
+        } else {
+            last_polls.remove(&request.to).iter().flatten().for_each(|id| _ = idle.remove(id));
+        }
+    }
+    messages.filter(|it| !idle.contains(&it.id)).collect()
+}
+
+/// These messages and the faults up to a moment, as a stream of events.
+pub(super) fn recording(program: &str, trace: &Trace, kept: &[&Message], end: Moment) -> Recording {
+    let names = names(trace);
+    let mut events: Vec<(Moment, Event)> = Vec::new();
+    events
+        .extend(dead(trace).map(|it| (Moment::default(), Event::Killed { node: it.to_string() })));
+    for (since, faults) in trace.faults.iter().filter(|(since, _)| *since <= end) {
+        let latency = faults.delay.as_millis() as u32 / 2;
+        let faults = recording::Faults { latency, ..rules(trace, faults).recorded(&names) };
+        events.push((*since, Event::Network(faults)));
+    }
+    for message in kept {
+        let (id, from, to) = (message.id as u64, message.from.to_string(), message.to.to_string());
+        let (body, purpose) = (message.body.to_string(), message.link().map(|_| message.role));
+        events.push((message.sent, Event::Sent { id, from, to, body, copy: false, purpose }));
+        events.extend(match (message.lost, message.delivered) {
+            (Some(cause), _) => Some((message.sent, Event::Dropped { id, cause })),
+            (None, None) if message.link().is_some() => None,
+            (None, _) => Some((message.arrived(), Event::Delivered { id })),
+        });
+    }
+    // In virtual time, many events have the same time, so only their moments tell their order.
+    events.sort_by_key(|(moment, _)| *moment);
+    let mut recording = Recording::new(program, names, trace.cluster.topology());
+    events.into_iter().for_each(|(moment, event)| recording.push(moment.at, event));
     recording
 }
 
-/// Whether a message belongs to one of the many polls of the failure task that found nothing.
-fn is_idle_poll(trace: &Trace, message: &Message, violation: &Violation) -> bool {
-    let answer = message.answer.map_or(message, |answer| &trace[answer]);
-    let is_idle = answer.kind() == "failure_stats_ok"
-        || answer.kind() == "check_acks_ok" && answer.fields["timed_out"] == 0;
-    is_idle && ![message.id, answer.id].iter().any(|id| violation.messages.contains(id))
+/// The commands that repeat the checker's requests and faults up to the moment `last`.
+fn script(trace: &Trace, kept: &[&Message], last: Moment, end: Moment) -> Vec<String> {
+    let names = names(trace);
+    let tree = trace.cluster.topology().and_then(|it| serde_json::to_string(&it).ok());
+    let mut script = vec![format!("nodes {} {}", names.len(), tree.as_deref().unwrap_or("none"))];
+    script.extend(dead(trace).map(|node| format!("kill {node}")));
+
+    let mut commands: Vec<(Moment, String)> = Vec::new();
+    for (since, faults) in &trace.faults {
+        let mut lines = rules(trace, faults).commands(&names);
+        lines.push(match faults.delay.as_millis() {
+            0 => "latency 0".into(),
+            most => format!("latency 0..{most}"),
+        });
+        if faults.is_single_file {
+            let note = "# The check also lost each push that didn't extend its value's path.";
+            lines.push(note.into());
+        }
+        commands.extend(lines.into_iter().map(|line| (*since, line)));
+    }
+    for message in kept.iter().filter(|it| it.is_injected) {
+        if !["init", "topology"].contains(&message.kind()) {
+            let sender = message.from.node().map(|it| format!("from {it} ")).unwrap_or_default();
+            commands.push((message.sent, format!("{} {sender}{}", message.to, message.body)));
+        }
+    }
+    commands.retain(|(moment, _)| *moment <= last);
+    commands.push((end, "show".into()));
+    commands.sort_by_key(|(moment, _)| *moment);
+    // `gossiper play` has a set-up of its own.
+    let mut clock =
+        commands.iter().map(|(it, _)| it.at).find(|at| !at.is_zero()).unwrap_or_default();
+    for (moment, command) in commands {
+        if moment.at >= clock + PAUSE_MIN {
+            script.push(format!("sleep {}ms", (moment.at - clock).as_millis()));
+            clock = moment.at;
+        }
+        script.push(command);
+    }
+    script
 }
 
-/// The closest faults that `gossiper play` has.
-fn of_play(faults: &Faults) -> recording::Faults {
-    let isolated =
-        faults.isolated.iter().flat_map(|node| [format!("{node} *"), format!("* {node}")]);
-    let cuts = faults.cuts.iter().map(|(from, to)| format!("{from} {to}"));
-    let unpushed = faults.unpushed.iter().map(|node| format!("* {node} role=push"));
-    let gossip = faults.loses_gossip.then(|| "* * role=gossip".to_owned());
-    recording::Faults {
-        loss: if faults.is_single_file { 0.5 } else { faults.loss },
-        lose: isolated.chain(cuts).chain(unpushed).chain(gossip).collect(),
-        latency: faults.delay.as_millis() as u32 / 2,
-        ..Default::default()
+fn names(trace: &Trace) -> Vec<String> {
+    trace.cluster.nodes().map(|node| node.to_string()).collect()
+}
+
+fn dead(trace: &Trace) -> impl Iterator<Item = Node> {
+    trace.cluster.nodes().filter(|node| !trace.logs.contains_key(node))
+}
+
+/// The rules of a state of the network. An isolated node is named, instead of each of its links.
+fn rules(trace: &Trace, faults: &Faults) -> Rules {
+    let linked = Faults { isolated: Vec::new(), cuts: Vec::new(), ..faults.clone() };
+    let mut rules = linked.rules(trace.cluster.size);
+    let isolated = faults.isolated.iter().flat_map(|&it| [(Some(it), None), (None, Some(it))]);
+    for (from, to) in isolated.chain(faults.cuts.iter().map(|it| (Some(it.0), Some(it.1)))) {
+        rules.add(Rule::Lose(Lose { from: from.map(place), to: to.map(place), ..Lose::default() }));
     }
+    // Two tasks lose all gossip. `gossiper play` doesn't know the task, and may take a push that is
+    // called `gossip` for gossip. So this rule also names the types that were gossip in the run.
+    if trace.task.loses_gossip() {
+        let is_lost = |it: &&Message| it.role == Role::Gossip && it.lost == Some(Cause::Choice);
+        for kind in BTreeSet::from_iter(trace.messages.iter().filter(is_lost).map(Message::kind)) {
+            let is_word =
+                !kind.is_empty() && !kind.contains(|it: char| it.is_whitespace() || it == '=');
+            let (kind, purpose) = (is_word.then(|| kind.to_owned()), Some(Purpose::Gossip));
+            rules.add(Rule::Lose(Lose { kind, purpose, ..Lose::default() }));
+        }
+    }
+    rules
 }

@@ -1,12 +1,19 @@
 //! A scenario: a cluster, and what happens to it. The rules hold in every scenario.
+//!
+//! A saved failure has its scenario as JSON, so the names of these fields and variants are a file format.
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::message::{Node, Value};
+use super::network::place;
+use crate::dialect::Purpose;
+use crate::fault::{Lose, Rule, Rules};
 use crate::recording::Links;
 use crate::text::counted;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(super) struct Scenario {
     /// The seed that it was generated from. It also decides which messages are lost or repeated.
     pub(super) seed: u64,
@@ -14,7 +21,7 @@ pub(super) struct Scenario {
     pub(super) steps: Vec<Step>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(super) struct Cluster {
     /// The `node_ids` are `n1` to `n{size}`.
     pub(super) size: usize,
@@ -25,7 +32,8 @@ pub(super) struct Cluster {
 }
 
 /// The state of the network.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[serde(default)]
 pub(super) struct Faults {
     /// These nodes neither reach a peer nor hear from one. To their peers, they are dead.
     pub(super) isolated: Vec<Node>,
@@ -43,7 +51,8 @@ pub(super) struct Faults {
     pub(super) is_single_file: bool,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Step {
     /// Clients broadcast the values, to each of the origins in turn.
     Broadcast { origins: Vec<Node>, values: Vec<Value>, pace: Pace },
@@ -69,7 +78,8 @@ pub(super) enum Step {
     Ambush { after: usize, faults: Faults },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Pace {
     AtOnce,
     /// Each value follows when the origin has passed on the one before.
@@ -79,7 +89,8 @@ pub(super) enum Pace {
 }
 
 /// The traffic that the nodes get while the checker waits.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum Traffic {
     /// Not even a `read`, so that only a real timer can wake them.
     Nothing,
@@ -112,6 +123,29 @@ impl Cluster {
     pub(super) fn topology(&self) -> Option<Links> {
         let names = |node| self.neighbors(node).map(|it| it.to_string()).collect();
         self.tree.as_ref().map(|_| self.nodes().map(|it| (it.to_string(), names(it))).collect())
+    }
+}
+
+impl Faults {
+    /// The rules for a cluster of this size. The delay and the single file are no rules.
+    pub(super) fn rules(&self, size: usize) -> Rules {
+        let hears = |to, from| {
+            !self.isolated.iter().any(|it| [from, to].contains(it))
+                && !self.cuts.contains(&(from, to))
+        };
+        let all = || (1..=size).map(Node);
+        let lose = |to, purpose| Rule::Lose(Lose { to, purpose: Some(purpose), ..Lose::default() });
+        let mut rules = Rules::default();
+        if !self.isolated.is_empty() || !self.cuts.is_empty() {
+            let sees = all().map(|to| all().map(|from| hears(to, from)).collect());
+            rules.add(Rule::Ring(sees.collect()));
+        }
+        rules.add(Rule::Loss(self.loss));
+        self.unpushed.iter().for_each(|&node| rules.add(lose(Some(place(node)), Purpose::Push)));
+        if self.loses_gossip {
+            rules.add(lose(None, Purpose::Gossip));
+        }
+        rules
     }
 }
 

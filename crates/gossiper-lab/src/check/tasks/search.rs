@@ -62,7 +62,11 @@ impl Evidence {
             play_all(subject, &scenarios[first..], &schedule, progress, |run| {
                 played += 1;
                 self.add(subject, seed, Rc::new(run), say);
-                if aim == Aim::FirstFailure && self.broken.keys().any(|&it| subject.fails_by(it)) {
+                let is_found = |&rule: &usize| match aim {
+                    Aim::FirstFailure => subject.fails_by(rule),
+                    aim => aim == Aim::Rule(rule),
+                };
+                if self.broken.keys().any(is_found) {
                     self.stopped.get_or_insert("the search ended at the first failure");
                 }
                 // A run in virtual time learns nothing from others, so those under way start again.

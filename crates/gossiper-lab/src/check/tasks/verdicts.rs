@@ -1,6 +1,5 @@
 //! Gives each rule its outcome after a search: it passes, it fails, or it wasn't reached.
 
-use std::fs;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -168,20 +167,9 @@ fn failure(
         .extend([rule.provenance(), format!("The scenario, from seed {seed}: {scenario}.")]);
     if let Some(folder) = folder {
         let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));
-        let mut recording =
-            save::recording(&subject.program.command().join(" "), run, rule, breach);
-        recording.head.title = format!("task {}, seed {seed}", subject.task.name());
-        match fs::create_dir_all(folder).and_then(|()| recording.save(&path)) {
-            Ok(()) => {
-                let file = path.display().to_string();
-                let file = shlex::try_quote(&file).unwrap_or_default();
-                let words = subject.program.command().iter().map(String::as_str);
-                let command = shlex::try_join(words).unwrap_or_default();
-                let program = shlex::try_quote(&command).unwrap_or_default();
-                failure.notes.extend([
-                    format!("Watch this run: gossiper play --web --recording {file} {program}"),
-                    format!("Run it again: gossiper play {program} < {file} (your node's own chance and timers may differ)"),
-                ]);
+        match save::write(subject, run, place, seed, &path) {
+            Ok(commands) => {
+                failure.notes.extend(commands);
                 failure.saved = Some(path);
             }
             Err(error) => failure

@@ -10,11 +10,19 @@ use crate::cli::note;
 use crate::exit::{Failure, crash};
 use crate::play::PlayArgs;
 
-/// A host for the nodes. If they run in real time, the text says why, after "because".
-pub(super) fn host(args: &PlayArgs, command: &[String]) -> Result<(Host, Option<String>), Failure> {
+/// A host for the nodes. If they run in real time, the text says why, after "because". `saved` is
+/// the clock of the opened recording.
+pub(super) fn host(
+    args: &PlayArgs,
+    command: &[String],
+    saved: Option<Clock>,
+) -> Result<(Host, Option<String>), Failure> {
     let real = Program::new(command.to_vec()).with_races(args.clock.races);
     let (program, why_real) = match real.with_clock(Clock::Paced) {
         _ if args.clock.real_time => (real, Some("of --real-time".into())),
+        Ok(_) if saved == Some(Clock::Real) && !args.clock.is_virtual() => {
+            (real, Some("the recorded run did".into()))
+        }
         Ok(paced) => (paced, None),
         Err(why) if args.clock.is_virtual() => {
             return Err(args.clock.failure(&command.join(" "), why.into()));

@@ -32,7 +32,7 @@ use super::command::{Command, Names};
 use super::journal::Journal;
 use super::shape::Shape;
 use super::story::Story;
-use super::{PlayArgs, node_command};
+use super::{PlayArgs, node_command, replay};
 use crate::cli::StrategyArg;
 use crate::exit::{self, Failure, bad, crash};
 
@@ -149,7 +149,7 @@ impl<'a> Session<'a> {
     pub(super) fn start(
         args: &'a PlayArgs,
         names: Names,
-        replay: Result<Vec<String>, String>,
+        opened: Option<&Recording>,
         is_script: bool,
         print: Print,
     ) -> Result<Self, Failure> {
@@ -163,7 +163,8 @@ impl<'a> Session<'a> {
         };
         let links = args.topology.links(&config.nodes).map_err(bad)?;
         let watch = Watch::new(if args.is_own() { &[] } else { &config.command });
-        let (host, why_real) = clock::host(args, &config.command)?;
+        let (host, why_real) =
+            clock::host(args, &config.command, opened.and_then(|it| it.head.clock))?;
         let strategy = args.is_own().then_some(args.strategy);
         let title = title(&config.command, strategy);
         let cluster = Cluster::start_recorded(config, host, links, title).map_err(crash)?;
@@ -182,7 +183,7 @@ impl<'a> Session<'a> {
             lines_taken: 0,
             shared: Arc::new(Mutex::new(shared)),
             watch,
-            replay,
+            replay: replay(args, opened),
             experiment: (VecDeque::new(), Lane::Page),
             ready_by: None,
             is_new: true,

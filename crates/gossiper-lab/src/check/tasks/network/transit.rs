@@ -13,8 +13,7 @@ use super::{Network, place};
 use crate::check::Task;
 use crate::check::tasks::message::{End, Id, Node, Role, Value};
 use crate::check::tasks::scenario::{Faults, Scenario};
-use crate::dialect::Purpose;
-use crate::fault::{Lose, Rule, Rules};
+use crate::fault::Rules;
 use crate::network::{self, Address, Latency};
 use crate::recording::Cause;
 
@@ -67,21 +66,8 @@ impl Transit {
 
 /// The rules for a state of a scenario's network.
 fn rules(task: Task, faults: &Faults, nodes: usize) -> Rules {
-    let hears = |to, from| {
-        !faults.isolated.iter().any(|it| [from, to].contains(it))
-            && !faults.cuts.contains(&(from, to))
-    };
-    let all = || (1..=nodes).map(Node);
-    let lose = |to, purpose| Rule::Lose(Lose { to, purpose: Some(purpose), ..Lose::default() });
-    let mut rules = Rules::default();
-    rules.add(Rule::Ring(all().map(|to| all().map(|from| hears(to, from)).collect()).collect()));
-    rules.add(Rule::Loss(faults.loss));
-    faults.unpushed.iter().for_each(|&node| rules.add(lose(Some(place(node)), Purpose::Push)));
-    // A program may solve several tasks, but its rounds must not do the work of these two.
-    if faults.loses_gossip || matches!(task, Task::Fanout | Task::Failure) {
-        rules.add(lose(None, Purpose::Gossip));
-    }
-    rules
+    let loses_gossip = faults.loses_gossip || task.loses_gossip();
+    Faults { loses_gossip, ..faults.clone() }.rules(nodes)
 }
 
 impl Network<'_> {
