@@ -107,6 +107,7 @@ fn failure() {
             (&[("pending=awaited", "pending=0")], "but its `pending` is"),
             (&[(ack, "pass")], "acknowledgement"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 0")], "which isn't its neighbor"),
+            (&[("TIMEOUT = 0.5", "TIMEOUT = 0.65")], "although it got `check_acks` earlier"),
             (&[("TIMEOUT = 0.5", "TIMEOUT = 500")], "no acknowledgement within 500 ms"),
             (
                 &[NO_TIMER, (r#"timed_out=new["failures"]"#, "timed_out=0")],
@@ -121,6 +122,11 @@ fn failure() {
 #[test]
 fn hybrid() {
     let fast = ("INTERVAL = 1.0", "INTERVAL = 0.3");
+    // In every round, the node forwards its first value again.
+    let resend = r#"            for value, (_, hops) in zip(values[:1], arrivals):
+                for neighbor in neighbors:
+                    send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
+            for peer in random"#;
     expect_failures(
         "hybrid",
         &[
@@ -132,6 +138,7 @@ fn hybrid() {
                 )],
                 "goes round in circles",
             ),
+            (&[("            for peer in random", resend)], "although every copy arrives"),
             (&[(r#"body.get("hops", 0) + 1"#, "1")], "reports 1 hops"),
             (
                 &[fast, ("min(K, len(peers))", "min(K, len(peers)) * any(values)")],

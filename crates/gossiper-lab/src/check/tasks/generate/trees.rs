@@ -13,14 +13,16 @@ impl Generator {
         // The only neighbor of the origin is dead, so every count is exact on any machine.
         let (mut cluster, nodes) = self.tree(4, Growth::Star);
         cluster.running.retain(|&node| node != nodes[1]);
-        let steps = vec![
-            self.broadcast(&nodes[..1], 1, Pace::AtOnce),
-            pause(TIMEOUT),
-            heal(),
-            self.broadcast(&nodes[..1], 12, Pace::Steady),
+        let mut steps = vec![self.broadcast(&nodes[..1], 1, Pace::AtOnce), pause(TIMEOUT), heal()];
+        // A barrier follows each of these steps, and shows exactly when the forward's 500 ms began.
+        for _ in 0..4 {
+            steps.extend([self.broadcast(&nodes[..1], 1, Pace::AtOnce), pause(1)]);
+        }
+        steps.extend([
+            self.broadcast(&nodes[..1], 8, Pace::Steady),
             zero(nodes[0]),
             pause(TIMEOUT),
-        ];
+        ]);
         self.add(cluster, steps);
 
         let rows = [Fault::Row(1), Fault::Row(2), Fault::Row(3), Fault::Dead];

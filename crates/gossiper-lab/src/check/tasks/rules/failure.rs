@@ -19,7 +19,7 @@ pub(super) const BYPASSES: Rule =
         .given(&["forwards"]);
 pub(super) const NOT_LATE: Rule =
     Rule::new("not-late", "After 500 ms, `check_acks` triggers the fallback", not_late)
-        .ours("the direct messages may leave about 200 ms late")
+        .ours("560 ms count as 500, and the direct messages may leave until the next `check_acks`")
         .repeated();
 pub(super) const LOGS: Rule = Rule::new("logs", "Each failed forward is logged to stderr", logs)
     .ours("the line must differ in more than its numbers from the lines before the first timeout")
@@ -64,20 +64,28 @@ fn not_early(trace: &Trace, findings: &mut Findings) -> Judged {
 
 fn not_late(trace: &Trace, findings: &mut Findings) -> Judged {
     let mut strikes = Strikes::out_at(3);
-    for awaited in ledgers(trace).iter().flat_map(|ledger| &ledger.pushes) {
-        let Some((answer, direct)) = awaited.overdue.zip(awaited.bypass(trace)) else { continue };
-        findings.cases += 1;
-        // A node may answer first, and leave the direct messages to another thread.
-        if direct.sent.tick > answer.sent.tick + 2 {
-            let Message { from, to, sent, .. } = awaited.push;
-            let after = (direct.sent.at - sent.at).as_millis();
-            let text = format!(
-                "{from} bypasses the silent {to} only after {after} ms, although it got `check_acks` earlier"
-            );
-            strikes.add(|| {
-                Violation::new(text, [awaited.push, answer, direct])
-                    .advise("each forward awaits its own acknowledgement, for 500 ms")
-            })?;
+    for ledger in ledgers(trace) {
+        // One starved thread delays all direct messages of a `check_acks`, so they are one strike.
+        let mut late_answers = BTreeSet::new();
+        for awaited in &ledger.pushes {
+            let Some((answer, direct)) = awaited.overdue.zip(awaited.bypass(trace)) else {
+                continue;
+            };
+            findings.cases += 1;
+            // A node may answer first, and leave the direct messages to another thread.
+            let mut requests = ledger.checks.iter().map(|(request, _)| request.sent);
+            let next = requests.find(|&request| request > answer.sent);
+            if next.is_some_and(|next| next < direct.sent) && late_answers.insert(answer.id) {
+                let Message { from, to, sent, .. } = awaited.push;
+                let after = (direct.sent.at - sent.at).as_millis();
+                let text = format!(
+                    "{from} bypasses the silent {to} only after {after} ms, although it got `check_acks` earlier"
+                );
+                strikes.add(|| {
+                    Violation::new(text, [awaited.push, answer, direct])
+                        .advise("each forward awaits its own acknowledgement, for 500 ms")
+                })?;
+            }
         }
     }
     Ok(())

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::tree::{IN_TIME, confirmed, forward};
-use super::{Findings, Judged, Rule, Strikes, Violation};
+use super::{Findings, Judged, Need, Rule, Strikes, Violation};
 use crate::check::Task;
 use crate::check::tasks::message::{End, Id, Message, Node, Value};
 use crate::check::tasks::trace::{Known, Trace};
@@ -95,6 +95,13 @@ fn ends(trace: &Trace, findings: &mut Findings) -> Judged {
             );
             let violation = Violation::new(text, spare.filter(|it| it.to == first.to));
             return Err(violation.advise("stop once the forward has arrived"));
+        }
+        // Only a silence after the last spare copy shows that a slow timer has stopped sending them.
+        let is_within = |copy: Option<&Message>, waits: usize| {
+            copy.is_some_and(|it| trace.now.tick < it.sent.tick + waits as u32 * trace.patience())
+        };
+        if is_within(spare.clone().next(), SPARE_COPIES) && is_within(spare.last(), 1) {
+            findings.need.get_or_insert(Need::Time);
         }
         if known.repeats.len() >= CIRCLING_COPIES {
             // A path with more links than the cluster has nodes has a cycle. Retries make no path longer.
