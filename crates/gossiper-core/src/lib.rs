@@ -62,6 +62,7 @@ mod streams;
 mod tend;
 mod time;
 mod transfer;
+mod unshared;
 mod zones;
 
 pub use config::{Config, Strategy};

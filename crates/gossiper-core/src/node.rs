@@ -13,6 +13,7 @@ use crate::rng::Rng;
 use crate::store::{Delivery, Store, ValueIx};
 use crate::streams::Streams;
 use crate::transfer::Transfer;
+use crate::unshared::Unshared;
 use crate::{
     Awaited, Config, Input, Instant, Members, Message, MessageId, NodeId, Outbox, Output, Payload,
     Refusal, RumorId, Shape, Stats, Strategy, Topology, Zones,
@@ -32,9 +33,9 @@ const BACKLOG_MAX: usize = 1 << 20;
 /// outputs. At the time that [`next_wakeup`](Self::next_wakeup) returns, it calls `handle` with
 /// [`Input::Wakeup`].
 ///
-/// Four files implement the protocol as methods of this type: `receive.rs` handles messages,
-/// `spread.rs` decides where a new value goes, `tend.rs` maintains the links to the neighbors, and
-/// `rounds.rs` compares with other nodes.
+/// Five files implement the protocol as methods of this type: `receive.rs` handles messages,
+/// `spread.rs` decides where a new value goes, `tend.rs` maintains the links to the neighbors,
+/// `rounds.rs` compares with other nodes, and `unshared.rs` repeats what only this node has.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) me: NodeId,
@@ -78,6 +79,7 @@ pub struct Node {
     pub(crate) lost: BTreeSet<ValueIx>,
     /// New values that the node still has to push, and the peers that they came from.
     pub(crate) backlog: VecDeque<(ValueIx, Option<NodeId>)>,
+    pub(crate) unshared: Unshared,
 
     /// When the next link needs attention.
     links_due: Option<Instant>,
@@ -155,6 +157,7 @@ impl Node {
             unreadable: BTreeSet::new(),
             lost: BTreeSet::new(),
             backlog: VecDeque::new(),
+            unshared: Unshared::default(),
             links_due: None,
             last_round: now,
             known_at_rounds: (0, 0),
@@ -449,6 +452,7 @@ impl Node {
     fn on_broadcast(&mut self, payload: &Payload) {
         self.stats.broadcasts_received += 1;
         if let Some(value) = self.learn_own(payload) {
+            self.watch_own(value);
             self.push_later(value, None);
         }
     }

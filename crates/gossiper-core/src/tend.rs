@@ -155,6 +155,7 @@ impl Node {
 
     /// A peer has answered a plain message.
     pub(crate) fn on_plain_answer(&mut self, from: NodeId, of: MessageId) {
+        self.unshared.on_answer(of);
         let Some(link) = self.links.get_mut(&from) else { return };
         let acked = link.plain.on_ack(of);
         if link.on_answer() {
@@ -165,6 +166,7 @@ impl Node {
         if let Some((sent, value)) = acked {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, self.now - sent));
             self.note_holder(value, from);
+            self.unshared.on_held(value);
         }
     }
 
@@ -173,6 +175,7 @@ impl Node {
         let (rates, own) = (Rates::of(&self.config), self.streams.incarnation());
         let now = self.now;
         let heard = self.link(from).on_frame(now, &rates, own, frame);
+        heard.held.iter().for_each(|&value| self.unshared.on_held(value));
         if let Some(round_trip) = heard.round_trip {
             self.usual_rtt = Some(Rtt::with(self.usual_rtt, round_trip));
         }
@@ -237,6 +240,7 @@ impl Node {
         if self.speak_to_all(due, &around) && has_values {
             self.spend_credit();
         }
+        self.repeat_unshared();
         let mut excess = self.awaited().forwards.saturating_sub(self.config.awaited_max);
         for link in self.links.values_mut() {
             let given_up = link.give_up(excess);
@@ -277,7 +281,8 @@ impl Node {
             return Some(self.now);
         }
         let around = self.surroundings();
-        self.links.values().filter_map(|link| link.next(&around)).map(|(at, _)| at).min()
+        let links = self.links.values().filter_map(|link| link.next(&around));
+        links.map(|(at, _)| at).chain(self.next_repeat()).min()
     }
 
     /// Charges the pacer for a batch of values. On average, a node may send one batch per pace.
@@ -367,6 +372,7 @@ impl Node {
 
     fn report_undelivered(&mut self, neighbor: NodeId, value: ValueIx, direct: usize) {
         self.stats.failures += 1;
+        self.unshared.failed_at = Some(self.now);
         self.stats.direct_deliveries += direct as u64;
         let payload = self.store.payload(value);
         self.outbox.push(Output::Undelivered { neighbor, payload, direct });

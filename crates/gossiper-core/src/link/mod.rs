@@ -146,8 +146,10 @@ pub(crate) struct Link {
 }
 
 /// News about a link from a frame.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Heard {
+    /// The values that the neighbor has acknowledged with this frame.
+    pub(crate) held: Vec<ValueIx>,
     /// The neighbor was a suspect and has answered.
     pub(crate) is_back: bool,
     /// The neighbor has restarted or has another uplink.
@@ -309,12 +311,13 @@ impl Link {
             self.sync.told = Some(frame.summary);
         }
         if let Some(acked) = frame.acked.as_ref().filter(|acked| acked.incarnation == own)
-            && let Some(newest) = self.on_acked(acked, rates)
+            && let Some((newest, held)) = self.on_acked(acked, rates)
         {
             let sample = (now - newest).saturating_sub(acked.delay);
             self.health.rtt = Some(Rtt::with(self.health.rtt, sample));
             self.out.flow.on_round_trip(now, newest, sample, rates.queueing);
             self.health.answered = Some(now);
+            heard.held = held;
             heard.round_trip = Some(sample);
             heard.is_back = self.on_answer();
         }
@@ -335,8 +338,8 @@ impl Link {
 
     /// Removes acknowledged frames from those in flight. A frame is lost if one that was sent much
     /// later has arrived. Returns when the newest frame was sent that this acknowledges for the
-    /// first time.
-    fn on_acked(&mut self, acked: &Acked, rates: &Rates) -> Option<Instant> {
+    /// first time, and the values of all such frames.
+    fn on_acked(&mut self, acked: &Acked, rates: &Rates) -> Option<(Instant, Vec<ValueIx>)> {
         // Only a hostile node sends more ranges.
         let beyond = &acked.beyond[..acked.beyond.len().min(BEYOND_MAX)];
         let has_come = |number: u64| {
@@ -366,7 +369,7 @@ impl Link {
             out.in_flight.pop_front();
         }
         out.count();
-        Some(newest)
+        Some((newest, held))
     }
 
     /// The neighbor has answered, so it is alive and hears this node. Returns whether it was a

@@ -14,5 +14,6 @@ mod rest;
 #[path = "../support/mod.rs"]
 mod support;
 mod transfer;
+mod unshared;
 mod years;
 mod zones;

@@ -2,6 +2,7 @@
 #![allow(clippy::print_stdout, reason = "a failed test shows its plan and seed")]
 
 mod frontier;
+mod kills;
 mod mixed;
 mod promise;
 #[path = "../virtual_time/mod.rs"]

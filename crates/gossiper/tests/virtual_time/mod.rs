@@ -28,6 +28,7 @@ pub(crate) use self::member::{Member, Program};
 pub(crate) struct Plan {
     pub(crate) nodes: usize,
     pub(crate) rate_hz: f64,
+    pub(crate) latency_ms: u32,
     pub(crate) distribution: Distribution,
     pub(crate) topology: Topology,
     pub(crate) faults: Vec<Kind>,
@@ -49,6 +50,7 @@ impl Default for Plan {
         Self {
             nodes: 25,
             rate_hz: 100.0,
+            latency_ms: 100,
             distribution: Distribution::Constant,
             topology: Topology::Grid,
             faults: Vec::new(),
@@ -120,7 +122,7 @@ pub(crate) fn play(plan: &Plan, seed: u64) -> Played {
         time_limit,
         rate_hz: plan.rate_hz,
         concurrency: plan.nodes,
-        latency: Latency { mean_ms: 100, distribution: plan.distribution },
+        latency: Latency { mean_ms: plan.latency_ms, distribution: plan.distribution },
         topology: plan.topology,
         quiet: Some(QUIET),
         faults: faults.draw(seed).unwrap(),
