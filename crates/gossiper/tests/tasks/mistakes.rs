@@ -113,6 +113,8 @@ fn failure() {
                 &[NO_TIMER, (r#"timed_out=new["failures"]"#, "timed_out=0")],
                 "its `timed_out` add up to 0",
             ),
+            (&[(r#"timed_out=new["failures"]"#, "timed_out=0")], "its `timed_out` add up to 0"),
+            (&[(r#"direct_sent=new["direct"]"#, "direct_sent=0")], "its `direct_sent` add up to 0"),
             (&[(r#"total["direct"] += 1"#, "pass")], "direct messages, but its"),
             (&[("return children + [far", "return children or [far")], "behind the silent"),
         ],

@@ -63,7 +63,18 @@ fn every_choice_that_a_task_leaves_passes() {
             bypass_overdue()"#;
     let to_everyone =
         ("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:");
-    let variants: [(&str, Changes<'_>); 17] = [
+    let variants: [(&str, Changes<'_>); 18] = [
+        // A peer gets `broadcast_ok` and `broadcast_ack`, and awaits only the second.
+        (
+            "failure",
+            &[
+                (
+                    r#"reply(message, type="broadcast_ack" if src in tree else "broadcast_ok")"#,
+                    r#"reply(message); src in tree and reply(message, type="broadcast_ack")"#,
+                ),
+                (r#"in ("broadcast_ack", "broadcast_ok"):"#, r#"== "broadcast_ack":"#),
+            ],
+        ),
         // Every 50 ms, the node sends all forwards again that have no acknowledgement yet.
         ("failure", &[("        with lock:\n            bypass_overdue()", retry)]),
         ("rounds", &[(merge, pull), ("else 1.0", "else 0.1")]),

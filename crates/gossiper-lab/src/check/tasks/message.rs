@@ -104,6 +104,9 @@ pub(super) struct Message {
     pub(super) lost: Option<Cause>,
     /// The reply or the acknowledgement.
     pub(super) answer: Option<Id>,
+    /// A further reply to a push, of another type. For example, a node may send both `broadcast_ok`
+    /// and `broadcast_ack`, and the checker can't know which of them the sender awaits.
+    pub(super) other_answer: Option<Id>,
     /// The values that the receiver wasn't known to have when the message arrived.
     pub(super) news: Vec<Value>,
     /// Of the values that the sender has listed, oldest first, the gossip has this many without a gap.
@@ -128,6 +131,7 @@ impl Message {
             delivered: None,
             lost: None,
             answer: None,
+            other_answer: None,
             news: Vec::new(),
             covers: 0,
             is_timed: false,

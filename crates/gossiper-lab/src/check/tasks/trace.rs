@@ -284,12 +284,20 @@ impl Trace {
         let meant = meant.or_else(|| may_repeat.then(again)?).unwrap_or_default();
         open.retain(|it| !meant.contains(it));
         for push in meant {
-            self.messages[push].answer.get_or_insert(id);
+            let first = *self.messages[push].answer.get_or_insert(id);
+            if self[first].kind() != self[id].kind() {
+                self.messages[push].other_answer.get_or_insert(id);
+            }
             let Some(log) = self.logs.get_mut(&to) else { continue };
             for value in self.messages[push].values.iter() {
                 log.values.entry(*value).or_default().acks.push(id);
             }
         }
+    }
+
+    /// The replies that must all arrive before a push is certainly acknowledged.
+    pub(super) fn answers(&self, push: &Message) -> impl Iterator<Item = &Message> {
+        [push.answer, push.other_answer].into_iter().flatten().map(|it| &self[it])
     }
 
     /// The messages with these ids.

@@ -9,6 +9,7 @@ import argparse
 import ast
 import copy
 import hashlib
+import os
 import subprocess
 import sys
 import tempfile
@@ -145,7 +146,11 @@ def check(gossiper, mutant, clock):
         program = [sys.executable, "--", "-S", "node.py"]
         program[:0] = ["--real-time"] * (clock == "real")
         command = [gossiper, "check", "--task", mutant.task, "--no-shrink", "--fail-fast", *program]
-        done = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
+        # PYTHONUNBUFFERED, for example, would repair a mutant that doesn't flush.
+        env = {name: it for name, it in os.environ.items() if not name.startswith("PYTHON")}
+        done = subprocess.run(
+            command, cwd=folder, env=env, capture_output=True, text=True, check=False
+        )
     if done.returncode not in (0, 1, 2):
         sys.exit(f"{mutant.name}: {done.stderr}")
     label = "  FAIL" if done.returncode == 1 else "  skip"

@@ -15,6 +15,9 @@ use crate::check::tasks::trace::{NodeLog, TICK, Trace};
 
 /// A wait that has had this many ticks may end by the clock.
 const TICKS_MIN: u32 = 30;
+/// Each tick is longer by this, so that in virtual time no request coincides with a node's timer. A
+/// `check_acks` then comes just after a forward's 500 ms, before most timers can find the timeout.
+const SKEW: Duration = Duration::from_micros(13);
 
 impl Player<'_> {
     pub(super) fn wait(&mut self, ticks: u32, rounds: usize, traffic: Traffic) -> Played {
@@ -110,7 +113,7 @@ impl Player<'_> {
 
     /// Lets a tick pass. In the failure task, the nodes are also asked to look for timeouts.
     pub(super) fn tick(&mut self) -> Played {
-        self.network.run_until(self.tick_began + TICK, |_| false)?;
+        self.network.run_until(self.tick_began + TICK + SKEW, |_| false)?;
         let length = self.end_tick();
         let mut polls = Vec::new();
         if self.task == Task::Failure {

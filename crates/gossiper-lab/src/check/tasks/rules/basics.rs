@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Findings, Judged, Rule, Violation};
+use super::{Findings, Judged, Need, Rule, Violation};
 use crate::check::Task;
 use crate::check::tasks::message::{Message, Role};
 use crate::check::tasks::trace::Trace;
@@ -81,6 +81,11 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                 ));
             }
         } else if let Some(offer) = trace.all(&known.arrivals).find(|it| is_offer(trace, it)) {
+            // No `read` has followed the value yet. Asking now would end a silence that tests a timer.
+            if trace.barrier_after(offer.arrived(), 1).is_none() {
+                findings.need.get_or_insert(Need::Time);
+                continue;
+            }
             findings.owes(trace, offer.arrived(), || {
                 let text = format!(
                     "{node} was sent {value} in a `{}`, but `read` doesn't list it",

@@ -165,8 +165,9 @@ fn claims<'a>(
 }
 
 /// A timer may find any timeout first, so [`Span::ThisRequest`] has no lower bound in general. But if a
-/// node leaves overdue forwards alone until it is asked, that `check_acks` has found them. `due` is the
-/// count that such forwards call for.
+/// node leaves overdue forwards alone until it is asked, that `check_acks` has found them. So has a
+/// `check_acks` during which no time passes, as in virtual time, because no timer fires meanwhile.
+/// `due` is the count that such forwards call for.
 fn own_finds<'a>(
     trace: &Trace,
     ledger: &'a Ledger<'a>,
@@ -177,10 +178,11 @@ fn own_finds<'a>(
     let mut strikes = Strikes::out_at(2);
     let mut previous = Moment::default();
     for &(request, answer) in &ledger.checks {
-        if request.sent.beat < std::mem::replace(&mut previous, request.sent).beat + UNASKED_BEATS {
+        let unasked = request.sent.beat - std::mem::replace(&mut previous, request.sent).beat;
+        let Some(end) = trace.barrier_after(request.sent, 1) else { continue };
+        if unasked < UNASKED_BEATS && end.at > request.sent.at {
             continue;
         }
-        let Some(end) = trace.barrier_after(request.sent, 1) else { continue };
         let is_found = |it: &&Awaited<'_>| {
             it.is_forward
                 && it.bypass(trace).is_some_and(|it| (request.sent..end).contains(&it.sent))

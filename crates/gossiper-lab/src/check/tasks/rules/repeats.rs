@@ -76,7 +76,7 @@ fn once(
 
 /// Whether neither a push nor its acknowledgement was lost, so that it calls for no retry.
 fn is_through(trace: &Trace, push: &Message) -> bool {
-    push.delivered.is_some() && push.answer.is_none_or(|it| trace[it].lost.is_none())
+    push.delivered.is_some() && trace.answers(push).all(|it| it.lost.is_none())
 }
 
 fn ends(trace: &Trace, findings: &mut Findings) -> Judged {

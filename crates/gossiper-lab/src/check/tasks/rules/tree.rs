@@ -124,7 +124,8 @@ fn forwards(trace: &Trace, findings: &mut Findings) -> Judged {
 pub(super) fn confirmed(trace: &Trace, push: &Message) -> Option<Moment> {
     if trace.task == Task::Failure {
         // Two barriers, because a node with threads may answer the first before it handles the acknowledgement.
-        return trace.barrier_after(trace[push.answer?].delivered?, 2);
+        let last = trace.answers(push).max_by_key(|it| (it.delivered.is_none(), it.delivered))?;
+        return trace.barrier_after(last.delivered?, 2);
     }
     // A hybrid node may have acknowledgements of any kind, so only a sound network confirms a push.
     let confirmed = trace.barrier_after(push.delivered?, 3)?;
