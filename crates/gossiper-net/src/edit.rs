@@ -180,7 +180,7 @@ impl Edit {
             }
             None => Draft::value(key, lifetime_ms),
         };
-        let meaning = meaning.with_checksum(&payload);
+        let meaning = topic.with_checksum(meaning, key, &payload);
         if condition.is_some() {
             topic.gossiper.wait_for_values().await?;
         }

@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::{fmt, io, iter};
 
+use gossiper_member::format::meaning::Draft;
 use gossiper_member::log::{Rank, Revision};
 use gossiper_member::model::numbers::Version;
 
@@ -107,6 +108,18 @@ impl Topic {
     #[must_use]
     pub fn versions(&self) -> RangeInclusive<u64> {
         self.gossiper.0.log.versions(&self.name)
+    }
+
+    /// Adds the checksum by which all nodes see whether a write only repeats the key's value. That takes a read from
+    /// the disk if a release up to 0.5.0 has written the value.
+    pub(crate) fn with_checksum(&self, draft: Draft, key: &str, payload: &[u8]) -> Draft {
+        if let Some((checksum, at, found)) =
+            self.gossiper.0.log.substitute_checksum(&self.name, key)
+            && self.load(at, found).ok().flatten().is_some_and(|it| it.payload == payload)
+        {
+            return draft.with_checksum_from(|| Some(checksum));
+        }
+        draft.with_checksum(payload)
     }
 
     fn load_change(&self, revision: Revision) -> io::Result<Option<Change>> {

@@ -122,7 +122,8 @@ impl Topic {
     /// while members of version 0.2 or earlier are connected.
     pub async fn set(&self, key: &str, value: impl Into<Bytes>) -> Result<Sent, PublishError> {
         let value = value.into();
-        self.change(Draft::value(check_key(key)?, None).with_checksum(&value), value).await
+        self.change(self.with_checksum(Draft::value(check_key(key)?, None), key, &value), value)
+            .await
     }
 
     /// Sets a value that ends after its `lifetime`, unless it is set again before.

@@ -105,8 +105,20 @@ pub struct Extras {
     /// The message is the [bare](super::record::Record::bare) form of a value that had this TTL.
     pub expired_ttl_ms: Option<NonZeroU64>,
     /// Of the payload of a value without a TTL. It shows which writes only repeat a value, also at a start, which
-    /// reads no payloads. Releases up to 0.5.0 write none.
+    /// reads no payloads. Releases up to 0.5.0 write none, so their values get a [substitute](substitute_checksum).
     pub checksum: Option<NonZeroU32>,
+}
+
+/// This bit of a [checksum](Extras::checksum) is set unless that is a substitute. A substitute has the next bit
+/// set, so the field always has the same size.
+pub(crate) const IS_CRC: u32 = 1 << 31;
+
+/// Stands for the [checksum](Extras::checksum) of a value that was written without one. A node that writes the same
+/// payload again sends this as its checksum, so all nodes see the repetition without reading a payload.
+#[must_use]
+pub fn substitute_checksum(id: RumorId) -> Option<NonZeroU32> {
+    let bytes = [id.origin.0, id.incarnation, id.sequence].map(u64::to_le_bytes);
+    NonZeroU32::new((crc32fast::hash(bytes.as_flattened()) & !IS_CRC) | (IS_CRC >> 1))
 }
 
 /// The state of a key at the node that has accepted a conditional write.
@@ -216,10 +228,15 @@ impl Draft {
 
     /// Adds the [checksum](Extras::checksum) of its payload, if it is a value without a TTL.
     #[must_use]
-    pub fn with_checksum(mut self, payload: &[u8]) -> Self {
+    pub fn with_checksum(self, payload: &[u8]) -> Self {
+        self.with_checksum_from(|| NonZeroU32::new(crc32fast::hash(payload) | IS_CRC))
+    }
+
+    /// The same with any checksum, such as the [substitute](substitute_checksum) of a value that it repeats.
+    #[must_use]
+    pub fn with_checksum_from(mut self, checksum: impl FnOnce() -> Option<NonZeroU32>) -> Self {
         if let Self::Value { lifetime_ms: None, extras, .. } = &mut self {
-            // With the highest bit set, the field always has the same size.
-            extras.checksum = NonZeroU32::new(crc32fast::hash(payload) | 1 << 31);
+            extras.checksum = checksum();
         }
         self
     }

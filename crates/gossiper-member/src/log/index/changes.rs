@@ -17,7 +17,7 @@ use super::removal::TopicRemoval;
 use super::space::Pinned;
 use super::timeline::{Item, Role, Timeline};
 use super::topic::{Effects, Shown};
-use crate::format::meaning::{Extras, HOUR_MS, Meaning};
+use crate::format::meaning::{Extras, HOUR_MS, Meaning, substitute_checksum};
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
@@ -73,7 +73,9 @@ impl Offer {
             _ => {
                 let bare_bytes = NonZeroU32::new(bare_bytes).unwrap_or(NonZeroU32::MIN);
                 let ttl = ends.map(|ends| Ttl { ends, bare_bytes });
-                Key::Value(Value { change, since: shown.position, ttl, checksum: extras.checksum })
+                let substitute = || ttl.is_none().then(|| substitute_checksum(shown.id))?;
+                let checksum = extras.checksum.or_else(substitute);
+                Key::Value(Value { change, since: shown.position, ttl, checksum })
             }
         };
         Some(Self {

@@ -1,11 +1,12 @@
 //! The history of a key.
 
 use std::cmp::Reverse;
+use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use gossiper_core::RumorId;
 
-use crate::format::meaning::Meaning;
+use crate::format::meaning::{IS_CRC, Meaning};
 use crate::log::index::history::KeyHash;
 use crate::log::index::keys::{EndReason, Key};
 use crate::log::{Form, Found, Log, Stored};
@@ -91,6 +92,20 @@ impl Log {
         let removed = index.topics.get(topic).and_then(|topic| topic.removal().version());
         let highest = index.keys(topic).map(|keys| keys.highest_version());
         removed.unwrap_or_default().next().0..=highest.unwrap_or_default().0
+    }
+
+    /// If a key's value has a [substitute](crate::format::meaning::substitute_checksum) for its checksum: that, and
+    /// where the value is.
+    pub fn substitute_checksum(
+        &self,
+        topic: &str,
+        key: &str,
+    ) -> Option<(NonZeroU32, Position, Found)> {
+        let index = self.lock();
+        let Key::Value(value) = index.keys(topic)?.get(key)? else { return None };
+        let checksum = value.checksum.filter(|it| it.get() & IS_CRC == 0)?;
+        let position = value.change.position;
+        Some((checksum, position, index.messages.find_visible(position)?))
     }
 
     /// The other conditional writes that have replaced the same value as this one, sorted by id.

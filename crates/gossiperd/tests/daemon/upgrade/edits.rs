@@ -55,3 +55,27 @@ fn an_author_does_not_lock_out_an_older_release() {
     wait_until("the old node has both", || old.api.payloads("t") == ["online", "offline"]);
     assert!(new.api.events("t", None).unwrap().take(2).all(|it| it.data["author"].is_null()));
 }
+
+#[test]
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn repeating_a_value_of_the_released_daemon_keeps_the_last_different_one() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node_of(&daemon_of(super::LATEST), "a", &["--retain-count=10"]);
+    let fill = |node: &crate::support::Node, count| {
+        (0..count).for_each(|_| _ = node.api.publish("t", "-"))
+    };
+    node.api.expect(200, PUT, "good");
+    fill(&node, 4);
+    node.api.expect(200, PUT, "bad");
+    // The first two starts each repeat the value, and the limit then passes the first write.
+    for (repeats, count) in [(1, 0), (1, 4), (0, 0)] {
+        node.stop();
+        node.run(GOSSIPERD);
+        (0..repeats).for_each(|_| _ = node.api.expect(200, PUT, "bad"));
+        fill(&node, count);
+    }
+    wait_until("the limit applies", || node.api.payloads("t").len() <= 11);
+    let history = node.api.get("/v1/topics/t/history/k")["changes"].take();
+    let values = Vec::from_iter(history.as_array().unwrap().iter().map(|it| &it["payload"]));
+    assert_eq!(values, ["bad", "bad", "bad", "good"]);
+}
