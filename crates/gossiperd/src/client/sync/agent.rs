@@ -5,6 +5,7 @@
 mod batches;
 mod changes;
 mod fallback;
+mod missing;
 mod newcomer;
 mod port;
 mod revision;
@@ -165,13 +166,7 @@ impl Rounds {
             self.step(news, source).await;
             reply = port.ask(Request::Step(Box::new(self.output()))).await;
         }
-        let last = self.output().status;
-        if let Err(error) = self.service.folder.close() {
-            port.note(format!(
-                "can't compact the state, which the next start still reads: {error}"
-            ));
-        }
-        if let Some(status) = last {
+        if let Some(status) = self.output().status {
             port.tell(Notice::Last(Box::new(status)));
         }
     }
@@ -258,7 +253,8 @@ impl Rounds {
         let decision_at = fates.retry_at.into_iter().chain(self.topic.lost_at(now)).min();
         self.is_undecided = problem.is_none() && decision_at.is_some();
         if problem.is_none() {
-            let deadline = self.rollout.as_ref().and_then(|it| it.trial.reload_deadline());
+            let rollout = self.rollout.as_ref().filter(|it| it.obstacle.is_none());
+            let deadline = rollout.and_then(|it| it.trial.reload_deadline());
             self.next_round =
                 decision_at.into_iter().chain(deadline).fold(self.next_round, Duration::min);
         }
@@ -287,6 +283,7 @@ impl Rounds {
         // Each problem is said once, for as long as it lasts.
         problems
             .extend(self.rollout.iter().flat_map(|it| &it.held).map(|it| format!("held: {it}")));
+        problems.extend(self.rollout.iter().flat_map(|it| it.obstacle.clone()));
         problems.difference(&self.noted).for_each(|problem| port.note(problem));
         self.noted = problems;
         if self.topic.source.has_values {

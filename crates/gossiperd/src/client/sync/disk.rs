@@ -5,6 +5,9 @@ use std::io;
 use super::access::Access;
 use super::tree::{Found, Origin};
 
+/// An offset in a file, and the bytes to write there.
+pub(super) type Patch = (usize, Vec<u8>);
+
 /// The files of keys, and the agent's private files. Each change is atomic, and durable when its method returns.
 pub(super) trait Disk: Send {
     /// Opens whichever folder is at the path now.
@@ -56,6 +59,9 @@ pub(super) trait Disk: Send {
 
     fn clear_private(&self, is_obsolete: &dyn Fn(&str) -> bool) -> io::Result<()>;
 
-    /// Extends a private file, after all others are on disk. A crash or an error can leave a part of the bytes.
-    fn append_private(&self, name: &str, bytes: &[u8]) -> io::Result<()>;
+    /// Overwrites parts of a private file, which then ends with the last patch. Only this change isn't atomic.
+    fn patch_private(&self, name: &str, patches: &[Patch]) -> io::Result<()>;
+
+    /// Swaps the names of two private files, after all others are on disk. Not every file system can do that.
+    fn swap_private(&self, one: &str, other: &str) -> io::Result<()>;
 }

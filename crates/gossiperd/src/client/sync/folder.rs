@@ -57,7 +57,7 @@ pub(super) struct Folder {
 
 impl Folder {
     pub(super) fn open(tree: Box<dyn Disk>, topic: &str) -> io::Result<Self> {
-        let (mut store, mut state) = Store::load(&*tree)?;
+        let (store, mut state) = (Store::default(), Store::load(&*tree)?);
         if state.meta.topic != topic {
             if state.records.values().any(|it| it.hash.is_some()) || !state.meta.journal.is_empty()
             {
@@ -66,7 +66,7 @@ impl Folder {
                     "it has the files of the topic {other:?}. {START_OVER}"
                 )));
             }
-            (store, state) = Default::default();
+            state = State::default();
             state.meta.topic = topic.into();
         }
         state.meta.is_unfilled |= state.records.is_empty();
@@ -90,11 +90,6 @@ impl Folder {
     /// Finishes a rollback that has failed.
     pub(super) fn prepare(&mut self) -> io::Result<()> {
         if self.state.meta.journal.is_empty() { Ok(()) } else { self.recover() }
-    }
-
-    /// Leaves the state in the form that all releases read.
-    pub(super) fn close(mut self) -> io::Result<()> {
-        self.store.compact(&*self.tree, &self.state)
     }
 
     pub(super) fn look(&self, key: &str) -> io::Result<Found> {
@@ -272,6 +267,11 @@ impl Folder {
         let edit = self.edit_of(|meta| {
             meta.journal.clear();
             meta.unloaded.extend(steps.iter().map(|it| it.key.into()));
+            // Someone has made these changes by hand, but the service may still run the recorded files.
+            let by_hand = settled
+                .iter()
+                .filter(|(key, it)| self.content(key).is_some_and(|old| Some(old) != it.content()));
+            meta.unloaded.extend(by_hand.map(|(key, _)| key.clone()));
         });
         self.edit(Edit { records, folders: self.vanished(self.affected_folders()), ..edit })
     }

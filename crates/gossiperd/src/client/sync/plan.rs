@@ -32,6 +32,10 @@ impl Value {
         Self { hash: hash(&bytes), bytes: bytes.into(), has_ttl: false }
     }
 
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// For those who only compare values.
     pub(crate) fn without_bytes(hash: String, has_ttl: bool) -> Self {
         Self { hash, bytes: Arc::default(), has_ttl }

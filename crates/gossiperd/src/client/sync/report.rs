@@ -11,7 +11,7 @@ use gossiper_net::MessageId;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::tally::Tally;
-use super::stage::{Rejection, SetId, Undone};
+use super::stage::{Rejection, Returns, SetId, Undone};
 use crate::api::PAYLOAD_MAX;
 
 /// A report has room for at least this many changes, and an agent remembers as many removals.
@@ -205,6 +205,8 @@ pub(crate) struct Rollout {
     pub(crate) rejections: Vec<Rejection>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) undone: Undone,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) returns: Returns,
     /// Why the cluster refuses to keep the agent's revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unkept: Option<String>,

@@ -1,17 +1,18 @@
 //! Whole agents in three stages go through generated changes, slow failures, flapping probes, hanging reloads,
-//! reboots, scaling, and partitions. The same seed gives the same run.
+//! reboots, scaling, partitions, failed requests, and files that someone deletes or edits. The same seed gives the same run.
 //!
 //! | what | file |
 //! | --- | --- |
 //! | the replicated keys, and the writer | `cluster.rs` |
 //! | a machine with its agent and its service | `machine.rs`, `disk.rs` |
-//! | the rules, judged by the files that each service runs | `checker.rs` |
+//! | the rules, judged by the files that each service runs | `checker.rs`, `facts.rs` |
 //!
 //! `SEEDS=0..10000 cargo test -p gossiperd --bin gossiperd seeds_keep` runs more seeds. A single seed prints its trace.
 
 mod checker;
 mod cluster;
 pub(super) mod disk;
+mod facts;
 mod machine;
 
 use std::collections::BTreeMap;
@@ -83,8 +84,8 @@ impl World {
         let (at, until) =
             (self.pick(self.machines.len()), self.cluster.now + 1 + self.pick(25) as u64);
         let back = 1 + usize::from(self.random.chance(4));
-        let earlier = self.cluster.revisions.iter().rev().nth(back).cloned();
-        match self.pick(26) {
+        let earlier = self.cluster.shared.revisions.iter().rev().nth(back).cloned();
+        match self.pick(31) {
             0..5 => self.change("fine"),
             5..9 => {
                 let kind = self.pick(6);
@@ -108,6 +109,9 @@ impl World {
             19 => self.machines[at].crash(&self.cluster, until, false),
             20 | 21 => self.machines[at].partition(&self.cluster, until + 10),
             22 | 23 => self.add_machine(self.machines[at].stage),
+            choice @ 26..29 => self.tamper_with_change(at, (choice == 26).then_some(until))?,
+            29 => self.return_and_fail()?,
+            30 => self.return_over_two_revisions()?,
             _ if self.machines.len() == 1 => {}
             choice => {
                 let name = self.machines[at].name.clone();
@@ -122,6 +126,53 @@ impl World {
                 self.machines.remove(at).shut_down(&mut self.cluster);
             }
         }
+        Ok(())
+    }
+
+    /// Someone deletes or edits a file, shortly before or after a change of its key.
+    fn tamper_with_change(&mut self, at: usize, edited_until: Option<u64>) -> Judged {
+        // The checker couldn't see an agent remove a file that is gone already.
+        let revisions = &self.cluster.shared.revisions;
+        let is_lasting = |key: &&str| revisions.iter().all(|it| it.contains_key(*key));
+        let Some(key) = KEYS.into_iter().find(is_lasting) else { return Ok(()) };
+        let (mut files, name) = (self.cluster.shared.files.clone(), self.machines[at].name.clone());
+        for key in [key, KEYS[self.pick(KEYS.len())]] {
+            self.count += 1;
+            files.insert(key.into(), format!("{} {}", ["fine", "leaks"][self.pick(2)], self.count));
+        }
+        self.cluster.upload(files, false);
+        let pause = [0, 0, 2, 3, 9][self.pick(5)];
+        self.wait(pause)?;
+        let machine = self.machines.iter_mut().find(|it| it.name == name);
+        machine.expect("it is still there").tamper(&self.cluster, key, edited_until);
+        Ok(())
+    }
+
+    /// A bad change comes during the soak of a return.
+    fn return_and_fail(&mut self) -> Judged {
+        let files = self.cluster.shared.files.clone();
+        self.change("fine");
+        self.wait(2 * SOAK)?;
+        self.cluster.upload(files, false);
+        self.wait(2)?;
+        self.change("sick");
+        Ok(())
+    }
+
+    /// The last stage misses two changes. The topic returns to its revision, and then gets the first change again.
+    fn return_over_two_revisions(&mut self) -> Judged {
+        let (files, pause) = (self.cluster.shared.files.clone(), 4 * SOAK);
+        let until = self.cluster.now + 2 * pause + 1;
+        let last = self.machines.iter_mut().filter(|it| it.stage == STAGES.len() - 1);
+        last.for_each(|it| it.crash(&self.cluster, until, false));
+        self.change("fine");
+        let first = self.cluster.shared.files.clone();
+        self.wait(pause)?;
+        self.change("fine");
+        self.wait(pause)?;
+        self.cluster.upload(files, false);
+        self.wait(SOAK)?;
+        self.cluster.upload(first, false);
         Ok(())
     }
 
@@ -193,13 +244,19 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn the_simulation_notices_each_rule_that_is_taken_out() {
+    let mut unnoticed = Vec::new();
     // The search begins at a seed that is known to work, which only saves time.
     for (part, rule, first_seed) in [
-        (Rule::AllEarlierStages, "rule 1", 1),
-        (Rule::ReturnSkipsGate, "rule 2", 75),
-        (Rule::FailureHoldsReturn, "rule 2", 52),
-        (Rule::ReturnSoaks, "rule 2", 5),
-        (Rule::UndoErasesProofs, "rule 2", 88),
+        (Rule::AllEarlierStages, "rule 1", 17),
+        (Rule::ReturnSkipsGate, "rule 2", 119),
+        (Rule::FailureHoldsReturn, "rule 2", 215),
+        (Rule::ReturnSoaks, "rule 2", 15),
+        (Rule::UndoErasesProofs, "rule 2", 91),
+        (Rule::ReturnUndoesAll, "rule 2", 15),
+        (Rule::ReturnBecomesBase, "rule 3", 1),
+        (Rule::MissingFileStaysGood, "rule 3", 2),
+        (Rule::RollbackIsWhole, "rule 3", 4),
+        (Rule::NewMachineAwaitsRecord, "rule 4", 8),
         (Rule::FailedProbeRollsBack, "rule 3", 1),
         (Rule::FailingReloadRollsBack, "rule 3", 0),
         (Rule::ServiceMayStart, "rule 3", 0),
@@ -209,10 +266,14 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::RepeatLiftsBar, "rule 5", 5),
     ] {
         TAKEN_OUT.set(Some(part));
-        let seed = (first_seed..first_seed + 500)
-            .find(|&seed| simulate(seed, false).is_err_and(|it| it.starts_with(rule)));
+        let found = (first_seed..first_seed + 500).find_map(|seed| {
+            Some((seed, simulate(seed, false).err().filter(|it| it.starts_with(rule))?))
+        });
         TAKEN_OUT.set(None);
-        println!("{part:?}: seed {seed:?}");
-        assert_eq!(seed.map(|seed| simulate(seed, false)), Some(Ok(())), "{part:?}");
+        println!("{part:?}: {found:?}");
+        if found.is_none_or(|(seed, _)| simulate(seed, false).is_err()) {
+            unnoticed.push(part);
+        }
     }
+    assert_eq!(unnoticed, []);
 }

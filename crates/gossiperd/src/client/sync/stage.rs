@@ -5,8 +5,9 @@
 //! agent with `--after` also has a [`Gate`], which judges what the [`Roster`] says about all earlier stages. A
 //! revision that has failed leaves a [`Rejection`].
 //!
-//! `docs/internals/agents.md` numbers the rules, and `simulation.rs` tries to break them.
+//! `docs/daemon/agents.md` numbers the rules, and `simulation.rs` tries to break them.
 //!
+//! There is no coordinator: each agent reads the reports of all agents, and the heartbeats of all earlier stages.
 //! No agent compares its clock with another one. Heartbeats are keys with a TTL, so the word of a dead
 //! agent expires by itself.
 
@@ -27,7 +28,7 @@ pub(super) use self::gate::Gate;
 pub(crate) use self::rejection::{Departure, RejectedFile, Rejection};
 pub(super) use self::roster::Peers;
 pub(crate) use self::roster::{Order, Roster};
-pub(super) use self::trial::{ReleasedTrial, Trial, TrialState};
+pub(super) use self::trial::{ReleasedTrial, Returns, Trial, TrialState};
 
 /// The soak time if neither `--soak` nor a later stage gives one.
 pub(super) const SOAK: Duration = Duration::from_secs(60);
@@ -129,10 +130,15 @@ pub(super) enum Rule {
     FailureHoldsReturn,
     ReturnSoaks,
     UndoErasesProofs,
+    ReturnUndoesAll,
     FailedProbeRollsBack,
     FailingReloadRollsBack,
     ServiceMayStart,
+    ReturnBecomesBase,
+    MissingFileStaysGood,
+    RollbackIsWhole,
     NewMachineInherits,
+    NewMachineAwaitsRecord,
     FailureOutlastsAgent,
     FailureBarsRevision,
     RepeatLiftsBar,

@@ -6,19 +6,19 @@ use std::fs::{self, File, Permissions};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{
-    AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, RawMode, Stat, Timespec, Timestamps,
-    UTIME_NOW, flock, fstat, fsync, linkat, mkdirat, open, openat, renameat, stat, statat,
-    unlinkat, utimensat,
+    AtFlags, Dir, FileType, FlockOperation, Mode, OFlags, RawMode, RenameFlags, Stat, Timespec,
+    Timestamps, UTIME_NOW, flock, fstat, fsync, linkat, mkdirat, open, openat, renameat,
+    renameat_with, stat, statat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 
 pub(super) use self::staging::Origin;
 use super::access::Access;
-use super::disk::Disk;
+use super::disk::{Disk, Patch};
 
 /// The largest value that a member can publish with the library. That is more than the API takes.
 const VALUE_MAX: u64 = 8 << 20;
@@ -333,12 +333,17 @@ impl Disk for Tree {
         Ok(())
     }
 
-    fn append_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    fn patch_private(&self, name: &str, patches: &[Patch]) -> io::Result<()> {
+        let file = File::from(openat(&self.private, name, FILE | OFlags::WRONLY, Mode::empty())?);
+        patches.iter().try_for_each(|(at, bytes)| file.write_all_at(bytes, *at as u64))?;
+        patches.last().map_or(Ok(()), |(at, bytes)| file.set_len((at + bytes.len()) as u64))?;
+        file.sync_all()
+    }
+
+    fn swap_private(&self, one: &str, other: &str) -> io::Result<()> {
         fsync(&self.private)?;
-        let flags = FILE | OFlags::WRONLY | OFlags::APPEND;
-        let mut file = File::from(openat(&self.private, name, flags, Mode::empty())?);
-        file.write_all(bytes)?;
-        file.sync_data()
+        renameat_with(&self.private, one, &self.private, other, RenameFlags::EXCHANGE)?;
+        Ok(fsync(&self.private)?)
     }
 }
 

@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use super::batches::{Batch, are_together};
 use super::fallback::Fallback;
-use super::{Fates, Phase, Rounds};
-use crate::client::sync::plan::release_id;
+use super::rollout::Rollout;
+use super::service::Service;
+use super::topic::Topic;
+use super::{Fates, Phase, Rounds, StageRecord};
+use crate::client::sync::folder::Folder;
+use crate::client::sync::plan::{Change, release_id};
 use crate::client::sync::report::Differences;
 use crate::client::sync::stage::{Rule, SetId};
 
@@ -24,80 +28,88 @@ pub(super) struct Searches {
 
 impl Rounds {
     pub(super) async fn fill(&mut self) -> io::Result<Fates> {
-        let folder = &mut self.service.folder;
-        let has_files = folder
-            .records()
-            .iter()
-            .any(|(key, it)| it.hash.is_some() && !folder.meta().strays.contains(key));
-        if self.rollout.is_some() && has_files {
-            // A crash has come between the first revision and this note.
-            folder.save(|meta| meta.is_unfilled = false)?;
-            return self.apply_newest().await;
-        }
         if self.rollout.is_some() && self.phase == Phase::AwaitsNode {
             return Ok(Fates { pending: self.topic.open.clone(), ..Fates::default() });
         }
-        // A node that lags may lack the very values that would pass.
-        let is_current = self.topic.source.is_caught_up;
         if self.searches.retry_at.take_if(|at| *at <= self.service.port.now()).is_some() {
             (self.searches.good, self.searches.retries) = (None, self.searches.retries + 1);
         }
-        let mut outcome = if is_current { self.inherit().await } else { Ok(()) };
+        // The topic's revision may be a bad one, and this machine would have nothing to go back to.
+        if let Err(reason) = self.inherit().await
+            && let Some(rollout) = &mut self.rollout
+            && !self.topic.is_overridden()
+            && Rule::NewMachineAwaitsRecord.holds()
+        {
+            return Ok(rollout.hold(self.topic.open.iter(), reason));
+        }
         let mut fates = self.apply_newest().await?;
-        if is_current && self.service.folder.meta().is_unfilled {
+        // A node that lags may lack the very values that would pass.
+        if self.topic.source.is_caught_up && self.service.folder.meta().is_unfilled {
             fates.retry_at = fates.retry_at.or(self.searches.retry_at);
             match self.fall_back(&mut fates).await {
                 Ok(true) => self.service.folder.save(|meta| meta.is_unfilled = false)?,
-                other => outcome = outcome.and(other.map(drop)),
+                Ok(false) => {}
+                Err(error) => {
+                    self.service
+                        .port
+                        .note(format!("can't fall back to earlier values yet: {error}"));
+                    fates.wants_retry = true;
+                }
             }
-        }
-        if let Err(error) = outcome {
-            self.service.port.note(format!("can't fall back to earlier values yet: {error}"));
-            fates.wants_retry = true;
         }
         Ok(fates)
     }
 
     /// Begins with the stage's last good revision. From there, the machine goes on like the others: it waits at the
     /// gate, stays away from what has failed, and has something to go back to.
+    ///
+    /// The folder counts as filled only at the end, so after an error or a crash, all of this is repeated.
     async fn inherit(&mut self) -> Result<(), String> {
         let Self { service, topic, rollout: Some(rollout), searches, .. } = self else {
             return Ok(());
         };
-        if !Rule::NewMachineInherits.holds() {
-            return Ok(());
+        if !rollout.peers.is_known {
+            return Err("no node has listed the other agents".into());
         }
-        let record = service.port.record().await?;
+        let StageRecord { mut good, departures } = service.port.record().await?;
+        let is_recorded = !good.is_empty();
+        good.retain(|(set, version)| {
+            *version > rollout.trial.undone_at(set)
+                && rollout.peers.returns.undo_of(set, *version).is_none()
+                && Rule::NewMachineInherits.holds()
+        });
         let wanted = service.folder.revision_with(&topic.diff(&service.folder));
-        let good =
-            record.good.iter().filter(|(set, version)| *version > rollout.trial.undone_at(set));
         // If the topic has returned to the older one, the newer one is undone.
-        let good = good.map(|it| &it.0).min_by_key(|it| **it != wanted);
-        let Some(good) = good.filter(|it| searches.good.as_ref() != Some(it)) else {
-            return Ok(());
-        };
-        let files =
-            if *good == wanted { topic.changes.clone() } else { service.port.files(good).await? };
-        let mut fallback = Fallback { service, newest: &topic.changes, open: &mut topic.open };
-        if !fallback.install_revision(good, files).await? {
+        if let Some((set, _)) = good.iter().min_by_key(|it| it.0 != wanted)
+            && !has_files(&service.folder)
+            && searches.good.as_ref() != Some(set)
+            && !install(service, topic, set, &wanted).await?
+        {
             service.port.note(format!(
                 "can't take the stage's last good revision {}: the check rejects it, or a file is in the way",
-                good.short()
+                set.short()
             ));
             (searches.good, searches.retry_at) =
-                (Some(good.clone()), service.next_retry(searches.retries));
-            return Ok(());
+                (Some(set.clone()), service.next_retry(searches.retries));
         }
-        let failures = record
-            .departures
-            .iter()
-            .map(|it| &it.rejection)
-            .chain(rollout.peers.rejections.values());
-        let failure = failures
-            .filter(|it| it.has_run && *good != wanted)
-            .find(|it| it.bars(&wanted, &topic.changes, topic.written));
-        let error = failure.map(|it| format!("at another machine of this stage: {}", it.error));
-        rollout.inherit(service, topic, error).map_err(|error| format!("can't write: {error}"))
+
+        let (revision, unwritten) =
+            (service.folder.revision(), |error| format!("can't write: {error}"));
+        let inherited = good.iter().find(|it| it.0 == revision);
+        if let Some(&(_, version)) = inherited {
+            rollout.notice(service).map_err(unwritten)?;
+            // The topic's own revision gets the topic's version.
+            rollout.trial.inherit(if revision == wanted { 0 } else { version });
+            rollout.store(service).map_err(unwritten)?;
+        }
+        let failure =
+            (departures.iter().map(|it| &it.rejection).chain(rollout.peers.rejections.values()))
+                .find(|it| it.has_run && it.bars(&wanted, &topic.changes, topic.written));
+        if let Some(failure) = failure.filter(|_| is_recorded && revision != wanted) {
+            Rollout::share_failure(service, topic, &failure.error).map_err(unwritten)?;
+        }
+        let is_filled = inherited.is_some() || has_files(&service.folder);
+        service.folder.save(|meta| meta.is_unfilled &= !is_filled).map_err(unwritten)
     }
 
     /// Takes earlier values from the keys' histories where the machine can't have the newest ones. Returns whether
@@ -177,4 +189,36 @@ impl Rounds {
             newest: &self.topic.changes,
         }
     }
+}
+
+/// Whether the agent has written files of this cluster.
+fn has_files(folder: &Folder) -> bool {
+    folder
+        .records()
+        .iter()
+        .any(|(key, it)| it.hash.is_some() && !folder.meta().strays.contains(key))
+}
+
+/// Returns whether the folder has got this revision, which the cluster keeps. The topic has `wanted`.
+async fn install(
+    service: &mut Service,
+    topic: &mut Topic,
+    revision: &SetId,
+    wanted: &SetId,
+) -> Result<bool, String> {
+    let files = if revision == wanted {
+        topic.changes.clone()
+    } else {
+        service.port.files(revision).await?
+    };
+    // The machine would take the older values of such a node for the next revision.
+    let lags = |(key, file): (&String, &Change)| {
+        topic.changes.get(key).is_none_or(|it| it.loses_against(&file.stamp))
+    };
+    if !topic.source.is_caught_up && files.iter().any(lags) {
+        return Err("the node hasn't caught up with the stage's last good revision".into());
+    }
+    Fallback { service, newest: &topic.changes, open: &mut topic.open }
+        .install_revision(revision, files)
+        .await
 }

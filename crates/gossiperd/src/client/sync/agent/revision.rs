@@ -36,6 +36,7 @@ impl Rollout {
         let wanted = service.folder.revision_with(&diff);
         self.trial.want(wanted.clone(), topic.version);
         self.store(service)?;
+        let mended = self.mend(service, topic, &diff, plan).await;
         let settled =
             Records::from_iter(plan.settled.extract_if(.., |key, _| diff.contains_key(key)));
         let bars = |it: &Rejection| it.bars(&wanted, &topic.changes, topic.written);
@@ -56,7 +57,7 @@ impl Rollout {
         self.held.take_if(|_| bar.is_some());
         self.gate.iter_mut().filter(|_| !is_held).for_each(|gate| gate.clear());
 
-        let mut fates = Fates::default();
+        let mut fates = Fates { wants_retry: mended.is_err(), ..Fates::default() };
         if !may_try || is_held {
             match bar {
                 Some((error, true)) => fates.fail(diff.keys(), &format!("{error}{GONE_BACK}")),
@@ -70,6 +71,10 @@ impl Rollout {
                 .fail(diff.keys(), &format!("a revision is applied only as a whole, and {reason}"));
         } else if let Some(retry) = self.retry.as_ref().filter(|it| service.port.now() < it.at) {
             fates.retry(diff.keys(), retry.at);
+        } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await)
+            && !topic.is_overridden()
+        {
+            fates = self.hold(diff.keys(), reason);
         } else if let Err(setback) = self.install(service, topic, plan, &settled).await? {
             if let Setback::Rejected(error) | Setback::Hung(error) = &setback {
                 let rejection = rejection_of(wanted, &diff, topic, &service.folder, error.clone());
@@ -140,23 +145,28 @@ impl Rollout {
         self.held.is_some() && self.ask_gate(topic) != self.held
     }
 
-    /// A new machine has got its stage's last good revision. With an `error`, the topic's revision has failed there.
-    pub(super) fn inherit(
+    /// These keys wait for something other than the gate, which a later round tries again.
+    pub(super) fn hold<'a>(
         &mut self,
+        keys: impl Iterator<Item = &'a String>,
+        reason: String,
+    ) -> Fates {
+        self.held = Some(reason);
+        Fates { pending: keys.cloned().collect(), wants_retry: true, ..Fates::default() }
+    }
+
+    /// The topic's revision has failed at another machine, and this one is new.
+    pub(super) fn share_failure(
         service: &mut Service,
         topic: &Topic,
-        error: Option<String>,
+        error: &str,
     ) -> io::Result<()> {
-        self.notice(service)?;
-        self.trial.inherit();
-        self.store(service)?;
-        if let Some(error) = error {
-            let diff = topic.diff(&service.folder);
-            let wanted = service.folder.revision_with(&diff);
-            let rejection = rejection_of(wanted, &diff, topic, &service.folder, error);
-            Self::reject(service, Rejection { has_run: true, was_empty: false, ..rejection })?;
-        }
-        service.folder.save(|meta| meta.is_unfilled = false)
+        let (diff, error) =
+            (topic.diff(&service.folder), format!("at another machine of this stage: {error}"));
+        let (wanted, was_empty) =
+            (service.folder.revision_with(&diff), service.folder.file_count() == 0);
+        let rejection = rejection_of(wanted, &diff, topic, &service.folder, error);
+        Self::reject(service, Rejection { has_run: true, was_empty, ..rejection })
     }
 }
 

@@ -10,10 +10,10 @@ use super::revision::Retry;
 use super::service::Service;
 use super::status::Summary;
 use super::topic::Topic;
-use crate::client::sync::folder::{Bar, Folder, Record};
+use crate::client::sync::folder::{Bar, Diff, Folder, Record};
 use crate::client::sync::report::Differences;
 use crate::client::sync::stage::{
-    Gate, Peers, RejectedFile, Rejection, SOAK, SetId, Trial, TrialState,
+    Gate, Peers, RejectedFile, Rejection, Rule, SOAK, SetId, Trial, TrialState,
 };
 
 /// An agent remembers the failures of this many revisions.
@@ -25,8 +25,12 @@ pub(super) struct Rollout {
     pub(super) peers: Arc<Peers>,
     pub(super) trial: Trial,
     pub(super) gate: Option<Gate>,
-    /// Why the gate is closed.
+    /// Why the topic's revision has to wait.
     pub(super) held: Option<String>,
+    /// Why a rollback has to wait.
+    pub(super) obstacle: Option<String>,
+    /// The last missing files that couldn't be [written again](Self::mend), with their hashes.
+    pub(super) unmended: Diff,
     pub(super) retry: Option<Retry>,
     pub(super) summary: Summary,
     next_probe: Duration,
@@ -39,14 +43,15 @@ impl Rollout {
             return None;
         }
         let meta = folder.meta();
-        let state = meta.revisions.clone().unwrap_or_else(|| meta.trial.clone().into());
+        let released = || meta.trial.clone().upgrade(meta.unloaded.is_empty());
+        let state = meta.revisions.clone().unwrap_or_else(released);
         let soak = settings.soak.unwrap_or(SOAK);
         let gate = settings.after.clone().map(|after| Gate::new(meta.topic.clone(), after, soak));
         let mut trial = Trial::new(state, settings.has(Hook::Health));
         trial.observe(folder.revision());
-        trial.hear_of(&peers.undone);
-        let (held, retry, summary, next_probe) = Default::default();
-        Some(Self { peers, trial, gate, held, retry, summary, next_probe })
+        trial.hear_of(&peers);
+        let (held, obstacle, unmended, retry, summary, next_probe) = Default::default();
+        Some(Self { peers, trial, gate, held, obstacle, unmended, retry, summary, next_probe })
     }
 
     /// The longest soak time that this agent or a later stage asks for.
@@ -68,7 +73,7 @@ impl Rollout {
         for mistake in peers.mistakes.iter().filter(|it| !self.peers.mistakes.contains(it)) {
             service.port.note(format!("warning: {mistake}"));
         }
-        self.trial.hear_of(&peers.undone);
+        self.trial.hear_of(&peers);
         self.peers = peers;
         // The next round stores it, or reports why it can't.
         _ = self.store(service);
@@ -118,8 +123,8 @@ impl Rollout {
     }
 
     pub(super) fn store(&self, service: &mut Service) -> io::Result<()> {
-        let state @ TrialState { runs, good, fallback, .. } = self.trial.state();
-        let kept = good.iter().chain([runs]).map(|it| &it.set).chain(fallback);
+        let state @ TrialState { runs, good, base, fallback, .. } = self.trial.state();
+        let kept = good.iter().chain([runs]).map(|it| &it.set).chain(base).chain(fallback);
         service.kept = kept.filter(|it| !it.is_empty()).cloned().collect();
         let released = match &service.folder.meta().revisions {
             Some(stored) if stored == state => return Ok(()),
@@ -163,29 +168,43 @@ impl Rollout {
         })
     }
 
-    /// Goes back if the folder's revision has failed its trial.
+    /// Goes back if the folder's revision has failed its trial. It does so as a whole or not at all, because no
+    /// check has seen a mixture. While a file is in the way, the trial goes on asking for the rollback.
     pub(super) fn roll_back(&mut self, service: &mut Service, topic: &mut Topic) -> io::Result<()> {
         self.notice(service)?;
+        self.obstacle = None;
         let Some((fallback, error)) = self.trial.rollback() else { return Ok(()) };
-        if let Some(changes) = service.folder.way_back(fallback)? {
-            let files = BTreeMap::from_iter(changes.iter().map(|(key, earlier)| {
-                let record = service.folder.records().get(key).cloned().unwrap_or_default();
-                let (hash, instead) =
-                    (record.content().map(Into::into), earlier.hash().map(Into::into));
-                (key.clone(), RejectedFile { stamp: record.stamp, hash, instead })
-            }));
-            let (revision, error) = (self.trial.set().clone(), error.clone());
-            let version =
-                Some(self.trial.state().runs.version).filter(|it| *it > 0).unwrap_or(topic.written);
-            // If the agent crashes after this, the trial still asks for the rollback.
-            Self::reject(
-                service,
-                Rejection { revision, error, version, has_run: true, was_empty: false, files },
-            )?;
-            topic.open.extend(changes.keys().cloned());
-            service.restore(&changes)?;
-        } else {
-            service.port.note("can't roll back, because there is no copy of the previous files");
+        match service.folder.way_back(fallback)? {
+            None => {
+                service.port.note("can't roll back, because there is no copy of the previous files")
+            }
+            Some(changes) if changes.is_empty() => {}
+            Some(changes) => {
+                topic.open.extend(changes.keys().cloned());
+                let plan = service.plan_way_back(&changes);
+                if let Some(reason) =
+                    plan.refused.values().next().filter(|_| Rule::RollbackIsWhole.holds())
+                {
+                    self.obstacle = Some(format!("can't roll back yet: {reason}"));
+                    return Ok(());
+                }
+                let files = BTreeMap::from_iter(changes.iter().map(|(key, earlier)| {
+                    let record = service.folder.records().get(key).cloned().unwrap_or_default();
+                    let (hash, instead) =
+                        (record.content().map(Into::into), earlier.hash().map(Into::into));
+                    (key.clone(), RejectedFile { stamp: record.stamp, hash, instead })
+                }));
+                let (revision, error) = (self.trial.set().clone(), error.clone());
+                let version = Some(self.trial.state().runs.version)
+                    .filter(|it| *it > 0)
+                    .unwrap_or(topic.written);
+                // If the agent crashes after this, the trial still asks for the rollback.
+                Self::reject(
+                    service,
+                    Rejection { revision, error, version, has_run: true, was_empty: false, files },
+                )?;
+                service.restore(&plan, &changes)?;
+            }
         }
         self.trial.went_back(service.folder.revision());
         self.postpone_probe(service);

@@ -103,9 +103,23 @@ impl Service {
         self.folder.commit(steps, settled).map_err(unwritten)
     }
 
+    /// The plan for [`Self::restore`].
+    pub(super) fn plan_way_back(&self, changes: &Changes) -> Plan {
+        let mut plan = self.plan(changes.keys(), changes);
+        // Someone else's file that has only counted as a key's value was also there with the earlier revision.
+        let stays = |key: &String, _: &mut String| {
+            changes[key].value.is_none()
+                && self.folder.records().get(key).is_some_and(|it| it.is_foreign)
+        };
+        for (key, _) in plan.refused.extract_if(.., stays) {
+            let record = changes[&key].record();
+            plan.settled.insert(key, record);
+        }
+        plan
+    }
+
     /// Brings back earlier files. They have passed the check here, so no check stands in their way.
-    pub(super) fn restore(&mut self, changes: &Changes) -> io::Result<()> {
-        let plan = self.plan(changes.keys(), changes);
+    pub(super) fn restore(&mut self, plan: &Plan, changes: &Changes) -> io::Result<()> {
         let steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, changes)));
         self.folder.keep_for(&self.kept, &steps, &plan.settled)?;
         let outcome =

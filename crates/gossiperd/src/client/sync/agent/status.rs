@@ -167,6 +167,7 @@ impl Rollout {
             good: state.good.as_ref().filter(|it| it.is_proven).map(|it| it.set.clone()),
             rejections: failing.into_iter().chain(self.summary.rejections.clone()).collect(),
             undone: state.undone.clone(),
+            returns: state.returns.clone(),
             unkept: None,
         }
     }

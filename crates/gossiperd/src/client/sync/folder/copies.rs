@@ -5,7 +5,7 @@ use std::io;
 
 use super::{Folder, Record, Records, Step};
 use crate::client::sync::plan::{Change, Changes, Value};
-use crate::client::sync::stage::SetId;
+use crate::client::sync::stage::{Rule, SetId};
 use crate::client::sync::tree::{Found, hash};
 
 /// The name of a copy, before its hash.
@@ -32,7 +32,7 @@ impl Folder {
             {
                 let is_repair = self.content(key) == new.content();
                 if !is_repair && !files.contains_key(key) {
-                    files.insert(key.into(), self.keep(key, old)?);
+                    files.insert(key.into(), self.keep(key, old, new)?);
                 }
             }
             earlier.insert(revision.clone(), files);
@@ -43,15 +43,19 @@ impl Folder {
         self.tree.clear_private(&|it| it.strip_prefix(KEPT).is_some_and(|it| !needed.contains(it)))
     }
 
-    fn keep(&self, key: &str, old: Option<&Found>) -> io::Result<Record> {
-        let hash = match old {
-            None | Some(Found::Nothing) => None,
-            Some(Found::File(hash)) => {
+    /// A revision has the recorded file, whatever is at its path now. Only a file that `--take-over` takes from
+    /// someone else has no record, and comes back as it is. Without a copy of each hash, there is no way back.
+    fn keep(&self, key: &str, old: Option<&Found>, new: &Record) -> io::Result<Record> {
+        let recorded = self.content(key).filter(|_| Rule::MissingFileStaysGood.holds());
+        let hash = match (old.cloned().map_or_else(|| self.look(key), Ok)?, recorded) {
+            (_, None) if new.is_foreign => None,
+            (Found::File(hash), _) if recorded.is_none_or(|it| it == hash) => {
                 self.tree.copy_to_private(key, &format!("{KEPT}{hash}"))?;
-                Some(hash.clone())
+                Some(hash)
             }
-            // No copy has this name, so the revision can't be brought back.
-            Some(_) => Some("link".into()),
+            (_, Some(hash)) => Some(hash.into()),
+            (Found::Nothing, None) => None,
+            (_, None) => Some("link".into()),
         };
         let Record { stamp, is_fallback, .. } =
             self.state.records.get(key).cloned().unwrap_or_default();
@@ -75,7 +79,12 @@ impl Folder {
         Ok(Some(changes))
     }
 
-    fn kept(&self, wanted: &str) -> io::Result<Option<Vec<u8>>> {
+    /// Keeps a file that the folder should have, but doesn't.
+    pub(in crate::client::sync) fn keep_copy(&self, bytes: &[u8]) -> io::Result<()> {
+        self.tree.write_private(&format!("{KEPT}{}", hash(bytes)), bytes)
+    }
+
+    pub(in crate::client::sync) fn kept(&self, wanted: &str) -> io::Result<Option<Vec<u8>>> {
         Ok(self.tree.read_private(&format!("{KEPT}{wanted}"))?.filter(|it| hash(it) == wanted))
     }
 }

@@ -63,6 +63,9 @@ pub(super) struct State {
     /// The last known access of the records' files and subfolders, also of those that are deleted.
     #[serde(default)]
     pub(super) access: BTreeMap<String, Access>,
+    /// Only in a file that is updated in place: those of `folders` that no longer count.
+    #[serde(default, skip_serializing)]
+    pub(super) former_folders: BTreeSet<String>,
     #[serde(flatten)]
     pub(super) meta: Meta,
 }
@@ -119,7 +122,7 @@ impl Meta {
 }
 
 /// One atomic change of the [`State`].
-#[derive(Default, PartialEq, Serialize, Deserialize)]
+#[derive(Default, PartialEq)]
 pub(super) struct Edit {
     /// `None` forgets a key.
     pub(super) records: BTreeMap<String, Option<Record>>,

@@ -1,49 +1,127 @@
 //! Keeps the [`State`] on disk.
 //!
-//! The file is one JSON object, which each change replaces. For a large folder, that would cost megabytes, so there
-//! a change appends a line with its [`Edit`]. Releases up to 0.5.0 refuse a file with such lines, which is why an
-//! agent that stops folds them in.
+//! The file is one JSON object at every moment, because that is all that releases up to 0.5.0 read, and each change
+//! replaces it atomically. For a large folder, writing it anew would cost megabytes. So that has a spare file with
+//! the same contents. A change updates the spare file in place, and then the two files swap their names:
+//!
+//! ```text
+//! {"records":{"a":…,"b":…,"a":…      },"folders":[…      ],"access":{…      },"topic":…}
+//! ```
+//!
+//! New entries go into the spaces at the end of each list, and of two entries for a key, every release takes the
+//! later one. The small rest of the object is written each time. When a list is full, both files are written anew.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use serde::Serialize;
+
 use super::START_OVER;
-use super::state::{Edit, State};
-use crate::client::sync::disk::Disk;
+use super::state::{Edit, Meta, State};
+use crate::client::sync::disk::{Disk, Patch};
 use crate::client::sync::tree::PRIVATE;
 
 const STATE: &str = "state";
-/// Up to this many records, the file never has edits. It then has about 130 kB.
+const SPARE: &str = "spare";
+/// Up to this many records, there is no spare file. The state then has about 130 kB.
 const WHOLE_MAX: usize = 500;
+/// A list gets this many spaces, and a quarter of its length.
+const SPACES_MIN: usize = 16 << 10;
+/// No entry can be taken out of a list, so the rest of the object names up to this many deleted subfolders.
+const FORMER_FOLDERS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(super) struct Store {
-    /// How many more bytes of edits the file may get. They never outgrow the object, and never follow a torn line.
-    room: usize,
-    has_edits: bool,
+    /// There is none until this process has written both files, and none after an error.
+    layout: Option<Layout>,
+    /// The file system can't swap two files, so each change writes the whole state.
+    is_plain: bool,
+}
+
+struct Layout {
+    /// Those of the records, the subfolders, and the access.
+    lists: Vec<List>,
+    /// Where the rest of the object begins.
+    rest: usize,
+    former_folders: BTreeSet<String>,
+    /// The entries of the last change, which the spare file lacks.
+    missed: Vec<Patch>,
+}
+
+/// Offsets in the file. The entries are between `start` and `next`, and the spaces between `next` and `end`.
+struct List {
+    start: usize,
+    next: usize,
+    end: usize,
+}
+
+/// The JSON of a map or a list, without its brackets.
+fn entries(value: &impl Serialize) -> Vec<u8> {
+    let json = serde_json::to_vec(value).expect("all maps have strings as keys");
+    json[1..json.len() - 1].into()
+}
+
+impl Layout {
+    fn of(state: &State) -> (Self, Vec<u8>) {
+        let (mut text, mut lists) = (Vec::new(), Vec::new());
+        for (opening, entries, closing) in [
+            (r#"{"records":{"#, entries(&state.records), b'}'),
+            (r#","folders":["#, entries(&state.folders), b']'),
+            (r#","access":{"#, entries(&state.access), b'}'),
+        ] {
+            text.extend(opening.bytes());
+            let (start, next) = (text.len(), text.len() + entries.len());
+            let end = next + SPACES_MIN + entries.len() / 4;
+            text.extend(entries);
+            text.resize(end, b' ');
+            text.push(closing);
+            lists.push(List { start, next, end });
+        }
+        let layout =
+            Self { lists, rest: text.len(), former_folders: BTreeSet::new(), missed: Vec::new() };
+        text.extend(layout.rest(&state.meta));
+        (layout, text)
+    }
+
+    fn rest(&self, meta: &Meta) -> Vec<u8> {
+        [br#","former_folders":["#, &entries(&self.former_folders)[..], b"],", &entries(meta), b"}"]
+            .concat()
+    }
+
+    /// What the spare file needs to have the state after an edit, unless that doesn't fit.
+    fn patches(&mut self, state: &State, edit: &Edit) -> Option<Vec<Patch>> {
+        let records = edit.records.iter().map(|(key, it)| Some((key, it.as_ref()?)));
+        let records = records.collect::<Option<BTreeMap<_, _>>>()?;
+        let folders = Vec::from_iter(edit.folders.iter().filter(|it| *it.1).map(|it| it.0));
+        self.former_folders.retain(|it| !edit.folders.contains_key(it));
+        self.former_folders.extend(edit.folders.iter().filter(|it| !it.1).map(|it| it.0.clone()));
+        let mut patches = std::mem::take(&mut self.missed);
+        let all = [entries(&records), entries(&folders), entries(&edit.access)];
+        for (list, mut bytes) in self.lists.iter_mut().zip(all).filter(|it| !it.1.is_empty()) {
+            if list.next > list.start {
+                bytes.insert(0, b',');
+            }
+            let at = list.next;
+            list.next += bytes.len();
+            self.missed.push((at, bytes));
+        }
+        patches.extend(self.missed.iter().cloned());
+        patches.push((self.rest, self.rest(edit.meta.as_ref().unwrap_or(&state.meta))));
+        let fits = self.lists.iter().all(|it| it.next <= it.end);
+        (fits && self.former_folders.len() <= FORMER_FOLDERS_MAX).then_some(patches)
+    }
 }
 
 impl Store {
-    pub(super) fn load(disk: &dyn Disk) -> io::Result<(Self, State)> {
-        let Some(text) = disk.read_private(STATE)? else { return Ok(Default::default()) };
-        let damaged = |error: serde_json::Error| {
+    pub(super) fn load(disk: &dyn Disk) -> io::Result<State> {
+        let Some(text) = disk.read_private(STATE)? else { return Ok(State::default()) };
+        let mut state: State = serde_json::from_slice(&text).map_err(|error| {
             io::Error::other(format!("{PRIVATE}/{STATE} is damaged: {error}. {START_OVER}"))
-        };
-        let mut objects = serde_json::Deserializer::from_slice(&text).into_iter::<State>();
-        let mut state =
-            objects.next().unwrap_or_else(|| serde_json::from_slice(&text)).map_err(damaged)?;
-        let (object, edits) = text.split_at(objects.byte_offset());
-        let mut room = object.len().saturating_sub(edits.len());
-        let mut lines =
-            edits.split(|&byte| byte == b'\n').filter(|it| !it.trim_ascii().is_empty()).peekable();
-        while let Some(line) = lines.next() {
-            match serde_json::from_slice(line) {
-                Ok(edit) => state.apply(edit),
-                // A crash has interrupted this edit, so nothing has relied on it.
-                Err(_) if lines.peek().is_none() => room = 0,
-                Err(error) => return Err(damaged(error)),
-            }
+        })?;
+        for folder in std::mem::take(&mut state.former_folders) {
+            state.folders.remove(&folder);
         }
-        Ok((Self { room, has_edits: !edits.is_empty() }, state))
+        Ok(state)
     }
 
     /// After an error, the state is as it was.
@@ -53,31 +131,70 @@ impl Store {
         state: &mut State,
         edit: Edit,
     ) -> io::Result<()> {
-        if state.records.len() > WHOLE_MAX {
-            let mut line = vec![b'\n'];
-            serde_json::to_writer(&mut line, &edit)?;
-            if let Some(room) = self.room.checked_sub(line.len()) {
-                *self = Self { room: 0, has_edits: true };
-                disk.append_private(STATE, &line)?;
-                self.room = room;
-                state.apply(edit);
-                return Ok(());
-            }
+        if let Some(mut layout) = self.layout.take()
+            && let Some(patches) = layout.patches(state, &edit)
+            && disk
+                .patch_private(SPARE, &patches)
+                .and_then(|()| disk.swap_private(SPARE, STATE))
+                .is_ok()
+        {
+            self.layout = Some(layout);
+            state.apply(edit);
+            return Ok(());
         }
         let mut next = state.clone();
         next.apply(edit);
-        self.replace(disk, &next).map(|()| *state = next)
-    }
-
-    pub(super) fn compact(&mut self, disk: &dyn Disk, state: &State) -> io::Result<()> {
-        if self.has_edits { self.replace(disk, state) } else { Ok(()) }
-    }
-
-    fn replace(&mut self, disk: &dyn Disk, state: &State) -> io::Result<()> {
-        let text = serde_json::to_vec(state)?;
-        self.room = 0;
-        disk.write_private(STATE, &text)?;
-        *self = Self { room: text.len(), has_edits: false };
+        if next.records.len() <= WHOLE_MAX || self.is_plain {
+            disk.write_private(STATE, &serde_json::to_vec(&next)?)?;
+        } else {
+            let (layout, text) = Layout::of(&next);
+            disk.write_private(STATE, &text)?;
+            // The state is stored. Without a spare file, the next change only costs more.
+            if disk.write_private(SPARE, &text).is_ok() {
+                self.is_plain = disk.swap_private(SPARE, STATE).is_err();
+                self.layout = (!self.is_plain).then_some(layout);
+            }
+        }
+        *state = next;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossiper_member::model::random::Random;
+
+    use super::*;
+    use crate::client::sync::access::Access;
+    use crate::client::sync::folder::Record;
+    use crate::client::sync::tree::{self, Tree};
+
+    #[test]
+    fn after_any_edits_of_a_large_state_the_file_is_one_object_with_that_state() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk =
+            Tree::open(tree::Layout { folder: folder.path().into(), state_dir: None, mode: None })
+                .unwrap();
+        let (mut random, mut store, mut state) = (Random(1), Store::default(), State::default());
+        let mut rewrites = 0;
+        for round in 0..60 {
+            let mut edit = Edit::default();
+            for _ in 0..if round == 0 { 900 } else { random.below(50) } {
+                let record = Record { hash: Some(round.to_string()), ..Record::default() };
+                edit.records
+                    .insert(random.below(2_000).to_string(), (round != 50).then_some(record));
+            }
+            edit.folders
+                .extend(random.chance(2).then(|| (random.below(4).to_string(), random.chance(2))));
+            edit.access.extend(random.chance(2).then(|| (round.to_string(), Access::default())));
+            edit.meta = random
+                .chance(2)
+                .then(|| Meta { topic: "t".repeat(random.below(99) as usize), ..Meta::default() });
+            store.save(&disk, &mut state, edit).unwrap();
+            assert!(Store::load(&disk).unwrap() == state, "round {round}");
+            rewrites +=
+                usize::from(disk.read_private(SPARE).unwrap() == disk.read_private(STATE).unwrap());
+        }
+        assert!(store.is_plain || (3..10).contains(&rewrites), "{rewrites}");
     }
 }

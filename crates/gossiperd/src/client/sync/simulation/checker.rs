@@ -1,59 +1,29 @@
 //! Judges one machine by its files, and by what its hooks have really found. It believes nothing that an agent says.
 //!
-//! The numbers are those of the rules in `docs/internals/agents.md`. An agent learns of an undo from other agents, at
+//! The numbers are those of the rules in `docs/daemon/agents.md`. An agent learns of an undo from other agents, at
 //! a moment that no rule fixes. So what a machine *must* do is judged by the soaks that no undo can have erased, and
 //! what it *may* do by all soaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::{Cluster, Shared};
-use super::{Files, Judged, SOAK, STAGES, START_GRACE};
+use super::facts::{Evidence, Facts};
+use super::{Files, Judged, SOAK, START_GRACE};
 
 /// Rule 3 says "about 20 s".
 const RELOAD_FAILS: u64 = 20;
+/// After a file is written again, the reload and the pause after it take at most this long.
+const REPAIR: u64 = 6;
 /// What an agent must do, it does within this many steps.
 const STEPS: u32 = 4;
-
-/// What has happened anywhere.
-#[derive(Default)]
-pub(super) struct Facts {
-    /// The topic has had these before it returned to another revision.
-    pub(super) maybe_undone: BTreeSet<Files>,
-    failed: BTreeSet<Files>,
-    /// For each stage: the revisions that a machine has soaked, and the last one that was reported while the topic had it.
-    soaked: [BTreeSet<Files>; STAGES.len()],
-    recorded: [Option<Files>; STAGES.len()],
-}
-
-impl Facts {
-    fn is_spotless(&self, files: &Files) -> bool {
-        !self.maybe_undone.contains(files) && !self.failed.contains(files)
-    }
-}
-
-/// The truth about a machine.
-#[derive(Clone, Default)]
-pub(super) struct Evidence {
-    stage: usize,
-    /// The checked files in its folder, and when its service was last seen to have run them healthy for a whole soak.
-    files: Files,
-    soaked_at: Option<u64>,
-    is_unhealthy: bool,
-    /// The last revision that has failed here, and the number of the upload that has brought it.
-    failure: Option<(Files, usize)>,
-}
-
-impl Evidence {
-    fn fails_with(&self, files: &Files, upload: usize) -> bool {
-        self.failure.as_ref().is_some_and(|it| it.0 == *files && it.1 == upload)
-    }
-}
 
 /// What is known about the agent's present process.
 #[derive(Default)]
 struct Run {
-    /// The topic as the agent has got it, the number of that upload, and whether that has an override.
+    /// The topic as the agent has got it, how many revisions it has had, the number of that upload, and whether
+    /// that has an override.
     topic: Option<Files>,
+    revisions: usize,
     upload: usize,
     is_overridden: bool,
     /// The number of the upload at the end of its last step.
@@ -62,6 +32,8 @@ struct Run {
     counts_from: Option<u64>,
     is_failing: bool,
     healthy_since: Option<u64>,
+    /// When someone's change of a file was last in the folder.
+    tampered_at: Option<u64>,
     reload_fails_since: Option<u64>,
     /// For how many steps it has owed something.
     overdue: u32,
@@ -70,12 +42,14 @@ struct Run {
 /// The revision in the folder hasn't surely passed its soak.
 #[derive(Default)]
 struct Attempt {
-    ran: Files,
+    /// Where the machine may go if the revision fails.
+    fallbacks: BTreeSet<Files>,
     is_return: bool,
     was_failing: bool,
     /// The machine has a good revision, and this one surely hasn't passed its soak.
     has_duty: bool,
-    has_failed: bool,
+    /// The number of the last upload that the agent had handled when the revision failed.
+    failed_at: Option<usize>,
 }
 
 #[derive(Default)]
@@ -88,8 +62,13 @@ pub(super) struct Checker {
     maybe_good: BTreeMap<Files, u64>,
     /// The last good revisions, oldest first, as far back as they are sure.
     good: Vec<Files>,
-    /// The undos that this machine has seen, with their times.
+    /// One of these is the revision that the machine has last soaked, returned to, or gone back to.
+    bases: BTreeSet<Files>,
+    /// For each revision that it has taken as the topic's: how many the topic had had by then.
+    taken_at: BTreeMap<Files, usize>,
+    /// The undos that this machine has seen, and those that others have told it about, with their times.
     undone: BTreeMap<Files, u64>,
+    heard: BTreeMap<Files, u64>,
 }
 
 fn ensure(holds: bool, rule: u8, what: &str, files: &Files) -> Judged {
@@ -119,6 +98,7 @@ impl Checker {
             return;
         }
         (self.run.upload, self.run.overdue) = (shared.uploads, 0);
+        self.run.revisions = shared.revisions.len();
         let before = self.run.topic.replace(shared.files.clone());
         // The probe of this very step may still end a soak, and so make another revision the previous one.
         let is_settled = self.attempt.is_none() || self.good.last() == Some(&shared.files);
@@ -131,7 +111,29 @@ impl Checker {
                 .chain(self.good.last().cloned())
                 .filter(|it| *it != shared.files);
             self.undone.extend(later.map(|it| (it, shared.uploaded_at)));
+            let since = self.taken_at.get(&shared.files).copied().unwrap_or(usize::MAX);
+            let later = shared.revisions.iter().skip(since).filter(|it| **it != shared.files);
+            self.evidence.passed_over.extend(later.map(|it| (it.clone(), shared.uploaded_at)));
         }
+    }
+
+    /// The agent gets the reports of the others.
+    pub(super) fn on_peers(&mut self, shared: &Shared) {
+        for (files, &at) in shared.evidence.values().flat_map(|it| &it.passed_over) {
+            if self.taken_at.contains_key(files) && self.heard.get(files) < Some(&at) {
+                self.heard.insert(files.clone(), at);
+            }
+        }
+    }
+
+    /// Someone has deleted or edited a file. That interrupts a soak, and can delay what the agent must do.
+    pub(super) fn on_tampering(&mut self, now: u64) {
+        (self.run.tampered_at, self.run.overdue) = (Some(now), 0);
+    }
+
+    /// A node hasn't answered, so the agent gets more time.
+    pub(super) fn on_failed_request(&mut self) {
+        self.run.overdue = 0;
     }
 
     /// The agent pauses, and its folder has these files.
@@ -142,18 +144,25 @@ impl Checker {
         shared: &Shared,
         facts: &Facts,
     ) -> Judged {
-        if is_checking {
-            self.judge_taking(files, shared, facts)
-        } else if *files != self.evidence.files {
-            self.judge_rollback(files)
-        } else {
+        if *files == self.evidence.files {
             Ok(())
+        } else if is_checking {
+            self.judge_taking(files, shared, facts)
+        } else {
+            self.judge_rollback(files)
         }
     }
 
     fn judge_taking(&self, files: &Files, shared: &Shared, facts: &Facts) -> Judged {
         let (stage, upload) = (self.evidence.stage, self.run.upload);
         let is_new = self.evidence.files.is_empty();
+        let has_good = facts.recorded[stage].as_ref().is_some_and(|it| facts.is_spotless(it));
+        ensure(
+            !is_new || !has_good || self.run.is_overridden || facts.soaked[stage].contains(files),
+            4,
+            "a new machine passes over its stage's files",
+            files,
+        )?;
         if is_new
             && (stage == 0 || facts.soaked[stage - 1..=stage].iter().any(|it| it.contains(files)))
             && self.run.topic.as_ref() != Some(files)
@@ -194,10 +203,13 @@ impl Checker {
             .any(|it| it.files == *files && it.is_unhealthy || it.fails_with(files, upload));
         let is_fresh =
             |soaked_at: u64| self.undone.get(files).is_none_or(|at| soaked_at >= at + SOAK);
-        if self.maybe_good.get(files).is_some_and(|at| is_fresh(*at)) {
+        let is_unheard =
+            |soaked_at: u64| self.heard.get(files).is_none_or(|at| soaked_at >= at + SOAK);
+        if self.maybe_good.get(files).is_some_and(|at| is_fresh(*at) && is_unheard(*at)) {
             return ensure(!is_failing, 2, "it returns to what an earlier stage fails with", files);
         }
-        let rule = if self.undone.contains_key(files) { 2 } else { 1 };
+        let rule =
+            if self.undone.contains_key(files) || self.heard.contains_key(files) { 2 } else { 1 };
         ensure((0..stage).all(has_agents), 4, "it passes a stage without agents", files)?;
         ensure(!is_failing, 1, "it takes what an earlier stage fails with", files)?;
         let is_proven = earlier.all(|it| it.files == *files && it.soaked_at.is_some_and(is_fresh));
@@ -206,23 +218,24 @@ impl Checker {
 
     fn judge_rollback(&mut self, files: &Files) -> Judged {
         let attempt = self.attempt.take().unwrap_or_default();
-        ensure(attempt.has_failed, 3, "it goes back without a failure during a soak", files)?;
+        ensure(
+            attempt.failed_at.is_some(),
+            3,
+            "it goes back without a failure during a soak",
+            files,
+        )?;
         ensure(
             !attempt.was_failing,
             3,
             "it goes back although the service was failing before",
             files,
         )?;
-        let is_good =
-            self.good.last().map_or(self.maybe_good.contains_key(files), |it| it == files);
-        ensure(
-            is_good || attempt.is_return && attempt.ran == *files,
-            3,
-            "this isn't its last good revision",
-            files,
-        )?;
-        self.evidence.failure = Some((self.evidence.files.clone(), self.run.handled));
-        self.attempt = (self.good.last() != Some(files)).then(Attempt::default);
+        ensure(attempt.fallbacks.contains(files), 3, "this isn't its last good revision", files)?;
+        self.evidence.failure = attempt.failed_at.map(|it| (self.evidence.files.clone(), it));
+        let fallbacks = self.maybe_good.keys().cloned().collect();
+        self.attempt =
+            (self.good.last() != Some(files)).then(|| Attempt { fallbacks, ..Attempt::default() });
+        self.bases = [files.clone()].into();
         self.run.is_failing = false;
         self.change_to(files);
         self.evidence.soaked_at = self.maybe_good.get(files).copied();
@@ -244,13 +257,26 @@ impl Checker {
             }
             return;
         }
+        // It has written a missing file again.
+        if *files == self.evidence.files {
+            return;
+        }
         let (ran, was_failing) = (self.evidence.files.clone(), self.run.is_failing);
-        let has_duty = !was_failing && self.good.last().is_some_and(|it| it != files);
-        let is_return = self.maybe_good.contains_key(files);
+        let has_duty = !was_failing && !self.good.is_empty() && !self.bases.contains(files);
+        let (is_return, mut fallbacks) = (self.maybe_good.contains_key(files), self.bases.clone());
         if ran.is_empty() && facts.soaked[self.evidence.stage].contains(files) {
             self.maybe_good.insert(files.clone(), 0);
         }
-        self.attempt = Some(Attempt { ran, is_return, was_failing, has_duty, has_failed: false });
+        fallbacks.extend(is_return.then_some(ran));
+        if self.is_sure_return(files, facts) {
+            self.bases.clear();
+        }
+        self.bases.extend(self.maybe_good.contains_key(files).then(|| files.clone()));
+        if self.run.topic.as_ref() == Some(files) {
+            self.taken_at.insert(files.clone(), self.run.revisions);
+        }
+        self.attempt =
+            Some(Attempt { fallbacks, is_return, was_failing, has_duty, failed_at: None });
         self.change_to(files);
     }
 
@@ -259,7 +285,9 @@ impl Checker {
     }
 
     fn fail(&mut self) {
-        self.attempt.iter_mut().for_each(|it| it.has_failed = true);
+        self.attempt
+            .iter_mut()
+            .for_each(|it| it.failed_at = it.failed_at.or(Some(self.run.handled)));
     }
 
     pub(super) fn on_reload(&mut self, start: u64, now: u64, passes: bool, facts: &mut Facts) {
@@ -296,7 +324,11 @@ impl Checker {
         self.evidence.soaked_at = Some(now);
         self.maybe_good.insert(files.clone(), now);
         // Without a node, an agent doesn't know how long the later stages want its soak to be.
-        let is_sure = !facts.maybe_undone.contains(files) && self.run.handled > 0;
+        let is_sure = !facts.maybe_undone.contains(files)
+            && self.run.handled > 0
+            && self.run.tampered_at.is_none_or(|at| now > at + SOAK + REPAIR);
+        self.bases.retain(|_| !is_sure);
+        self.bases.insert(files.clone());
         self.attempt.take_if(|_| is_sure);
         self.attempt.iter_mut().for_each(|it| it.has_duty = false);
         if self.good.last() != Some(files) {
@@ -321,7 +353,7 @@ impl Checker {
         }
         let topic = self.run.topic.as_ref().filter(|it| is_connected && *it != files);
         let owed = if let Some(attempt) =
-            self.attempt.as_ref().filter(|it| it.has_duty && it.has_failed)
+            self.attempt.as_ref().filter(|it| it.has_duty && it.failed_at.is_some())
         {
             ensure(
                 false,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::checker::{Evidence, Facts};
+use super::facts::{Evidence, Facts};
 use super::machine::Machine;
 use super::{Files, KEYS, STAGES};
 use crate::client::sync::agent::StageRecord;
@@ -18,6 +18,8 @@ use crate::rollout::{Claim, Ledger, Revision};
 pub(super) struct Shared {
     pub(super) changes: Changes,
     pub(super) files: Files,
+    /// Every revision that the topic has had, in order.
+    pub(super) revisions: Vec<Files>,
     /// How many uploads there were, and when the last one was.
     pub(super) uploads: usize,
     pub(super) uploaded_at: u64,
@@ -53,8 +55,6 @@ impl Shared {
 pub(super) struct Cluster {
     pub(super) now: u64,
     pub(super) shared: Shared,
-    /// Every revision that the topic has had, in order.
-    pub(super) revisions: Vec<Files>,
     pub(super) facts: Facts,
     log: Vec<(String, Change)>,
     ledger: Ledger,
@@ -102,12 +102,12 @@ impl Cluster {
             shared.changes.insert(key.into(), change);
         }
         if files != shared.files {
-            if self.revisions.contains(&files) {
+            if shared.revisions.contains(&files) {
                 self.facts
                     .maybe_undone
-                    .extend(self.revisions.iter().filter(|it| **it != files).cloned());
+                    .extend(shared.revisions.iter().filter(|it| **it != files).cloned());
             }
-            self.revisions.push(files.clone());
+            shared.revisions.push(files.clone());
             shared.files = files;
         }
     }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::client::sync::access::Access;
-use crate::client::sync::disk::Disk;
+use crate::client::sync::disk::{Disk, Patch};
 use crate::client::sync::tree::{Found, Origin, hash};
 
 #[derive(Default)]
@@ -101,8 +101,10 @@ impl Disk for Memory {
     }
 
     fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        self.contents().private.remove(name);
-        self.append_private(name, bytes)
+        let mut contents = self.contents();
+        contents.written_bytes += bytes.len();
+        contents.private.insert(name.into(), bytes.into());
+        Ok(())
     }
 
     fn clear_private(&self, is_obsolete: &dyn Fn(&str) -> bool) -> io::Result<()> {
@@ -110,10 +112,21 @@ impl Disk for Memory {
         Ok(())
     }
 
-    fn append_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
-        let mut contents = self.contents();
-        contents.written_bytes += bytes.len();
-        contents.private.entry(name.into()).or_default().extend_from_slice(bytes);
+    fn patch_private(&self, name: &str, patches: &[Patch]) -> io::Result<()> {
+        let contents = &mut *self.contents();
+        let file = contents.private.get_mut(name).ok_or(io::ErrorKind::NotFound)?;
+        patches.last().iter().for_each(|(at, bytes)| file.resize(at + bytes.len(), 0));
+        for (at, bytes) in patches {
+            file[*at..][..bytes.len()].copy_from_slice(bytes);
+            contents.written_bytes += bytes.len();
+        }
+        Ok(())
+    }
+
+    fn swap_private(&self, one: &str, other: &str) -> io::Result<()> {
+        let private = &mut self.contents().private;
+        let files = [(other, private.remove(one)), (one, private.remove(other))];
+        private.extend(files.map(|(name, bytes)| (name.into(), bytes.unwrap())));
         Ok(())
     }
 }

@@ -16,12 +16,22 @@ use crate::client::sync::folder::Folder;
 use crate::client::sync::stage::{Heartbeat, Peers};
 use crate::rollout::Claim;
 
+const EDITED: &str = "edited";
+
 enum Service {
     /// It waits for the agent, and then until this time.
     Starting(Option<u64>),
     /// It has loaded these files at this time.
     Running(Files, u64),
     Failed,
+}
+
+/// Someone has deleted or edited a file of the agent. The service doesn't mind.
+struct Tampering {
+    key: String,
+    original: String,
+    /// An edited file is deleted at this time, as the agent advises.
+    edited_until: Option<u64>,
 }
 
 struct Process {
@@ -36,6 +46,8 @@ struct Process {
     /// What it has sent.
     heartbeat: Option<Heartbeat>,
     claim: Option<Claim>,
+    /// How many of its next questions no node answers.
+    failures: u32,
 }
 
 pub(super) struct Machine {
@@ -52,6 +64,7 @@ pub(super) struct Machine {
     down_until: u64,
     /// Its node takes itself for current, which is the harder case for the gate.
     partition: Option<(Shared, u64)>,
+    tampering: Option<Tampering>,
     checker: Checker,
 }
 
@@ -74,6 +87,7 @@ impl Machine {
             process,
             down_until,
             partition,
+            tampering: None,
             checker,
         }
     }
@@ -99,7 +113,41 @@ impl Machine {
         self.partition.get_or_insert_with(|| (cluster.shared.clone(), 0)).1 = until;
     }
 
+    /// Deletes a file, or edits it.
+    pub(super) fn tamper(&mut self, cluster: &Cluster, key: &str, edited_until: Option<u64>) {
+        let is_at_rest = self.tampering.is_none()
+            && self.process.as_ref().is_none_or(|it| it.hook.is_none())
+            && self.files() == self.checker.evidence.files;
+        let files = &mut self.disk.contents().files;
+        let Some(original) = files.get(key).filter(|_| is_at_rest).cloned() else { return };
+        cluster.trace(format_args!(
+            "{}: {key} is deleted, or edited until {edited_until:?}",
+            self.name
+        ));
+        files.remove(key);
+        files.extend(edited_until.map(|_| (key.into(), EDITED.into())));
+        self.tampering = Some(Tampering { key: key.into(), original, edited_until });
+    }
+
+    fn shows(&self, it: &Tampering) -> bool {
+        self.disk.contents().files.get(&it.key).is_none_or(|it| it == EDITED)
+    }
+
+    /// The folder's files are there to stay.
+    fn end_tampering(&mut self) {
+        self.tampering = self.tampering.take().filter(|it| self.shows(it));
+    }
+
+    /// The files that the agent has put into the folder.
+    fn files(&self) -> Files {
+        let mut files = self.disk.contents().files.clone();
+        let tampering = self.tampering.iter().filter(|it| self.shows(it));
+        files.extend(tampering.map(|it| (it.key.clone(), it.original.clone())));
+        files
+    }
+
     pub(super) fn heal(&mut self) {
+        self.tampering.iter_mut().flat_map(|it| &mut it.edited_until).for_each(|it| *it = 0);
         (self.outage_until, self.fails_with, self.down_until) = Default::default();
         self.partition.iter_mut().for_each(|it| it.1 = 0);
     }
@@ -137,17 +185,26 @@ impl Machine {
         self.checker.on_start();
         let agent = Agent::new(Folder::open(Box::new(self.disk.clone()), "t").unwrap(), settings);
         let (hook, uploads, peers, heartbeat, claim) = Default::default();
-        Process { agent, started: now, due: now, hook, uploads, peers, heartbeat, claim }
+        let failures = if self.random.chance(3) { 1 + self.random.below(2) } else { 0 };
+        Process { agent, started: now, due: now, hook, uploads, peers, heartbeat, claim, failures }
     }
 
     pub(super) fn tick(&mut self, cluster: &mut Cluster) -> Judged {
         let now = cluster.now;
         let has_reconnected = self.partition.take_if(|it| it.1 <= now).is_some();
         self.partition.iter_mut().for_each(|it| it.0.expire(now));
+        if let Some(it) = &mut self.tampering
+            && it.edited_until.take_if(|until| *until <= now).is_some()
+        {
+            self.disk.contents().files.remove(&it.key);
+        }
         if now < self.down_until {
             return Ok(());
         }
         let mut process = self.process.take().unwrap_or_else(|| self.start(now));
+        if self.tampering.is_some() {
+            self.checker.on_tampering(now);
+        }
         if has_reconnected {
             (process.peers.0, process.heartbeat, process.claim) = Default::default();
         }
@@ -182,14 +239,12 @@ impl Machine {
                 process.agent.handle(Duration::from_secs(now - process.started), reply);
             notices.into_iter().for_each(|it| self.notice(it, cluster));
             let request = request.expect("only a stop ends an agent");
-            let shared = self.partition.as_ref().map_or(&cluster.shared, |it| &it.0);
             let is_checking = matches!(request, Request::Run(Hook::Check));
-            self.checker.on_folder(
-                &self.disk.contents().files,
-                is_checking,
-                shared,
-                &cluster.facts,
-            )?;
+            if !is_checking {
+                self.end_tampering();
+            }
+            let shared = self.partition.as_ref().map_or(&cluster.shared, |it| &it.0);
+            self.checker.on_folder(&self.files(), is_checking, shared, &cluster.facts)?;
             reply = match request {
                 Request::Step(output) => {
                     process.due = now + output.grace.as_secs().max(1);
@@ -201,6 +256,7 @@ impl Machine {
                 Request::Peers => {
                     if process.uploads.is_some() && process.peers.0 != Some(shared.edition) {
                         let after = self.stage.checked_sub(1).map(|it| STAGES[it]);
+                        self.checker.on_peers(shared);
                         process.peers = (
                             Some(shared.edition),
                             shared.roster.peers(&self.name, Some(STAGES[self.stage]), after).into(),
@@ -211,7 +267,7 @@ impl Machine {
                 Request::Run(hook) => {
                     let hangs = hook == Hook::Reload
                         && self.runs().is_some()
-                        && has(&self.disk.contents().files, "hangs");
+                        && has(&self.files(), "hangs");
                     if hangs || hook != Hook::Health && self.random.chance(4) {
                         (process.hook, process.due) =
                             (Some((hook, now)), now + if hangs { HOOK_TIMEOUT } else { 1 });
@@ -220,6 +276,11 @@ impl Machine {
                     self.finish(hook, now, cluster)
                 }
                 _ if self.partition.is_some() => Reply::Unanswered("timeout".into()),
+                _ if process.failures > 0 => {
+                    process.failures -= 1;
+                    self.checker.on_failed_request();
+                    Reply::Unanswered("503".into())
+                }
                 Request::History(key) => Reply::History(cluster.history(&key)),
                 Request::Record => Reply::Record(cluster.record_of(STAGES[self.stage])),
                 Request::Files(revision) => Reply::Files(cluster.archive[&revision].clone()),
@@ -256,7 +317,7 @@ impl Machine {
     }
 
     fn load(&mut self, now: u64) -> bool {
-        let files = self.disk.contents().files.clone();
+        let files = self.files();
         let works = !matches!(self.service, Service::Starting(_))
             && !has(&files, "hangs")
             && !has(&files, "refused");
@@ -278,15 +339,16 @@ impl Machine {
     fn finish(&mut self, hook: Hook, start: u64, cluster: &mut Cluster) -> Reply {
         let now = cluster.now;
         let passes = match hook {
-            Hook::Check => !has(&self.disk.contents().files, "rejected"),
+            Hook::Check => !has(&self.files(), "rejected"),
             Hook::Reload => self.load(now),
             Hook::Health => self.is_healthy(now),
         };
+        if hook == Hook::Check && passes {
+            self.end_tampering();
+        }
         let runs = if let Service::Running(files, _) = &self.service { Some(files) } else { None };
         match hook {
-            Hook::Check => {
-                self.checker.on_check(&self.disk.contents().files, passes, &mut cluster.facts)
-            }
+            Hook::Check => self.checker.on_check(&self.files(), passes, &mut cluster.facts),
             Hook::Reload => self.checker.on_reload(start, now, passes, &mut cluster.facts),
             Hook::Health => self.checker.on_probe(runs.filter(|_| passes), now, &mut cluster.facts),
         }

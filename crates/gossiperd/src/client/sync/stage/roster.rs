@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Departure, Heartbeat, Rejection, Rule, SetId, Undone};
+use super::{Departure, Heartbeat, Rejection, Returns, Rule, SetId, Undone};
 use crate::client::some_of;
 use crate::client::sync::report::{Differences, Rollout, agent_of_heartbeat};
 
@@ -97,6 +97,7 @@ pub(crate) struct Peers {
     /// The milliseconds that later stages wait for this one, once a node has sent the reports.
     pub(crate) soaks: Option<BTreeSet<u64>>,
     pub(crate) undone: Undone,
+    pub(crate) returns: Returns,
     /// How many other agents of the same stage have proven each revision, less those that fail with it.
     pub(crate) votes: BTreeMap<SetId, i64>,
     /// The latest rejection of each revision by one of them.
@@ -149,6 +150,7 @@ impl Roster {
                     peers.undone.insert(revision.clone(), version);
                 }
             }
+            peers.returns.merge(&it.returns);
             if it.after.as_deref() == stage {
                 soaks.insert(it.soak_ms);
             }

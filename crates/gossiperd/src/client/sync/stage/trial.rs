@@ -1,6 +1,7 @@
 //! Counts how long a machine's revision has been healthy, and decides when the machine must go back.
 
 mod released;
+mod undo;
 
 use std::mem;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::released::ReleasedTrial;
-use super::{Proof, Rule, SetId, UNDONE_MAX, Undone, millis};
+pub(crate) use self::undo::Returns;
+use super::{Proof, Rule, SetId, Undone, millis};
 
 /// A reload that has failed for this long counts like a failed probe. It is the default of `--hook-timeout`, so one
 /// reload that hangs is enough.
@@ -40,11 +42,15 @@ pub(crate) struct TrialState {
     /// The last good revision, which may be the one in the folder, and the good one before it. Neither is empty.
     pub(crate) good: Option<Tried>,
     pub(crate) previous: Option<Tried>,
+    /// The revision that the machine has last proven, returned to, or gone back to. The next one falls back to it.
+    pub(crate) base: Option<SetId>,
     /// Where the machine goes if its revision fails. Invariant: a proven revision has none.
     pub(crate) fallback: Option<SetId>,
     /// The revision has failed with this error, and the machine hasn't gone back yet.
     verdict: Option<String>,
     pub(crate) undone: Undone,
+    /// The returns to its good revisions that the machine has seen.
+    pub(crate) returns: Returns,
 }
 
 /// The life of the revisions on one machine.
@@ -98,108 +104,45 @@ impl Trial {
         }
     }
 
-    /// Whether this is one of the machine's good revisions, and nobody has undone it.
-    pub(crate) fn is_return(&self, set: &SetId) -> bool {
-        self.state.good.iter().chain(&self.state.previous).any(|it| it.set == *set && !it.is_undone)
-    }
-
-    pub(crate) fn undone_at(&self, set: &SetId) -> u64 {
-        self.state.undone.get(set).copied().unwrap_or(0)
-    }
-
-    /// The topic has this revision. If that is a return, it undoes all that came after it.
-    pub(crate) fn want(&mut self, set: SetId, version: u64) {
-        let before = self.wanted.replace((set.clone(), version)).map(|it| it.0);
-        if before.as_ref() != Some(&set) && self.is_return(&set) {
-            let own = self.state.good.iter().chain([&self.state.runs]);
-            let own = own.map(|it| (it.set.clone(), it.version.max(version)));
-            let later = Vec::from_iter(own.chain(before.map(|it| (it, version))));
-            for (undone, version) in later.into_iter().filter(|it| it.0 != set) {
-                self.undo(undone, version);
-            }
-        }
-        self.date();
-    }
-
-    /// Other agents have seen these undos, which this one may have missed.
-    pub(crate) fn hear_of(&mut self, undone: &Undone) {
-        for (set, &version) in undone {
-            let known = &self.state.undone;
-            let is_recent =
-                known.len() < UNDONE_MAX || known.iter().any(|it| (it.1, it.0) < (&version, set));
-            if version > self.undone_at(set) && is_recent {
-                self.undo(set.clone(), version);
-            }
-        }
-        self.date();
-    }
-
-    fn undo(&mut self, set: SetId, version: u64) {
-        if set.is_empty() || !Rule::UndoErasesProofs.holds() {
-            return;
-        }
-        let TrialState { runs, good, previous, undone, .. } = &mut self.state;
-        self.streak.take_if(|_| runs.set == set);
-        previous.take_if(|it| it.set == set);
-        for it in good.iter_mut().chain([runs]).filter(|it| it.set == set) {
-            *it = Tried { set: set.clone(), is_undone: true, ..Tried::default() };
-        }
-        let known = undone.entry(set).or_default();
-        *known = version.max(*known);
-        if undone.len() > UNDONE_MAX {
-            let oldest = undone.iter().min_by_key(|it| (it.1, it.0)).map(|it| it.0.clone());
-            undone.retain(|set, _| Some(set) != oldest.as_ref());
-        }
-    }
-
-    /// If the machine runs the topic's revision, that gets its version. Writers' clocks differ, so this makes sure
-    /// that the version is above those of earlier events.
-    fn date(&mut self) {
-        let Some((set, version)) = self.wanted.as_ref().filter(|it| it.0 == *self.set()) else {
-            return;
-        };
-        if self.state.runs.version == 0 {
-            let earlier =
-                self.state.good.as_ref().map_or(0, |it| it.version).max(self.undone_at(set));
-            self.state.runs.version = earlier.saturating_add(1).max(*version);
-            self.state.runs.is_undone = false;
-            if self.state.runs.is_proven {
-                self.prove(0);
-            }
-        }
-    }
-
     /// The folder has this revision. If it is another one than before, its trial begins.
     pub(crate) fn observe(&mut self, set: SetId) {
         if set == *self.set() {
             return;
         }
-        if self.state.verdict.is_some() {
+        // A crash has come between a rollback and the note about it.
+        if self.state.verdict.take().is_some() && self.state.fallback.as_ref() == Some(&set) {
             return self.went_back(set);
         }
         // If the service was failing before, a failure doesn't speak against the new revision.
         let is_excused = self.is_failing && self.state.fallback.is_none();
         let is_return = self.is_return(&set);
         let ran = Some(self.set()).filter(|it| is_return && self.runs_well && !it.is_empty());
-        let fallback = ran.or(self.state.good.as_ref().map(|it| &it.set));
+        let fallback = ran.or(self.state.base.as_ref());
         let fallback = fallback.filter(|it| **it != set && !is_excused).cloned();
+        if is_return && Rule::ReturnBecomesBase.holds() {
+            self.state.base = Some(set.clone());
+        }
         self.begin(Tried { set, ..Tried::default() }, fallback);
         if is_return && !Rule::ReturnSoaks.holds() {
             self.prove(0);
         }
     }
 
-    /// The rollback is over. If copies were missing, the folder has another revision than the fallback.
+    /// The rollback is over. If copies were missing, the folder still has the revision that has failed.
     pub(crate) fn went_back(&mut self, set: SetId) {
         let (_, fallback) = (self.state.verdict.take(), self.state.fallback.take());
         if set == *self.set() {
             return;
         }
-        self.is_failing = false;
-        match self.state.good.clone() {
-            Some(good) if good.set == set => self.begin(good, None),
+        (self.is_failing, self.state.base) = (false, Some(set.clone()));
+        match (self.state.good.clone(), &self.state.previous) {
+            (Some(good), _) if good.set == set => self.begin(good, None),
+            // The revision that has failed had interrupted the soak of a return.
+            (_, Some(previous)) if previous.set == set => {
+                self.begin(Tried { set, version: previous.version, ..Tried::default() }, None);
+            }
             // A return has failed, and the machine runs again what the writer wanted to undo.
-            good => {
+            (good, _) => {
                 let good = good
                     .map(|it| it.set)
                     .filter(|it| it != self.set() && fallback.as_ref() == Some(&set));
@@ -215,10 +158,12 @@ impl Trial {
         self.date();
     }
 
-    /// The machine is new, and its stage vouches for the revision in the folder.
-    pub(crate) fn inherit(&mut self) {
-        self.state.good = Some(Tried { set: self.set().clone(), ..Tried::default() });
-        self.state.fallback = None;
+    /// The machine is new, and its stage vouches for the revision in the folder, which has this version.
+    pub(crate) fn inherit(&mut self, version: u64) {
+        let TrialState { runs, good, base, fallback, .. } = &mut self.state;
+        runs.version = runs.version.max(version);
+        *good = Some(Tried { set: runs.set.clone(), version, ..Tried::default() });
+        (*base, *fallback) = (Some(runs.set.clone()), None);
     }
 
     /// Says whether the service runs exactly the folder's revision.
@@ -239,10 +184,11 @@ impl Trial {
     }
 
     fn prove(&mut self, healthy_ms: u64) {
-        let TrialState { runs, good, previous, fallback, .. } = &mut self.state;
+        let TrialState { runs, good, previous, base, fallback, .. } = &mut self.state;
         (runs.is_proven, runs.credit_ms, *fallback) = (true, runs.credit_ms.max(healthy_ms), None);
         // Every machine begins without files. Going back to that would take the service down.
         let before = mem::replace(good, Some(runs.clone()).filter(|it| !it.set.is_empty()));
+        *base = good.as_ref().map(|it| it.set.clone());
         let mut candidates = [before, previous.take()].into_iter().flatten();
         *previous = candidates.find(|it| it.set != runs.set && !it.is_undone);
     }
@@ -347,7 +293,8 @@ impl Trial {
 
     /// Why the service doesn't work with the folder's revision.
     pub(crate) fn failure(&self) -> Option<&String> {
-        self.state.unhealthy.as_ref().or_else(|| self.reload_fails.as_ref()?.1.as_ref())
+        let TrialState { unhealthy, verdict, .. } = &self.state;
+        unhealthy.as_ref().or_else(|| self.reload_fails.as_ref()?.1.as_ref()).or(verdict.as_ref())
     }
 
     /// Whether the revision is still on trial.

@@ -97,3 +97,21 @@ fn work_beside_stages(version: &str) {
     agent_lines(0, &["override", "t", WAIT, &url]);
     assert_eq!([fleet.file("k").unwrap(), unstaged.file("k").unwrap()], ["2", "2"]);
 }
+
+#[test]
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn the_released_agent_takes_over_a_large_folder_after_a_crash() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    let lines = (0..520).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"0\"}}\n"));
+    stdout(&["import", "t", &url], String::from_iter(lines));
+    for (round, program) in [GOSSIPERD, &daemon_of(LATEST), GOSSIPERD].into_iter().enumerate() {
+        let _agent = Agent::of(Command::new(program), &cluster, "web", &[&node], &[]);
+        wait_for_agents(&node, "t", 1);
+        // An agent refuses to replace a file unless it has the newest record of that file.
+        for key in ["7", "new/file"] {
+            agent_lines(0, &["set", "t", key, &format!("round {round}"), WAIT, &url]);
+        }
+    }
+}

@@ -1,4 +1,4 @@
-//! Large folders: what a change costs, and the state that makes it cheap.
+//! Large folders: what a change costs.
 
 use super::super::super::report::json_len;
 use super::super::super::simulation::disk::Memory;
@@ -55,22 +55,4 @@ fn a_change_costs_the_same_among_ten_times_as_many_files() {
             "{small:?} {large:?}"
         );
     }
-}
-
-#[test]
-fn a_torn_edit_of_a_large_state_is_ignored_and_a_stop_leaves_one_object() {
-    let disk = Memory::default();
-    let is_one_object =
-        || serde_json::from_slice::<serde_json::Value>(&disk.contents().private["state"]).is_ok();
-    set(&mut start(&disk, None), (0..600).map(|it| (it, it)));
-    for number in [600, 602] {
-        let mut host = start(&disk, None);
-        // The agent still owns the file, or it would refuse to replace it.
-        assert_eq!(set(&mut host, [(7, number)]).errors, NONE);
-        assert_eq!(disk.contents().files["7"], number.to_string());
-        assert!(!is_one_object());
-        disk.contents().private.get_mut("state").unwrap().extend(b"\n{\"records\":{\"7");
-    }
-    start(&disk, None).stop();
-    assert!(is_one_object());
 }

@@ -43,8 +43,4 @@ impl Host {
             };
         }
     }
-
-    pub(super) fn stop(mut self) {
-        assert!(self.agent.handle(self.now, Reply::Stop).1.is_none());
-    }
 }

@@ -1,5 +1,7 @@
 //! Health, the gate, and new machines, on real folders. `simulation.rs` has the rules themselves.
 
+mod rollbacks;
+
 use futures_util::FutureExt as _;
 
 use super::super::super::release::override_value;

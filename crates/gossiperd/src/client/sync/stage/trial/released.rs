@@ -27,38 +27,55 @@ impl From<&TrialState> for ReleasedTrial {
     fn from(state: &TrialState) -> Self {
         let Tried { set, is_proven, credit_ms, .. } = state.runs.clone();
         let previous = match is_proven {
-            true => state.previous.clone(),
-            false => state.good.clone().filter(|it| Some(&it.set) == state.fallback.as_ref()),
+            true => state.previous.as_ref().map(|it| &it.set),
+            false => state.fallback.as_ref(),
         };
-        let previous =
-            previous.map(|it| Proof { set: it.set, healthy_ms: it.credit_ms, after_undo: None });
-        let health = state.unhealthy.clone().map_or(Health::Unknown, Health::Failing);
+        let previous = previous.map(|set| {
+            let known = state.good.iter().chain(&state.previous).find(|it| it.set == *set);
+            Proof {
+                set: set.clone(),
+                healthy_ms: known.map_or(0, |it| it.credit_ms),
+                after_undo: None,
+            }
+        });
+        let health = match state.unhealthy.clone() {
+            Some(error) => Health::Failing(error),
+            None if is_proven => Health::Passing,
+            None => Health::Unknown,
+        };
         Self { set, health, is_proven, credit_ms, is_disturbed: false, previous }
     }
 }
 
-impl From<ReleasedTrial> for TrialState {
-    fn from(
-        ReleasedTrial { set, health, is_proven, credit_ms, previous, .. }: ReleasedTrial,
-    ) -> Self {
+impl ReleasedTrial {
+    /// `is_loaded` says that no reload is due.
+    pub(crate) fn upgrade(self, is_loaded: bool) -> TrialState {
+        let Self { set, health, is_proven: was_trusted, credit_ms, previous, .. } = self;
+        // That version trusts a return, and without `--health` any set, before the service has loaded it. It probes
+        // only loaded sets.
+        let is_proven = was_trusted && (is_loaded || health != Health::Unknown);
         let runs = Tried { set, is_proven, credit_ms, ..Tried::default() };
-        // That version takes the healthy time away from a set that was undone.
-        let before = previous.filter(|it| !it.set.is_empty() && (!is_proven || it.healthy_ms > 0));
-        let before = before.map(|it| Tried {
-            set: it.set,
-            is_proven: true,
-            credit_ms: it.healthy_ms,
-            ..Tried::default()
+        let before = previous.filter(|it| !it.set.is_empty()).map(|it| {
+            // It takes the healthy time away from a set that was undone.
+            let is_undone = was_trusted && it.healthy_ms == 0;
+            Tried {
+                set: it.set,
+                version: 0,
+                is_proven: !is_undone,
+                credit_ms: it.healthy_ms,
+                is_undone,
+            }
         });
+        let (good, previous) = match is_proven {
+            true => (
+                Some(runs.clone()).filter(|it| !it.set.is_empty()),
+                before.filter(|it| !it.is_undone),
+            ),
+            false => (before, None),
+        };
+        let base = good.as_ref().map(|it| it.set.clone());
+        let fallback = base.clone().filter(|_| !is_proven);
         let unhealthy = if let Health::Failing(error) = health { Some(error) } else { None };
-        let state = Self { runs: runs.clone(), unhealthy, ..Self::default() };
-        match is_proven {
-            true => {
-                Self { good: Some(runs).filter(|it| !it.set.is_empty()), previous: before, ..state }
-            }
-            false => {
-                Self { fallback: before.as_ref().map(|it| it.set.clone()), good: before, ..state }
-            }
-        }
+        TrialState { runs, unhealthy, good, previous, base, fallback, ..TrialState::default() }
     }
 }
