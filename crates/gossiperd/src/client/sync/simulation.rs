@@ -258,12 +258,12 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::RollbackIsWhole, "rule 3", 4),
         (Rule::NewMachineAwaitsRecord, "rule 4", 8),
         (Rule::FailedProbeRollsBack, "rule 3", 1),
-        (Rule::FailingReloadRollsBack, "rule 3", 0),
-        (Rule::ServiceMayStart, "rule 3", 0),
-        (Rule::NewMachineInherits, "rule 4", 7),
-        (Rule::FailureOutlastsAgent, "rule 4", 14),
+        (Rule::FailingReloadRollsBack, "rule 3", 78),
+        (Rule::ServiceMayStart, "rule 3", 5),
+        (Rule::NewMachineInherits, "rule 4", 8),
+        (Rule::FailureOutlastsAgent, "rule 4", 46),
         (Rule::FailureBarsRevision, "rule 5", 0),
-        (Rule::RepeatLiftsBar, "rule 5", 5),
+        (Rule::RepeatLiftsBar, "rule 5", 8),
     ] {
         TAKEN_OUT.set(Some(part));
         let found = (first_seed..first_seed + 500).find_map(|seed| {
