@@ -9,8 +9,8 @@ import { change, focusedValue, goLive, onRefresh, refresh, reveal, select, send,
 import { byId, errorOf, followEnd, setText, sync, textItem, tinted, valueItems } from "./view.js";
 
 const LEGEND = [
-  ["tree", "Goes along a link of the topology", { role: "tree" }],
-  ["gossip", "Its type or a field says so, or it goes to a node that is no neighbor", { role: "gossip" }],
+  ["tree", "Passes a new value on along a link of the topology", { role: "tree" }],
+  ["gossip", "Belongs to the periodic gossip, or is a push to a random peer", { role: "gossip" }],
   ["bypass", "Goes around a neighbor that hasn’t acknowledged", { role: "bypass" }],
   ["duplicate", "The receiver already has its values", { role: "tree", duplicate: true }],
   ["no value", "Carries no value", { role: "gossip", tones: [] }],
