@@ -51,6 +51,7 @@ SERVERS = {
     "gunicorn --worker-class=gevent": WSGI,
     "gunicorn --worker-class=gevent --preload": WSGI,
     "gunicorn --preload --worker-class=gevent": PATCHED,
+    # uvicorn uses uvloop if that is installed. Only the run with the oldest versions lacks it.
     "uvicorn --lifespan=on": ASGI,
     "uvicorn --lifespan=off": BLOCKING_ASGI,
 }

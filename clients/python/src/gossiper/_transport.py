@@ -8,7 +8,7 @@ import asyncio
 import ssl
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from typing import cast
+from typing import Any, cast
 
 import h11
 import httpx
@@ -102,12 +102,18 @@ class Transport(httpx.AsyncBaseTransport):
         if self._proxy or not request.extensions.get(LIGHT):
             return await self._pool().handle_async_request(request)
         url, is_secure = request.url, request.url.scheme == "https"
-        _, body = await asyncio.get_running_loop().create_connection(
+        loop = asyncio.get_running_loop()
+        # uvloop lacks this option, and tries one address after another.
+        is_standard = isinstance(loop, asyncio.BaseEventLoop)
+        options: dict[str, Any] = (
+            {"happy_eyeballs_delay": NEXT_ADDRESS_AFTER} if is_standard else {}
+        )
+        _, body = await loop.create_connection(
             Body,
             url.raw_host.decode(),
             url.port or (443 if is_secure else 80),
             ssl=self._tls() if is_secure else None,
-            happy_eyeballs_delay=NEXT_ADDRESS_AFTER,
+            **options,
         )
         try:
             return await body.exchange(request)
