@@ -4,7 +4,7 @@
 // there if that is newer, and from the same cluster. Files of version 0.4.1 name no cluster, and its
 // clients ignore that field.
 
-import { compare, hasValue, nameOf, partsOf } from "./records.js";
+import { compare, hasLapsed, hasValue, isRenewal, nameOf, partsOf } from "./records.js";
 import { TOMBSTONES_MAX } from "./replica.js";
 import { areForeign } from "./status.js";
 
@@ -171,12 +171,23 @@ function merged(ours, theirs) {
   const [records, isBehind] = [new Map(ours.records), ours.currentAt < theirs.currentAt];
   for (const [name, other] of theirs.records) {
     const own = records.get(name);
-    const order = own && compare(other, own);
-    const hasRoom = own || hasValue(other) || records.size < TOMBSTONES_MAX;
-    if (order ? order > 0 : isBehind && hasRoom) records.set(name, other);
+    const hasRoom = hasValue(other) || records.size < TOMBSTONES_MAX;
+    if (own) records.set(name, isBehind ? newer(other, own) : newer(own, other));
+    else if (isBehind && hasRoom) records.set(name, other);
   }
   const { cluster } = ours.cluster.length > 0 ? ours : theirs;
   return { ...ours, records, cluster, currentAt: Math.max(ours.currentAt, theirs.currentAt) };
+}
+
+/**
+ * A view without renewals has the id of an early renewal, so ids don't say how long a key is held.
+ * @param {KeyRecord} recent From the writer that was current more recently.
+ * @param {KeyRecord} other
+ */
+function newer(recent, other) {
+  if (hasValue(recent) && recent.data.lifetime_ms && hasLapsed(other)) return recent;
+  const record = (compare(other, recent) ?? 0) > 0 ? other : recent;
+  return isRenewal(recent, other) ? { ...record, ends: Math.max(recent.ends, other.ends) } : record;
 }
 
 /** @param {KeyRecord} record */

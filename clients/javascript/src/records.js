@@ -31,6 +31,24 @@ export function isSameValue(one, other) {
 }
 
 /**
+ * Whether both hold a key with the same value and TTL.
+ * @param {KeyRecord} one @param {KeyRecord} other
+ */
+export function isRenewal({ data: one }, { data: other }) {
+  return (
+    Boolean(one.lifetime_ms) && one.lifetime_ms === other.lifetime_ms && isSameValue(one, other)
+  );
+}
+
+/**
+ * Whether its value has ended without a removal, so that a renewal may have kept it.
+ * @param {KeyRecord} record
+ */
+export function hasLapsed(record) {
+  return record.data.reason === "expired" || Boolean(record.isInferred);
+}
+
+/**
  * Returns a positive number if `one` is newer, or `undefined` if a version is missing to tell.
  * @param {KeyRecord} one @param {KeyRecord} other
  */

@@ -2,7 +2,16 @@
 
 import { Grace } from "./grace.js";
 import { LostKeys } from "./lost.js";
-import { compare, covers, digestOf, hasValue, isSameValue, nameOf, recordOf } from "./records.js";
+import {
+  compare,
+  covers,
+  digestOf,
+  hasLapsed,
+  hasValue,
+  isRenewal,
+  nameOf,
+  recordOf,
+} from "./records.js";
 import { WORST, areForeign, statusOfEvent } from "./status.js";
 
 /** @import { Event } from "./cursors.js" */
@@ -402,6 +411,11 @@ export class Replica {
   #merge(name, told, now, hadOurs, isChange) {
     if (this.#isForeign && this.#loaded.has(name)) this.#discard(name);
     const held = this.records.get(name);
+    if (held && !this.renewals && isRenewal(told, held) && (compare(told, held) ?? 0) < 0) {
+      // The node won't send the later renewals. The newer version still refuses older changes.
+      told = { ...held, ends: Math.max(held.ends, told.ends) };
+      this.#atNode.set(name, told);
+    }
     const order = held && compare(told, held);
     const isOlder = (order ?? 0) < 0;
     if (this.#isTrusted && !hasValue(told) && !(isOlder && hasValue(held))) this.lost.clear(name);
@@ -425,7 +439,11 @@ export class Replica {
       // An older removal only shows that the node lacks the value.
       this.#atNode.delete(name);
       this.#recheckAt = now;
-    } else if (hadOurs || this.#isTrusted || this.#status.state === "unknown") {
+    } else if (
+      (hadOurs && !(told.data.version < held.data.version)) ||
+      this.#isTrusted ||
+      this.#status.state === "unknown"
+    ) {
       return this.#inferEnd(name, held, told.data.reason === "expired");
     }
     this.#nextEnd = Math.min(this.#nextEnd, held?.ends ?? Infinity);
@@ -436,11 +454,9 @@ export class Replica {
    * @param {number | undefined} order @param {boolean} hadOurs @param {boolean} isChange
    */
   #accepts(told, held, order, hadOurs, isChange) {
-    const ttl = told.data.lifetime_ms;
-    if (held && ttl && !this.renewals) {
+    if (held && hasLapsed(held) && told.data.lifetime_ms && this.#isTrusted && !this.renewals) {
       // The order doesn't matter, and no later renewal would correct a refusal.
-      if (ttl === held.data.lifetime_ms && isSameValue(told.data, held.data)) return true;
-      if (this.#isTrusted && (held.data.reason === "expired" || held.isInferred)) return true;
+      return true;
     }
     if (!held || held.isInferred) {
       if (this.#isTrusted) return (order ?? 0) >= 0;

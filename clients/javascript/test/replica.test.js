@@ -81,7 +81,8 @@ async function play(steps) {
       now += words[0] * 1000;
       handle("tick");
     } else if (kind === "set") {
-      handle("message", { ...dataOf(words, isOld), payload: words[1], together });
+      const payload = /value=(\S+)/.exec(step)?.[1] ?? words[1];
+      handle("message", { ...dataOf(words, isOld), payload, together });
     } else if (kind === "removed" || kind === "expired") {
       handle("removed", { ...dataOf(words), reason: kind, together });
     } else if (kind === "dropped") {
@@ -208,4 +209,27 @@ test("a kept key costs a scan only when the oldest value changes", (t) => {
   wait();
   wait();
   assert.deepEqual([scans.callCount(), replica.lost.names], [3, []]);
+});
+
+test("a shared file keeps a key that its most current writer holds", async () => {
+  const memory = async (steps, currentAt) => {
+    const { replica } = await play(`no_renewals; connect caught_up; ${steps}`.split("; "));
+    return { ...replica.memory, currentAt };
+  };
+  const current = await memory("set k 1 ttl=15 value=x; live; wait 100; beat", 2);
+  for (const end of ["lost", "lost; wait 60", "expired k 20"]) {
+    const departed = await memory(`set k 20 ttl=15 value=x; live; ${end}`, 1);
+    for (const writers of [
+      [current, departed],
+      [departed, current],
+    ]) {
+      const folder = mkdtempSync(`${tmpdir()}/gossiper-`);
+      const cache = new Cache(`${folder}/cache.json`, "t", "", assert.fail);
+      await cache.load();
+      for (const writer of writers) await cache.save(writer);
+      const [[record], [held]] = [(await cache.load()).records.values(), current.records.values()];
+      rmSync(folder, { recursive: true });
+      assert.ok(record.data.payload === "x" && record.ends > held.ends - 5000, end);
+    }
+  }
 });

@@ -26,7 +26,8 @@ def data_of(key, version=None, *rest, is_old=False):
     if version is None:
         return data
     options = {"by": "1", "age": "0"} | dict(it.split("=") for it in rest)
-    data |= {"id": f"{options['by']}-1-{version}", "payload": version, "publisher": "n"}
+    data |= {"id": f"{options['by']}-1-{version}", "publisher": "n"}
+    data["payload"] = options.get("value", version)
     data["time_ms"] = (time.time() - int(options["age"])) * 1000
     if "ttl" in options:
         data["lifetime_ms"] = data["expires_in_ms"] = int(options["ttl"]) * 1000
@@ -193,6 +194,22 @@ def test_a_resumed_view_equals_a_freshly_loaded_one(tmp_path):
                 differing = {key for key, _ in values.items() ^ outcome(full + stay)[0].items()}
                 assert (is_current, lost) == (not differing, differing), "; ".join(resuming)
     assert resumptions > fallbacks > 0
+
+
+@pytest.mark.parametrize("end", ["lost", "lost; wait 60", "expired k 20"])
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_shared_file_keeps_a_key_that_its_most_current_writer_holds(end, step, tmp_path):
+    def memory(steps, current_at):
+        replica, _ = play(f"no_renewals; connect caught_up; {steps}".split("; "), tmp_path)
+        return replica.memory._replace(current_at=current_at)
+
+    current = memory("set k 1 ttl=15 value=x; live; wait 100; beat", 2)
+    departed = memory(f"set k 20 ttl=15 value=x; live; {end}", 1)
+    cache = Cache(tmp_path / "cache.json", "t", "")
+    for writer in [current, departed][::step]:
+        cache.save(writer)
+    record = cache.load().records["t", "k"]
+    assert record.has_value and record.ends > current.records["t", "k"].ends - 5
 
 
 def test_tombstones_are_bounded():

@@ -15,11 +15,12 @@ import stat
 import tempfile
 import time
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 from ._errors import log
 from ._models import change_of, payload_fields
-from ._records import Record, compare, id_parts
+from ._records import Record, compare, id_parts, is_renewal
 from ._replica import TOMBSTONES_MAX, Memory
 from ._status import are_foreign
 
@@ -93,7 +94,8 @@ class Cache:
     def _record_of(self, data: dict[str, Any]) -> Record:
         id_parts(data["id"])
         ends = data.get("ends_ms", math.inf) / 1000 - time.time() + time.monotonic()
-        return Record(change_of(self._topic, data), ends, data.get("inferred", False))
+        change = replace(change_of(self._topic, data), expired=data.get("reason") == "expired")
+        return Record(change, ends, data.get("inferred", False))
 
     def _replace(self, content: bytes) -> None:
         folder, name = os.path.split(self._path)
@@ -127,16 +129,23 @@ def _merged(ours: Memory, theirs: Memory) -> Memory:
         return ours
     records, is_behind = dict(ours.records), ours.current_at < theirs.current_at
     for name, other in theirs.records.items():
-        own = records.get(name)
-        if own is None:
-            is_newer = is_behind and (other.has_value or len(records) < TOMBSTONES_MAX)
-        else:
-            order = compare(other.change, own.change)
-            is_newer = order > 0 if order else is_behind
-        if is_newer:
+        if own := records.get(name):
+            records[name] = _newer(other, own) if is_behind else _newer(own, other)
+        elif is_behind and (other.has_value or len(records) < TOMBSTONES_MAX):
             records[name] = other
     current_at, cluster = max(ours.current_at, theirs.current_at), ours.cluster or theirs.cluster
     return ours._replace(records=records, current_at=current_at, cluster=cluster)
+
+
+def _newer(recent: Record, other: Record) -> Record:
+    """`recent` is from the writer that was current more recently.
+
+    A view without renewals has the id of an early renewal, so ids don't say how long a key is held.
+    """
+    if recent.has_value and recent.change.ttl and other.has_lapsed:
+        return recent
+    newer = other if (compare(other.change, recent.change) or 0) > 0 else recent
+    return newer._replace(ends=max(recent.ends, other.ends)) if is_renewal(recent, other) else newer
 
 
 def _json_of(record: Record) -> dict[str, Any]:
@@ -149,6 +158,7 @@ def _json_of(record: Record) -> dict[str, Any]:
         "publisher": change.publisher,
         "author": change.author,
         "lifetime_ms": change.ttl and round(change.ttl * 1000),
+        "reason": "expired" if change.expired else None,
         "inferred": record.is_inferred or None,
     }
     if record.ends < math.inf:

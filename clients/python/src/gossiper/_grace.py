@@ -44,9 +44,3 @@ class Grace:
 
     def end_of(self, name: Name) -> float:
         return self.ends.get(name, -math.inf)
-
-
-def is_renewal(one: Record, other: Record) -> bool:
-    """Whether both hold a key with the same value and TTL."""
-    a, b = one.change, other.change
-    return bool(a.ttl) and (a.payload, a.ttl) == (b.payload, b.ttl)

@@ -30,6 +30,11 @@ class Record(NamedTuple):
     def has_value(self) -> bool:
         return self.change.payload is not None
 
+    @property
+    def has_lapsed(self) -> bool:
+        """Whether its value has ended without a removal, so that a renewal may have kept it."""
+        return self.change.expired or self.is_inferred
+
 
 def record_of(data: dict[str, Any], now: float) -> Record:
     """Parses a value of a stream."""
@@ -52,6 +57,17 @@ def compare(one: Change, other: Change) -> int | None:
     if one.version is not None and other.version is not None:
         return 1 if (one.version, a) > (other.version, b) else -1
     return a[2] - b[2] if a[:2] == b[:2] else None
+
+
+def is_older(one: Change, other: Change) -> bool:
+    """Unlike `compare`, this also works for the removal of a topic."""
+    return one.version is not None and other.version is not None and one.version < other.version
+
+
+def is_renewal(one: Record, other: Record) -> bool:
+    """Whether both hold a key with the same value and TTL."""
+    a, b = one.change, other.change
+    return bool(a.ttl) and (a.payload, a.ttl) == (b.payload, b.ttl)
 
 
 def covers(removal: Change, value: Change) -> bool:

@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 
 from ._cursors import Event
 from ._errors import log
-from ._grace import Grace, is_renewal
+from ._grace import Grace
 from ._lost import LostKeys
 from ._models import Change
-from ._records import Name, Record, compare, covers, digest_of, record_of
+from ._records import Name, Record, compare, covers, digest_of, is_older, is_renewal, record_of
 from ._status import CATCHING_UP, CAUGHT_UP, ISOLATED, UNKNOWN, Status, are_foreign
 
 # All times are in seconds.
@@ -363,6 +363,10 @@ class Replica:
             self._discard(told.name)
         held = self.records.get(told.name)
         order = None if held is None else compare(told.change, held.change)
+        if held and not self.renewals and (order or 0) < 0 and is_renewal(told, held):
+            # The node won't send the later renewals. The newer version still refuses older changes.
+            told, order = held._replace(ends=max(held.ends, told.ends)), 0
+            self._at_node[told.name] = told
         is_lacking = bool(held and held.has_value and (order or 0) < 0)
         if self._is_trusted and not told.has_value and not is_lacking:
             self.lost.clear(told.name)
@@ -389,7 +393,11 @@ class Replica:
             # An older removal only shows that the node lacks the value.
             del self._at_node[told.name]
             self._recheck_at = now
-        elif had_ours or self._is_trusted or self._status.state == UNKNOWN:
+        elif (
+            (had_ours and not is_older(told.change, held.change))
+            or self._is_trusted
+            or self._status.state == UNKNOWN
+        ):
             self._infer_end(held, told.change.expired)
         if held and self.records.get(told.name) is held:
             self._next_end = min(self._next_end, held.ends)
@@ -398,11 +406,9 @@ class Replica:
         self, told: Record, held: Record | None, order: int | None, had_ours: bool, is_change: bool
     ) -> bool:
         assert told.change.time is not None
-        if held and told.change.ttl and not self.renewals:
+        if held and held.has_lapsed and told.change.ttl and self._is_trusted and not self.renewals:
             # The order doesn't matter, and no later renewal would correct a refusal.
-            has_expired = held.change.expired or held.is_inferred
-            if is_renewal(told, held) or (has_expired and self._is_trusted):
-                return True
+            return True
         if held is None or held.is_inferred:
             if self._is_trusted:
                 return order is None or order >= 0

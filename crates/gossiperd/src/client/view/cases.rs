@@ -48,7 +48,7 @@ impl Consumer {
         let mut data = json!({ "topic": "t", "key": words[0] });
         let Some(&version) = words.get(1) else { return data };
         data["id"] = format!("{}-1-{version}", option(words, "by").unwrap_or("1")).into();
-        data["payload"] = version.into();
+        data["payload"] = option(words, "value").unwrap_or(version).into();
         data["time_ms"] = (TIME_MS - option(words, "age").map_or(0, number) * 1000).into();
         data["expires_in_ms"] = option(words, "ttl").map(|ttl| number(ttl) * 1000).into();
         data["lifetime_ms"] = data["expires_in_ms"].clone();

@@ -42,6 +42,8 @@ struct Pass {
     /// Its values, and its tombstones for values of the view.
     records: BTreeMap<Name, Arc<Record>>,
     damaged: BTreeSet<Name>,
+    /// The keys that it has called expired before `live`, while it wasn't trusted.
+    doubted: BTreeSet<Name>,
     /// Its oldest value in each topic where the view keeps values that it lacks.
     witnesses: BTreeSet<Name>,
     run: Run,
@@ -220,6 +222,9 @@ impl State {
                 if removal.is_expiry() && !self.trust.is_trusted && ends.is_some() {
                     // Such a node may have missed a renewal, so the next one gets time to bring it.
                     self.pass.records.remove(&name);
+                    if !self.pass.has_all {
+                        self.pass.doubted.insert(name.clone());
+                    }
                     return self.postpone_end(&name, now);
                 }
                 if self.reports_tombstones && !has_value {
@@ -258,7 +263,7 @@ impl State {
         is_change: bool,
         now: Instant,
     ) {
-        let held = self.records.get(name).cloned();
+        let (told, held) = (self.level_renewal(name, told), self.records.get(name).cloned());
         if let Content::Removal(removal) = &told.content {
             self.merge_removal(name, &told, removal, had_ours, now);
         } else if self.accepts(&told, held.as_deref(), had_ours, is_change) {
@@ -313,13 +318,18 @@ impl State {
             self.pass.records.remove(name);
             return;
         };
+        let is_older =
+            told.version.is_some() && value.version.is_some() && told.version < value.version;
         if told.covers(value) {
             let record = Record { id: value.id, ..Record::of_removal(removal.clone()) };
             self.store(name, Arc::new(record));
-        } else if had_ours || self.trust.is_trusted || self.trust.claim.state.is_none() {
+        } else if (had_ours && !is_older)
+            || self.trust.is_trusted
+            || self.trust.claim.state.is_none()
+        {
             // An older removal only shows that the node lacks the value.
-            let is_older = told.version.is_some() && value.version.is_some();
-            let removal = if is_older { Removal::inferred(name) } else { removal.clone() };
+            let has_versions = told.version.is_some() && value.version.is_some();
+            let removal = if has_versions { Removal::inferred(name) } else { removal.clone() };
             self.infer_end(name, value, removal);
         }
     }
@@ -331,7 +341,7 @@ impl State {
         had_ours: bool,
         is_change: bool,
     ) -> bool {
-        if held.is_some_and(|held| self.takes_as_renewal(told, held)) {
+        if held.is_some_and(|held| self.revives(told, held)) {
             return true;
         }
         let order = held.and_then(|held| told.compare(held));

@@ -1,7 +1,9 @@
 //! How long a view without renewals keeps the keys with a TTL when it has no current node.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -56,16 +58,28 @@ impl State {
         self.grace.ends.append(&mut ends);
     }
 
-    /// Whether a value replaces the view's record in any order, because no later renewal would correct a refusal.
-    pub(super) fn takes_as_renewal(&self, told: &Record, held: &Record) -> bool {
-        self.skips_renewals
-            && told.ttl().is_some()
-            && match &held.content {
-                Content::Value(own) => {
-                    held.ttl() == told.ttl() && told.entry().is_some_and(|it| it.value == own.value)
-                }
-                Content::Removal(removal) => removal.is_expiry() && self.trust.is_trusted,
-                Content::InferredEnd => self.trust.is_trusted,
-            }
+    /// If the node has an earlier renewal of the view's value, both count as the same, because the node won't send the
+    /// later renewals. Returns the node's record, which then has the view's version, and so still refuses older changes.
+    pub(super) fn level_renewal(&mut self, name: &Name, told: Arc<Record>) -> Arc<Record> {
+        let held = self.records.get(name).filter(|_| self.skips_renewals && told.ttl().is_some());
+        let Some((held, entry)) = held.and_then(|held| Some((held, held.entry()?))) else {
+            return told;
+        };
+        let is_same =
+            held.ttl() == told.ttl() && told.entry().is_some_and(|it| it.value == entry.value);
+        if !is_same || told.compare(held) != Some(Ordering::Less) {
+            return told;
+        }
+        let (ends, content) = (held.ends.max(told.ends), Content::Value(entry.clone()));
+        let leveled = Arc::new(Record { ends, content, ..**held });
+        self.pass.records.insert(name.clone(), leveled.clone());
+        leveled
+    }
+
+    /// Whether a value brings back an expired key in any order, because no later renewal would correct a refusal.
+    pub(super) fn revives(&self, told: &Record, held: &Record) -> bool {
+        let has_lapsed =
+            held.is_inferred() || matches!(&held.content, Content::Removal(it) if it.is_expiry());
+        self.skips_renewals && self.trust.is_trusted && has_lapsed && told.ttl().is_some()
     }
 }

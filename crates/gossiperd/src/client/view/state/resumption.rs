@@ -5,8 +5,10 @@ use super::{Name, Pass, Record, State};
 impl State {
     /// If the view's values that the node hasn't mentioned have this digest, they count as sent.
     pub(super) fn resume(&mut self, digest: u64) {
-        let Pass { records, damaged, .. } = &self.pass;
-        let is_unmentioned = |name: &Name| !records.contains_key(name) && !damaged.contains(name);
+        let Pass { records, damaged, doubted, .. } = &self.pass;
+        let is_unmentioned = |name: &Name| {
+            !records.contains_key(name) && !damaged.contains(name) && !doubted.contains(name)
+        };
         // Without renewals, the ids of values with a TTL are out of date, so the node sends all of those.
         let is_exact = |it: &Record| it.has_value() && !(self.skips_renewals && it.ends.is_some());
         let kept = Vec::from_iter(
