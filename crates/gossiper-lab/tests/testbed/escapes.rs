@@ -61,6 +61,10 @@ fn a_module_beside_the_program_is_not_replaced_by_the_bootstraps() {
 #[test]
 fn only_commands_that_start_a_python_file_get_virtual_time() {
     let script = Script::new("");
+    // A `#!` line can't name a path with spaces.
+    let venv = Script(env::temp_dir().join(format!("gossiper-venv-{}", process::id())));
+    fs::create_dir_all(&venv.0).unwrap();
+    std::os::unix::fs::symlink("/bin/sh", venv.0.join("python")).unwrap();
     for (first_line, command, is_python) in [
         ("", "python3.12 -uB -X dev a -m", true),
         ("", "python3 -m a", false),
@@ -69,7 +73,8 @@ fn only_commands_that_start_a_python_file_get_virtual_time() {
         ("", "pypy3 a", false),
         ("#!/usr/bin/env python3", "./a 1", true),
         ("#!/usr/bin/env -S python3 -u", "./a", true),
-        ("#! /opt/venv/bin/python -u", "./a", true),
+        (&*format!("#! {}/python -u", venv.0.display()), "./a", true),
+        ("#!/nowhere/python", "./a", false),
         ("#!/usr/bin/env -S uv run", "./a", false),
         ("#!/bin/sh", "./a node.py", false),
     ] {
