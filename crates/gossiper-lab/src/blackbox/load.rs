@@ -197,6 +197,24 @@ impl Load {
         Some((worker, self.draw_ask()))
     }
 
+    /// The earliest time at which a worker that `is_meant` may get an operation, or `end` if that is
+    /// earlier. Once the turn comes to a worker that is busy now, any worker may be next.
+    pub(crate) fn earliest_for(
+        &self,
+        end: Instant,
+        is_meant: impl Fn(usize) -> bool,
+        is_free: impl Fn(usize) -> bool,
+    ) -> Instant {
+        let (mut load, mut turns) = (self.clone(), 0..self.config.workers);
+        while let Some(due) = load.next_due().filter(|&due| due < end) {
+            if turns.next().is_none() || is_meant(load.turn) || !is_free(load.turn) {
+                return due;
+            }
+            load.next(due, |_| true);
+        }
+        end
+    }
+
     /// An operation beside the schedule that is not a read. It changes neither the times nor the
     /// kinds of the other operations. `None` if the rate is 0, or all values have been broadcast.
     pub(crate) fn extra(&mut self) -> Option<Ask> {

@@ -146,7 +146,9 @@ impl Driver<'_> {
                 next_tick = now + TICK;
                 (self.observer)(Report::Tick(&self.run, now));
             }
-            self.host.wait(self.run.next_event().map_or(next_tick, |next| next.min(next_tick)))?;
+            let until = self.run.next_event().map_or(next_tick, |next| next.min(next_tick));
+            self.host
+                .wait_with(until, &mut |node, now, timer| self.run.forecast(node, now, timer))?;
             self.take_output();
         }
         self.run.take_orders(&mut orders);

@@ -28,3 +28,4 @@ pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};
 pub use self::program::{Clock, Program};
 pub use self::script::{BYTE_ORDER_MARK, Script};
+pub use self::turns::Forecast;

@@ -2,9 +2,11 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -46,6 +48,7 @@ pub struct Program {
     /// `None` exactly if the clock is real.
     python: Option<Arc<Python>>,
     may_fork: bool,
+    pub(super) may_run_ahead: bool,
     pub(crate) has_races: bool,
 }
 
@@ -53,7 +56,15 @@ impl Program {
     /// A program with its arguments, in real time and in the current folder.
     pub fn new(command: Vec<String>) -> Self {
         let clock = Clock::Real;
-        Self { command, folder: None, clock, python: None, may_fork: true, has_races: false }
+        Self {
+            command,
+            folder: None,
+            clock,
+            python: None,
+            may_fork: true,
+            may_run_ahead: true,
+            has_races: false,
+        }
     }
 
     /// A program in real time whose nodes run in this folder.
@@ -83,6 +94,12 @@ impl Program {
         Self { may_fork: false, ..self }
     }
 
+    /// Ignores every [`Forecast`](super::Forecast), which makes a run slower, and shows that it stays the same.
+    #[must_use]
+    pub fn without_forecasts(self) -> Self {
+        Self { may_run_ahead: false, ..self }
+    }
+
     /// The program and its arguments.
     pub fn command(&self) -> &[String] {
         &self.command
@@ -109,7 +126,11 @@ impl Program {
                 return Err(escape.into());
             }
         };
-        if rehearse(program.clone())? != rehearse(program.clone().without_forks())? {
+        let (forked, spawned) = thread::scope(|scope| {
+            let spawned = scope.spawn(|| rehearse(program.clone().without_forks()));
+            (rehearse(program.clone()), spawned.join().unwrap_or_else(|it| resume_unwind(it)))
+        });
+        if forked? != spawned? {
             return Err(Escape::differs().into());
         }
         Ok(program)

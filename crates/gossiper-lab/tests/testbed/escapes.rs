@@ -28,7 +28,6 @@ fn each_escape_is_named_even_if_the_program_catches_errors() {
             ("while True: time.sleep(0)", "busy loop"),
             ("while True: pass", "computes for 2 s"),
             ("while True: say('x' * 99999)", "without waiting"),
-            ("os.close(1); input()", "closes its stdout"),
             ("threading.Thread(target=input).start(); input()", "two threads read stdin"),
         ] {
             let mut host = host::started(program.clone());

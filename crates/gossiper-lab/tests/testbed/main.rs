@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod escapes;
+mod forecasts;
 mod host;
 
 use std::path::PathBuf;

@@ -25,6 +25,7 @@ mod experiment;
 mod faults;
 mod finish;
 mod flow;
+mod forecast;
 mod gaps;
 mod id;
 mod journal;

@@ -30,9 +30,14 @@ impl Run {
         }
     }
 
-    pub(super) fn invoke(&mut self, worker: usize, ask: Ask) {
+    /// The node that a worker talks to.
+    pub(super) fn node_of(&self, worker: usize) -> usize {
         let turn = worker % self.config.nodes.len();
-        let node = self.experiment.as_ref().map_or(turn, |experiment| experiment.origins[turn]);
+        self.experiment.as_ref().map_or(turn, |experiment| experiment.origins[turn])
+    }
+
+    pub(super) fn invoke(&mut self, worker: usize, ask: Ask) {
+        let node = self.node_of(worker);
         let at = self.since_start(self.now);
         let (history, of) = (&mut self.history, worker as u32);
         let invoked = match ask {

@@ -9,6 +9,9 @@
 //! asked repeatedly. A value that appears without a message counts from the answer. In virtual time,
 //! the host may know that a node hasn't run since its last answer, and then it isn't asked again.
 //!
+//! A probe also waits while its node runs ahead of the host, for 100 ms at most. That changes no figure
+//! as long as messages contain the numbers of their values. Once one doesn't, no node runs ahead.
+//!
 //! Some nodes contact their peers whenever they are asked to `read`. Probes would cause messages,
 //! and these would cause more probes. So each node is first put on **trial**: it is asked twice at
 //! once. If it answers both without contacting a peer, it can be probed. The second probe is for
@@ -75,6 +78,10 @@ struct Probed {
     told_at: Option<Instant>,
     /// That list stays current until this time, unless the node receives a line.
     idle_until: Instant,
+    /// The node has run ahead, and can't be asked before this time.
+    ahead_until: Instant,
+    /// The values that clients have given to the node, and that it hasn't listed yet.
+    own: BTreeSet<u32>,
     /// When the node last received a line that wasn't a probe.
     given_at: Instant,
     /// When it last sent a message to a node.
@@ -114,6 +121,8 @@ pub(super) struct Probes {
     trial: Option<Trial>,
     /// The number of trials in a row in which probes made a node contact its peers.
     driven: u32,
+    /// Whether a value has come with one of several messages, none of which contains its number.
+    has_guessed: bool,
     interval: Duration,
     nodes: Vec<Probed>,
     due: BTreeSet<(Instant, usize)>,
@@ -142,6 +151,7 @@ impl Probes {
             is_on,
             trial: None,
             driven: 0,
+            has_guessed: false,
             interval: interval.max(INTERVAL_MIN),
             nodes: vec![Probed::default(); nodes],
             due: BTreeSet::new(),
@@ -170,6 +180,21 @@ impl Probes {
     pub(super) fn next_due(&self) -> Option<Instant> {
         let is_barred = self.trial.is_some() || self.is_stopped();
         self.due.first().filter(|_| !is_barred).map(|&(at, _)| at)
+    }
+
+    /// Whether the node's probes may be [postponed](Self::postpone).
+    pub(super) fn can_wait(&self, node: usize) -> bool {
+        !self.is_on || self.is_stopped() || self.nodes[node].is_tried && !self.has_guessed
+    }
+
+    /// The node gets no probe before this time.
+    pub(super) fn postpone(&mut self, node: usize, until: Instant) {
+        self.nodes[node].ahead_until = until;
+    }
+
+    /// A client has given a value to the node, which so needs no message to know it.
+    pub(super) fn on_origin(&mut self, node: usize, value: u32) {
+        self.nodes[node].own.insert(value);
     }
 
     /// The node has received a line that isn't a probe.
@@ -213,6 +238,11 @@ impl Probes {
             let (_, node) = self.due.pop_first()?;
             let probed = &mut self.nodes[node];
             probed.due = None;
+            let until = probed.ahead_until;
+            if now < until {
+                self.plan(node, until);
+                continue;
+            }
             if probed.is_tried && probed.paused_since.is_none() && now < probed.idle_until {
                 // The answer is known, so everything goes on as if the node had given it.
                 (probed.asked_at, probed.told_at) = (Some(now), Some(now));
@@ -378,6 +408,7 @@ impl Probes {
             }
         }
         let found = &mut found[first..];
+        let own: Vec<_> = found.iter().filter_map(|(value, _)| probed.own.take(value)).collect();
         let candidates = || probed.handed.iter().take_while(|handed| handed.number <= until);
         let Some(last) = candidates().last().filter(|_| !found.is_empty()) else {
             return;
@@ -398,6 +429,7 @@ impl Probes {
                 break;
             }
         }
+        self.has_guessed |= places.keys().any(|&value| !own.contains(&(value as u32)));
     }
 
     /// Plans the next probe for `at`, unless an earlier one is planned or one is unanswered. Keeps

@@ -138,6 +138,7 @@ impl Run {
         let Envelope { id, from, payload: message, .. } = envelope;
         self.probes.on_given(node, at);
         if let Some(value) = message.broadcast {
+            self.probes.on_origin(node, value);
             self.probes.on_broadcast(value, at);
             self.flow.on_broadcast(value, node, at);
             self.propagation.broadcast(value, node as u32, self.since_start(at));

@@ -37,6 +37,13 @@ impl<M> Inbox<M> {
         self.waiting.len() + usize::from(self.taken.is_some())
     }
 
+    /// The waiting messages, in the order in which the input thread would take them.
+    pub(super) fn in_order(&self) -> impl Iterator<Item = &Envelope<M>> {
+        let mut entries: Vec<_> = self.waiting.iter().map(|Reverse(entry)| *entry).collect();
+        entries.sort_unstable();
+        entries.into_iter().filter_map(|(_, _, slot)| self.slots[slot].as_ref())
+    }
+
     /// Adds a message. `order` numbers all messages of the network.
     pub(super) fn push(&mut self, order: u64, envelope: Envelope<M>) {
         let due = envelope.due;

@@ -27,6 +27,7 @@
 
 mod chance;
 mod count;
+mod forecast;
 mod inbox;
 mod latency;
 mod sites;

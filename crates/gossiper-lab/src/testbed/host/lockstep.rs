@@ -3,16 +3,20 @@
 //! All nodes that are due at one moment run at once, on any number of cores. Their output is passed
 //! on when the last of them is idle, in the order of the nodes. So the machine's speed changes
 //! nothing in a run. Only the watchdog looks at real time, and it can only report an escape.
+//!
+//! A node that runs ahead works on another core while the host goes on. Its output is held back until
+//! the host's clock gets there.
 
+use std::mem::take;
 use std::thread;
 use std::time::{Duration, Instant as WallClock, SystemTime};
 
 use gossiper_core::Instant;
 
-use super::{Clock, Error, Host, Node, Pipe, READ_BYTES_MAX, os, system};
+use super::{Clock, Error, Forecaster, Host, Node, Pipe, READ_BYTES_MAX, os, system};
 use crate::seed::Stream;
 use crate::testbed::Escape;
-use crate::testbed::turns::Turns;
+use crate::testbed::turns::{Printed, Turns};
 
 /// A node needs up to this long to start, by the seed, so that the nodes' timers don't coincide, and
 /// `random.seed(time.time())` gives each node choices of its own.
@@ -33,14 +37,14 @@ const BLOCKED_LOOKS_MAX: u32 = 6;
 const BLIND_LOOKS_MAX: u32 = 40;
 
 /// One node's turn in progress.
-#[derive(Default)]
-struct Turn {
+#[derive(Debug, Default)]
+pub(super) struct Turn {
     place: usize,
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     is_over: bool,
-    /// The exit status, if the node has ended.
-    status: Option<String>,
+    /// Whether the host has all output of the present moment.
+    is_enough: bool,
     /// The node's CPU time at the watchdog's first and last look.
     cpu: Option<(Duration, Duration)>,
     idle_looks: u32,
@@ -88,11 +92,11 @@ impl Host {
     }
 
     /// Moves a virtual clock to the next turn, or to `until`.
-    pub(super) fn jump(&mut self, until: Instant) -> Result<(), Error> {
+    pub(super) fn jump(&mut self, until: Instant, forecast: Forecaster<'_>) -> Result<(), Error> {
         // A turn at `until` waits for the next call, so that it gets the owner's lines of that moment.
         let due = self.next_turn().filter(|&due| due < until || due <= self.virtual_now);
         self.virtual_now = self.virtual_now.max(due.unwrap_or(until));
-        due.map_or(Ok(()), |_| self.play_turns())
+        due.map_or(Ok(()), |_| self.play_turns(forecast))
     }
 
     /// Sleeps until the next turn under a paced clock, or until `until`.
@@ -101,7 +105,7 @@ impl Host {
         let due = self.next_turn().filter(|&due| !self.is_frozen || due <= self.virtual_now);
         thread::sleep(due.map_or(until, |due| until.min(due + self.lag)) - self.now());
         self.follow_real_time();
-        self.play_turns()
+        self.play_turns(&mut |_, _, _| None)
     }
 
     fn follow_real_time(&mut self) {
@@ -116,50 +120,71 @@ impl Host {
         self.slots.iter().filter_map(|slot| slot.node.as_ref()?.turns.as_ref()?.due()).min()
     }
 
-    /// Plays the turns that are due.
-    fn play_turns(&mut self) -> Result<(), Error> {
-        let (now, mut turns) = (self.virtual_now, Vec::new());
+    /// Plays the turns that are due, and passes on the output of this moment.
+    fn play_turns(&mut self, forecast: Forecaster<'_>) -> Result<(), Error> {
+        let (now, mut due, mut turns) = (self.virtual_now, Vec::new(), Vec::new());
         for (place, slot) in self.slots.iter_mut().enumerate() {
-            if let Some(Node { turns: Some(state), stdin, .. }) = &mut slot.node
-                && state.due().is_some_and(|due| due <= now)
-            {
-                stdin.push(&[&state.begin(now)]);
+            let Some(Node { turns: Some(state), stdin, .. }) = &mut slot.node else { continue };
+            if state.due().is_none_or(|due| due > now) {
+                continue;
+            }
+            due.push(place);
+            if state.has_output() {
+                continue;
+            }
+            if let Some(mut turn) = slot.turn.take() {
+                // The poller has reported this node's pipes while the host was waiting for others.
+                turn.serve(slot.node.as_mut().expect("it has a turn"), &mut self.buffer)?;
+                turns.push(turn);
+            } else {
+                self.turns += 1;
+                let may_run_ahead = self.program.may_run_ahead;
+                let forecast = |timer| may_run_ahead.then(|| forecast(place, now, timer))?;
+                stdin.push(&[&state.begin(now, forecast)]);
                 stdin.flush();
                 turns.push(Turn { place, ..Turn::default() });
             }
         }
-        self.turns += turns.len() as u64;
         self.await_turns(&mut turns)?;
-        for Turn { place, stdout, stderr, status, .. } in turns {
-            let Some(node) = &mut self.slots[place].node else { continue };
-            for (pipe, bytes) in [(Pipe::Stderr, stderr), (Pipe::Stdout, stdout)] {
-                bytes.chunks(READ_BYTES_MAX).for_each(|it| node.split(pipe, it, &mut self.outputs));
-            }
-            // The work has taken real time already, and a frozen node must still get its lines.
-            if let (Clock::Paced, Some(state)) = (self.program.clock(), &mut node.turns) {
-                state.free = now;
-            }
-            if let Some(status) = status {
-                node.on_closed(now, &mut self.outputs);
-                self.slots[place].exit = node.child.status();
-                self.on_ended(place, status);
-            }
+        for turn in turns.into_iter().filter(|turn| !turn.is_over) {
+            let place = turn.place;
+            self.slots[place].turn = Some(turn);
         }
+        due.into_iter().for_each(|place| self.pass_on(place));
         Ok(())
+    }
+
+    /// Passes on what a node has printed at the present moment.
+    fn pass_on(&mut self, place: usize) {
+        let (now, Some(node)) = (self.virtual_now, &mut self.slots[place].node) else { return };
+        let Some(state) = &mut node.turns else { return };
+        // The work has taken real time already, and a frozen node must still get its lines.
+        if self.program.clock() == Clock::Paced {
+            state.free = now;
+        }
+        let Printed { stdout, stderr, status } = state.release();
+        for (pipe, bytes) in [(Pipe::Stderr, stderr), (Pipe::Stdout, stdout)] {
+            bytes.chunks(READ_BYTES_MAX).for_each(|it| node.split(pipe, it, &mut self.outputs));
+        }
+        if let Some(status) = status {
+            node.on_closed(now, &mut self.outputs);
+            self.slots[place].exit = node.child.status();
+            self.on_ended(place, status);
+        }
     }
 
     fn await_turns(&mut self, turns: &mut [Turn]) -> Result<(), Error> {
         let mut last_look = WallClock::now();
-        while turns.iter().any(|turn| !turn.is_over) {
+        while turns.iter().any(|turn| !turn.is_enough) {
             let ready = self.poller.wait(SWEEP_INTERVAL).map_err(system("wait for pipes"))?;
             let ready: Vec<usize> = ready.map(|(place, _)| place).collect();
             let is_look = last_look.elapsed() >= WATCH_INTERVAL;
-            for turn in turns.iter_mut().filter(|turn| !turn.is_over) {
+            for turn in turns.iter_mut().filter(|turn| !turn.is_enough) {
                 let node = self.slots[turn.place].node.as_mut().expect("it has a turn");
                 if is_look || ready.is_empty() || ready.contains(&turn.place) {
                     turn.serve(node, &mut self.buffer)?;
                 }
-                if is_look && !turn.is_over {
+                if is_look && !turn.is_enough {
                     turn.watch(os::usage(node.child.id()))?;
                 }
             }
@@ -177,15 +202,20 @@ impl Turn {
         node.stdin.flush();
         // Stdout comes second, so that it is complete if stderr has the report.
         let has_stderr = collect(node, Pipe::Stderr, buffer, &mut self.stderr)?;
-        let has_stdout = collect(node, Pipe::Stdout, buffer, &mut self.stdout)?;
-        self.is_over = node.turns.as_mut().expect("its time is virtual").end(&mut self.stderr)?;
-        if self.is_over && !has_stdout {
-            return Err(Escape::new("closes its stdout"));
+        collect(node, Pipe::Stdout, buffer, &mut self.stdout)?;
+        let state = node.turns.as_mut().expect("its time is virtual");
+        self.is_over = state.end(&mut self.stderr)?;
+        let status = (!self.is_over && !has_stderr).then(|| node.child.ended()).flatten();
+        self.is_over |= status.is_some();
+        match self.is_over {
+            true => state.hold_rest(Printed {
+                stdout: take(&mut self.stdout),
+                stderr: take(&mut self.stderr),
+                status,
+            }),
+            false => state.hold_finished(&mut self.stdout),
         }
-        if !self.is_over && !has_stderr {
-            self.status = node.child.ended();
-            self.is_over = self.status.is_some();
-        }
+        self.is_enough = state.has_output();
         Ok(())
     }
 

@@ -14,12 +14,15 @@ use gossiper_core::Instant;
 use super::log::Log;
 use super::node::{Node, Outputs, READ_BYTES_MAX};
 use super::os::{self, Guard, Pipe, Strays};
-use super::{Clock, Error, HostError, Program, system};
+use super::{Clock, Error, Forecast, HostError, Program, system};
 
 /// Bytes that may wait for a node that doesn't read its stdin.
 const WAITING_BYTES_MAX: usize = 256 << 20;
 /// This many reads empty any pipe, because Linux limits pipes to 1 MiB.
 const DRAIN_READS_MAX: usize = (1 << 20) / READ_BYTES_MAX + 1;
+
+/// See [`Host::wait_with`].
+type Forecaster<'a> = &'a mut dyn FnMut(usize, Instant, Instant) -> Option<Forecast>;
 
 /// What a node has done.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -43,6 +46,8 @@ pub enum Output {
 #[derive(Debug, Default)]
 struct Slot {
     node: Option<Node>,
+    /// The turn in which the node is running ahead.
+    turn: Option<lockstep::Turn>,
     starts: u64,
     /// The last lines of stderr of the node that ran here before.
     last_lines: String,
@@ -269,11 +274,21 @@ impl Host {
     /// If a node escapes from virtual time, or the system can't wait for pipes. The nodes are of no
     /// use afterwards.
     pub fn wait(&mut self, until: Instant) -> Result<(), Error> {
+        self.wait_with(until, &mut |_, _, _| None)
+    }
+
+    /// Like [`Self::wait`]. At the beginning of each turn in virtual time, the host asks for a forecast,
+    /// with the node's index, the time, and the time of the node's next timer.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Self::wait`].
+    pub fn wait_with(&mut self, until: Instant, forecast: Forecaster<'_>) -> Result<(), Error> {
         self.flush();
         let until = if self.outputs.is_empty() { until } else { self.now() };
         match self.program.clock() {
             Clock::Real => Ok(self.wait_for_pipes(until)?),
-            Clock::Virtual => self.jump(until),
+            Clock::Virtual => self.jump(until, forecast),
             Clock::Paced => self.keep_pace(until),
         }
     }
@@ -347,6 +362,7 @@ impl Host {
     /// Ends a node's process, and all processes that it has started.
     fn remove(&mut self, place: usize) {
         let Some(mut node) = self.slots[place].node.take() else { return };
+        self.slots[place].turn = None;
         let descendants = self.strays.of(node.child.id());
         node.child.kill();
         self.strays.end(&descendants);

@@ -10,9 +10,10 @@ import os
 import sys
 import threading
 import traceback
+import warnings
 from contextlib import suppress
 from importlib.machinery import SourceFileLoader
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any, NoReturn
 
 from . import escapes, forks, sources, streams, threads
@@ -69,13 +70,22 @@ def source_of(path: str) -> bytes:
         SCHEDULER.escape(f"cannot be read ({error.strerror})")
 
 
-def run(path: str) -> int:
+def precompile(source: bytes, path: str) -> dict[bytes, CodeType]:
+    """Compiles the program once for all forks, unless each node must show an error or a warning."""
+    with suppress(Exception), warnings.catch_warnings():
+        warnings.simplefilter("error")
+        return {source: compile(source, path, "exec", dont_inherit=True)}
+    return {}
+
+
+def run(path: str, compiled: dict[bytes, CodeType]) -> int:
     """Runs the program's main thread, and returns its exit code."""
     module = sys.modules["__main__"] = ModuleType("__main__")
     loader = SourceFileLoader("__main__", path)
     vars(module).update(__file__=path, __builtins__=builtins, __cached__=None, __loader__=loader)
     try:
-        exec(compile(source_of(path), path, "exec", dont_inherit=True), vars(module))
+        source = source_of(path)  # The file may have changed since the server's start.
+        exec(compiled.get(source) or compile(source, path, "exec", dont_inherit=True), vars(module))
     except SystemExit as end:
         if end.code is None or isinstance(end.code, int):
             return end.code or 0
@@ -111,6 +121,7 @@ def main(early_modules: set[str]) -> NoReturn:
             SCHEDULER.escape(f"has a module `{name}` beside it, which hides Python's own")
     if not getattr(sys.flags, "safe_path", False):
         sys.path.insert(0, folder)
+    compiled = precompile(source, path)
     # The collector would write to every object, and so copy the pages that the forks share.
     gc.freeze()
     if mode == "serve":
@@ -122,7 +133,7 @@ def main(early_modules: set[str]) -> NoReturn:
         streams.provoke_races(seed)
     escapes.install()
     gc.collect()
-    code = run(path)
+    code = run(path, compiled)
     flush(sys.stderr, sys.stdout)
     threads.shut_down()
     atexit._run_exitfuncs()

@@ -2,7 +2,7 @@
 
 Threads are real, but only one of them runs. When that thread has to wait, it wakes the next thread
 that is ready. If no thread is ready, it reports to the host, and reads the host's next turn.
-`turns.rs` describes both messages.
+`turns.rs` describes both messages. A turn may bring later lines too, and let the node run ahead.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from _thread import allocate_lock
 from collections import deque
 from collections.abc import Callable
 from heapq import heappop, heappush
+from select import select
 from typing import NoReturn
 
 # All times are in nanoseconds.
@@ -58,12 +59,16 @@ class Scheduler:
         self.timers: list[tuple[int, int, Waiter]] = []
         self.timers_set = 0
         self.conditions: dict[Waiter, Callable[[], object]] = {}
-        self.reports = 2
+        # The host's lines with their times, and the time before which it sends no others.
+        self.lines: deque[tuple[int, bytes]] = deque()
+        self.horizon = 0
+        self.is_ahead = False
+        self.marks, self.reports = 1, 2
 
     def connect(self) -> list[int]:
         """Takes stdin for the host's turns. Returns the numbers in the host's first line."""
         self.turns = os.fdopen(os.dup(0), "rb")
-        self.reports = os.dup(2)
+        self.marks, self.reports = os.dup(1), os.dup(2)
         # The program still finds a pipe, as asyncio demands, but can't read a turn from it.
         silent, _ = os.pipe()
         os.dup2(silent, 0)
@@ -87,8 +92,7 @@ class Scheduler:
     def await_host(self) -> None:
         """Ends the turn, so that the host's clock catches up. No other thread runs meanwhile."""
         polls, work, self.work = self.polls, self.work, 0
-        self.report(0)
-        self.take_turn()
+        self.idle(0)
         self.polls, self.work = polls, self.work + work
 
     def count_poll(self) -> None:
@@ -127,6 +131,13 @@ class Scheduler:
     def has_input(self) -> bool:
         return bool(self.input) or self.is_input_closed
 
+    def wait_for_input(self) -> None:
+        """Like `wait_until(has_input)`, but no thread is woken if no other thread can run."""
+        while not (self.ready or self.conditions or self.has_input()):
+            self.idle(self.next_timer())
+        if self.ready or self.conditions:
+            self.wait_until(self.has_input)
+
     def pass_on(self) -> None:
         """Lets the next thread run. The calling thread must wait or end afterwards."""
         while not self.ready:
@@ -134,8 +145,7 @@ class Scheduler:
                 if condition():
                     self.wake(waiter)
             if not self.ready:
-                self.report(self.next_timer())
-                self.take_turn()
+                self.idle(self.next_timer())
         self.ready.popleft().gate.release()
 
     def next_timer(self) -> int:
@@ -144,21 +154,49 @@ class Scheduler:
             heappop(timers)
         return timers[0][0] if timers else NEVER
 
-    def report(self, due: int) -> None:
+    def idle(self, due: int) -> None:
+        """Lets time pass until the next line, or at most until `due`."""
         self.now += self.work
-        write(self.reports, b"\0gossiper:idle %d %d %d\n" % (self.now, due, self.polls))
+        if self.lines:
+            due = min(due, self.lines[0][0])
+        if (now := max(self.now, due)) < self.horizon:
+            self.mark(now)
+            if not self.is_ahead:
+                self.is_ahead = True
+                write(self.reports, b"\0gossiper:ahead\n")
+            self.begin(now)
+        else:
+            write(self.reports, b"\0gossiper:idle %d %d %d\n" % (self.now, due, self.polls))
+            self.take_turn()
+
+    def mark(self, now: int) -> None:
+        """Tells the host the time of the output that follows."""
+        try:
+            write(self.marks, b"\0gossiper:at %d\n" % now)
+        except BlockingIOError:  # asyncio has made stdout non-blocking, and the pipe is full.
+            select([], [self.marks], [])
+            self.mark(now)
 
     def take_turn(self) -> None:
         head = self.turns.readline()
         if not head:
             os._exit(1)  # The host has ended.
-        now, size, is_closed = map(int, head.split())
-        lines = self.turns.read(size)
-        self.input += lines
-        self.is_input_closed = bool(is_closed)
+        numbers = map(int, head.split())
+        self.horizon, self.is_input_closed = next(numbers), bool(next(numbers))
+        batches = [(at, self.turns.read(next(numbers))) for at in numbers]
+        self.lines += batches
+        self.is_ahead = False
+        self.begin(batches[0][0])
+
+    def begin(self, now: int) -> None:
+        """Moves the clock, and lets the lines and the timers that are due take effect."""
         self.now = self.host_now = max(self.now, now)
-        self.work = LINE * lines.count(b"\n")
-        self.polls = 0
+        self.work = self.polls = 0
+        lines = self.lines
+        while lines and lines[0][0] <= now:
+            batch = lines.popleft()[1]
+            self.input += batch
+            self.work += LINE * batch.count(b"\n")
         timers = self.timers
         while timers and timers[0][0] <= now:
             waiter = heappop(timers)[2]

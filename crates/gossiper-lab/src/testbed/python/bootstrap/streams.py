@@ -34,7 +34,7 @@ def take_input(size: int) -> bytes | None:
         if not is_blocking(0):
             SCHEDULER.count_poll()
             return None
-        SCHEDULER.wait_until(SCHEDULER.has_input)
+        SCHEDULER.wait_for_input()
     taken = bytes(SCHEDULER.input[:size])
     del SCHEDULER.input[:size]
     if not taken:
