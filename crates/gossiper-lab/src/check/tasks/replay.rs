@@ -1,9 +1,7 @@
 //! Makes sure that a failure in virtual time comes back when its scenario is played again.
 
-use std::rc::Rc;
-
 use super::Subject;
-use super::capacity::{Gauge, Terms};
+use super::capacity::Gauge;
 use super::message::{End, Moment};
 use super::player::{self, Aim, Run};
 use crate::testbed::Escape;
@@ -26,17 +24,6 @@ pub(super) fn confirm(subject: &Subject<'_>, run: &Run, rule: usize) {
     if !is_alike {
         subject.halt(Escape::differs().into());
     }
-}
-
-/// The same failure in a run that owes nothing to the search's earlier runs, so that its scenario is
-/// enough to repeat it. If the failure needs those runs, it stays as it is.
-pub(super) fn standalone(subject: &Subject<'_>, run: Rc<Run>, rule: usize) -> Rc<Run> {
-    if !subject.is_virtual() || run.terms.broken == 0 {
-        return run;
-    }
-    let gauge = Gauge::new(Terms { broken: 0, end: Some(4 * run.breaches[&rule].found.at) });
-    let again = player::play(subject, &run.scenario, Aim::Rule(rule), &gauge, &|_| {});
-    if again.breaches.contains_key(&rule) { Rc::new(again) } else { run }
 }
 
 fn messages(run: &Run, end: Moment) -> impl Iterator<Item = (End, End, &str, Moment)> {

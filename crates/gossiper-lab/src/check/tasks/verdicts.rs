@@ -8,7 +8,7 @@ use super::message::Node;
 use super::player::Run;
 use super::rules::{self, CONDUCT};
 use super::search::{self, Evidence};
-use super::{Search, Subject, replay, save};
+use super::{Search, Subject, save};
 use crate::check::report::{Failure, Outcome, Severity};
 use crate::text::counted;
 use crate::traceback::Traceback;
@@ -50,9 +50,6 @@ impl Verdicts {
                     (search.progress)(&format!("{}, seed {seed}: {what}", subject.task.name()))
                 };
                 run = search::shrink(subject, rule, run, &say);
-            }
-            if is_first {
-                run = replay::standalone(subject, run, rule);
             }
             Outcome::Fail(Box::new(failure(
                 subject,
