@@ -39,8 +39,6 @@ pub(super) struct Node {
     /// When stdout was closed.
     pub(super) closed: Option<Instant>,
     pub(super) is_stderr_closed: bool,
-    /// When the process was found to have ended, while its children still had its pipes.
-    pub(super) exited: Option<Instant>,
     /// `None` in real time.
     pub(super) turns: Option<Turns>,
 }
@@ -60,7 +58,6 @@ impl Node {
             is_raw,
             closed: None,
             is_stderr_closed: false,
-            exited: None,
             turns: None,
         }
     }

@@ -16,8 +16,6 @@ const REAP_INTERVAL: Duration = Duration::from_millis(100);
 const CLOSED_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a node may run after closing its stdout.
 const CLOSED_GRACE: Duration = Duration::from_secs(1);
-/// How long the children of a node that has ended may keep its pipes, as `tee` does in a wrapper.
-const PIPES_GRACE: Duration = Duration::from_millis(500);
 
 impl Host {
     pub(super) fn wait_for_pipes(&mut self, until: Instant) -> Result<(), HostError> {
@@ -54,14 +52,11 @@ impl Host {
     fn reap(&mut self, place: usize, now: Instant) {
         let Some(node) = &mut self.slots[place].node else { return };
         let status = match (node.child.ended(), node.closed) {
-            (Some(status), closed) => {
-                let is_silent = closed.is_some() && node.is_stderr_closed;
-                let is_recent = now < *node.exited.get_or_insert(now) + PIPES_GRACE;
-                if !is_silent && (is_recent || self.is_raw) {
-                    return self.next_reap = now + CLOSED_INTERVAL;
-                }
-                status
+            (Some(_), closed) if self.is_raw && !(closed.is_some() && node.is_stderr_closed) => {
+                // A child of the node, such as `tee` in a wrapper, may still pass on its output.
+                return self.next_reap = now + CLOSED_INTERVAL;
             }
+            (Some(status), _) => status,
             (None, Some(at)) if now >= at + CLOSED_GRACE && !self.is_raw => {
                 "closed its stdout".into()
             }
