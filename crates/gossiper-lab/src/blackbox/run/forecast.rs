@@ -1,4 +1,4 @@
-//! Tells the host which lines a node will get next, so that the node can run ahead in virtual time.
+//! Tells the host a node's next lines, so that the node can run ahead in virtual time.
 //!
 //! A message between nodes takes at least the network's shortest latency. Within that time, only the
 //! run itself can send a node anything new: a client's request, a fault, or a probe. The first two

@@ -202,7 +202,12 @@ impl Turn {
         node.stdin.flush();
         // Stdout comes second, so that it is complete if stderr has the report.
         let has_stderr = collect(node, Pipe::Stderr, buffer, &mut self.stderr)?;
+        let known = self.stdout.len();
         collect(node, Pipe::Stdout, buffer, &mut self.stdout)?;
+        if self.stdout.len() > known {
+            // A node that waits for the host to empty its pipe isn't stuck.
+            self.idle_looks = 0;
+        }
         let state = node.turns.as_mut().expect("its time is virtual");
         self.is_over = state.end(&mut self.stderr)?;
         let status = (!self.is_over && !has_stderr).then(|| node.child.ended()).flatten();
@@ -213,7 +218,9 @@ impl Turn {
                 stderr: take(&mut self.stderr),
                 status,
             }),
-            false => state.hold_finished(&mut self.stdout),
+            // A mark begins with this byte. Searching all of a flood each time would take quadratic time.
+            false if self.stdout[known..].contains(&0) => state.hold_finished(&mut self.stdout),
+            false => {}
         }
         self.is_enough = state.has_output();
         Ok(())
