@@ -25,6 +25,7 @@ const POLL: Duration = Duration::from_millis(5);
 
 const LOST: &str = "the node exits at the end of stdin before it has printed all replies; wait for the \
                     threads that still work, and flush stdout, before it exits";
+const CRASHED: &str = "the node writes a traceback instead of all replies";
 const STALLED: &str = "the node stops answering when its input comes at once and stdin ends; handle every \
                        line that it has read, or raise --time-limit if it is only slow";
 const OUT_OF_ORDER: &str = "another line comes in the place of the expected reply; handle requests in \
@@ -77,11 +78,13 @@ pub(super) fn run(
             Some(Printed::Closed) => (LOST, missing()),
             _ => (STALLED, missing()),
         };
+        let traceback = process.stderr().traceback();
+        let cause = if traceback.is_some() { CRASHED } else { cause };
         return Ok(Some(Failure {
             transcript,
             ended: process.ended().map(|status| format!("the process had ended ({status})")),
             stderr: process.stderr().tail(STDERR_LINES),
-            traceback: process.stderr().traceback(),
+            traceback,
             ..Failure::of_rule(
                 &sample.name,
                 format!("with the course's sample piped in, {cause}"),

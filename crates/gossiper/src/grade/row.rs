@@ -130,7 +130,7 @@ impl Grader<'_> {
         }
         let home = tempfile::Builder::new().prefix("gossiper-grade-").tempdir()?;
         let mut program = path::absolute(&submission.file)?;
-        if !submission.is_main || program.to_str().is_none() {
+        if !submission.runs_in_place || program.to_str().is_none() {
             program = Path::new("./main").with_extension(program.extension().unwrap_or_default());
             fs::copy(&submission.file, home.path().join(&program))?;
         }

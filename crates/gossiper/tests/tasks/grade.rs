@@ -116,3 +116,31 @@ fn check_says_that_further_programs_became_arguments() {
         );
     }
 }
+
+#[test]
+fn the_files_of_classmates_change_neither_a_verdict_nor_the_place_of_a_report() {
+    let folder = Folder::new();
+    for name in ["json.py", "main.py", "x y.py", "x-y.py", "z.py.txt"] {
+        folder.write(&format!("class/{name}"), &example("fanout"));
+    }
+    let (code, text, rows) = grade(&folder, &["--samples"]);
+    assert_eq!((code, rows.len()), (Some(0), 4), "{text}");
+    assert!(text.contains("z.py.txt gets no row"), "{text}");
+
+    fs::remove_file(folder.0.join("class/x y.py")).unwrap();
+    let (_, _, later) = grade(&folder, &["--samples"]);
+    assert_eq!(later[2]["report"], rows[3]["report"]);
+    assert_ne!(later[2]["report"], rows[2]["report"]);
+}
+
+#[test]
+fn the_folders_of_students_can_be_named_one_by_one() {
+    let folder = Folder::new();
+    for student in ["ann", "bob"] {
+        folder.write(&format!("{student}/main.py"), "import node");
+        folder.write(&format!("{student}/node.py"), &example("fanout"));
+    }
+    let args = ["grade", "ann", "bob", "--task", "fanout", "--samples"];
+    let (code, text) = gossiper_in(&folder.0, &args, "");
+    assert!(code == Some(0) && text.contains("2 of 2 submissions passed"), "{text}");
+}
