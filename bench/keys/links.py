@@ -96,7 +96,7 @@ class Link(ABC):
         """Reads what the watch has got. The socket must be readable."""
 
     def scan(self, sign: bytes) -> None:
-        """Pumps a text protocol, in which `sign` says that the watch has begun."""
+        """Pumps a text protocol, in which `sign` says that the watch is open."""
         self.fill()
         data = self.take(len(self.buffer))
         self.is_watching = self.is_watching or sign in self.tail[-len(sign) :] + data

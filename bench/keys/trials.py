@@ -165,7 +165,8 @@ def same_keys(clusters: list[Cluster], rounds: int, count: int) -> Iterator[Row]
         watchers = {it: stack.enter_context(Watchers()) for it in clusters}
 
         def load(cluster: Cluster) -> float:
-            cluster.load(names)
+            # The memory that the many connections of `load` free would hide that of the watchers.
+            drive(cluster.links(stack, 1), cluster.link_type.put, names)
             empty = cluster.memory()
             watchers[cluster].open(cluster, [ALL] * count)
             watchers[cluster].expect(count * len(names))
