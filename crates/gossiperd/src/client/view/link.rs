@@ -45,7 +45,7 @@ pub(super) struct Link<'a> {
     left_at: Option<Instant>,
     /// The present stream has sent `live`.
     is_live: bool,
-    /// The present stream has begun at [`NOWHERE`].
+    /// The present stream has started at [`NOWHERE`].
     has_all_tombstones: bool,
     /// The last change only takes effect with the next one, so the view doesn't have the node's position yet.
     is_in_run: bool,

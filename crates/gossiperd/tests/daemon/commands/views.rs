@@ -1,4 +1,4 @@
-//! What the views of `watch` and `sync` get on the wire, and how they follow new credentials.
+//! The traffic of the views of `watch` and `sync`, and the rotation of their credentials.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
