@@ -30,7 +30,7 @@ fn has_variable(command: &str, flag: &str) -> bool {
         "json" => !matches!(command, "members" | "get"),
         "idempotency-key" => command == "publish",
         "prefix" | "prune" | "if-match" | "if-absent" | "changes" | "status" => false,
-        "all" | "base" | "diff" | "yes" | "no-renewals" => false,
+        "all" | "base" | "diff" | "to" | "yes" | "no-renewals" => false,
         "force" => command != "override",
         _ => true,
     }

@@ -19,7 +19,7 @@ use crate::client::sync::plan::{self, Change, Changes};
 use crate::client::sync::report::{Report, Stamp, topic_of_heartbeats, topic_of_reports};
 use crate::client::sync::stage::{Roster, SetId};
 use crate::memory::lock;
-use crate::rollout::{Archive, Claim, File, Hashes, Observed, Overview};
+use crate::rollout::{Archive, Claim, File, Hashes, Observed, Overview, Revision};
 use crate::tokens::Right;
 
 /// Several times the largest claim of an agent.
@@ -58,14 +58,43 @@ pub(super) async fn claim(
     rights.require(Right::Read, &literal(admit(&topic)?))?;
     rights.require(Right::Write, &literal(&topic_of_reports(&topic)))?;
     let claim = serde_json::from_slice(&body).ok().filter(Claim::is_valid);
-    let claim =
+    let mut claim =
         claim.ok_or_else(|| bad("this isn't an agent's claim: /v1/openapi.json describes it"))?;
     let turn = turns.of(&topic).lock_owned().await;
     let record = async move {
         let _turn = turn;
-        Archive::of(&gossiper, &topic).record(&claim).await
+        let archive = Archive::of(&gossiper, &topic);
+        let is_outvoted = is_outvoted(&gossiper, &topic, &archive, &claim)?;
+        claim.good.take_if(|_| is_outvoted);
+        archive.record(&claim).await.map(|is_complete| is_complete && !is_outvoted)
     };
     Ok(Json(json!({ "complete": blocking_steps(record).await?? })))
+}
+
+/// Whether more agents without a stage have failed with a claim's good revision than have proven it. An agent with
+/// a stage counts that itself, but one without needn't be able to read the reports.
+fn is_outvoted(
+    gossiper: &Gossiper,
+    topic: &str,
+    archive: &Archive,
+    claim: &Claim,
+) -> io::Result<bool> {
+    let Some((set, version)) = claim.good.as_ref().filter(|_| claim.stage.is_empty()) else {
+        return Ok(false);
+    };
+    // A whole fleet repeats the claim, and only the first one is worth reading all reports.
+    let recorded = Revision::good_for(&archive.ledger()?.revisions(), "");
+    if recorded.iter().any(|it| it.0 == *set && it.1 >= *version) {
+        return Ok(false);
+    }
+    let mut roster = Roster::default();
+    for entry in gossiper.topic(&*topic_of_reports(topic)).entries("").flatten() {
+        let report = serde_json::from_slice::<Report>(&entry.payload).ok();
+        roster
+            .reports
+            .insert(entry.key.unwrap_or_default().to_string(), report.map(|it| it.rollout));
+    }
+    Ok(roster.votes_without_stage(set) < 0)
 }
 
 pub(super) async fn list(

@@ -205,6 +205,10 @@ pub(crate) struct RollbackArgs {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) topic: String,
 
+    /// Return to this good revision, named by its first digits; `gossiperd rollout` lists them
+    #[arg(long, value_name = "REVISION", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) to: Option<String>,
+
     /// Don't ask
     #[arg(long)]
     pub(crate) yes: bool,

@@ -12,13 +12,14 @@ use serde_json::Value;
 
 use super::applied::{self, Waiter, Written};
 use super::change::{Condition, Write};
-use super::rollout::{each_file, fetch_overview};
+use super::rollout::{connection_flags, each_file, fetch_overview, fetch_revisions};
 use super::sync::hash;
 use super::sync::stage::{OVERRIDE_KEY, SetId};
 use super::transfer::{WRITES_AT_ONCE, describe, fetch};
 use super::{check_reach, text, warn_if_isolated, warn_if_pattern, writer};
 use crate::cli::RollbackArgs;
 use crate::remote::Remote;
+use crate::rollout::command;
 use crate::{Failure, note, print};
 
 /// Someone has written to the topic since the command has read it.
@@ -60,7 +61,11 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let (node, topic) = (writer(&args.client, args.reach)?, &*args.topic);
     let overview = fetch_overview(&node, topic).await?;
-    let target = overview.rollback.ok_or(
+    let chosen = match &args.to {
+        Some(digits) => Some(find_revision(&node, topic, digits).await?),
+        None => overview.rollback,
+    };
+    let target = chosen.ok_or(
         "nothing is changed, because the cluster keeps no other revision that all stages have proven and nobody has \
          undone. `gossiperd rollout` shows the stages, and `gossiperd restore` brings back single files",
     )?;
@@ -98,6 +103,13 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
     applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
     let (_, conditions) = read(&node, topic, &overview.revision).await?;
+    // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
+    let flags =
+        [vec!["--to".into(), target.short().into()], connection_flags(&args.client)].concat();
+    let finish = command("rollback", &[topic], &flags);
+    if values.len() + removals.len() > 1 {
+        note(&format!("if this is interrupted, finish it with: {finish}"));
+    }
     let mut written = Vec::new();
     // Nothing is removed before all values are stored.
     for steps in [&values, &removals] {
@@ -107,9 +119,9 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
         while let Some(answer) = answers.next().await {
             written.push(answer.map_err(|error| {
                 format!(
-                    "stopped after at least {} of {} changes: {error}. If you run the command again, check that it \
-                     still returns to {}",
-                    written.len(), values.len() + removals.len(), target.short()
+                    "stopped after at least {} of {} changes: {error}. To finish: {finish}",
+                    written.len(),
+                    values.len() + removals.len()
                 )
             })?);
         }
@@ -117,6 +129,18 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
     applied::wait(waiter, written).await
+}
+
+async fn find_revision(node: &Remote, topic: &str, digits: &str) -> Result<SetId, Failure> {
+    let all = Vec::from_iter(fetch_revisions(node, topic).await?.into_iter().map(|it| it.revision));
+    match Vec::from_iter(all.iter().filter(|it| it.to_string().starts_with(digits)))[..] {
+        [revision] => Ok(revision.clone()),
+        _ => Err(format!(
+            "nothing is changed, because --to must name one of the good revisions that the cluster keeps: {:?}",
+            Vec::from_iter(all.iter().map(SetId::short))
+        )
+        .into()),
+    }
 }
 
 fn ask(question: &str) -> Result<(), Failure> {

@@ -15,19 +15,23 @@ use super::{some_of, text, warn_if_pattern, warn_if_stale};
 use crate::cli::{Client, RolloutArgs};
 use crate::remote::{Remote, refusal};
 use crate::rollout::{Overview, RejectedValue, Remedy, Revision, Stage, command};
-use crate::{Failure, escape, print};
+use crate::{Failure, escape, note, print};
 
 /// A stage shows this many of the files that differ.
 const FILES_SHOWN: usize = 20;
 
 pub(super) async fn fetch_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
-    match node.call(node.request(Method::GET, &["v1", "topics", topic, "rollout"])?, "stages").await
-    {
+    match request_overview(node, topic).await {
         Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => {
             Err(format!("{} knows no revisions: upgrade it, or check --url", node.origin()).into())
         }
-        answer => Ok(Overview::deserialize(answer?)?),
+        answer => answer,
     }
+}
+
+async fn request_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
+    let request = node.request(Method::GET, &["v1", "topics", topic, "rollout"])?;
+    Ok(Overview::deserialize(node.call(request, "stages").await?)?)
 }
 
 pub(super) async fn fetch_revisions(node: &Remote, topic: &str) -> Result<Vec<Revision>, Failure> {
@@ -64,11 +68,18 @@ pub(super) async fn rejected_values(
     topic: &str,
     changes: &Changes,
 ) -> Result<Vec<RejectedValue>, Failure> {
-    if let Ok(overview) = fetch_overview(node, topic).await {
-        return Ok(overview.rejected);
+    match request_overview(node, topic).await {
+        // The node is older, or the topic is too large for an overview.
+        Err(error) if refusal(&error).is_some_and(|it| matches!(it.as_u16(), 404 | 507)) => {}
+        overview => return Ok(overview?.rejected),
     }
     let (reports, departures) =
         (agents::reports(node, topic).await?, agents::departures(node, topic, None).await?);
+    if reports.is_empty() {
+        note(
+            "warning: this token sees no reports at this node, so values that an agent has rejected are released, too",
+        );
+    }
     Ok(crate::rollout::rejected_values(changes, &reports, &departures, |_, _| false))
 }
 

@@ -176,6 +176,11 @@ impl Roster {
         }
     }
 
+    /// How many agents without a stage have proven a revision, less those that fail with it.
+    pub(crate) fn votes_without_stage(&self, revision: &SetId) -> i64 {
+        self.peers("", None, None).votes.get(revision).copied().unwrap_or(0)
+    }
+
     fn witnesses(&self, stage: String, soak_ms: Option<u64>) -> Witnesses {
         let (mut agents, mut rejections) = (BTreeMap::<String, Vec<_>>::new(), Vec::new());
         for (name, report) in &self.reports {

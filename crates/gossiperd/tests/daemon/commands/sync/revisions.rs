@@ -194,6 +194,43 @@ fn a_rollback_asks_and_refuses_if_the_topic_has_changed_since_the_diff() {
 }
 
 #[test]
+fn an_interrupted_rollback_is_finished_by_naming_its_revision() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    let [good, _] = ["good", "bad"].map(|value| {
+        ["a", "b"].iter().for_each(|key| set(&node, key, value));
+        prove(&node)
+    });
+    set(&node, "a", "good");
+    assert!(error_of(&["rollback", "t", "--to=x", &url]).contains(&good[..8]));
+    assert_eq!(
+        stdout(&["rollback", "t", "--yes", "--to", &good[..8], &url], "")[0],
+        "~ b: bad -> good"
+    );
+}
+
+#[test]
+fn one_agent_without_a_stage_cannot_prove_what_the_others_have_rejected() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "site", "bad");
+    let revision = overview(&node)["revision"].take();
+    let version = &node.api.get("/v1/topics/t/history/site")["changes"][0]["version"];
+    let claim = json!({ "good": [revision, version] }).to_string();
+    let failed = json!({ "keys": {}, "errors": [], "rollout": { "rejections": [{ "revision": revision }] } });
+    node.api.expect(200, "PUT /v1/topics/t.applied/keys/web", &failed.to_string());
+    for count in [0, 1] {
+        node.api.expect(200, "POST /v1/topics/t/revisions", &claim);
+        assert_eq!(
+            node.api.get("/v1/topics/t/revisions")["revisions"].as_array().unwrap().len(),
+            count
+        );
+        node.api.expect(200, "DELETE /v1/topics/t.applied/keys/web", "");
+    }
+}
+
+#[test]
 fn a_failure_outlasts_an_agent_that_deregisters_until_the_import_is_repeated() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
