@@ -174,3 +174,26 @@ def test_a_reinstall_restarts_nothing_and_nginx_boots_after_a_purge(site):
         assert machine.attempt("pgrep -x gossiperd").stdout == ""
     web.shut_down()
     assert first_page(web) == "good"
+
+
+def test_nginx_starts_again_after_a_boot_into_files_that_it_refuses(site):
+    web = site.serving("web", start_grace="5s", **CANARY)
+    web.shut_down()
+    with socket.create_server((web.address, 81)):
+        site.set("unbound", extra=f"listen {web.address}:81;")
+        web.boot()
+        web.wait_for_page("good")
+
+
+def test_a_shutdown_during_a_soak_is_no_failure(site):
+    web = site.serving("web", **CANARY)
+    lengthen_soak(web)
+    # nginx is gone for several probes before the agent stops, as with a slow download.
+    slow = "[Service]\nExecStopPost=sleep 7\n"
+    web.write("/etc/systemd/system/nginx.service.d/slow.conf", slow)
+    web.run("systemctl daemon-reload")
+    site.set("better")
+    web.wait_for_page("better")
+    site.wait_for_state("canary", "soaking")
+    web.shut_down()
+    assert first_page(web) == "better"

@@ -237,6 +237,10 @@ impl Rounds {
         }
         if let Some(rollout) = &mut self.rollout {
             outcome = outcome.and(rollout.conclude(&mut self.service, &self.topic));
+            // The next round needs the space to note a reload or a failure, and to roll back.
+            if outcome.as_ref().is_err_and(|it| it.kind() == io::ErrorKind::StorageFull) {
+                self.service.folder.release_reserve();
+            }
         }
         if self.service.port.is_stopping() {
             return;

@@ -5,8 +5,8 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use humantime::format_duration;
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -17,6 +17,8 @@ use super::agent::Hook;
 const OUTPUT_MAX: usize = 1_000;
 /// How often the agent looks whether a hook has ended.
 const POLL: Duration = Duration::from_millis(5);
+/// How often it asks systemd whether a shutdown goes on.
+const SHUTDOWN_POLL: Duration = Duration::from_millis(250);
 /// How long it waits for the rest of a failed hook's output. A process that the hook has left behind can
 /// keep the pipe open.
 const OUTPUT_TIME: Duration = Duration::from_secs(1);
@@ -67,6 +69,21 @@ impl Hooks {
             (None, text) => format!("killed after {}\n{text}", format_duration(self.timeout)),
         };
         Err(format!("{name}: {}", reason.trim_end()))
+    }
+
+    /// Returns whether systemd is shutting the machine down, and in that case, only once the agent is stopping too.
+    /// A service that starts after the agent stops before it, so its failure then says nothing about its files.
+    pub(super) fn outwait_shutdown(&self) -> bool {
+        let is_shutting_down = || {
+            let asked = start(r#"[ "$(systemctl is-system-running)" = stopping ]"#);
+            asked
+                .and_then(|(mut child, _)| self.wait(&mut child))
+                .is_ok_and(|it| it.is_some_and(|it| it.success()))
+        };
+        while env::var_os("NOTIFY_SOCKET").is_some() && !self.is_stopping() && is_shutting_down() {
+            thread::sleep(SHUTDOWN_POLL);
+        }
+        self.is_stopping()
     }
 
     /// Returns `None` if it had to kill the hook, with all of its children.

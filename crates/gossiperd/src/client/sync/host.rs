@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
 
 use super::agent::{
-    Agent, News, Notice, Output, Reply, Request, Settings, Source, StageRecord, Status,
+    Agent, Hook, News, Notice, Output, Reply, Request, Settings, Source, StageRecord, Status,
 };
 use super::folder::Folder;
 use super::hook::Hooks;
@@ -22,7 +22,7 @@ use super::stage::SetId;
 use crate::cli::{Client, SyncArgs};
 use crate::client::applied::agents::departures;
 use crate::client::rollout::{each_file, fetch_revisions};
-use crate::remote::{Remote, refusal};
+use crate::remote::{NodeState, Remote, refusal};
 use crate::rollout::Revision;
 use crate::{Failure, note, system};
 
@@ -129,27 +129,29 @@ impl Worker {
                     Notice::Last(status) => return Some(*status),
                 }
             }
-            reply =
-                match request? {
-                    Request::Step(output) => {
-                        _ = answer.take().map(|it| it.send(output));
-                        (reply, answer) = next_step();
-                        reply
-                    }
-                    _ if hooks.is_stopping() => Reply::Stop,
-                    Request::Peers => Reply::Peers(others.peers()),
-                    Request::Run(hook) => match (Instant::now(), hooks.run(hook)) {
-                        (_, Err(_)) if hooks.is_stopping() => Reply::Stop,
-                        (start, outcome) => Reply::Run(outcome, start.elapsed()),
-                    },
-                    Request::History(key) => nodes
-                        .ask(async |it| fetch_history(it, topic, &key).await.map(Reply::History)),
-                    Request::Record => nodes
-                        .ask(async |it| fetch_record(it, topic, stage).await.map(Reply::Record)),
-                    Request::Files(set) => {
-                        nodes.ask(async |it| fetch_files(it, topic, &set).await.map(Reply::Files))
-                    }
-                };
+            reply = match request? {
+                Request::Step(output) => {
+                    _ = answer.take().map(|it| it.send(output));
+                    (reply, answer) = next_step();
+                    reply
+                }
+                _ if hooks.is_stopping() => Reply::Stop,
+                Request::Peers => Reply::Peers(others.peers()),
+                Request::Run(hook) => match (Instant::now(), hooks.run(hook)) {
+                    (_, Err(_)) if hooks.is_stopping() => Reply::Stop,
+                    (_, Err(_)) if hook != Hook::Check && hooks.outwait_shutdown() => Reply::Stop,
+                    (start, outcome) => Reply::Run(outcome, start.elapsed()),
+                },
+                Request::History(key) => {
+                    nodes.ask(async |it| fetch_history(it, topic, &key).await.map(Reply::History))
+                }
+                Request::Record => {
+                    nodes.ask(async |it| fetch_record(it, topic, stage).await.map(Reply::Record))
+                }
+                Request::Files(set) => {
+                    nodes.ask(async |it| fetch_files(it, topic, &set).await.map(Reply::Files))
+                }
+            };
         }
     }
 }
@@ -181,6 +183,13 @@ async fn fetch_record(node: &Remote, topic: &str, stage: &str) -> Result<StageRe
         Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => Vec::new(),
         revisions => Revision::good_for(&revisions?, stage),
     };
+    // A node that has replaced another one can have the topic before it has the revisions.
+    if let Some(status) =
+        node.status().filter(|it| !it.is_caught_up() && it.state != NodeState::Isolated)
+        && good.is_empty()
+    {
+        return Err(format!("{} is {status}", node.origin()).into());
+    }
     let departures =
         if good.is_empty() { Vec::new() } else { departures(node, topic, Some(stage)).await? };
     Ok(StageRecord { good, departures })

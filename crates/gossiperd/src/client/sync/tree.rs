@@ -317,8 +317,8 @@ impl Disk for Tree {
         const TEMPORARY: &str = "next";
         _ = unlinkat(&self.private, TEMPORARY, AtFlags::empty());
         let mut file = self.create_private(TEMPORARY, 0o600)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
+        let discard = |_: &io::Error| _ = unlinkat(&self.private, TEMPORARY, AtFlags::empty());
+        file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(discard)?;
         fsync(&self.private)?;
         renameat(&self.private, TEMPORARY, &self.private, name)?;
         Ok(fsync(&self.private)?)

@@ -101,6 +101,7 @@ impl Rollout {
         settled: &Records,
     ) -> io::Result<Result<(), Setback>> {
         self.trial.settle_credit();
+        service.folder.reserve();
         let steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, &topic.changes)));
         let outcome = service.transact(&steps, settled).await;
         if outcome.is_ok() {

@@ -11,7 +11,25 @@ use crate::client::sync::tree::{Found, hash};
 /// The name of a copy, before its hash.
 const KEPT: &str = "kept-";
 
+/// A file that only takes space, so that a rollback has some when a bad revision has filled the disk with logs.
+const RESERVE: &str = "reserve";
+const RESERVE_BYTES: usize = 1 << 20;
+
 impl Folder {
+    /// Sets space aside, if the disk has some.
+    pub(in crate::client::sync) fn reserve(&self) {
+        if self.tree.has_private(RESERVE).is_ok_and(|has| !has) {
+            // A file system that compresses would store zeros for free.
+            let mut bytes = vec![0; RESERVE_BYTES];
+            blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+            _ = self.tree.write_private(RESERVE, &bytes);
+        }
+    }
+
+    pub(in crate::client::sync) fn release_reserve(&self) {
+        _ = self.tree.clear_private(&|it| it == RESERVE);
+    }
+
     /// Keeps what a transaction is about to replace, so that the folder can go back to any of these revisions. It
     /// forgets all other revisions.
     pub(in crate::client::sync) fn keep_for(

@@ -12,6 +12,8 @@ use crate::client::sync::tree::{Found, Origin, hash};
 pub(crate) struct Contents {
     pub(crate) files: BTreeMap<String, String>,
     pub(crate) private: BTreeMap<String, Vec<u8>>,
+    /// How many bytes the private files may have.
+    pub(crate) capacity: Option<usize>,
     pub(crate) calls: usize,
     pub(crate) written_bytes: usize,
 }
@@ -102,6 +104,10 @@ impl Disk for Memory {
 
     fn write_private(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let mut contents = self.contents();
+        let used: usize = contents.private.values().map(Vec::len).sum();
+        if contents.capacity.is_some_and(|it| used + bytes.len() > it) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         contents.written_bytes += bytes.len();
         contents.private.insert(name.into(), bytes.into());
         Ok(())

@@ -1,6 +1,7 @@
 //! Rollbacks of folders that someone else, or an earlier release, has changed.
 
 use super::*;
+use crate::client::sync::simulation::disk::Memory;
 
 #[test]
 fn a_file_that_was_changed_by_hand_comes_back_as_the_good_revision_has_it() {
@@ -62,4 +63,31 @@ fn a_set_that_version_0_5_0_has_never_loaded_is_rolled_back_after_an_upgrade() {
     it.apply(&[]);
     it.apply(&[]);
     assert_eq!(it.files(), ["a=1"]);
+}
+
+#[test]
+fn a_revision_that_fills_the_disk_is_rolled_back() {
+    let (mut it, disk) = (Machine::canary(), Memory::default());
+    let full = it.path("../full");
+    let hooks = Hooks {
+        check: None,
+        reload: None,
+        health: Some(format!("[ ! -e '{}' ]", full.display())),
+        timeout: Duration::from_secs(120),
+        is_stopping: Arc::default(),
+    };
+    it.agent = Some(Host::new(
+        Folder::open(Box::new(disk.clone()), "t").unwrap(),
+        hooks,
+        it.settings.clone(),
+    ));
+    it.apply(&["a=1"]);
+    it.soak();
+    it.apply(&["a=2"]);
+    let used = disk.contents().private.values().map(Vec::len).sum();
+    disk.contents().capacity = Some(used);
+    fs::write(full, "").unwrap();
+    it.apply(&[]);
+    it.apply(&[]);
+    assert_eq!(disk.contents().files["a"], "1");
 }
