@@ -1,4 +1,4 @@
-//! What the [`Observer`](super::Observer) says about a message.
+//! The meaning that the [`Observer`](super::Observer) gives a message.
 
 use std::sync::Arc;
 

@@ -262,7 +262,7 @@ impl Observer {
 
     fn role(&mut self, from: usize, to: usize, fields: &Json, values: &[String]) -> Role {
         let (node, now) = (&self.nodes[from], self.now);
-        // A leaf has nobody to forward to, so its first message with a value may well be gossip.
+        // A leaf has no neighbor to forward to, so its first message with a value may well be gossip.
         let is_onward = |known: &Known| {
             known.offers.is_empty()
                 || self.neighbors[from].contains(&to) && !known.offers.contains_key(&to)

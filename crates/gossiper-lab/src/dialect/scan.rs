@@ -1,4 +1,4 @@
-//! Finds every spot at which a body has a known value, in one pass over its bytes.
+//! Finds every spot at which a body has a known value, and reads each byte once.
 //!
 //! The scan builds no tree, so `gossiper test` can afford it. It only reports where each value
 //! stands. [`values`](super::values) decides which of these hits are coincidences.
@@ -66,7 +66,7 @@ pub(super) struct Spot {
     pub(super) is_in_word: bool,
 }
 
-/// A list or an object that has begun.
+/// A list or an object that is still open.
 struct Level {
     spot: Spot,
     is_list: bool,

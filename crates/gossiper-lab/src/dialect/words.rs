@@ -1,4 +1,4 @@
-//! What a body says about itself, in its type and in its plain fields.
+//! The words in a body's type and plain fields, which hint at its purpose.
 
 use std::collections::BTreeMap;
 

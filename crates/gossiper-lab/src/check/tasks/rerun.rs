@@ -172,7 +172,7 @@ impl Rerun {
         let (rule, seed) = (self.rule(), self.seed);
         let broken = self.broken.iter().filter_map(|id| self.place(id));
         let gauge =
-            Gauge::new(Terms { broken: broken.fold(0, |all, it| all | 1 << it), end: None });
+            Gauge::new(Terms { broken: broken.fold(0, |all, it| all | (1 << it)), end: None });
         let progress = |what: &str| say(&format!("the saved scenario; waiting for {what}"));
         let run =
             Rc::new(player::play(subject, &self.scenario, Aim::Rule(rule), &gauge, &progress));

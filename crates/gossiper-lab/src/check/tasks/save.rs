@@ -51,7 +51,7 @@ pub(super) fn write(
             recording.push(end.at, Event::Crash { node, text });
         }
     }
-    // The page then also shows the time in which the checker has waited in vain.
+    // The page then also shows the time in which the checker has waited for a missing message.
     recording.push(end.at, Event::Note { text: violation.text.clone() });
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     recording.save(path)?;
