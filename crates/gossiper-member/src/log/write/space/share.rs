@@ -2,6 +2,11 @@
 
 use bytes::{Buf as _, Bytes};
 
+/// A volume with more free segments than this has room.
+const ROOMY_SEGMENTS: u64 = 4;
+/// An incident is over when the volume has had room at so many measurements in a row. The writer measures once per second.
+const CALM_READINGS: u32 = 60;
+
 /// A measurement of the volume, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
@@ -15,6 +20,10 @@ pub(super) struct Reading {
 impl Reading {
     fn share(self) -> u64 {
         self.used.saturating_add(self.free)
+    }
+
+    fn has_room(self) -> bool {
+        self.free > ROOMY_SEGMENTS * self.segment
     }
 
     /// The most that the log grows at a time. A file is a little longer than its entries.
@@ -34,21 +43,28 @@ pub(super) struct Share {
     largest: [u64; 2],
     /// The size of the log from which its next growth counts.
     used: u64,
+    /// How many measurements in a row have found room. The note doesn't have this.
+    calm: u32,
 }
 
 impl Share {
     pub(super) fn new(reading: Reading) -> Self {
-        Self { largest: [reading.share(); 2], used: reading.used }
+        Self { largest: [reading.share(); 2], used: reading.used, calm: 0 }
     }
 
     /// For a log whose earlier share is unknown. Its space counts as taken until it has grown by a segment.
     pub(super) fn in_doubt(reading: Reading) -> Self {
         let share = reading.share();
-        Self { largest: [share.saturating_add(reading.step() + 1), share], used: reading.used }
+        Self { largest: [share.saturating_add(reading.step() + 1), share], ..Self::new(reading) }
     }
 
-    /// Whether other files have taken space that the log had.
+    /// Whether other files have filled the volume. If a write fails although the volume has room, the log has reached a
+    /// quota, which the free space doesn't show.
     pub(super) fn is_taken(&self, reading: Reading) -> bool {
+        !reading.has_room() && self.has_fallen(reading)
+    }
+
+    fn has_fallen(&self, reading: Reading) -> bool {
         let [last, before] = self.largest.map(|share| share.saturating_sub(reading.share()));
         last > reading.step() || before > 2 * reading.step()
     }
@@ -58,10 +74,12 @@ impl Share {
         self.largest = self.largest.map(|largest| largest.max(share));
         // The store makes do with a shorter file on a nearly full volume.
         let steps = used.saturating_sub(self.used) / (segment - segment / 8).max(1);
+        self.calm = if reading.has_room() { self.calm.saturating_add(1) } else { 0 };
+        let is_contested = self.has_fallen(reading) && self.calm < CALM_READINGS;
         if steps > 0 {
-            *self =
-                Self { largest: [share, if steps > 1 { share } else { self.largest[0] }], used };
-        } else if free > 4 * segment + if self.is_taken(reading) { used / 2 } else { 0 } {
+            self.largest = [share, if steps > 1 { share } else { self.largest[0] }];
+            self.used = used;
+        } else if free > ROOMY_SEGMENTS * segment + if is_contested { used / 2 } else { 0 } {
             // Eviction and a restart free fewer segments, and compaction during an incident frees less than a third of
             // the log. Regaining such space is no growth.
             self.used = self.used.min(used);
@@ -89,6 +107,32 @@ impl Share {
 
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let mut next = || bytes.try_get_u64_le().ok();
-        Some(Self { largest: [next()?, next()?], used: next()? })
+        Some(Self { largest: [next()?, next()?], used: next()?, calm: 0 })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reading(used: u64, free: u64) -> Reading {
+        Reading { used: used * 1_000, free: free * 1_000, segment: 1_000 }
+    }
+
+    #[test]
+    fn other_files_are_not_the_reason_why_a_log_reaches_its_quota() {
+        let mut share = Share::new(reading(100, 5_000));
+        share.measure(reading(100, 4_000));
+        assert!(!share.is_taken(reading(100, 4_000)) && share.is_taken(reading(100, 0)));
+    }
+
+    #[test]
+    fn a_log_that_regains_the_space_of_a_removed_topic_has_filled_the_volume_itself() {
+        let mut share = Share::new(reading(100, 10));
+        share.measure(reading(100, 0));
+        assert!(share.is_taken(reading(100, 0)));
+        (0..CALM_READINGS).for_each(|_| share.measure(reading(80, 20)));
+        (81..=100).for_each(|used| share.measure(reading(used, 100 - used)));
+        assert!(!share.is_taken(reading(100, 0)));
     }
 }
