@@ -9,12 +9,18 @@ use rustix::process::{Resource, getrlimit};
 /// What a node needs whatever it stores: stacks, caches, queues, and the segment that a start reads.
 const FIXED_BYTES: u64 = 128_000_000;
 
+/// The stack of each core's thread, and for how many cores [`FIXED_BYTES`] has room.
+const STACK_BYTES: u64 = 2 << 20;
+const FIXED_CORES: u64 = 8;
+
 /// Gives a node the `chosen` budget, or its part of the default for a process with so many `nodes`.
 pub(super) fn apply(builder: Builder, chosen: Option<u64>, nodes: u16) -> Builder {
     let read = |path: &Path| fs::read_to_string(path).ok();
+    let data_limit = getrlimit(Resource::Data).current;
+    let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let limits = [
         (cgroup_limit(read), "the cgroup's limit"),
-        (getrlimit(Resource::Data).current, "RLIMIT_DATA"),
+        (data_limit.map(|limit| without_stacks(limit, cores)), "RLIMIT_DATA"),
         (machine_memory(), "the machine's memory"),
     ];
     let Some((limit, name)) = limits.into_iter().filter_map(|(it, name)| Some((it?, name))).min()
@@ -39,6 +45,11 @@ pub(super) fn apply(builder: Builder, chosen: Option<u64>, nodes: u16) -> Builde
         Some(_) => {}
     }
     builder.memory_budget(chosen.unwrap_or(default))
+}
+
+/// Unlike the other limits, `RLIMIT_DATA` counts the whole stack of a thread, however little of it is used.
+fn without_stacks(limit: u64, cores: u64) -> u64 {
+    limit.saturating_sub(cores.saturating_sub(FIXED_CORES) * STACK_BYTES)
 }
 
 /// A full node holds 1.1 times its budget, and its start takes up to 1.3 times as much.
@@ -95,6 +106,11 @@ mod tests {
             Ok(path) => files.iter().find(|it| Path::new(it.0) == path).map(|it| it.1.into()),
             Err(_) => Some(groups.into()),
         })
+    }
+
+    #[test]
+    fn the_stacks_of_many_cores_lower_the_limit_on_data() {
+        assert_eq!([2, 8, 72].map(|cores| without_stacks(512 << 20, cores) >> 20), [512, 512, 384]);
     }
 
     #[test]
