@@ -17,6 +17,8 @@ use crate::model::selection::INTERNAL;
 
 /// The budget is so many times the reserve.
 const RESERVE_PARTS: u64 = 10;
+/// However far a node is beyond its budget, small topics may still grow by one in so many parts of the reserve.
+const LAST_PARTS: u64 = 4;
 /// Keys may always take one in so many parts of the budget.
 const KEYS_PARTS: u64 = 10;
 /// A topic may take one in so many parts of the rest of the reserve.
@@ -107,6 +109,8 @@ pub(super) struct Budget {
     /// While the budget is used up: the least memory that messages have taken since then. Publishes go on, and must not
     /// use up the reserve.
     full_with: Option<u64>,
+    /// While the budget is used up: the least `small_keys` since then.
+    small_when_full: u64,
     refusals: u64,
 }
 
@@ -128,7 +132,10 @@ impl Budget {
     fn topic_max(&self) -> Option<u64> {
         let excess = (self.sum.keys + self.full_with?).saturating_sub(self.limit?);
         // Peers can send large topics far beyond the budget. Small topics have used no more than they hold.
-        Some(self.reserve().saturating_sub(excess.min(self.small_keys)) / SHARE_PARTS)
+        let rest = self.reserve().saturating_sub(excess.min(self.small_keys));
+        // A start can't tell who has caused the excess.
+        let growth = self.small_keys.saturating_sub(self.small_when_full);
+        Some(rest.max((self.reserve() / LAST_PARTS).saturating_sub(growth)) / SHARE_PARTS)
     }
 }
 
@@ -152,7 +159,7 @@ impl Log {
     ///
     /// # Errors
     ///
-    /// If the key has neither a value nor a tombstone, and doesn't fit.
+    /// If the key has no value, and doesn't fit. A tombstone doesn't count, because the budget refuses no removal.
     pub fn check_budget(&self, name: &str, key: &str) -> Result<(), OverBudget> {
         let mut index = self.lock();
         let budget = self.review_budget(&mut index).budget;
@@ -160,9 +167,10 @@ impl Log {
             return Ok(());
         };
         let topic_bytes = index.topics.get(name).map_or(0, |it| Footprint::of(name, it).keys);
+        let has_value = |keys: &Keys| keys.get(key).is_some_and(|it| it.is_value());
         // Readers have limits of their own, and must always be able to acknowledge.
         if name.starts_with(INTERNAL)
-            || index.keys(name).is_some_and(|keys| topic_bytes <= max || keys.get(key).is_some())
+            || index.keys(name).is_some_and(|keys| topic_bytes <= max || has_value(keys))
         {
             return Ok(());
         }
@@ -174,7 +182,8 @@ impl Log {
     pub(super) fn review_budget(&self, index: &mut Index) -> MemoryUsage {
         // With a disk, memory has only a cache of fixed size.
         let payloads = if self.0.disk.is_some() { 0 } else { index.messages.bytes_in_memory() };
-        let Budget { limit, sum, full_with, refusals, .. } = &mut index.topics.budget;
+        let Budget { limit, sum, small_keys, full_with, small_when_full, refusals } =
+            &mut index.topics.budget;
         let (keys, messages) = (sum.keys, sum.messages + index.attempts.usage().bytes + payloads);
         let counted = limit.map_or(0, |limit| messages.min(limit - limit / KEYS_PARTS));
         let is_full = limit.is_some_and(|limit| keys + counted >= limit);
@@ -186,6 +195,7 @@ impl Log {
             (true, false) => tracing::debug!("the memory budget has room for new keys again"),
             _ => {}
         }
+        *small_when_full = full_with.map_or(*small_keys, |_| *small_keys.min(small_when_full));
         *full_with = is_full.then(|| full_with.map_or(counted, |least| least.min(counted)));
         MemoryUsage { keys, messages, budget: *limit, refusals: *refusals }
     }

@@ -91,3 +91,23 @@ fn messages_alone_leave_keys_a_part_of_the_budget() {
     assert!((BUDGET / 10..BUDGET / 5).contains(&memory.keys), "{memory:?}");
     assert!(!node.set("new", 0) && node.set("switch", 1));
 }
+
+#[test]
+fn small_topics_from_before_the_start_leave_a_part_of_the_reserve() {
+    let folder = disk();
+    let mut node = Node::open(&folder);
+    node.set("switch", 0);
+    (0..3_000).for_each(|key| node.receive(&format!("small.{}", key % 100), value(key)));
+    let sequence = node.sequence;
+    drop(node);
+    let mut node = Node { sequence, ..Node::open(&folder) };
+    assert!(node.set("switch", 1) && !node.set("small.0", 3_000));
+}
+
+#[test]
+fn removing_a_key_first_does_not_make_it_an_overwrite() {
+    let mut node = Node::open(&disk());
+    (0..2_500).for_each(|key| node.receive("large", value(key)));
+    node.receive("large", Some(Meaning::versioned("2500", Version(1), Some(0))));
+    assert!(!node.set("large", 2_500) && node.set("large", 0));
+}
