@@ -148,7 +148,7 @@ impl Gossiper {
         while let HandOverStep::Ask { peer, ids, topics } = step {
             let (answer, audited) = oneshot::channel();
             self.command(Command::Input(Input::Audit { peer, ids, topics, answer }, None))?;
-            let answer = timeout(HandOver::ANSWERS_IN, audited).await;
+            let answer = timeout(hand_over.answers_in(), audited).await;
             step = hand_over.on_answer(answer.ok().and_then(Result::ok), Instant::now());
         }
         Ok(step)

@@ -192,6 +192,7 @@ impl Node {
             }
             Event::Down(peer) => {
                 self.values.on_disconnected(cx, peer);
+                self.audits.on_disconnected(peer);
                 self.set_connection(peer, Connection::Down);
                 // The peer's disk may be gone for good.
                 self.cx.batch.tasks.push(Task::StoreHidden);

@@ -66,7 +66,7 @@ pub struct HandOver {
     log: Log,
     departure: Departure,
     patience: Duration,
-    /// The time of the last call, of the round's beginning, and of the last confirmation.
+    /// The time of the last call, of the round's beginning, and of the last progress.
     now: Instant,
     began: Instant,
     progressed: Instant,
@@ -97,6 +97,8 @@ pub struct HandOver {
     /// Whether this round ends the check, unless it confirms all messages.
     is_last_round: bool,
     missing: Option<usize>,
+    /// The lowest value of `missing` in this pass.
+    least_missing: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -139,13 +141,13 @@ struct Lacks {
 }
 
 impl HandOver {
-    /// How long the host waits for the answer to a question.
+    /// How long the host [usually](Self::answers_in) waits for the answer to a question.
     pub const ANSWERS_IN: Duration = Duration::from_secs(5);
     /// The patience of `gossiperd leave`.
     pub const PATIENCE: Duration = Duration::from_secs(20);
 
     /// Prepares the check for the messages of this log. The host passes the departure to the node, too. The check is
-    /// [stuck](HandOverStep::Stuck) when peers have confirmed nothing for the time of `patience`, and for a whole round.
+    /// [stuck](HandOverStep::Stuck) when the remainder hasn't shrunk for the time of `patience`, and for a whole round.
     #[must_use]
     pub fn new(log: Log, departure: Departure, patience: Duration, now: Instant) -> Self {
         Self {
@@ -172,6 +174,7 @@ impl HandOver {
             is_complete: false,
             is_last_round: false,
             missing: None,
+            least_missing: None,
         }
     }
 
@@ -193,6 +196,16 @@ impl HandOver {
         self.earlier = mem::take(&mut self.open).into();
         self.earlier.retain(|&(offset, _)| self.log.has(offset));
         self.next_part()
+    }
+
+    /// How long the host waits for the answer to the present question. On a narrow link, a question can queue behind
+    /// messages for many seconds. So the node gives up on a peer early only if it can ask another one.
+    #[must_use]
+    pub fn answers_in(&self) -> Duration {
+        match self.peers.len() {
+            1 => self.patience.clamp(Self::ANSWERS_IN, Self::PATIENCE),
+            _ => Self::ANSWERS_IN,
+        }
     }
 
     /// Takes the answer to [`HandOverStep::Ask`], or `None` if the peer hasn't answered in time.
@@ -365,6 +378,11 @@ impl HandOver {
         // If no peer has answered, any of them may have the messages.
         if self.has_answer && !self.is_partial {
             self.missing = Some(self.open.len());
+            // The remainder also shrinks when its messages expire here.
+            if self.missing < self.least_missing {
+                self.progressed = self.now;
+            }
+            self.least_missing = self.least_missing.or(self.missing).min(self.missing);
         }
         // A round over millions of messages can take longer than the patience.
         let is_stuck = self.progressed < self.began && self.now - self.progressed >= self.patience;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use gossiper_member::node::{Audited, Departure, HandOver, HandOverStep, Input};
-use tokio::sync::oneshot;
+use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use super::Report;
 use super::process::Process;
@@ -47,10 +47,11 @@ impl Process {
     pub(super) fn go_on_leaving(&mut self) {
         let Some(mut leaving) = self.leaving.take() else { return };
         let (now, number) = (self.now.at, leaving.number);
-        let answer = leaving.answer.as_mut().and_then(|answer| answer.try_recv().ok());
-        if answer.is_some() || now >= leaving.waits_until {
+        let result = leaving.answer.as_mut().map(oneshot::Receiver::try_recv);
+        let result = result.filter(|it| !matches!(it, Err(TryRecvError::Empty)));
+        if result.is_some() || now >= leaving.waits_until {
             let step = if leaving.answer.take().is_some() {
-                leaving.check.on_answer(answer, now)
+                leaving.check.on_answer(result.and_then(Result::ok), now)
             } else {
                 let peers = self.members().filter(|it| it.is_connected);
                 leaving.check.begin(peers.map(|it| it.member.number).collect(), now)
@@ -60,7 +61,7 @@ impl Process {
                     let (answer, audited) = oneshot::channel();
                     self.pass(Input::Audit { peer, ids, topics, answer });
                     leaving.answer = Some(audited);
-                    leaving.waits_until = now + HandOver::ANSWERS_IN;
+                    leaving.waits_until = now + leaving.check.answers_in();
                 }
                 HandOverStep::Retry(pause) | HandOverStep::Recheck(pause) => {
                     leaving.waits_until = now + pause;

@@ -38,8 +38,8 @@ pub struct Audited {
 
 /// Both sides of the query.
 pub(in crate::node) struct Audits {
-    /// This node's own questions, by number. The application decides how long it waits.
-    open: BTreeMap<u64, oneshot::Sender<Audited>>,
+    /// This node's own questions, by number, each with the peer that it went to. The application decides how long it waits.
+    open: BTreeMap<u64, (NodeId, oneshot::Sender<Audited>)>,
     custody: Custody,
 }
 
@@ -66,10 +66,15 @@ impl Audits {
     ) {
         debug_assert!(ids.len() <= AUDITED_MAX);
         let query = cx.next_query();
-        self.open.retain(|_, answer| !answer.is_closed());
-        self.open.insert(query, answer);
+        self.open.retain(|_, (_, answer)| !answer.is_closed());
+        self.open.insert(query, (to, answer));
         let packet = Packet::Audit { query, rumors: digests_of(ids.iter().copied()), topics };
         cx.send(to, packet);
+    }
+
+    /// A peer's connection has ended, so the application needn't wait for its answers.
+    pub(in crate::node) fn on_disconnected(&mut self, peer: NodeId) {
+        self.open.retain(|_, (to, _)| *to != peer);
     }
 
     /// The answer waits until everything is synced. `has_evicted` says whether a full volume has recently forced
@@ -117,7 +122,7 @@ impl Audits {
     }
 
     pub(in crate::node) fn on_answer(&mut self, query: u64, inventory: Inventory) {
-        let Some(answer) = self.open.remove(&query) else { return };
+        let Some((_, answer)) = self.open.remove(&query) else { return };
         let Inventory { lacking, previews, awaited, sizes, custody, unaccounted, headrooms } =
             inventory;
         let [lacking, previews, awaited, unaccounted] = [lacking, previews, awaited, unaccounted]

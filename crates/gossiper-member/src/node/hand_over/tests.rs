@@ -4,6 +4,7 @@ use crate::format::record::{Lifetime, Record, ShortLived};
 use crate::log::write::Writer;
 use crate::log::write::tests::{TIME_MS, now};
 use crate::model::retention::{Retention, Retentions};
+use crate::model::time::Now;
 use crate::node::departure::Departures;
 
 fn id(sequence: u64) -> RumorId {
@@ -268,6 +269,32 @@ fn it_gives_up_only_when_the_remainder_has_not_shrunk_for_its_patience() {
         );
     }
     assert_eq!(hand_over.missing(), Some(2), "the peer has since removed a message");
+}
+
+#[test]
+fn messages_that_expire_at_the_leaving_node_are_progress() {
+    let default = Retention { age: Duration::from_secs(60), ..Retention::default() };
+    let mut writer = Writer::in_memory(Retentions { default, ..Retentions::default() }, 1, now());
+    add(&mut writer, [50_000, 35_000, 0].map(|age_ms| Record::new("t", TIME_MS - age_ms, b"m")));
+    let mut hand_over = leaving(&writer);
+    for second in [0, 15, 30, 45, 46] {
+        let time = Duration::from_secs(second);
+        let now = Now { at: now().at + time, time: now().time + time };
+        writer.tick(now);
+        hand_over.begin(vec![NodeId(2)], now.at);
+        let step = hand_over.on_answer(Some(lacks(&[1, 2, 3])), now.at);
+        assert_eq!(step, HandOverStep::Retry(PAUSE), "after {second} s");
+    }
+}
+
+#[test]
+fn the_last_peer_that_is_left_may_take_long_to_answer() {
+    let writer = three_messages();
+    let mut hand_over = leaving(&writer);
+    hand_over.begin(vec![NodeId(2), NodeId(3)], now().at);
+    assert_eq!(hand_over.answers_in(), HandOver::ANSWERS_IN);
+    assert_eq!(hand_over.on_answer(None, now().at), ask(3, &[1, 2, 3]));
+    assert_eq!(hand_over.answers_in(), HandOver::PATIENCE);
 }
 
 #[test]
