@@ -1,6 +1,6 @@
 //! The guarantees of nodes, and the outcome of a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::Serialize;
@@ -164,6 +164,8 @@ pub struct Outcome {
     pub totals: Counts,
     /// How often each guarantee was checked.
     pub checks: BTreeMap<Guarantee, u64>,
+    /// The guarantees that the manual doesn't give under the run's exotic faults.
+    pub suspended: BTreeSet<Guarantee>,
     /// The percentage of each budget that was used.
     pub budgets: Counts,
     /// How long it took after the calm until all nodes had everything, in ms.

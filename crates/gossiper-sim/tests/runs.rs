@@ -40,9 +40,11 @@ fn saved_runs_keep_all_guarantees() {
     for path in paths.filter(|path| path.extension().is_some_and(|it| it == "json")) {
         let scenario = Scenario::from_json(&fs::read_to_string(&path).unwrap()).unwrap();
         let (outcome, name) = (play(&scenario), path.file_name().unwrap().display());
-        let relapse = outcome
-            .findings()
-            .find(|it| bugs.contains(&format!("| `{:?}` | `{name}` |", it.guarantee)));
+        let was_broken = |guarantee| bugs.contains(&format!("| `{guarantee:?}` | `{name}` |"));
+        let relapse = outcome.findings().find(|it| was_broken(it.guarantee));
+        if let Some(guarantee) = outcome.suspended.iter().find(|&&it| was_broken(it)) {
+            failures.push(format!("{name} can't show its bug, because it suspends {guarantee:?}"));
+        }
         if let Some(breach) = outcome.breaches.first().or(relapse) {
             failures.push(format!(
                 "{breach}\n  gossiper sim --swarm --network --replay {}",

@@ -135,8 +135,12 @@ impl Faulty {
 
     /// Whether a file would have these bytes after a power failure.
     pub fn has_synced(&self, bytes: &[u8]) -> bool {
-        let has = |content: &Content| content.lasting.windows(bytes.len()).any(|it| it == bytes);
-        self.state().files.values().any(has)
+        self.is_any_synced(|file| file.windows(bytes.len()).any(|it| it == bytes))
+    }
+
+    /// Whether any file would pass a test after a power failure.
+    pub fn is_any_synced(&self, passes: impl Fn(&[u8]) -> bool) -> bool {
+        self.state().files.values().any(|content| passes(&content.lasting))
     }
 
     /// Other files take all the room that is left.

@@ -30,7 +30,7 @@ pub(crate) use self::machine::{Machine, Network, Snapshot};
 pub(crate) use self::process::Process;
 pub(crate) use self::reads::Write;
 use self::sockets::Datagram;
-pub(crate) use self::storage::{Item, Message, Position, marker, note_bytes};
+pub(crate) use self::storage::{Item, Message, Position, has_synced, note_bytes};
 pub(crate) use self::watch::{Update, Visit, Watcher};
 pub(crate) use self::wire::window;
 use super::acts::Does;

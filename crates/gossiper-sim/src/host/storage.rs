@@ -221,8 +221,14 @@ pub(super) fn is_plain(record: &Record) -> bool {
 }
 
 /// The bytes that a message's payload begins with.
-pub(crate) fn marker(number: usize) -> Vec<u8> {
+fn marker(number: usize) -> Vec<u8> {
     [(number as u32).to_le_bytes(), *b"mark"].concat()
+}
+
+/// Whether a disk would have a message after a power failure.
+pub(crate) fn has_synced(disk: &Faulty, number: usize) -> bool {
+    let marker = marker(number);
+    disk.is_any_synced(|file| memchr::memmem::find(file, &marker).is_some())
 }
 
 pub(super) fn record(number: usize, topic: usize, bytes: usize, now: Now) -> Record {

@@ -229,11 +229,6 @@ impl Judge<'_> {
         self.check_watcher(machine);
     }
 
-    /// Whether a clock was set forward while its node was down, so messages may seem older.
-    pub(super) fn has_leapt(&self) -> bool {
-        self.outcome.limits.0.contains_key("clock set while down")
-    }
-
     /// An act that hasn't returned.
     pub(crate) fn unfinished_act(&self) -> Option<String> {
         let waiting = self.running().find_map(|(_, node)| node.acting.first())?;

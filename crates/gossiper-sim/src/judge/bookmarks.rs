@@ -55,11 +55,8 @@ impl Judge<'_> {
                         self.published[..=number].iter().any(|it| it.by == by && it.is_forgotten)
                             || self.has_forgotten_acts(by)
                     };
-                    let may_repeat = !is_new
-                        && (client.has_met_gap
-                            || was_restored()
-                            || self.published[number].is_outranked
-                            || self.publishers() > 34);
+                    let may_repeat =
+                        !is_new && (client.has_met_gap || was_restored() || self.publishers() > 34);
                     self.outcome.limits.add("read again elsewhere", (!is_new).into());
                     self.check(Guarantee::Unrepeated, is_new || may_repeat, || {
                         format!(
@@ -80,10 +77,7 @@ impl Judge<'_> {
                 let message = &self.published[*number];
                 let is_excused =
                     client.excused.contains(number) || page.has_doubt && message.is_forgotten;
-                message.topic == topic
-                    && !message.is_outranked
-                    && !client.numbers.contains(number)
-                    && !is_excused
+                message.topic == topic && !client.numbers.contains(number) && !is_excused
             });
             self.check(Guarantee::Continues, missed.is_none(), || {
                 let number = missed.unwrap_or_default();

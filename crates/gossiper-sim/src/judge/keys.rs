@@ -26,7 +26,7 @@ impl Judge<'_> {
         if let Some(number) = value {
             return self.acts[number].concerns(key) && !is_beaten(number);
         }
-        let may_have_ended = |at| at <= self.now + TOLERANCE_MS || self.has_leapt();
+        let may_have_ended = |at| at <= self.now + TOLERANCE_MS;
         let folder = &self.nodes[machine].folder;
         let mut ends = self.acts.iter().enumerate().filter(|&(number, act)| {
             // No subscriber sees a topic's removal, so the judge doesn't know which node has it.
@@ -92,18 +92,14 @@ impl Judge<'_> {
         })
     }
 
-    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago, by
-    /// any node's clock.
+    /// Whether a value may have lost against a concurrent one whose lifetime ended over an hour ago.
     pub(super) fn has_forgotten_rival(&self, number: usize) -> bool {
         let value = &self.acts[number];
-        let leaps = |since| self.leaps.iter().filter(move |it| it.0 >= since).map(|it| it.1);
         self.acts.iter().enumerate().any(|(rival, it)| {
             matches!(it.does, Does::SetFor(key, _) if Some(key) == value.key())
                 && !it.seen.contains(&number)
                 && !value.seen.contains(&rival)
-                && it.ends_at().is_some_and(|end| {
-                    end + (HOUR_MS as u64) < self.now + leaps(it.at).sum::<u64>()
-                })
+                && it.ends_at().is_some_and(|end| end + (HOUR_MS as u64) < self.now)
         })
     }
 
@@ -132,9 +128,6 @@ impl Judge<'_> {
 
     /// A key whose last change has lost, although it came clearly after all others.
     pub(super) fn outvoted(&self) -> Option<String> {
-        if self.scenario.has_wrong_clock() {
-            return None;
-        }
         (0..KEYS).find_map(|key| {
             let mut changes = self.acts.iter().enumerate().rev().filter(|it| it.1.concerns(key));
             let (number, last) = changes.next().filter(|(_, last)| self.is_safe(last))?;

@@ -9,6 +9,7 @@ mod bulk;
 mod chat;
 mod costs;
 mod delivery;
+mod exotic;
 mod keys;
 mod membership;
 mod notices;
@@ -32,6 +33,7 @@ use self::bookmarks::Roamer;
 use self::bulk::Watcher;
 use self::chat::Heard;
 pub(super) use self::delivery::PATIENCE_MS;
+pub(super) use self::exotic::Exotic;
 use self::readers::Reader;
 use self::reads::Seen;
 use super::acts::KEYS;
@@ -253,7 +255,7 @@ impl<'a> Judge<'a> {
     pub(super) fn new(scenario: &'a Scenario) -> Self {
         let topics = scenario.topics.len();
         let node = |_| Node { seen: vec![Seen::default(); topics], ..Node::default() };
-        Self {
+        let mut judge = Self {
             scenario,
             now: 0,
             nodes: scenario.machines.iter().map(node).collect(),
@@ -277,7 +279,11 @@ impl<'a> Judge<'a> {
             leaps: Vec::new(),
             drifts: Vec::new(),
             delayed_until: 0,
+        };
+        if scenario.has_wrong_clock() {
+            judge.suspend(Exotic::WrongClock);
         }
+        judge
     }
 
     /// Counts a check, and notes the first one of each guarantee that fails.
@@ -287,6 +293,9 @@ impl<'a> Judge<'a> {
         holds: bool,
         what: impl FnOnce() -> String,
     ) {
+        if !self.is_in_force(guarantee) {
+            return;
+        }
         let Outcome { checks, breaches, .. } = &mut self.outcome;
         *checks.entry(guarantee).or_default() += 1;
         if !holds && breaches.iter().all(|breach| breach.guarantee != guarantee) {
@@ -303,6 +312,7 @@ impl<'a> Judge<'a> {
         what: impl FnOnce() -> String,
     ) {
         self.check(guarantee, true, String::new);
+        let is_absent = is_absent || !self.is_in_force(guarantee);
         let effects = &mut self.outcome.effects;
         if !is_absent && effects.iter().all(|it| (it.0, it.1.guarantee) != (effect, guarantee)) {
             effects.push((effect, Breach { guarantee, at_ms: self.now, what: what() }));
@@ -361,6 +371,9 @@ impl<'a> Judge<'a> {
         }
         let took = self.now.saturating_sub(message.at.max(node.paused_until));
         let may_fail = message.at < node.faulty_until.max(node.leaving_until);
+        if message.is_outranked {
+            self.suspend(Exotic::LowerId);
+        }
         self.check(Guarantee::Answers, took <= ANSWER_MS, || {
             format!("machine {machine} took {took} ms to answer for message {number}")
         });

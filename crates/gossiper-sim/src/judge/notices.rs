@@ -80,8 +80,7 @@ impl Judge<'_> {
             let age = self.scenario.age_ms(at, topic);
             self.nodes[at].was_short
                 || self.shortage(at).is_some()
-                || age
-                    .is_some_and(|ms| self.now + 2 * self.tolerance_ms(0) >= ms || self.has_leapt())
+                || age.is_some_and(|ms| self.now + 2 * self.tolerance_ms(0) >= ms)
         };
         self.may_have_cut_chat(topic)
             || count > 0

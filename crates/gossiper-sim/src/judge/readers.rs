@@ -63,7 +63,6 @@ impl Judge<'_> {
                     acknowledged.insert(number);
                 } else if topic_of(name).is_none_or(|topic| topic == message.topic)
                     && !reader.got.contains(&number)
-                    && !message.is_outranked
                     && !is_excused
                 {
                     skipped = Some(number);
@@ -85,7 +84,7 @@ impl Judge<'_> {
     /// Whether a message's publisher was restored from a backup, so its history isn't one sequence.
     fn is_forked(&self, number: usize) -> bool {
         let by = self.published[number].by;
-        self.published.iter().any(|it| it.by == by && (it.is_forgotten || it.is_outranked))
+        self.published.iter().any(|it| it.by == by && it.is_forgotten)
     }
 
     /// A reader acknowledges the items that it has just got. Returns the number of that act.

@@ -119,7 +119,6 @@ impl Judge<'_> {
         let is_late = number < newest && before.is_none();
         let shares_id = may_repeat || self.ids[&message.id].len() > 1;
         let may_be_late = shares_id
-            || published.is_outranked
             || node.folder.overtaken.contains(&number)
             || node.folder.given_up.contains(&number);
         self.outcome.totals.add("reads", 1);
@@ -146,7 +145,7 @@ impl Judge<'_> {
             let it = &self.published[earlier];
             (it.by, it.era) == (message.by, message.era)
                 && it.is_acknowledged
-                && !(it.may_repeat || it.is_outranked || !it.twins.is_empty())
+                && !(it.may_repeat || !it.twins.is_empty())
                 && !seen.numbers.contains(&earlier)
                 && !seen.passed.contains(&earlier)
                 && seen.truncated_at.is_none_or(|at| at < it.at)

@@ -17,7 +17,7 @@ impl Judge<'_> {
 
     /// Whether a machine may have forgotten a request of this age.
     pub(crate) fn may_forget(&self, machine: usize, age: u64) -> bool {
-        age > HOUR_MS as u64 || self.has_leapt() || self.may_evict(machine)
+        age > HOUR_MS as u64 || self.may_evict(machine)
     }
 
     /// Whether a removal of the shared topic covers a message, and has thus freed its idempotency key.
@@ -62,9 +62,11 @@ impl Judge<'_> {
     /// Whether no limit removes a request at any node.
     fn keeps_requests(&self) -> bool {
         let keeps_shared = |machine: usize| {
-            let is_young = !self.scenario.has_wrong_clock() && self.drifts.is_empty();
             matches!(self.scenario.topics[0], Keep::Forever | Keep::Age(_))
-                && self.scenario.age_ms(machine, 0).is_none_or(|ms| is_young && ms > DAY_MS)
+                && self
+                    .scenario
+                    .age_ms(machine, 0)
+                    .is_none_or(|ms| self.drifts.is_empty() && ms > DAY_MS)
         };
         (0..self.nodes.len()).all(|machine| {
             !self.may_evict(machine)

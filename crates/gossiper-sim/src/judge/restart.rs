@@ -146,9 +146,12 @@ format!("if machine {machine} restarts, a TTL in {name} ends at another time, or
         if is_stable && let Some((before, after)) = revisions.find(differ) {
             return Some(format!("the history of a key changes from {before:?} to {after:?}"));
         }
+        let may_forget = |topic| {
+            self.has_chat(topic) && (after.history.truncated.is_none() || self.was_removed(topic))
+        };
         let has_other_notice =
             before.history.truncated.is_some() != after.history.truncated.is_some();
-        if is_stable && has_other_notice && !topic.is_some_and(|it| self.has_chat(it)) {
+        if is_stable && has_other_notice && !topic.is_some_and(may_forget) {
             let change = if after.history.truncated.is_some() { "appears" } else { "vanishes" };
             return Some(format!("a notice {change}"));
         }

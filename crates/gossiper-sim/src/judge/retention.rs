@@ -5,7 +5,7 @@ use std::mem;
 
 use gossiper_member::model::time::PLAUSIBLE_MS;
 
-use super::{Guarantee, Judge, Node, OVERHEAD, Published};
+use super::{Exotic, Guarantee, Judge, Node, OVERHEAD, Published};
 use crate::host::EPOCH_MS;
 use crate::scenario::{Keep, Kind, What};
 
@@ -47,6 +47,9 @@ impl Judge<'_> {
         let may_be_corrected = (1..=self.now as i64).contains(&(log_clock - ahead));
         if ahead < most || may_be_corrected || ahead > least && was_unset {
             self.ageless_until = self.now;
+        }
+        if ahead > least {
+            self.suspend(Exotic::ClockSetForward);
         }
         self.on_clock(machine, ahead, true);
     }

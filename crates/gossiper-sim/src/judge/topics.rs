@@ -6,7 +6,7 @@ use gossiper_core::RumorId;
 
 use super::{Guarantee, Judge, OVERHEAD};
 use crate::acts::Does;
-use crate::scenario::{Kind, What};
+use crate::scenario::Kind;
 
 /// A limit may free this many percent more than it must.
 const SLACK_PERCENT: u64 = 3;
@@ -29,8 +29,7 @@ impl Judge<'_> {
         shortage: Option<&str>,
     ) {
         let evicted = Vec::from_iter(gone.iter().filter(|it| it.1.is_none()).map(|it| it.0));
-        // After a snapshot, a node can have two copies of a message.
-        if evicted.is_empty() || self.scenario.has_incident(|what| what == What::Rollback) {
+        if evicted.is_empty() {
             return;
         }
         let node = &self.nodes[machine];

@@ -50,10 +50,6 @@ impl Judge<'_> {
         if !status.is_new {
             node.folder.informed_at.get_or_insert(self.now);
         }
-        // A restored snapshot goes on with an old status.
-        if self.scenario.has_incident(|what| what == What::Rollback) {
-            return;
-        }
         let (uptime, is_first) =
             (self.now - node.started_at, begins_to_read && informed_at.is_none());
         self.check(Guarantee::Informed, status.has_values || !is_stored, || {
@@ -250,7 +246,7 @@ impl Judge<'_> {
         }
         let is_ending = |number: usize| {
             let end = self.acts[number].ends_at();
-            end.is_some_and(|at| at <= self.now + TOLERANCE_MS || self.has_leapt())
+            end.is_some_and(|at| at <= self.now + TOLERANCE_MS)
         };
         let differs = |&key: &usize| match (node.watched[key], node.shown.values[key]) {
             (Some(number), None) => !is_ending(number),

@@ -3,7 +3,7 @@
 
 use super::{Call, Run};
 use crate::guarantee::Guarantee;
-use crate::host::{Ending, Input, Item, Position, Report, Watcher, marker};
+use crate::host::{Ending, Input, Item, Position, Report, Watcher, has_synced};
 use crate::judge::place_of;
 use crate::scenario::{Kind, Publish, What};
 
@@ -69,7 +69,7 @@ impl Run<'_> {
             Report::Reached { number, holder } => {
                 let holder = place_of(&holder);
                 let disk = self.has_disk(holder).then_some(&self.sites[holder].disk);
-                let is_on_disk = || disk.is_none_or(|disk| disk.has_synced(&marker(number)));
+                let is_on_disk = || disk.is_none_or(|disk| has_synced(disk, number));
                 self.judge.on_reached(place, number, holder, is_on_disk);
             }
             Report::Live { act, index } => {
@@ -108,8 +108,7 @@ impl Run<'_> {
         let (sites, scenario) = (&self.sites, self.scenario);
         // A node in memory has no disk on which the judge could find a hidden message.
         let is_on_disk = |other: usize, number| {
-            scenario.machines[other] == Kind::InMemory
-                || sites[other].disk.has_synced(&marker(number))
+            scenario.machines[other] == Kind::InMemory || has_synced(&sites[other].disk, number)
         };
         self.judge.on_handed_over(place, act, may_leave, is_on_disk);
         if may_leave && self.judge.rehearsal != Some(act) {

@@ -100,8 +100,10 @@ impl Run<'_> {
             ];
             open.push((Guarantee::Candid, self.judge.not_caught_up()));
             open.extend(self.judge.open_acts());
+            open.retain(|it| self.judge.is_in_force(it.0));
             if open.iter().all(|(_, what)| what.is_none()) {
                 open.extend(last(self));
+                open.retain(|it| self.judge.is_in_force(it.0));
             }
             let is_final = self.now() >= deadline || open.iter().all(|(_, what)| what.is_none());
             if is_final && self.scenario.is_lossless() {
@@ -126,7 +128,7 @@ impl Run<'_> {
         open: impl Fn(&Self) -> Option<String>,
     ) -> Option<()> {
         let deadline = self.now() + limit_ms;
-        while let Some(what) = open(self) {
+        while let Some(what) = open(self).filter(|_| self.judge.is_in_force(guarantee)) {
             if self.now() >= deadline {
                 self.judge.check(guarantee, false, || what);
                 return None;

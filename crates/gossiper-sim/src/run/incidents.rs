@@ -7,6 +7,7 @@ use gossiper_core::Instant;
 use super::{Call, Run};
 use crate::guarantee::Guarantee;
 use crate::host::{Faulty, Filled, Input, Machine, Process, Setup, Traffic, flip_a_bit};
+use crate::judge::Exotic;
 use crate::judge::Folder;
 use crate::scenario::{DAY_MS, Incident, What};
 
@@ -48,7 +49,10 @@ impl Run<'_> {
                 self.sites[place].snapshot =
                     snapshot.map(|snapshot| (snapshot, folder, self.judge.now, wall_ms));
             }
-            What::Rollback => self.roll_back(place),
+            What::Rollback => {
+                self.judge.suspend(Exotic::Snapshot);
+                self.roll_back(place);
+            }
             What::Rename => self.rename(place),
             What::Move | What::Drift => {
                 self.stop(place, false);
