@@ -124,9 +124,9 @@ fn failure() {
 #[test]
 fn hybrid() {
     let fast = ("INTERVAL = 1.0", "INTERVAL = 0.3");
-    // In every round, the node forwards its first value again.
+    // In every round, the origin of the first value forwards it again.
     let resend = r#"            for value, (_, hops) in zip(values[:1], arrivals):
-                for neighbor in neighbors:
+                for neighbor in neighbors if hops == 0 else []:
                     send(neighbor, {"type": "broadcast", "message": value, "hops": hops})
             for peer in random"#;
     expect_failures(
