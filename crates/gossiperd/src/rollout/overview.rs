@@ -161,7 +161,7 @@ impl Observed {
             // An agent of version 0.4.1 reports an override as a key that it can't write.
             let failure = report.failure().filter(|it| Some(*it) != report.error_of(OVERRIDE_KEY));
             let (state, reason) = match (failure, &it.held) {
-                _ if report.heartbeats && heartbeat.is_none() => ("dead", None),
+                _ if report.heartbeats && heartbeat.is_none() => ("dead", failure.map(Into::into)),
                 (Some(error), _) => ("failed", Some(error.into())),
                 (_, Some(reason)) => ("held", Some(reason.clone())),
                 _ if lags => ("lagging", None),
@@ -245,7 +245,11 @@ impl Observed {
             overview.stages.iter().flat_map(|it| &it.machines).filter(move |it| it.state == state)
         };
         let is_unhealthy = self.reports.iter().any(|(_, it)| it.rollout.unhealthy.is_some());
+        // Removing the report of such an agent would erase its rejection, and invite an override.
+        let has_died_rejecting =
+            |it: &Machine| it.reason.is_some() && !overview.rejected.is_empty();
         let has_failed = machines("left").next().is_some()
+            || machines("dead").any(has_died_rejecting)
             || machines("failed").next().is_some()
                 && (is_unhealthy || !overview.rejected.is_empty());
         if has_failed {
@@ -268,7 +272,8 @@ impl Observed {
                 ));
             }
         }
-        for Machine { name, .. } in machines("dead").take(REMOVALS_MAX) {
+        let removable = machines("dead").filter(|it| !has_died_rejecting(it));
+        for Machine { name, .. } in removable.take(REMOVALS_MAX) {
             let advice = format!("Start the agent on {name}, or if it is gone for good, remove it");
             remedies.push(Remedy::new(advice, "remove", &[&topic_of_reports(topic), name]));
         }

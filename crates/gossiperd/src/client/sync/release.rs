@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossiper_net::literal;
+use tokio::time::{Instant, timeout_at};
 
 use super::inbox::{change, fetch_history};
 use super::plan::{Change, Changes, release_id};
@@ -47,6 +48,11 @@ pub(crate) async fn override_stages(args: OverrideArgs) -> Result<(), Failure> {
     }
 }
 
+fn forced_command(args: &OverrideArgs) -> String {
+    let flags = [vec!["--force".into()], connection_flags(&args.client)].concat();
+    command("override", &[&args.topic], &flags)
+}
+
 /// Fails if an agent has rejected some of the values, and says how to restore or force them.
 async fn refuse_rejected(
     args: &OverrideArgs,
@@ -54,7 +60,7 @@ async fn refuse_rejected(
     changes: &Changes,
 ) -> Result<(), Failure> {
     let (topic, flags) = (&args.topic, connection_flags(&args.client));
-    let force = command("override", &[topic], &[&["--force".into()], &flags[..]].concat());
+    let force = forced_command(args);
     let rejected = rejected_values(node, topic, changes).await.map_err(|error| {
         format!("nothing is changed, because the agents' reports can't be read: {error}. To go on without them: {force}")
     })?;
@@ -103,13 +109,25 @@ async fn refuse_rejected(
 }
 
 /// Returns the topic's values and removals as an agent sees them, and the values once more for waiting.
+/// Without `--force`, the node must have caught up, because it could otherwise lack a rejection or its repair.
 async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Failure> {
     let first_answer_within = Some(args.client.timeout);
     let options = Options { has_tombstones: true, first_answer_within, ..Options::default() };
     let mut view = View::open(&args.client, vec![literal(&args.topic)], options)?;
     let (mut changes, mut awaited) = (Changes::new(), BTreeMap::new());
+    let mut deadline = None;
     loop {
-        match view.next().await? {
+        let update = match deadline {
+            None => view.next().await,
+            Some(deadline) => timeout_at(deadline, view.next()).await.map_err(|_| {
+                format!(
+                    "nothing is changed, because the node hasn't caught up, and may lack newer values or the agents' \
+                     rejections. Use another node, or release the values of this one: {}",
+                    forced_command(args)
+                )
+            })?,
+        };
+        match update? {
             Update::Set(entry) | Update::Renewed(entry) if entry.key != OVERRIDE_KEY => {
                 changes.insert(entry.key.clone(), change(&entry.json, Some(entry.value.clone())));
                 awaited.insert(entry.key.clone(), Written::new(&entry.key, &entry.json));
@@ -123,10 +141,13 @@ async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Fail
             Update::Damaged { key, .. } => {
                 return Err(format!("{key:?} is damaged at this node: use another one").into());
             }
-            Update::Live => return Ok((changes, awaited.into_values().collect())),
+            Update::Live if args.force => break,
+            Update::Live => _ = deadline.get_or_insert(Instant::now() + args.client.timeout),
+            Update::Currency { is_current: true } => break,
             _ => {}
         }
     }
+    Ok((changes, awaited.into_values().collect()))
 }
 
 fn newest_removal(changes: &Changes) -> u64 {

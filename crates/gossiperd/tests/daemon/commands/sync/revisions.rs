@@ -115,6 +115,48 @@ fn the_person_on_call_sees_what_holds_a_change_and_returns_the_topic() {
 }
 
 #[test]
+fn nobody_is_told_to_remove_the_report_of_a_dead_agent_that_has_rejected_the_topics_values() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let url = format!("--url={}", node.api.url());
+    set(&node, "site", "1");
+    let mut canary = staged(&cluster, &node, "c", &[CANARY[0], CANARY[1], "--dead-after=2s"]);
+    wait_for_agents(&node, "t", 1);
+    wait_until_good(&node);
+    set(&node, "site", "sick");
+    wait_for_state(&node, "canary", "failed", 1);
+    canary.wait_for_file("site", Some("1"));
+    wait_until("the value is rejected", || overview(&node)["rejected"][0]["key"] == "site");
+    canary.kill();
+    wait_for_state(&node, "canary", "dead", 1);
+    let text = stdout(&["rollout", "t", &url], "").join("\n");
+    assert!(text.contains("c: health:") && text.contains("gossiperd rollback t"), "{text}");
+    assert!(!text.contains("gossiperd remove"), "{text}");
+
+    stdout(&["rollback", "t", "--yes", &url], "");
+    let text = stdout(&["rollout", "t", &url], "").join("\n");
+    assert!(text.contains("gossiperd remove t.applied c"), "{text}");
+}
+
+#[test]
+fn an_override_at_an_isolated_node_needs_force() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(2, &[]);
+    let url = format!("--url={}", nodes[0].api.url());
+    set(&nodes[0], "site", "1");
+    nodes[1].kill();
+    wait_until("the node is isolated", || {
+        error_of(&["get", "t", "nothing", &url]).contains("isolated")
+    });
+    wait_until("the override is refused for that reason", || {
+        let error = error_of(&["override", "t", "--timeout=3s", &url]);
+        error.contains("hasn't caught up") && error.contains("t --force")
+    });
+    assert_eq!(nodes[0].api.payloads("t").len(), 1);
+    assert!(run(&["override", "t", "--force", &url], "").status.success());
+}
+
+#[test]
 fn two_good_revisions_outlast_the_retention_and_their_node_but_not_their_topic() {
     let cluster = Cluster::new();
     cluster.write("token", &format!("token {TOKEN}\nadmin >\ntoken reports\nread t.applied\nwrite t.applied\ntoken values\nread t"));
