@@ -50,7 +50,7 @@ def test_a_data_folder_gives_the_same_answers_at_the_same_positions(new, data):
     for _ in range(2):
         node = new.node("a", data=data)
         for path, old in answers.items():
-            # A position may be spelled anew. The old ones are in the paths.
+            # A new release may encode a position differently. The old positions are in the paths.
             old.pop("next", None)
             assert known_part(new.get(path), old) == old, path
         kill(node)

@@ -1,4 +1,4 @@
-// What views save when they fail over or skip renewals, and how they follow new credentials.
+// Tests that views save traffic when they fail over or skip renewals, and follow new credentials.
 
 import assert from "node:assert/strict";
 import { mock } from "node:test";

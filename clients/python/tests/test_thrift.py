@@ -1,4 +1,4 @@
-"""What views save when they fail over or idle, and how they follow new credentials."""
+"""Tests that views save work when they fail over or idle, and follow new credentials."""
 
 import signal
 import threading

@@ -117,7 +117,7 @@ impl Node {
         let may_sync = self.started_at + self.config.gossip_interval <= self.now;
         let gets_no_values = |&peer: &NodeId| match self.peers.speaks(peer) {
             Speaks::Frames => true,
-            // If nobody has answered because the network is slow, each further node with the value
+            // If no peer has answered because the network is slow, each further node with the value
             // would run into the same time-outs. So only those count that the tree has tried.
             Speaks::Unknown => {
                 may_sync && self.overlay.is_computed() && self.links.contains_key(&peer)

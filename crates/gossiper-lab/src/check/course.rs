@@ -127,7 +127,7 @@ pub fn search_tasks(
     Ok(log.finish()?)
 }
 
-/// What to check, and how.
+/// The program under test, and the settings of its check.
 #[derive(Clone, Copy)]
 struct Check<'a> {
     program: &'a Program,
@@ -137,7 +137,7 @@ struct Check<'a> {
     search: Search<'a>,
 }
 
-/// What the samples of a task mean for its search.
+/// Whether the results of a task's samples allow its search to run.
 enum Samples {
     /// The node answers every request, rightly or not, so scenarios can be played.
     Answered,

@@ -49,7 +49,7 @@ pub(super) struct Complaint {
     pub(super) is_addressed: bool,
 }
 
-/// What a [`Failure`] means for the verdict. Only errors leave this module as failures.
+/// The effect of a [`Failure`] on the verdict. Only errors leave this module as failures.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Severity {
     Error,

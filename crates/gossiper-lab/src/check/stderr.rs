@@ -1,11 +1,11 @@
-//! What a check keeps of a node's stderr.
+//! Keeps the last lines of a node's stderr, and a summary of all its lines, for a check.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use crate::traceback::{Detector, Traceback};
 
-/// The lines that are kept, and the wordings that are told apart.
+/// The limit on the number of kept lines, and on the number of distinct wordings.
 const LINES_MAX: usize = 1000;
 /// The bytes that are kept of one line.
 const LINE_BYTES_MAX: usize = 4096;

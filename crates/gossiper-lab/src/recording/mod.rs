@@ -68,7 +68,7 @@ pub struct Head {
     /// The clock of a run of `gossiper check`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock: Option<Clock>,
-    /// What `gossiper check --rerun` needs to play that run again.
+    /// The data that `gossiper check --rerun` needs to repeat the recorded run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rerun: Option<serde_json::Value>,
 }

@@ -90,7 +90,7 @@ impl Escape {
         Self(predicate.into())
     }
 
-    /// The program is in another language, so nobody would expect virtual time.
+    /// The program is in another language, so its author doesn't expect virtual time.
     pub(crate) fn foreign() -> Self {
         Self::new("isn't a Python file")
     }

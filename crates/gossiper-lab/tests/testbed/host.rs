@@ -1,4 +1,4 @@
-//! What the host promises its owner.
+//! Tests the guarantees that the host gives its caller.
 
 use super::*;
 

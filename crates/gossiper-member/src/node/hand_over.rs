@@ -87,7 +87,7 @@ pub struct HandOver {
     open: Vec<(Offset, RumorId)>,
     /// The open messages of the last round that this round hasn't asked about yet.
     earlier: VecDeque<(Offset, RumorId)>,
-    /// What each peer of this round has said about the messages that it lacks.
+    /// Each peer's report, in this round, on the messages that it lacks.
     lacks: BTreeMap<NodeId, Lacks>,
     /// The log's edge in this round, if it has an older peer.
     edge: BTreeMap<RumorId, Arc<str>>,

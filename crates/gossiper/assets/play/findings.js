@@ -1,4 +1,4 @@
-// What stands out at the shown moment. The session finds it, so that the terminal says the same.
+// The findings at the shown moment. The session computes them, so the terminal shows the same ones.
 
 import { focusedValue, state } from "./state.js";
 

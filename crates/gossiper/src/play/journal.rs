@@ -95,12 +95,12 @@ impl Journal {
         }
     }
 
-    /// What stands out at this many microseconds. `focus` is the value of interest.
+    /// The findings at this many microseconds. `focus` is the value of interest.
     pub(super) fn findings(&self, at: u64, focus: Option<&str>) -> Vec<Finding> {
         self.history.findings(at, focus)
     }
 
-    /// What stands out at the end of the recording.
+    /// The findings at the end of the recording.
     pub(super) fn latest_findings(&self) -> Vec<Finding> {
         self.findings(self.now, None)
     }

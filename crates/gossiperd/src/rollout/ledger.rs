@@ -16,7 +16,7 @@ const GOOD_MAX: usize = 2;
 /// Beyond this many stages, those lose their revisions that have been idle for the longest time.
 const STAGES_MAX: usize = 16;
 
-/// What an agent says about its revisions, each with the topic's version.
+/// An agent's report of its revisions, each with the topic's version.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Claim {
@@ -106,7 +106,7 @@ impl Revision {
         good
     }
 
-    /// The newest revision, other than the current one, that all these stages have proven and nobody has undone.
+    /// The newest revision, other than the current one, that all these stages have proven and no writer has undone.
     pub(crate) fn to_return_to(
         all: &[Self],
         current: &SetId,

@@ -91,7 +91,7 @@ impl Remedy {
     }
 }
 
-/// What a node has read about a topic.
+/// A topic's rollout state, as one node has read it.
 pub(crate) struct Observed {
     pub(crate) topic: String,
     /// The values, and the removals that agents have rejected.

@@ -6,7 +6,7 @@ use std::path::Path;
 use gossiper_net::Builder;
 use rustix::process::{Resource, getrlimit};
 
-/// What a node needs whatever it stores: stacks, caches, queues, and the segment that a start reads.
+/// A node's fixed memory overhead: stacks, caches, queues, and the segment that it reads at startup.
 const FIXED_BYTES: u64 = 128_000_000;
 
 /// The stack of each core's thread, and for how many cores [`FIXED_BYTES`] has room.

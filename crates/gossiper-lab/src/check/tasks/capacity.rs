@@ -20,7 +20,7 @@ pub(super) struct Gauge {
     readings: Mutex<Readings>,
 }
 
-/// What a run in virtual time depends on, besides its subject and its scenario. Real time ignores it.
+/// The inputs of a run in virtual time, besides its subject and scenario. Real time ignores them.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(super) struct Terms {
     /// A bit for each rule that was proven broken before the run.

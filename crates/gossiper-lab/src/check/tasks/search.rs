@@ -22,7 +22,7 @@ const SHRINK_COST: u64 = 60_000;
 /// Smaller scenarios that are tried at a time.
 const SHRINK_WIDTH: usize = 6;
 
-/// What the runs of a search have shown. Rules are named by their place in the task's list.
+/// The results of a search's runs. Rules are named by their place in the task's list.
 #[derive(Default)]
 pub(super) struct Evidence {
     /// The rules that are proven broken, each with a seed and a run that shows it.

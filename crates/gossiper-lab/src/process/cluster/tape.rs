@@ -19,7 +19,7 @@ const LINES_MAX: usize = 100;
 /// A longer body or line is cut.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// What the tape has noted about a message.
+/// The tape's metadata for one message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ticket {
     /// The number in the recording.

@@ -31,8 +31,8 @@ const TURN_BYTES_MAX: usize = 64 << 20;
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// The CPU time of one turn.
 const TURN_CPU_MAX: Duration = Duration::from_secs(2);
-/// A node is stuck if it is blocked at this many looks in a row. Where the system doesn't tell what
-/// a process does, a turn may last for the larger number of looks.
+/// A node is stuck if it is blocked at this many looks in a row. If the system doesn't report the
+/// state of a process, a turn may last for the larger number of looks.
 const BLOCKED_LOOKS_MAX: u32 = 6;
 const BLIND_LOOKS_MAX: u32 = 40;
 

@@ -24,7 +24,7 @@ const DRAIN_READS_MAX: usize = (1 << 20) / READ_BYTES_MAX + 1;
 /// See [`Host::wait_with`].
 type Forecaster<'a> = &'a mut dyn FnMut(usize, Instant, Instant) -> Option<Forecast>;
 
-/// What a node has done.
+/// An event of a node's process, such as a printed line or its exit.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Output {
     /// It has printed this line, which has no line end.

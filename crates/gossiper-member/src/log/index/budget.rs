@@ -27,12 +27,12 @@ const SHARE_PARTS: u64 = 8;
 // `tests/memory.rs` compares these sizes with the allocations of a log. They include the allocator's rounding.
 /// A message in the index and in the protocol core.
 const MESSAGE_BYTES: u64 = 85;
-/// What a message takes beyond that if it is a value, a tombstone, an earlier change, or a previous value.
+/// The extra bytes of a message that is a value, a tombstone, an earlier change, or a previous value.
 const VALUE_BYTES: u64 = 150;
 const TOMBSTONE_BYTES: u64 = 52;
 const EARLIER_BYTES: u64 = 30;
 const PREVIOUS_BYTES: u64 = 55;
-/// What a TTL adds to a value.
+/// The extra bytes of a value that has a TTL.
 const TTL_BYTES: u64 = 35;
 /// A topic, and what it takes beyond that if it has messages, keys, or notes about its losses.
 const TOPIC_BYTES: u64 = 250;

@@ -36,7 +36,7 @@ impl Touched {
     }
 }
 
-/// One wait of one subscriber. The log keeps it until it is woken, or nobody else has its `news`.
+/// One wait of one subscriber. The log keeps it until it is woken, or only the log holds its `news`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sleep {
     pub(crate) news: Arc<Notify>,

@@ -405,7 +405,7 @@ impl Index {
             topic: &name,
             now,
             end: *newest,
-            // Without sleepers, as during a start, nobody needs the list.
+            // Only sleepers need the list of changed keys, and there are none during startup.
             touched: if topics.sleepers.is_empty() {
                 Touched::All
             } else {

@@ -1,4 +1,4 @@
-//! What stands out in a trace, up to some moment. The terminal and the page show the same findings.
+//! Finds notable facts in a trace, up to some moment. The terminal and the page show the same findings.
 //!
 //! A finding states a fact, and doesn't judge: `play` doesn't know which task a program solves. A
 //! new kind of finding is a function in [`nodes`], [`messages`], or [`values`], and a line in [`RULES`].
@@ -26,7 +26,7 @@ const REPLY_TIME: f64 = 1000.0;
 const VALUE_CHARS_MAX: usize = 24;
 
 /// The name of each rule, whether the prompt prints its findings unasked, and the rule. The prompt
-/// tells of crashes and of the spread of values in other ways. A traceback may explain all the rest,
+/// reports crashes and the spread of values in other ways. A traceback may explain all the rest,
 /// so it comes first.
 const RULES: [(&str, bool, Rule); 13] = [
     ("crashes", false, nodes::crashes),
@@ -82,7 +82,7 @@ impl Finding {
     }
 }
 
-/// What a rule looks at.
+/// The input of a rule: the trace up to the time `t`.
 struct Moment<'a> {
     history: &'a History,
     nodes: &'a [Node],

@@ -1,4 +1,4 @@
-//! What the agent needs of a file system. `tree.rs` has the real one, and the simulation has one in memory.
+//! The agent's file system interface. `tree.rs` implements it on disk, and the simulation in memory.
 
 use std::io;
 

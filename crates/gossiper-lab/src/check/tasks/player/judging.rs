@@ -14,7 +14,7 @@ const STDERR_LINES: usize = 6;
 /// many times the patience: a minute by default.
 const WAITS_AFTER_FAILURE: u32 = 24;
 
-/// What a run is played for.
+/// The goal of a run, which decides when the run ends.
 #[derive(Clone, Copy, PartialEq)]
 pub(in crate::check::tasks) enum Aim {
     /// The run goes on without the rules that are broken.

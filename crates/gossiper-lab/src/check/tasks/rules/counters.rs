@@ -51,7 +51,7 @@ const WRONG_ANSWERS: usize = 3;
 /// After this many beats without a request, a forward is overdue, and a timer has had its chance.
 const UNASKED_BEATS: u32 = 7;
 
-/// What counts as one timeout.
+/// The unit in which a node counts timeouts.
 #[derive(Clone, Copy, PartialEq)]
 enum Unit {
     Forward,
@@ -237,7 +237,7 @@ fn timeouts_in(trace: &Trace, ledger: &Ledger<'_>, unit: Unit, claims: &[Claim<'
     let mut possible =
         sorted(pushes().filter(|it| it.may_fail).map(|it| (it.earliest, it.push.to)));
     let mut receivers = BTreeSet::new();
-    // A neighbor that has answered meanwhile may fail anew.
+    // A neighbor that has answered meanwhile may time out again.
     let has_answered: BTreeSet<_> =
         pushes().filter(|it| it.acknowledged.is_some()).map(|it| it.push.to).collect();
     possible.retain(|(_, to)| {

@@ -88,7 +88,7 @@ impl Rule {
         }]
     }
 
-    /// What the rule does, as a sentence without its period.
+    /// Describes the rule's effect, as a sentence without its period.
     pub fn describe(&self, names: &[String]) -> String {
         let of = |side, is_in| text::names(&side_of(side, is_in, names));
         let by_chance =

@@ -6,7 +6,7 @@ use super::NOTICES_MAX;
 use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 
-/// Who gets a broad notice, and for how long.
+/// The topics that a broad notice applies to, and for how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Scope {
     /// The topics of the log's [crowd](super::Losses::crowd).

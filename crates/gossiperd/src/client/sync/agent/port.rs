@@ -25,7 +25,7 @@ pub(in crate::client::sync) enum Hook {
     Health,
 }
 
-/// What the agent waits for. The [`Reply`] has the same name.
+/// An operation whose result the agent waits for. The [`Reply`] has the same name.
 pub(in crate::client::sync) enum Request {
     /// A step is over. The next one begins after a change, or after the output's pause.
     Step(Box<Output>),
@@ -52,7 +52,7 @@ pub(in crate::client::sync) enum Reply {
     Stop,
 }
 
-/// What the cluster knows about the agent's stage.
+/// The cluster's record of the agent's stage.
 #[derive(Default)]
 pub(in crate::client::sync) struct StageRecord {
     /// Its good revisions with their versions, newest first.

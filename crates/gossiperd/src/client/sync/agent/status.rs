@@ -1,4 +1,4 @@
-//! What an agent tells the cluster after a step.
+//! The status that an agent reports to the cluster after a step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -118,7 +118,7 @@ impl Status {
         rounded(&self.heartbeat) != rounded(sent) || time(&self.heartbeat) < time(sent)
     }
 
-    /// What the agent must leave behind before it deregisters.
+    /// The records of its rejections that the agent must store before it deregisters.
     pub(crate) fn departures(&self, agent: &str) -> Vec<Departure> {
         let report::Rollout { stage: Some(stage), rejections, .. } = &self.report.rollout else {
             return Vec::new();

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::Records;
 use crate::client::sync::stage::SetId;
 
-/// For a larger change, listing all files anew is cheaper than moving the list for each.
+/// If more files change, rebuilding the manifest is cheaper than splicing in each entry.
 const SPLICES_MAX: usize = 32;
 
 /// Keys, with the hashes of their new files. `None` removes a file.

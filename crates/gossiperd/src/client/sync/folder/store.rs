@@ -1,7 +1,7 @@
 //! Keeps the [`State`] on disk.
 //!
 //! The file is one JSON object at every moment, because that is all that releases up to 0.5.0 read, and each change
-//! replaces it atomically. For a large folder, writing it anew would cost megabytes. So that has a spare file with
+//! replaces it atomically. For a large folder, a full rewrite would cost megabytes, so there is a spare file with
 //! the same contents. A change updates the spare file in place, and then the two files swap their names:
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //! ```
 //!
 //! New entries go into the spaces at the end of each list, and of two entries for a key, every release takes the
-//! later one. The small rest of the object is written each time. When a list is full, both files are written anew.
+//! later one. The small rest of the object is written each time. When a list is full, both files are rewritten.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -88,7 +88,7 @@ impl Layout {
             .concat()
     }
 
-    /// What the spare file needs to have the state after an edit, unless that doesn't fit.
+    /// The patches that bring the spare file to the state after `edit`, or `None` if they don't fit.
     fn patches(&mut self, state: &State, edit: &Edit) -> Option<Vec<Patch>> {
         let records = edit.records.iter().map(|(key, it)| Some((key, it.as_ref()?)));
         let records = records.collect::<Option<BTreeMap<_, _>>>()?;

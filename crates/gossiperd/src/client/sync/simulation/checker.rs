@@ -14,10 +14,10 @@ use super::{Files, Judged, SOAK, START_GRACE};
 const RELOAD_FAILS: u64 = 20;
 /// After a file is written again, the reload and the pause after it take at most this long.
 const REPAIR: u64 = 6;
-/// What an agent must do, it does within this many steps.
+/// An agent must take a required action within this many steps.
 const STEPS: u32 = 4;
 
-/// What is known about the agent's present process.
+/// The checker's state for the agent's current process.
 #[derive(Default)]
 struct Run {
     /// The topic as the agent has got it, how many revisions it has had, the number of that upload, and whether

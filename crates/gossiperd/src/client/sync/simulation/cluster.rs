@@ -13,7 +13,7 @@ use crate::client::sync::report::Stamp;
 use crate::client::sync::stage::{Roster, SetId};
 use crate::rollout::{Claim, Ledger, Revision};
 
-/// What a machine can see.
+/// The state of the cluster that a machine can see.
 #[derive(Clone, Default)]
 pub(super) struct Shared {
     pub(super) changes: Changes,

@@ -1,10 +1,10 @@
-//! What has really happened, for the checkers of all machines. No agent sees it.
+//! The simulation's ground truth, for the checkers of all machines. No agent sees it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Files, STAGES};
 
-/// What has happened anywhere.
+/// The outcomes of revisions, across all machines.
 #[derive(Default)]
 pub(super) struct Facts {
     /// The topic has had these before it returned to another revision.

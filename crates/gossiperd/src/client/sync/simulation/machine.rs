@@ -43,7 +43,7 @@ struct Process {
     /// The last upload that it has got. There is none until it has reached a node.
     uploads: Option<usize>,
     peers: (Option<u64>, Arc<Peers>),
-    /// What it has sent.
+    /// The last heartbeat and claim that the process has sent.
     heartbeat: Option<Heartbeat>,
     claim: Option<Claim>,
     /// How many of its next questions no node answers.

@@ -1,4 +1,4 @@
-//! What the reports and heartbeats of a topic's agents say about its stages.
+//! Derives the state of a topic's stages from the reports and heartbeats of its agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +85,7 @@ pub(crate) struct Witnesses {
     pub(crate) departures: Vec<Departure>,
 }
 
-/// What one agent needs to know about the others.
+/// One agent's view of the topic's other agents.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Peers {
     /// A node has sent all of this, although it may not have caught up.

@@ -71,7 +71,8 @@ pub(crate) struct Trial {
     streak: Option<(Duration, Duration)>,
     /// The last probe of this revision has passed.
     runs_well: bool,
-    /// This process has seen the service fail, and not recover. What an earlier one saw may have been a shutdown.
+    /// This process has seen the service fail, and not recover. A failure that an earlier process
+    /// saw may have been a shutdown.
     is_failing: bool,
     /// Until then, or until the service first works, failures only mean that it is starting.
     starts_until: Duration,

@@ -38,7 +38,7 @@ impl Returns {
 }
 
 impl Trial {
-    /// Whether this is one of the machine's good revisions, and nobody has undone it.
+    /// Whether this is one of the machine's good revisions, and no writer has undone it.
     pub(crate) fn is_return(&self, set: &SetId) -> bool {
         self.good_revision(set).is_some()
     }
