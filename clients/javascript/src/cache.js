@@ -20,6 +20,8 @@ const ABANDONED = 3_600_000;
 
 /** Its methods only warn of a failure, because a view also works without it. */
 export class Cache {
+  /** The CPU time that the last `save` spent on decoding and encoding, in milliseconds. */
+  cost = 0;
   #file;
   #topic;
   #prefix;
@@ -68,19 +70,11 @@ export class Cache {
 
   /** Returns whether it has succeeded. @param {Memory} ours */
   async save(ours) {
+    this.cost = 0;
     const theirs = await this.#read().catch(() => undefined);
-    const { records, position, currentAt, members, cluster } = theirs ? merged(ours, theirs) : ours;
     try {
-      const body = JSON.stringify({
-        topic: this.#topic,
-        prefix: this.#prefix,
-        position,
-        current_at_ms: currentAt,
-        members,
-        cluster,
-        keys: [...records.values()].map(jsonOf),
-      });
-      await this.#replace(`{"sha256":"${this.#digest(body)}","view":${body}}\n`);
+      const content = this.#timed(() => this.#encode(theirs ? merged(ours, theirs) : ours));
+      await this.#replace(content);
       this.#hasWarned = false;
       return true;
     } catch (/** @type {any} */ error) {
@@ -94,7 +88,40 @@ export class Cache {
   /** @returns {Promise<Memory>} */
   async #read() {
     await this.#mode();
-    const [, digest, body] = FRAME.exec(await this.#node.fs.readFile(this.#file, "utf8")) ?? [];
+    const content = await this.#node.fs.readFile(this.#file, "utf8");
+    return this.#timed(() => this.#decode(content));
+  }
+
+  /**
+   * Adds the CPU time of synchronous work to `cost`.
+   * @template T @param {() => T} work
+   */
+  #timed(work) {
+    const { process } = /** @type {any} */ (globalThis);
+    const before = process.cpuUsage();
+    const result = work();
+    const { user, system } = process.cpuUsage(before);
+    this.cost += (user + system) / 1000;
+    return result;
+  }
+
+  /** @param {Memory} memory */
+  #encode({ records, position, currentAt, members, cluster }) {
+    const body = JSON.stringify({
+      topic: this.#topic,
+      prefix: this.#prefix,
+      position,
+      current_at_ms: currentAt,
+      members,
+      cluster,
+      keys: [...records.values()].map(jsonOf),
+    });
+    return `{"sha256":"${this.#digest(body)}","view":${body}}\n`;
+  }
+
+  /** @param {string} content @returns {Memory} */
+  #decode(content) {
+    const [, digest, body] = FRAME.exec(content) ?? [];
     if (!body || this.#digest(body) !== digest) throw new Error("it is damaged, or was edited");
     const view = JSON.parse(body);
     const { topic, prefix, position, current_at_ms: currentAt, members, cluster = [], keys } = view;

@@ -296,10 +296,11 @@ export class View {
       this.#nextRefresh = began + Math.max(1000, REFRESH_SHARE * ttl);
     }
     return (this.#saving = this.#cache?.save(this.#replica.memory).then((isSaved) => {
-      const now = performance.now();
       this.#isSaved &&= isSaved;
-      // A large view spends at most a tenth of its time on the file.
-      this.#nextSave = now + Math.max(isSaved ? SAVE_PAUSE : SILENCE, 9 * (now - began));
+      // A large view spends at most a tenth of a core on the file. Waiting for the disk or for other
+      // views doesn't count, or a stall of one second would delay the next write by nine more.
+      const rest = 9 * (this.#cache?.cost ?? 0);
+      this.#nextSave = performance.now() + Math.max(isSaved ? SAVE_PAUSE : SILENCE, rest);
       this.#saving = undefined;
     }));
   }

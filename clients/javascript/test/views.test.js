@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { mock } from "node:test";
 import { UnavailableError } from "gossiper";
 import { Cache } from "../src/cache.js";
 import { take, test, waitUntil } from "./cluster.js";
@@ -130,6 +131,28 @@ test("a view starts from its cache without a node", async (cluster) => {
   await cached.close();
   await node.kill();
   assert.deepEqual([...(await topic.view({ cache })).keys()], ["k"]);
+});
+
+test("a wait for the disk doesn't postpone the next write of the cache", async (cluster) => {
+  const [now, { save }] = [performance.now.bind(performance), Cache.prototype];
+  let waited = 0;
+  cluster.cleanups.push(() => mock.restoreAll());
+  mock.method(performance, "now", () => now() + waited);
+  mock.method(Cache.prototype, "save", function (memory) {
+    const saving = save.call(this, memory);
+    // By the clock, the first write takes an hour.
+    waited = 3_600_000;
+    return saving;
+  });
+  const [node, cache] = [await cluster.node(), `${cluster.folder}/flags.json`];
+  const topic = cluster.client(node).topic("t");
+  await topic.set("k", "withdrawn");
+  const view = await topic.view({ cache });
+  assert.match(readFileSync(cache, "utf8"), /withdrawn/);
+  await topic.remove("k");
+  await waitUntil(() => !view.has("k"));
+  await node.kill();
+  await waitUntil(() => !readFileSync(cache, "utf8").includes("withdrawn"));
 });
 
 test("a damaged or foreign cache is never believed", async (cluster) => {

@@ -4,6 +4,8 @@ import asyncio
 import os
 import queue
 import signal
+import time
+from types import SimpleNamespace
 
 import pytest
 from cluster import NEWEST, http, wait_until
@@ -149,6 +151,27 @@ def test_a_view_starts_from_its_cache_without_a_node(cluster):
         wait_until(lambda: cached.is_current and list(cached) == ["k"])
     node.kill()
     assert list(topic.view(cache=cache)) == ["k"]
+
+
+def test_a_wait_for_the_disk_does_not_postpone_the_next_write_of_the_cache(cluster, monkeypatch):
+    clock, save = SimpleNamespace(**vars(time)), Cache.save
+
+    def save_slowly(self, memory):
+        # By the clock, the first write takes an hour.
+        clock.monotonic = lambda: time.monotonic() + 3600
+        return save(self, memory)
+
+    monkeypatch.setattr("gossiper._follower.time", clock)
+    monkeypatch.setattr(Cache, "save", save_slowly)
+    node, cache = cluster.node(), cluster.folder / "flags.json"
+    topic = cluster.client(node).topic("t")
+    topic.set("k", "withdrawn")
+    with topic.view(cache=cache) as view:
+        assert "withdrawn" in cache.read_text()
+        topic.remove("k")
+        wait_until(lambda: "k" not in view)
+        node.kill()
+        wait_until(lambda: "withdrawn" not in cache.read_text())
 
 
 def test_a_damaged_or_foreign_cache_is_never_believed(cluster, caplog):

@@ -209,11 +209,16 @@ class Follower:
         if not self._replica.renewals:
             ttls = (it.change.ttl or math.inf for it in memory.records.values())
             self._next_refresh = began + max(1, REFRESH_SHARE * min(ttls, default=math.inf))
+
+        def save() -> tuple[bool, float]:
+            before = time.thread_time()
+            return cache.save(memory), time.thread_time() - before
+
         is_saved = False
         try:
-            is_saved = await in_thread(lambda: cache.save(memory))
+            is_saved, cost = await in_thread(save)
         finally:
             self._is_saved &= is_saved
-        # A large view spends at most a tenth of its time on the file.
-        now = time.monotonic()
-        self._next_save = now + max(SAVE_PAUSE if is_saved else SILENCE, 9 * (now - began))
+        # A large view spends at most a tenth of a core on the file. Waiting for the disk doesn't
+        # count, or a stall of one second would delay the next write by nine more.
+        self._next_save = time.monotonic() + max(SAVE_PAUSE if is_saved else SILENCE, 9 * cost)
