@@ -145,7 +145,8 @@ impl Judge<'_> {
             let it = &self.published[earlier];
             (it.by, it.era) == (message.by, message.era)
                 && it.is_acknowledged
-                && !(it.may_repeat || !it.twins.is_empty())
+                && !it.may_repeat
+                && it.twins.is_empty()
                 && !seen.numbers.contains(&earlier)
                 && !seen.passed.contains(&earlier)
                 && seen.truncated_at.is_none_or(|at| at < it.at)
