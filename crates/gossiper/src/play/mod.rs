@@ -99,6 +99,7 @@ pub(crate) struct PlayArgs {
 
     /// Also admit a browser that reaches that port through a forward at this address, such as
     /// https://lab.example.org
+    #[allow(rustdoc::bare_urls, reason = "the help shows this address as it is")]
     #[arg(long, value_name = "URL", requires = "web")]
     web_origin: Option<web::Origin>,
 

@@ -60,6 +60,7 @@ pub(crate) struct SimArgs {
     ///   [[faults]]
     ///   name = "hub"
     ///   crash = "hub@1s"
+    #[allow(rustdoc::broken_intra_doc_links, reason = "the help shows this TOML as it is")]
     #[arg(
         verbatim_doc_comment,
         value_name = "PLAN.toml",
