@@ -36,8 +36,8 @@ const PREVIOUS_BYTES: u64 = 55;
 const TTL_BYTES: u64 = 35;
 /// A topic, and what it takes beyond that if it has messages, keys, or notes about its losses.
 const TOPIC_BYTES: u64 = 250;
-const TIMELINE_BYTES: u64 = 350;
-const KEYS_BYTES: u64 = 350;
+const TIMELINE_BYTES: u64 = 320;
+const KEYS_BYTES: u64 = 290;
 const NOTES_BYTES: u64 = 250;
 
 /// The memory of a node's index.

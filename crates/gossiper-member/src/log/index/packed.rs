@@ -24,8 +24,11 @@ struct Filled<C> {
     len: usize,
 }
 
+/// The entries of a chunk. A single one takes no allocation of its own, because many topics have only one key.
+type List<T> = SmallVec<[T; 1]>;
+
 /// A [`Packed`] map whose values contain their keys.
-pub(crate) type PackedSet<T> = Packed<Vec<T>>;
+pub(crate) type PackedSet<T> = Packed<List<T>>;
 /// A [`Packed`] map from names to values.
 pub(crate) type PackedNames<V> = Packed<Named<V>>;
 
@@ -252,14 +255,14 @@ fn step(len: usize) -> usize {
     len / 64 + 1
 }
 
-fn insert_tightly<T>(list: &mut Vec<T>, at: usize, value: T) {
+fn insert_tightly<T>(list: &mut List<T>, at: usize, value: T) {
     if list.len() == list.capacity() {
         list.reserve_exact(step(list.len()));
     }
     list.insert(at, value);
 }
 
-fn remove_tightly<T>(list: &mut Vec<T>, at: usize) -> T {
+fn remove_tightly<T>(list: &mut List<T>, at: usize) -> T {
     let value = list.remove(at);
     if list.capacity() - list.len() > 2 * step(list.len()) {
         list.shrink_to_fit();
@@ -267,18 +270,19 @@ fn remove_tightly<T>(list: &mut Vec<T>, at: usize) -> T {
     value
 }
 
-fn split_tightly<T>(list: &mut Vec<T>, at: usize) -> Vec<T> {
-    let next = list.split_off(at);
+fn split_tightly<T>(list: &mut List<T>, at: usize) -> List<T> {
+    let mut next = List::with_capacity(list.len() - at);
+    next.extend(list.drain(at..));
     list.shrink_to_fit();
     next
 }
 
-fn join_tightly<T>(list: &mut Vec<T>, next: Vec<T>) {
+fn join_tightly<T>(list: &mut List<T>, next: List<T>) {
     list.reserve_exact(next.len());
     list.extend(next);
 }
 
-impl<T: Keyed> Chunk for Vec<T> {
+impl<T: Keyed> Chunk for List<T> {
     type Key = T::Key;
     type Value = T;
 
@@ -316,13 +320,13 @@ impl<T: Keyed> Chunk for Vec<T> {
 pub(crate) struct Named<V> {
     names: String,
     /// Where each name ends.
-    ends: Vec<u32>,
-    values: Vec<V>,
+    ends: List<u32>,
+    values: List<V>,
 }
 
 impl<V> Default for Named<V> {
     fn default() -> Self {
-        Self { names: String::new(), ends: Vec::new(), values: Vec::new() }
+        Self { names: String::new(), ends: List::new(), values: List::new() }
     }
 }
 

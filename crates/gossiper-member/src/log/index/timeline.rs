@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 use std::mem;
 use std::ops::Bound::Excluded;
 
+use smallvec::SmallVec;
+
 use super::age::Second;
 use super::messages::OVERHEAD_BYTES;
 use super::packed::{Keyed, PackedSet};
@@ -202,7 +204,7 @@ pub(crate) struct Front {
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     /// There is only one, unless old messages have arrived after newer ones, as after a partition.
-    runs: Vec<VecDeque<Item>>,
+    runs: SmallVec<[VecDeque<Item>; 1]>,
     passed: PackedSet<Item>,
     sums: Sums,
 }

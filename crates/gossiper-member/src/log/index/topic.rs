@@ -22,7 +22,6 @@ use crate::format::meaning::{Attempt, Meaning};
 use crate::format::record::Lifetime;
 use crate::model::bugs::Bug;
 use crate::model::numbers::Position;
-use crate::model::ranges::Ranges;
 use crate::model::retention::Retention;
 use crate::model::time::{LogTime, WallTime};
 
@@ -74,7 +73,7 @@ pub(crate) struct Topic {
 struct Contents {
     timeline: Timeline,
     /// See [`Topic::passed_ranges`]. Invariant: no range has a message of a run.
-    passed: Ranges,
+    passed: Box<[(u64, u64)]>,
     short_lived: Option<Box<Timeline>>,
     /// When the topic may forget its discarded messages, because the TTLs of all have ended.
     ///
