@@ -11,7 +11,7 @@ pub enum Effect {
     SpareNotice,
     /// A watcher that reconnects hears again that a key has ended.
     RepeatedEnd,
-    /// A node can't leave a healed cluster in which limits have removed messages, or whose links are narrow.
+    /// A node can't leave a healed cluster in which limits have removed messages.
     RefusedLeave,
     /// A restart would move the end of a TTL by more than three seconds, or drop a notice about short-lived messages.
     Redated,

@@ -1,6 +1,9 @@
 //! Whether a node is leaving.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+
+use gossiper_core::NodeId;
 
 use crate::format::packet::Custody;
 
@@ -14,25 +17,33 @@ pub struct Leaving;
 #[derive(Clone, Debug)]
 pub struct Departure(Arc<Attempt>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Attempt {
     refuses_writes: bool,
     /// How many messages had arrived when the node heard of the attempt, and how it keeps them. It may have confirmed
     /// any of them.
     holdings: OnceLock<(usize, Custody)>,
+    /// The peers that have sent a frame since [`Departure::take_heard`] last asked about them.
+    heard: Mutex<BTreeSet<NodeId>>,
+}
+
+impl Attempt {
+    fn heard(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Departure {
     /// The node confirms nothing to its clients, to a peer's clients, or to a peer that is leaving, too.
     #[must_use]
     pub fn refusing_writes() -> Self {
-        Self(Arc::new(Attempt { refuses_writes: true, holdings: OnceLock::new() }))
+        Self(Arc::new(Attempt { refuses_writes: true, ..Attempt::default() }))
     }
 
     /// The node only stops confirming messages to a peer that is leaving. The application must stop its publishers.
     #[must_use]
     pub fn accepting_writes() -> Self {
-        Self(Arc::new(Attempt { refuses_writes: false, holdings: OnceLock::new() }))
+        Self(Arc::default())
     }
 
     pub(super) fn refuses_writes(&self) -> bool {
@@ -48,6 +59,11 @@ impl Departure {
     pub(super) fn trusts(&self, peer: Custody) -> bool {
         self.0.holdings.get().is_some_and(|&(_, own)| peer >= own)
     }
+
+    /// Whether a peer has sent a frame since the last call for that peer.
+    pub(super) fn take_heard(&self, peer: NodeId) -> bool {
+        self.0.heard().remove(&peer)
+    }
 }
 
 /// The node's side of the attempts. There can be several, for example if an operator repeats the command.
@@ -59,6 +75,12 @@ impl Departures {
         self.0.retain(|attempt| attempt.strong_count() > 0);
         self.0.push(Arc::downgrade(&departure.0));
         departure.0.holdings.get_or_init(|| (arrived, custody));
+    }
+
+    pub(super) fn on_frame(&self, from: NodeId) {
+        for attempt in self.0.iter().filter_map(Weak::upgrade) {
+            attempt.heard().insert(from);
+        }
     }
 
     pub(super) fn is_leaving(&self) -> bool {

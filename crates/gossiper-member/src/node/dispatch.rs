@@ -316,6 +316,7 @@ impl Node {
         self.repair.on_frame(cx, &frame, &records);
         self.catch_ups.on_frame(cx, from, &frame);
         self.frames.on_frame(cx, from, &frame);
+        cx.departures.on_frame(from);
         self.values.on_count(cx, from, frame.summary.count);
 
         let forgotten = mem::take(&mut frame.forgotten);

@@ -21,6 +21,9 @@ const SETTLES_IN: Duration = Duration::from_millis(2_500);
 /// How many peers the first round of a pass asks. They usually suffice, and asking all members of a large cluster in turn
 /// about a message at the edge of its topic can take longer than the host waits.
 const FIRST_PEERS: usize = 3;
+/// The longest wait for an answer. A peer's [full queue](crate::cluster::links::QUEUE_BYTES_MAX) takes about as long to
+/// drain at 250 kbit/s.
+const ANSWERS_IN_MAX: Duration = Duration::from_secs(640);
 /// How many topics a question names.
 const TOPICS_MAX: usize = 1_000;
 
@@ -70,6 +73,9 @@ pub struct HandOver {
     now: Instant,
     began: Instant,
     progressed: Instant,
+    /// When the present question was asked, and how long the host waits for its answer.
+    asked: Instant,
+    answers_in: Duration,
     pass: Pass,
     /// The peers whose answers count, and that have answered every question of this round.
     peers: Vec<NodeId>,
@@ -157,6 +163,8 @@ impl HandOver {
             now,
             began: now,
             progressed: now,
+            asked: now,
+            answers_in: Self::ANSWERS_IN,
             pass: Pass::First,
             peers: Vec::new(),
             unhelpful: Vec::new(),
@@ -198,20 +206,22 @@ impl HandOver {
         self.next_part()
     }
 
-    /// How long the host waits for the answer to the present question. On a narrow link, a question can queue behind
-    /// messages for many seconds. So the node gives up on a peer early only if it can ask another one.
+    /// How long the host waits for the answer to the present question.
+    ///
+    /// On a narrow link, a question or its answer can queue behind messages for minutes. So if a peer sends frames, but
+    /// no answer in time, the wait doubles, and the patience begins again.
     #[must_use]
     pub fn answers_in(&self) -> Duration {
-        match self.peers.len() {
-            1 => self.patience.clamp(Self::ANSWERS_IN, Self::PATIENCE),
-            _ => Self::ANSWERS_IN,
-        }
+        self.answers_in
     }
 
     /// Takes the answer to [`HandOverStep::Ask`], or `None` if the peer hasn't answered in time.
     pub fn on_answer(&mut self, answer: Option<Audited>, now: Instant) -> HandOverStep {
         self.now = now;
         self.has_answer |= answer.is_some();
+        if answer.is_none() && self.is_queued() {
+            (self.answers_in, self.progressed) = (2 * self.answers_in, now);
+        }
         let answer = answer.filter(|it| it.custody.is_none_or(|peer| self.departure.trusts(peer)));
         match (mem::replace(&mut self.asking, Asking::Nothing), answer) {
             (Asking::Messages { peer, mut part, is_last }, Some(answer)) => {
@@ -252,7 +262,7 @@ impl HandOver {
     pub fn confirm(&mut self) -> HandOverStep {
         let (pass, unhelpful) = (self.pass, mem::take(&mut self.unhelpful));
         let next = Self::new(self.log.clone(), self.departure.clone(), self.patience, self.now);
-        *self = Self { pass: Pass::Second, unhelpful, ..next };
+        *self = Self { pass: Pass::Second, unhelpful, answers_in: self.answers_in, ..next };
         match pass {
             Pass::First => HandOverStep::Recheck(SETTLES_IN),
             Pass::Second => HandOverStep::Done,
@@ -263,6 +273,22 @@ impl HandOver {
     #[must_use]
     pub fn missing(&self) -> Option<usize> {
         self.missing
+    }
+
+    /// Whether the present question has timed out only because its link is busy.
+    fn is_queued(&self) -> bool {
+        let (Asking::Messages { peer, .. } | Asking::Limits { peer, .. }) = self.asking else {
+            return false;
+        };
+        self.now - self.asked >= self.answers_in
+            && self.answers_in < ANSWERS_IN_MAX
+            && self.departure.take_heard(self.peers[peer])
+    }
+
+    fn ask(&mut self, peer: NodeId, ids: Vec<RumorId>, topics: Vec<String>) -> HandOverStep {
+        self.asked = self.now;
+        self.departure.take_heard(peer);
+        HandOverStep::Ask { peer, ids, topics }
     }
 
     fn pass_over(&mut self, peer: usize) {
@@ -297,7 +323,7 @@ impl HandOver {
         if peer < self.peers.len() && !part.is_empty() {
             let ids = part.iter().map(|&(_, id)| id).collect();
             self.asking = Asking::Messages { peer, part, is_last };
-            return HandOverStep::Ask { peer: self.peers[peer], ids, topics: Vec::new() };
+            return self.ask(self.peers[peer], ids, Vec::new());
         }
         self.open.extend(part);
         if is_last { self.ask_about_removals() } else { self.next_part() }
@@ -348,7 +374,7 @@ impl HandOver {
         let Some(&number) = self.peers.get(peer) else { return self.retry() };
         let topics = part.iter().map(|it| it.topic.to_string()).collect();
         self.asking = Asking::Limits { peer, part, rest };
-        HandOverStep::Ask { peer: number, ids: Vec::new(), topics }
+        self.ask(number, Vec::new(), topics)
     }
 
     /// Takes the messages out of `part` that a peer has removed under limits that are no lower.

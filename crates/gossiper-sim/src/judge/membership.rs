@@ -27,8 +27,8 @@ impl Judge<'_> {
                 && !self.scenario.is_exotic()
                 && self.has_successor(machine, self.acts[act].at);
             let what = || format!("machine {machine} can't leave a healthy cluster");
-            // Otherwise, no peer may account for a removal, or a question may queue for longer than the patience.
-            if self.scenario.is_lossless() && self.scenario.bandwidth_kbit.is_none() {
+            // Otherwise, no peer may account for a removal.
+            if self.scenario.is_lossless() {
                 return self.check(Guarantee::HandedOver, !is_healthy, what);
             }
             return self.count(Guarantee::HandedOver, Effect::RefusedLeave, !is_healthy, what);

@@ -287,14 +287,38 @@ fn messages_that_expire_at_the_leaving_node_are_progress() {
     }
 }
 
+/// The outcome and the seconds of a hand-over to one peer whose answers take `delay`.
+fn leave_behind_a_queue(delay: Duration, sends_frames: bool) -> (HandOverStep, u64) {
+    let (writer, departure) = (three_messages(), Departure::refusing_writes());
+    let (mut departures, began) = (Departures::default(), now().at);
+    departures.begin(&departure, 3, Custody::Disk);
+    let mut hand_over = HandOver::new(writer.log().clone(), departure, HandOver::PATIENCE, began);
+    let (mut at, mut step) = (began, HandOverStep::Retry(Duration::ZERO));
+    loop {
+        step = match step {
+            HandOverStep::Retry(pause) | HandOverStep::Recheck(pause) => {
+                at += pause;
+                hand_over.begin(vec![NodeId(2)], at)
+            }
+            HandOverStep::Ask { .. } => {
+                departures.on_frame(NodeId(if sends_frames { 2 } else { 3 }));
+                let wait = hand_over.answers_in();
+                at += delay.min(wait);
+                hand_over.on_answer((delay < wait).then(|| lacks(&[])), at)
+            }
+            end => return (end, (at - began).as_secs()),
+        };
+    }
+}
+
 #[test]
-fn the_last_peer_that_is_left_may_take_long_to_answer() {
-    let writer = three_messages();
-    let mut hand_over = leaving(&writer);
-    hand_over.begin(vec![NodeId(2), NodeId(3)], now().at);
-    assert_eq!(hand_over.answers_in(), HandOver::ANSWERS_IN);
-    assert_eq!(hand_over.on_answer(None, now().at), ask(3, &[1, 2, 3]));
-    assert_eq!(hand_over.answers_in(), HandOver::PATIENCE);
+fn a_question_may_queue_for_minutes_while_the_peer_sends_frames() {
+    for seconds in [1, 6, 21, 100, 540] {
+        let (end, took) = leave_behind_a_queue(Duration::from_secs(seconds), true);
+        assert!(end == HandOverStep::Done && took <= 5 * seconds, "{seconds} s: {end:?}, {took} s");
+    }
+    assert_eq!(leave_behind_a_queue(Duration::MAX, false), (HandOverStep::Stuck, 20));
+    assert_eq!(leave_behind_a_queue(Duration::MAX, true).0, HandOverStep::Stuck);
 }
 
 #[test]
