@@ -56,6 +56,68 @@ say(len({time.time() for _ in range(1000)}))";
 }
 
 #[test]
+fn nodes_that_get_a_line_at_the_same_time_read_different_clocks() {
+    let script = Script::new("input(); say(time.time_ns())");
+    for program in script.programs(Clock::Virtual) {
+        let mut host = Host::new(program, 9, 1).unwrap();
+        (0..9).for_each(|node| host.start(node, None).unwrap());
+        pass(&mut host, Duration::from_secs(1)).unwrap();
+        (0..9).for_each(|node| host.write(node, b"now"));
+        let trace = pass(&mut host, Duration::from_secs(1)).unwrap();
+        let readings = trace.iter().filter_map(|(_, text)| text.parse::<u64>().ok());
+        assert_eq!(std::collections::BTreeSet::from_iter(readings).len(), 9, "{trace:?}");
+    }
+}
+
+#[test]
+fn deadlines_of_different_turns_do_not_tie() {
+    let source = "
+deadlines = set()
+for delay in range(50, 0, -1):
+    deadlines.add(time.monotonic_ns() + delay * 10_100_000); time.sleep(0.01)
+say(len(deadlines))";
+    assert_plays(source, "0 50, 0 exit code 0");
+}
+
+#[test]
+fn a_short_sleep_takes_a_millisecond_and_a_spin_lets_other_threads_run() {
+    let source = "
+for _ in range(1000): time.sleep(0.00001)
+say('slept')
+got = threading.Event()
+threading.Thread(target=lambda: input() and got.set()).start()
+time.sleep(8.85); start = time.time()
+while not got.is_set() and time.time() - start < 0.15: pass
+say(got.is_set())";
+    assert_plays(source, "1 slept, 10 True, 10 exit code 0");
+}
+
+#[test]
+fn calls_that_do_not_block_raise_the_usual_errors() {
+    let source = "
+import errno
+os.set_blocking(0, False)
+try: os.read(0, 9)
+except OSError as error: say(error.errno == errno.EAGAIN)
+try: queue.SimpleQueue().get(False, 0.1)
+except queue.Empty: say('empty')";
+    assert_plays(source, "0 True, 0 empty, 0 exit code 0");
+}
+
+#[test]
+fn as_completed_does_not_follow_the_addresses_of_futures() {
+    let source = "
+import asyncio, concurrent.futures as futures
+async def echo(it): return it
+async def main(): say(*[await it for it in asyncio.as_completed(map(echo, range(7)))])
+asyncio.run(main())
+done = [futures.Future() for _ in range(7)]
+for number, it in enumerate(done): it.set_result(number)
+say(*sorted(range(7), key=lambda at: hash(done[at])), len(list(futures.as_completed(done))))";
+    assert_plays(source, "0 0 1 2 3 4 5 6, 0 0 1 2 3 4 5 6 7, 0 exit code 0");
+}
+
+#[test]
 fn every_way_to_read_stdin_gets_the_lines_and_the_end() {
     for source in [
         "for line in sys.stdin: say(line.strip())",

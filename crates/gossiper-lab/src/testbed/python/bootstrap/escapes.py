@@ -39,6 +39,8 @@ def audit(event: str, arguments: tuple[Any, ...]) -> None:
             SCHEDULER.escape("opens stdin a second time")
         if file in ("/dev/random", "/dev/urandom"):
             SCHEDULER.escape(f"reads {file}")
+    elif event == "fcntl.ioctl" and arguments[0] == 0:
+        SCHEDULER.escape("calls fcntl.ioctl on stdin")
     elif event == "import":
         name, file = arguments[:2]
         if name == "_multiprocessing":

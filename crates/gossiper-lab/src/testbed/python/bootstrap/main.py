@@ -116,6 +116,7 @@ def main(early_modules: set[str]) -> NoReturn:
     for word, name in SHARED_MODULES.items():
         if word.encode() in source:
             __import__(name)
+    threads.order_futures()
     for name in sorted(sys.modules.keys() - early_modules - set(sys.builtin_module_names)):
         if any(os.path.exists(f"{folder}/{name}{end}") for end in (".py", "/__init__.py")):
             SCHEDULER.escape(f"has a module `{name}` beside it, which hides Python's own")

@@ -19,12 +19,19 @@ from typing import NoReturn
 # All times are in nanoseconds.
 # Two readings of the clock differ, because programs use them as ids, and divide by differences.
 READING = 1_000
+# The first reading of a turn is up to this much later. Otherwise, all readings would lie on a grid,
+# and a reading plus a delay would often equal another, which breaks a heap of deadlines.
+JITTER = 50_000
 # Output has the time of its turn, so the readings of one turn may add only this much to the clock.
 LEAD_MAX = 1_000_000
 # A line of input takes time. Otherwise, a value that circles without latency would stop the clock.
 LINE = 50_000
 # Timers fire at multiples of this time, so that timers that are close share a turn.
 TIMER_GRID = 100_000
+# A shorter wait takes this long, because a loop around it would be slower than in real time.
+WAIT_MIN = 1_000_000
+# After so many polls, or 5 ms, a thread that doesn't wait lets the others run, as in CPython.
+POLLS_ALONE = 5_000
 # A program that polls this often in one turn is in a busy loop.
 POLLS_MAX = 200_000
 NEVER = 2**64 - 1
@@ -53,6 +60,7 @@ class Scheduler:
         self.host_now = 0
         self.work = 0
         self.polls = 0
+        self.seed = 0
         self.input = bytearray()
         self.is_input_closed = False
         self.ready: deque[Waiter] = deque()
@@ -74,6 +82,7 @@ class Scheduler:
         os.dup2(silent, 0)
         os.close(silent)
         settings = [int(word) for word in self.turns.readline().split()]
+        self.seed = settings[0]
         self.take_turn()
         return settings
 
@@ -84,16 +93,20 @@ class Scheduler:
 
     def read_clock(self) -> int:
         self.count_poll()
+        if self.now == self.host_now:
+            self.now += hash((self.seed, self.now)) % JITTER
         self.now += READING
         if self.now > self.host_now + LEAD_MAX:
             self.await_host()
         return self.now
 
     def await_host(self) -> None:
-        """Ends the turn, so that the host's clock catches up. No other thread runs meanwhile."""
+        """Ends the turn, so that the host's clock catches up."""
         polls, work, self.work = self.polls, self.work, 0
         self.idle(0)
         self.polls, self.work = polls, self.work + work
+        if polls > POLLS_ALONE:
+            self.wait_until(lambda: True)
 
     def count_poll(self) -> None:
         self.polls += 1
@@ -112,7 +125,8 @@ class Scheduler:
             waiter.is_timed_out = True
             self.wake(waiter)
         elif seconds is not None:
-            due = ((self.now + int(seconds * 1e9)) // TIMER_GRID + 1) * TIMER_GRID
+            due = self.now + max(int(seconds * 1e9), WAIT_MIN)
+            due += TIMER_GRID - due % TIMER_GRID
             self.timers_set += 1
             heappush(self.timers, (min(due, NEVER), self.timers_set, waiter))
         self.pass_on()

@@ -19,6 +19,8 @@ from .scheduler import SCHEDULER, Waiter, hide_modules, patch
 
 # Programs write `last = 0` for "long ago", so the monotonic clock starts at one day.
 UPTIME = 86_400 * 10**9
+# The wall clocks of nodes differ by up to this much, because programs use readings as ids.
+SKEW = 1_000_000
 
 
 class Time:
@@ -96,8 +98,8 @@ def install() -> None:
 
 
 def begin(node_seed: int, epoch: int) -> None:
-    TIME.epoch = epoch
     ENTROPY.seed(node_seed)
+    TIME.epoch = epoch + hash((node_seed,)) % SKEW
     random.seed()
     patch(sys.modules.get("logging"), _startTime=epoch if LOGS_NANOSECONDS else epoch / 1e9)
 

@@ -1,12 +1,13 @@
 """Stdin, the ways to wait for it, and the switches between threads at stdout.
 
-Python's own buffers stay in place, and stdout is the real pipe. So a missing flush, or a line that
-hides from `select` in the buffer of stdin, has the same effect as in real time.
+Python's own buffers stay in place, and stdout is the real pipe. So a missing flush has the same
+effect as in real time, and a line can hide from `select` in the buffer of stdin.
 """
 
 from __future__ import annotations
 
 import builtins
+import errno
 import io
 import os
 import random
@@ -62,7 +63,7 @@ class Stdin(io.RawIOBase):
 def read(descriptor: int, size: int) -> bytes:
     taken = take_input(size) if descriptor == 0 else real_read(descriptor, size)
     if taken is None:
-        raise BlockingIOError("stdin has no input")
+        raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
     return taken
 
 

@@ -6,8 +6,11 @@ The standard library builds conditions, events, semaphores, queues, timers, and 
 from __future__ import annotations
 
 import queue
+import sys
 import threading
 from collections import deque
+from collections.abc import Iterable
+from itertools import count
 from threading import Thread
 from typing import Any
 
@@ -122,4 +125,25 @@ def install() -> None:
     patch(threading, Lock=Lock, _allocate_lock=Lock, _CRLock=None)
     patch(Thread, start=start, join=join, is_alive=is_alive, _bootstrap=bootstrap)
     simple: Any = vars(queue)["_PySimpleQueue"]
+    real_get = simple.get
+
+    def get(self: Any, block: bool = True, timeout: float | None = None) -> Any:
+        """Like the C class, it ignores the timeout of a call that doesn't block."""
+        return real_get(self, block, timeout if block else None)
+
+    patch(simple, get=get)
     patch(queue, SimpleQueue=simple)
+
+
+def order_futures() -> None:
+    """Keeps the order of `as_completed` from following the addresses of its futures."""
+    numbers = count()
+    if futures := sys.modules.get("concurrent.futures"):
+        patch(futures.Future, __hash__=lambda it: vars(it).setdefault("_number", next(numbers)))
+    if asyncio := sys.modules.get("asyncio"):
+        real = asyncio.as_completed
+
+        def as_completed(fs: Iterable[Any], **options: Any) -> Any:
+            return real([asyncio.ensure_future(it) for it in dict.fromkeys(fs)], **options)
+
+        patch(asyncio, as_completed=as_completed)
