@@ -31,7 +31,7 @@ pub(crate) enum Value {
 
 impl Value {
     /// The value with this canonical text.
-    pub(super) fn of(text: &str) -> Self {
+    pub(crate) fn of(text: &str) -> Self {
         let number = text.parse().ok().filter(|_| text != "-0");
         number.map_or_else(|| Self::Other(text.to_owned()), Self::Number)
     }

@@ -8,10 +8,9 @@ mod control;
 mod requests;
 mod setup;
 mod tape;
-mod wire;
+mod transport;
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::time::Duration;
 
 use gossiper_core::Instant;
@@ -20,13 +19,13 @@ pub use self::control::Held;
 use self::requests::{Asker, Open};
 use self::setup::Stage;
 use self::tape::Tape;
-use self::wire::{Message, Moved, Wire};
+use self::transport::Message;
 use super::event::{ClusterConfig, Event};
 use crate::dialect::Seen;
+use crate::fault::Rules;
 use crate::lines::{self, flaw};
-use crate::network::DropReason;
-use crate::recording::{Cause, Event as Recorded, Head, Recording, named};
-use crate::testbed::{Error, Host, HostError, Output, Program};
+use crate::recording::{Event as Recorded, Head, Recording, named};
+use crate::testbed::{Error, Host, HostError, Output, Program, Wire};
 use crate::traceback::Detector;
 use crate::verdict::{Misconducts, What};
 
@@ -52,7 +51,8 @@ pub struct Cluster {
     slots: Vec<Slot>,
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
     links: Option<Vec<Vec<usize>>>,
-    wire: Wire,
+    wire: Wire<Message>,
+    rules: Rules,
     /// The name of the program in the recording; `None` if nothing is recorded.
     title: Option<String>,
     tape: Tape,
@@ -105,7 +105,8 @@ impl Cluster {
             slots: (0..count).map(|_| Slot::default()).collect(),
             host,
             links,
-            wire: Wire::new(count, config.latency, config.seed),
+            wire: transport::wire(&config),
+            rules: Rules::default(),
             title,
             tape: Tape::new(None, Instant::START, count),
             requests: 0,
@@ -135,7 +136,7 @@ impl Cluster {
         self.host.reset(count)?;
         self.slots = (0..count).map(|_| Slot::default()).collect();
         (self.config.nodes, self.links, self.title) = (nodes, links, Some(title));
-        self.wire = Wire::new(count, self.config.latency, self.config.seed);
+        (self.wire, self.rules) = (transport::wire(&self.config), Rules::default());
         self.misconducts = Misconducts::default();
         self.mistakes.clear();
         self.happened.clear();
@@ -248,7 +249,7 @@ impl Cluster {
     }
 
     fn end(&mut self, place: usize) {
-        self.wire.kill(self.now(), place);
+        self.wire.kill(self.now(), place, &self.rules);
         let tracebacks = std::mem::take(&mut self.slots[place].tracebacks);
         let old = std::mem::replace(&mut self.slots[place], Slot { tracebacks, ..Slot::default() });
         if old.is_paused {
@@ -307,45 +308,6 @@ impl Cluster {
         (0..self.slots.len()).for_each(|place| self.tend_set_up(place, now));
         self.move_messages();
         Ok(std::mem::take(&mut self.happened))
-    }
-
-    /// Writes a line to a node's stdin.
-    fn hand_over(&mut self, from: Option<usize>, to: usize, line: Arc<[u8]>) {
-        if self.is_up(to) {
-            self.host.write(to, &line);
-            self.host.flush();
-            self.happened.push(Event::Arrived { from, to, line });
-        }
-    }
-
-    fn move_messages(&mut self) {
-        for moved in self.wire.advance(self.host.now(), |place| self.host.is_up(place)) {
-            let (event, message) = match &moved {
-                Moved::Delivered(_, it) => (Recorded::Delivered { id: it.ticket.number }, it),
-                Moved::Dropped(cause, it) => {
-                    (Recorded::Dropped { id: it.ticket.number, cause: *cause }, it)
-                }
-                Moved::Held(it) => (Recorded::Held { id: it.ticket.number }, it),
-                Moved::Resumed(it) => (Recorded::Resumed { id: it.ticket.number }, it),
-            };
-            self.tape.add(self.host.now(), event, message.ticket.is_skipped);
-            match moved {
-                Moved::Delivered(id, Message { from, to, line, body, .. }) => {
-                    let [src, dest] = [from, to].map(|place| &self.config.nodes[place]);
-                    self.hand_over(Some(from), to, lines::delivered(id, src, dest, &line[body]));
-                }
-                Moved::Dropped(cause, Message { from, to, line, .. }) => {
-                    let reason = match cause {
-                        Cause::Cut => DropReason::Cut,
-                        Cause::Loss | Cause::Choice => DropReason::Loss,
-                        Cause::Down => DropReason::Down,
-                        Cause::Overflow => DropReason::Overflow,
-                    };
-                    self.happened.push(Event::Dropped { from, to, line, reason });
-                }
-                Moved::Held(_) | Moved::Resumed(_) => {}
-            }
-        }
     }
 
     fn take_output(&mut self) {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dialect::Role;
 use crate::network::DropReason;
+use crate::testbed::Hop;
 
 /// An event and its time.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -86,6 +87,17 @@ impl Event {
     pub fn sent(id: u64, from: &str, to: &str, body: String) -> Self {
         Self::Sent { id, from: from.into(), to: to.into(), body, copy: false, purpose: None }
     }
+
+    /// The saved form of an event of the testbed's stream. `sent` gives the first event of message `id`.
+    pub(crate) fn of(hop: Hop, id: u64, sent: impl FnOnce() -> Self) -> Self {
+        match hop {
+            Hop::Sent => sent(),
+            Hop::Held => Self::Held { id },
+            Hop::Resumed => Self::Resumed { id },
+            Hop::Delivered => Self::Delivered { id },
+            Hop::Dropped(cause) => Self::Dropped { id, cause },
+        }
+    }
 }
 
 /// Why a message never arrived.
@@ -111,6 +123,18 @@ impl From<DropReason> for Cause {
             DropReason::Loss => Self::Loss,
             DropReason::Down => Self::Down,
             DropReason::Overflow => Self::Overflow,
+        }
+    }
+}
+
+impl Cause {
+    /// The nearest reason that the released types have.
+    pub(crate) fn reason(self) -> DropReason {
+        match self {
+            Self::Cut => DropReason::Cut,
+            Self::Loss | Self::Choice => DropReason::Loss,
+            Self::Down => DropReason::Down,
+            Self::Overflow => DropReason::Overflow,
         }
     }
 }

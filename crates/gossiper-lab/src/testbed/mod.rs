@@ -1,4 +1,4 @@
-//! The one host for node programs, under every command of the workbench.
+//! The one host for node programs and the one network, under every command of the workbench.
 //!
 //! A [`Host`] starts copies of a [`Program`], carries lines to and from them, and owns their
 //! [`Clock`]. Its owner only decides what happens next: it writes lines, [waits](Host::wait) until
@@ -8,9 +8,12 @@
 //! In virtual time, each node runs under the bootstrap in `python`, and does nothing between its
 //! `turns`. A program that does what the bootstrap can't control ends the run with an [`Escape`].
 //!
+//! Messages travel on the `wire`, which reports each of their steps as an `event`.
+//!
 //! Everything that depends on the operating system is in `os`.
 
 mod error;
+mod event;
 mod host;
 mod log;
 mod node;
@@ -20,12 +23,15 @@ mod python;
 mod script;
 mod stdin;
 mod turns;
+mod wire;
 
 pub(crate) use self::error::system;
 pub use self::error::{Error, Escape, HostError};
+pub(crate) use self::event::{Event, Hop, Key, key};
 pub use self::host::{Host, Output};
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};
 pub use self::program::{Clock, Program};
 pub use self::script::{BYTE_ORDER_MARK, Script};
 pub use self::turns::Forecast;
+pub(crate) use self::wire::Wire;

@@ -15,7 +15,7 @@ impl Run {
 
     pub(super) fn apply_faults(&mut self) {
         let plan_now = self.since_start(self.now);
-        let network = &self.network;
+        let network = self.wire.network();
         let applied = self.faults.advance(plan_now, || network.hub());
         for applied in applied {
             self.on_fault(applied.event, applied.changes);
@@ -58,7 +58,7 @@ impl Run {
             }
             match change {
                 Change::Kill(node) => {
-                    self.network.kill(self.now, node, &self.faults);
+                    self.wire.kill(self.now, node, self.faults.rules());
                     self.propagation.kill(node as u32, at);
                     self.probes.on_killed(node);
                     self.clients.forget_node(node);
@@ -67,7 +67,7 @@ impl Run {
                     self.orders.push(Order::Kill(node));
                 }
                 Change::Restart(node) => {
-                    self.network.revive(node);
+                    self.wire.revive(node);
                     self.propagation.restart(node as u32, at);
                     self.probes.on_restarted(node, self.now);
                     self.restart(node);

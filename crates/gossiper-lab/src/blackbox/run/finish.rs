@@ -6,7 +6,7 @@ use gossiper_core::Instant;
 
 use super::cause::Evidence;
 use super::gaps::Gaps;
-use super::journal::{Fate, Volume};
+use super::journal::Volume;
 use super::remarks::{CIRCLING, DRIVEN, NOT_OVERDUE, STRICTER_ON_SILENCE, STRICTER_ON_VALUES};
 use super::results::{
     About, Dropped, Files, HostFigures, NodeFigures, PhasesMs, Plan, Results, TypeFigures,
@@ -29,8 +29,8 @@ impl Run {
         self.abandon_trial();
         self.move_messages();
         let start = self.phases.main.unwrap_or(self.now);
-        for envelope in self.network.drain() {
-            self.journal.on_fate(&envelope, Fate::Open, start, &self.kinds);
+        for envelope in self.wire.abandon() {
+            self.journal.write(&envelope, None, start, &self.kinds);
         }
         let dropped = self.settle();
         let spreads = self.propagation.spreads();

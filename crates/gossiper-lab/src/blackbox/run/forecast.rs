@@ -28,7 +28,7 @@ impl Run {
     ) -> Option<Forecast> {
         let end = self.certain_until(node, now)?;
         let deliveries =
-            self.network.deliveries(node, &self.faults).take_while(|&(at, _)| at < end);
+            self.wire.network().deliveries(node, &self.faults).take_while(|&(at, _)| at < end);
         let lines: Vec<_> =
             deliveries.map(|(at, it)| (at, self.line(it.id, it.from, node, &it.payload))).collect();
         if lines.is_empty() && timer >= end {
@@ -40,7 +40,7 @@ impl Run {
 
     /// Before this time, the node gets nothing but the messages that are in flight.
     fn certain_until(&self, node: usize, now: Instant) -> Option<Instant> {
-        let end = self.network.certain_until(now, &self.faults).min(now + SPAN_MAX);
+        let end = self.wire.network().certain_until(now, &self.faults).min(now + SPAN_MAX);
         // The other phases end when the nodes have done something, so at no known time.
         let is_planned = match self.phase {
             Phase::Main => true,
@@ -50,7 +50,7 @@ impl Run {
         let is_possible = end > now
             && is_planned
             && self.probes.can_wait(node)
-            && self.network.queued(node) <= QUEUED_MAX;
+            && self.wire.network().queued(node) <= QUEUED_MAX;
         let start = self.phases.main.filter(|_| is_possible)?;
         let planned = [self.next_phase(), self.next_fault(), self.next_drive()];
         let mut end = planned.into_iter().flatten().fold(end, Instant::min);

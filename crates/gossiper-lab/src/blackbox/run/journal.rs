@@ -1,4 +1,4 @@
-//! Writes `net.jsonl`, and counts messages.
+//! A run's view of the testbed's stream of events: `net.jsonl`, and the counts of messages.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -7,6 +7,7 @@ use gossiper_core::Instant;
 
 use super::message::{Kinds, Message};
 use crate::network::{Address, DropReason, Envelope};
+use crate::testbed::{Event, Hop};
 
 /// A longer body is left out.
 const BODY_BYTES_MAX: usize = 1024;
@@ -28,14 +29,8 @@ impl Volume {
     }
 }
 
-/// The fate of a message.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Fate {
-    Delivered(Instant),
-    Dropped(Instant, DropReason),
-    /// On its way when the run ended.
-    Open,
-}
+/// When a message arrived or was dropped, and why it was dropped.
+type End = (Instant, Option<DropReason>);
 
 /// Writes a line for each message when its fate is known.
 pub(super) struct Journal {
@@ -75,8 +70,27 @@ impl Journal {
         }
     }
 
-    /// Counts a message when it is sent.
-    pub(super) fn on_sent(&mut self, from: Address, to: Address, message: &Message) {
+    /// Takes the next event of the stream. `start` is the start of the main phase, or the earliest
+    /// possible one.
+    pub(super) fn record(&mut self, event: &Event<Message>, start: Instant, kinds: &Kinds) {
+        let Event { at, hop, envelope } = event;
+        let dropped = match hop {
+            Hop::Sent if !envelope.is_copy => return self.count_sent(envelope),
+            Hop::Sent | Hop::Held | Hop::Resumed => return,
+            Hop::Delivered => None,
+            Hop::Dropped(cause) => Some(cause.reason()),
+        };
+        if let (Address::Node(_), Address::Node(to)) = (envelope.from, envelope.to) {
+            match dropped {
+                None => self.received[to].add(envelope.payload.line.len()),
+                Some(reason) => self.dropped[to][reason as usize] += 1,
+            }
+        }
+        self.write(envelope, Some((*at, dropped)), start, kinds);
+    }
+
+    fn count_sent(&mut self, envelope: &Envelope<Message>) {
+        let (from, to, message) = (envelope.from, envelope.to, &envelope.payload);
         let bytes = message.line.len();
         let (Address::Node(from), Address::Node(_)) = (from, to) else {
             self.clients.add(bytes);
@@ -91,27 +105,19 @@ impl Journal {
         self.kinds[kind].add(bytes);
     }
 
-    /// Counts and writes a message whose fate is known. `start` is the start of the main phase, or
-    /// the earliest possible one.
-    pub(super) fn on_fate(
+    /// Writes the line of a message. It has no `end` if it is still in flight when the run is over.
+    pub(super) fn write(
         &mut self,
         envelope: &Envelope<Message>,
-        fate: Fate,
+        end: Option<End>,
         start: Instant,
         kinds: &Kinds,
     ) {
-        if let (Address::Node(_), Address::Node(to)) = (envelope.from, envelope.to) {
-            match fate {
-                Fate::Delivered(_) => self.received[to].add(envelope.payload.line.len()),
-                Fate::Dropped(_, reason) => self.dropped[to][reason as usize] += 1,
-                Fate::Open => {}
-            }
-        }
         if self.error.is_some() || self.is_full() {
             return;
         }
         self.line.clear();
-        let written = write_line(&mut self.line, envelope, &self.nodes, fate, start, kinds);
+        let written = write_line(&mut self.line, envelope, &self.nodes, end, start, kinds);
         self.written += self.line.len() as u64;
         self.error = written.and_then(|()| self.out.write_all(&self.line)).err();
     }
@@ -131,29 +137,23 @@ fn write_line(
     line: &mut Vec<u8>,
     envelope: &Envelope<Message>,
     nodes: &[String],
-    fate: Fate,
+    end: Option<End>,
     start: Instant,
     kinds: &Kinds,
 ) -> io::Result<()> {
     let Envelope { id, from, to, sent, is_copy, payload, .. } = envelope;
     let (src, dest, sent_ms) = (Name(*from, nodes), Name(*to, nodes), Ms(*sent, start));
     write!(line, r#"{{"id":{id},"src":"{src}","dest":"{dest}","sent_ms":{sent_ms}"#)?;
-    let fate = match fate {
-        Fate::Delivered(at) => {
-            write!(line, r#","ended_ms":{}"#, Ms(at, start))?;
-            "delivered"
-        }
-        Fate::Dropped(at, reason) => {
-            write!(line, r#","ended_ms":{}"#, Ms(at, start))?;
-            match reason {
-                DropReason::Cut => "cut",
-                DropReason::Loss => "loss",
-                DropReason::Down => "down",
-                DropReason::Overflow => "overflow",
-            }
-        }
-        Fate::Open => "open",
-    };
+    if let Some((at, _)) = end {
+        write!(line, r#","ended_ms":{}"#, Ms(at, start))?;
+    }
+    let fate = end.map_or("open", |(_, dropped)| match dropped {
+        None => "delivered",
+        Some(DropReason::Cut) => "cut",
+        Some(DropReason::Loss) => "loss",
+        Some(DropReason::Down) => "down",
+        Some(DropReason::Overflow) => "overflow",
+    });
     line.extend_from_slice(br#","type":"#);
     serde_json::to_writer(&mut *line, kinds.name(payload.kind))?;
     write!(line, r#","bytes":{},"fate":"{fate}""#, payload.line.len())?;

@@ -72,8 +72,9 @@ use self::silence::Silences;
 use crate::fault::{Event, FaultState};
 use crate::history::History;
 use crate::load::{Load, LoadError, Workload};
-use crate::network::{self, Address, Network};
+use crate::network::{Address, Network};
 use crate::propagation::{Conditions, Propagation};
+use crate::testbed::{self, Wire};
 use crate::text;
 use crate::traceback::Detector;
 use crate::verdict::{Misconducts, What};
@@ -134,7 +135,7 @@ pub struct Run {
     /// Unanswered requests of the set-up.
     awaited: usize,
     now: Instant,
-    network: Network<Message>,
+    wire: Wire<Message>,
     faults: FaultState,
     /// The faults so far, with times since the start of the main phase.
     applied: Vec<Event>,
@@ -185,7 +186,7 @@ pub struct Run {
     /// Whether every node has every acknowledged value in the quiet phase.
     has_recovered: bool,
     orders: Vec<Order>,
-    outcomes: Vec<network::Outcome<Message>>,
+    events: Vec<testbed::Event<Message>>,
 }
 
 impl Run {
@@ -206,7 +207,7 @@ impl Run {
             phases: Phases::default(),
             awaited: 0,
             now: Instant::START,
-            network: Network::new(nodes, config.latency, config.seed),
+            wire: Wire::new(Network::new(nodes, config.latency, config.seed)),
             faults: FaultState::new(config.faults.clone()),
             applied: Vec::new(),
             load: Load::new(config.load(), config.seed)?,
@@ -245,7 +246,7 @@ impl Run {
             blamed: None,
             has_recovered: false,
             orders: Vec::new(),
-            outcomes: Vec::new(),
+            events: Vec::new(),
             config,
         };
         run.set_up();
@@ -322,7 +323,7 @@ impl Run {
     /// The next event that isn't the start of an operation.
     fn next_step(&self) -> Option<Instant> {
         let next = [
-            self.network.next_event(),
+            self.wire.next_event(),
             self.next_fault(),
             self.clients.next_deadline(),
             self.probes.next_due(),
@@ -444,7 +445,7 @@ impl Run {
         let prober = self.clients.prober();
         let request = self.request(prober, node, "read", "", Asked::Probe);
         // A probe doesn't pass through the network, where it would occupy the node's input thread.
-        let id = self.network.number();
+        let id = self.wire.number();
         let line = self.line(id, Address::Client(prober), node, &request);
         self.orders.push(Order::Write { node, due: None, line });
     }

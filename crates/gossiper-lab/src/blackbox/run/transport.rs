@@ -6,10 +6,13 @@ use gossiper_core::Instant;
 
 use super::clients::Asked;
 use super::flow::Passage;
-use super::journal::{Fate, Name};
+use super::journal::Name;
 use super::message::Message;
 use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
-use crate::network::{self, Address, DropReason, Envelope};
+use crate::fault::Content;
+use crate::network::{self, Address, Envelope};
+use crate::recording::Cause;
+use crate::testbed::{Event, Hop};
 use crate::verdict::What;
 use crate::{dialect, lines};
 
@@ -77,30 +80,30 @@ impl Run {
     }
 
     pub(super) fn move_messages(&mut self) {
-        let mut outcomes = std::mem::take(&mut self.outcomes);
-        self.network.advance(self.now, &self.faults, &mut outcomes);
-        let start = self.phases.main.unwrap_or(self.now);
-        for network::Outcome { at, dropped, envelope } in outcomes.drain(..) {
-            let fate = match dropped {
-                None => Fate::Delivered(at),
-                Some(reason) => Fate::Dropped(at, reason),
-            };
-            self.journal.on_fate(&envelope, fate, start, &self.kinds);
+        let mut events = std::mem::take(&mut self.events);
+        self.wire.advance(self.now, self.faults.rules(), &mut events);
+        for event in events.drain(..) {
+            self.record(&event);
+            let Event { at, hop, envelope } = event;
             let Address::Node(node) = envelope.to else { continue };
             if let Address::Node(from) = envelope.from
                 && !envelope.is_copy
             {
-                self.observe(from, node, &envelope, dropped.is_none().then_some(at));
+                self.observe(from, node, &envelope, (hop == Hop::Delivered).then_some(at));
                 let bytes = envelope.payload.line.len();
                 self.under_way_bytes = self.under_way_bytes.saturating_sub(bytes);
             }
-            match dropped {
-                None => self.hand_over(node, at, &envelope),
-                Some(DropReason::Overflow) => self.on_overflow(envelope.from),
-                Some(_) => {}
+            match hop {
+                Hop::Delivered => self.hand_over(node, at, &envelope),
+                Hop::Dropped(Cause::Overflow) => self.on_overflow(envelope.from),
+                _ => {}
             }
         }
-        self.outcomes = outcomes;
+        self.events = events;
+    }
+
+    fn record(&mut self, event: &Event<Message>) {
+        self.journal.record(event, self.phases.main.unwrap_or(self.now), &self.kinds);
     }
 
     /// Collects evidence from a message between nodes.
@@ -198,8 +201,12 @@ impl Run {
             let line = String::from_utf8_lossy(&message.line);
             self.orders.push(Order::Say(format!("sent: {line}")));
         }
-        self.journal.on_sent(from, to, &message);
-        self.network.send(self.now, from, to, message, &self.faults);
+        let sent = self.wire.begin(self.now, from, to, message);
+        self.record(&sent);
+        // No fault of a plan looks at a message's content, so no body has to be parsed.
+        if let Some(copy) = self.wire.carry(sent, &Content::UNKNOWN, self.faults.rules()) {
+            self.record(&copy);
+        }
     }
 
     /// Notes and returns a client's request.

@@ -1,7 +1,7 @@
 //! Copies of a program on the testbed's host. It records all that they do in a [`Trace`].
 //!
 //! This file starts the copies, and reads their lines. `requests` sends them the clients' requests,
-//! and `transit` puts the messages between them on the lab's network.
+//! and `transit` puts the messages between them on the testbed's wire.
 
 mod requests;
 mod transit;
@@ -166,7 +166,7 @@ impl<'a> Network<'a> {
         let message = self.dialect.read(from, End::Node(to), body);
         self.stamp();
         let id = self.trace.add(Message { role, is_injected: true, ..message });
-        self.deliver(id);
+        self.bypass(id);
         id
     }
 
@@ -283,6 +283,17 @@ impl<'a> Network<'a> {
         }
         let id = self.trace.add(message);
         self.bytes += line.len();
+        match to.node() {
+            None => self.bypass(id),
+            // The other tasks ask for peers, but a direct message may go to every node.
+            Some(peer) if peer == node && self.subject.task != Task::Failure => {
+                self.begin(id);
+                let violation =
+                    Violation::new(format!("{node} sends a message to itself"), [&self.trace[id]]);
+                return Err(violation.advise("leave its own name out of its peers").into());
+            }
+            Some(peer) => self.carry(id, node, peer),
+        }
         if let Some(Some(request)) = request {
             self.trace.messages[request].answer = Some(id);
             let kind = self.trace[request].kind();
@@ -290,13 +301,6 @@ impl<'a> Network<'a> {
                 let text = format!("{node} must answer `{kind}` with `{kind}_ok`");
                 return Err(Violation::new(text, [&self.trace[request], &self.trace[id]]).into());
             }
-        } else if to == node && self.subject.task != Task::Failure {
-            // The other tasks ask for peers, but a direct message may go to every node.
-            let violation =
-                Violation::new(format!("{node} sends a message to itself"), [&self.trace[id]]);
-            return Err(violation.advise("leave its own name out of its peers").into());
-        } else if let Some(peer) = to.node() {
-            self.carry(id, node, peer);
         }
         let is_full = id > MESSAGES_MAX || self.bytes > BYTES_MAX;
         if is_full || id >= self.searched + FLOOD_EVERY {
@@ -325,6 +329,7 @@ impl<'a> Network<'a> {
         sorted.sort_unstable();
         let (from, to) = (End::Node(node), End::Client(1));
         let id = self.trace.add(Message::new(from, to, body, json!({"type": kind}), sorted.into()));
+        self.bypass(id);
         if kind == "read_ok" && values.is_some() {
             return Ok(());
         }
@@ -333,11 +338,12 @@ impl<'a> Network<'a> {
         Err(Violation::new(text, [&self.trace[id]]).into())
     }
 
-    fn deliver(&mut self, id: Id) {
-        self.stamp();
-        self.trace.deliver(id);
+    /// Writes a delivered message to its receiver, if that node runs.
+    fn hand_over(&mut self, id: Id, to: Node) {
+        if !self.stderr.contains_key(&to) {
+            return;
+        }
         let message = &self.trace[id];
-        let Some(to) = message.to.node().filter(|to| self.stderr.contains_key(to)) else { return };
         let (from, mut body) = (message.from, message.body.clone());
         // With this field, two gossiper nodes would switch from the tasks' messages to frames.
         if message.fields.get("gossiper").is_some() {

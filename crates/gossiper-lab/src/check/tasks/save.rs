@@ -96,15 +96,15 @@ pub(super) fn recording(program: &str, trace: &Trace, kept: &[&Message], end: Mo
         let faults = recording::Faults { latency, ..rules(trace, faults).recorded(&names) };
         events.push((*since, Event::Network(faults)));
     }
-    for message in kept {
-        let (id, from, to) = (message.id as u64, message.from.to_string(), message.to.to_string());
-        let (body, purpose) = (message.body.to_string(), message.link().map(|_| message.role));
-        events.push((message.sent, Event::Sent { id, from, to, body, copy: false, purpose }));
-        events.extend(match (message.lost, message.delivered) {
-            (Some(cause), _) => Some((message.sent, Event::Dropped { id, cause })),
-            (None, None) if message.link().is_some() => None,
-            (None, _) => Some((message.arrived(), Event::Delivered { id })),
-        });
+    let kept: BTreeSet<Id> = kept.iter().map(|it| it.id).collect();
+    for &(moment, hop, id) in trace.events.iter().filter(|(_, _, id)| kept.contains(id)) {
+        let (message, id) = (&trace[id], id as u64);
+        let sent = || {
+            let (from, to) = (message.from.to_string(), message.to.to_string());
+            let (body, purpose) = (message.body.to_string(), message.link().map(|_| message.role));
+            Event::Sent { id, from, to, body, copy: false, purpose }
+        };
+        events.push((moment, Event::of(hop, id, sent)));
     }
     // In virtual time, many events have the same time, so only their moments tell their order.
     events.sort_by_key(|(moment, _)| *moment);
@@ -127,10 +127,6 @@ fn script(trace: &Trace, kept: &[&Message], last: Moment, end: Moment) -> Vec<St
             0 => "latency 0".into(),
             most => format!("latency 0..{most}"),
         });
-        if faults.is_single_file {
-            let note = "# The check also lost each push that didn't extend its value's path.";
-            lines.push(note.into());
-        }
         commands.extend(lines.into_iter().map(|line| (*since, line)));
     }
     for message in kept.iter().filter(|it| it.is_injected) {
@@ -166,7 +162,8 @@ fn dead(trace: &Trace) -> impl Iterator<Item = Node> {
 /// The rules of a state of the network. An isolated node is named, instead of each of its links.
 fn rules(trace: &Trace, faults: &Faults) -> Rules {
     let linked = Faults { isolated: Vec::new(), cuts: Vec::new(), ..faults.clone() };
-    let mut rules = linked.rules(trace.cluster.size);
+    let mut rules = Rules::default();
+    linked.add_rules(&mut rules, trace.cluster.size);
     let isolated = faults.isolated.iter().flat_map(|&it| [(Some(it), None), (None, Some(it))]);
     for (from, to) in isolated.chain(faults.cuts.iter().map(|it| (Some(it.0), Some(it.1)))) {
         rules.add(Rule::Lose(Lose { from: from.map(place), to: to.map(place), ..Lose::default() }));

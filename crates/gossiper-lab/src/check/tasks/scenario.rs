@@ -127,25 +127,26 @@ impl Cluster {
 }
 
 impl Faults {
-    /// The rules for a cluster of this size. The delay and the single file are no rules.
-    pub(super) fn rules(&self, size: usize) -> Rules {
+    /// Adds the rules for a cluster of this size. The delay is the network's latency.
+    pub(super) fn add_rules(&self, rules: &mut Rules, size: usize) {
         let hears = |to, from| {
             !self.isolated.iter().any(|it| [from, to].contains(it))
                 && !self.cuts.contains(&(from, to))
         };
         let all = || (1..=size).map(Node);
         let lose = |to, purpose| Rule::Lose(Lose { to, purpose: Some(purpose), ..Lose::default() });
-        let mut rules = Rules::default();
         if !self.isolated.is_empty() || !self.cuts.is_empty() {
             let sees = all().map(|to| all().map(|from| hears(to, from)).collect());
             rules.add(Rule::Ring(sees.collect()));
         }
         rules.add(Rule::Loss(self.loss));
+        if self.is_single_file {
+            rules.add(Rule::SingleFile);
+        }
         self.unpushed.iter().for_each(|&node| rules.add(lose(Some(place(node)), Purpose::Push)));
         if self.loses_gossip {
             rules.add(lose(None, Purpose::Gossip));
         }
-        rules
     }
 }
 

@@ -7,7 +7,9 @@ use std::time::Duration;
 use super::Task;
 use super::message::{End, Id, Message, Moment, Node, Role, Value};
 use super::scenario::{Cluster, Faults};
-use crate::dialect::mentions;
+use crate::dialect::{self, mentions};
+use crate::fault::Content;
+use crate::testbed::Hop;
 
 /// The shortest time that a tick takes.
 pub(super) const TICK: Duration = Duration::from_millis(50);
@@ -18,13 +20,15 @@ const QUIET: u32 = 3;
 /// The timeout of 500 ms in the failure task, with a margin for coarse clocks.
 pub(super) const TOO_EARLY: Duration = Duration::from_millis(480);
 
-/// The messages of a run, with indexes that grow along with them.
+/// The testbed's stream of events in one run, with indexes that grow along with it.
 pub(super) struct Trace {
     pub(super) task: Task,
     pub(super) cluster: Cluster,
     /// The longest interval that a timer may have.
     pub(super) time_limit: Duration,
     pub(super) now: Moment,
+    /// The stream, in order.
+    pub(super) events: Vec<(Moment, Hop, Id)>,
     /// Every message, except the `read`s of barriers and those of their answers that bring no change.
     pub(super) messages: Vec<Message>,
     /// The nodes that run.
@@ -36,6 +40,7 @@ pub(super) struct Trace {
     pub(super) wordings: BTreeMap<Node, Vec<Range<u64>>>,
     /// The pushes that have arrived, but have no acknowledgement yet, by link.
     unanswered: BTreeMap<(Node, Node), Vec<Id>>,
+    pushes_in_flight: usize,
 }
 
 /// A `read` to every node. A node that handles its input in order has handled all earlier input by
@@ -108,11 +113,13 @@ impl Trace {
             cluster,
             time_limit,
             now: Moment::default(),
+            events: Vec::new(),
             messages: Vec::new(),
             barriers: Vec::new(),
             faults: vec![Default::default()],
             wordings: BTreeMap::new(),
             unanswered: BTreeMap::new(),
+            pushes_in_flight: 0,
         }
     }
 
@@ -138,7 +145,7 @@ impl Trace {
         self.now.tick += u32::from(is_tick);
     }
 
-    /// Adds a message that was sent just now.
+    /// Indexes a message that is sent just now. Its events follow in [`Self::record`].
     pub(super) fn add(&mut self, mut message: Message) -> Id {
         let id = self.messages.len();
         (message.id, message.sent) = (id, self.now);
@@ -203,8 +210,45 @@ impl Trace {
         })
     }
 
-    /// Notes that a message reaches its receiver just now.
-    pub(super) fn deliver(&mut self, id: Id) {
+    /// What the rules of the network need to know about a message between nodes.
+    pub(super) fn content(&self, id: Id) -> Content<'_> {
+        let message = &self[id];
+        let log = message.to.node().and_then(|to| self.logs.get(&to));
+        let known = |value| log?.values.get(value);
+        let copies = |value| known(value).map_or(0, |it| it.arrivals.len() + it.repeats.len());
+        let pushed = if message.role == Role::Push { &*message.values } else { &[] };
+        Content {
+            kind: message.kind(),
+            role: message.role,
+            values: message.values.len(),
+            first: pushed.first().map(|it| (dialect::Value::Number(*it), known(it).is_some())),
+            copies: pushed.iter().map(copies).min().unwrap_or(usize::MAX),
+        }
+    }
+
+    /// Takes the next event of the stream, which happens just now.
+    pub(super) fn record(&mut self, hop: Hop, id: Id) {
+        self.events.push((self.now, hop, id));
+        let pushes = usize::from(self[id].role == Role::Push);
+        match hop {
+            Hop::Sent => self.pushes_in_flight += pushes,
+            Hop::Held | Hop::Resumed => {}
+            Hop::Delivered => {
+                self.pushes_in_flight -= pushes;
+                self.on_delivered(id);
+            }
+            Hop::Dropped(cause) => {
+                self.pushes_in_flight -= pushes;
+                self.messages[id].lost = Some(cause);
+            }
+        }
+    }
+
+    pub(super) fn has_delayed_pushes(&self) -> bool {
+        self.pushes_in_flight > 0
+    }
+
+    fn on_delivered(&mut self, id: Id) {
         let message = &mut self.messages[id];
         message.delivered = Some(self.now);
         let Some(log) = message.to.node().and_then(|node| self.logs.get_mut(&node)) else { return };

@@ -131,6 +131,16 @@ pub struct Outcome<M> {
     pub envelope: Envelope<M>,
 }
 
+/// What became of a message when it was sent.
+pub(crate) enum Launch<M, C> {
+    /// It will have an [`Outcome`].
+    Single,
+    /// So will this duplicate.
+    Duplicated(Envelope<M>),
+    /// The caller has stopped it for this cause. It counts as lost, and has no outcome.
+    Stopped(C, Envelope<M>),
+}
+
 /// The messages in flight in a cluster.
 #[derive(Clone, Debug)]
 pub struct Network<M> {
@@ -187,14 +197,39 @@ impl<M: Clone> Network<M> {
         payload: M,
         conditions: &impl Conditions,
     ) -> u64 {
+        let envelope = self.envelope(now, from, to, payload);
+        let id = envelope.id;
+        self.launch(envelope, conditions, |_, _| None::<()>);
+        id
+    }
+
+    /// Numbers a message that is sent now.
+    pub(crate) fn envelope(
+        &mut self,
+        now: Instant,
+        from: Address,
+        to: Address,
+        payload: M,
+    ) -> Envelope<M> {
+        Envelope { id: self.number(), from, to, sent: now, due: now, is_copy: false, payload }
+    }
+
+    /// Sends a numbered message. If the link between two nodes would carry it, `screen` gets their
+    /// indices, and may stop it. The message has had its random draw by then, so a screen changes
+    /// the fate of no other message.
+    pub(crate) fn launch<C>(
+        &mut self,
+        mut envelope: Envelope<M>,
+        conditions: &impl Conditions,
+        screen: impl FnOnce(usize, usize) -> Option<C>,
+    ) -> Launch<M, C> {
+        let Envelope { from, to, sent: now, .. } = envelope;
         self.run(now, conditions);
-        let id = self.number();
-        let mut envelope = Envelope { id, from, to, sent: now, due: now, is_copy: false, payload };
         let (Address::Node(sender), Address::Node(receiver)) = (from, to) else {
             self.check(from);
             self.count(from, to).sent += 1;
             self.enqueue(envelope, conditions);
-            return id;
+            return Launch::Single;
         };
         self.check(to);
         let chance = self.decide(sender, receiver, conditions);
@@ -206,18 +241,31 @@ impl<M: Clone> Network<M> {
         ];
         if let Some((_, reason)) = fates.into_iter().find(|&(applies, _)| applies) {
             self.drop_for(reason, now, envelope);
-            return id;
+            return Launch::Single;
+        }
+        if let Some(cause) = screen(sender, receiver) {
+            self.count(from, to).dropped[DropReason::Loss as usize] += 1;
+            return Launch::Stopped(cause, envelope);
         }
         let copy = chance.copy_latency_ms.map(|latency_ms| {
             let due = now + ms(latency_ms);
             Envelope { due, is_copy: true, ..envelope.clone() }
         });
         self.enqueue(envelope, conditions);
-        if let Some(copy) = copy {
-            self.count(from, to).duplicated += 1;
-            self.enqueue(copy, conditions);
-        }
-        id
+        let Some(copy) = copy else { return Launch::Single };
+        self.count(from, to).duplicated += 1;
+        self.enqueue(copy.clone(), conditions);
+        Launch::Duplicated(copy)
+    }
+
+    /// The latency of messages that are sent now.
+    pub(crate) fn latency(&self) -> Latency {
+        self.latency
+    }
+
+    /// Whether a node has been killed, and not revived.
+    pub(crate) fn is_down(&self, node: usize) -> bool {
+        self.inboxes[node].is_down
     }
 
     /// Sets the latency of messages that are sent from now on.

@@ -1,9 +1,11 @@
 //! The operations with which the owner of a cluster controls its network.
 
 use super::Cluster;
+use super::transport::link;
 use crate::fault::{Rule, Rules};
 use crate::network::Latency;
 use crate::recording::{Event, Faults};
+use crate::testbed::{Key, key};
 
 /// A message that has been stopped in flight.
 #[doc(hidden)]
@@ -32,21 +34,21 @@ impl Cluster {
 
     /// Repairs all links, and ends all losses.
     pub fn heal(&mut self) {
-        self.wire.rules = Rules::default();
+        self.rules = Rules::default();
         self.record_faults();
     }
 
     /// Repairs one link.
     #[doc(hidden)]
     pub fn heal_link(&mut self, one: usize, other: usize) {
-        self.wire.rules.join(one, other);
+        self.rules.join(one, other);
         self.record_faults();
     }
 
     /// Puts a rule in force, until [`Self::heal`].
     #[doc(hidden)]
     pub fn impose(&mut self, rule: Rule) {
-        self.wire.rules.add(rule);
+        self.rules.add(rule);
         self.record_faults();
     }
 
@@ -62,7 +64,7 @@ impl Cluster {
     #[doc(hidden)]
     pub fn hold(&mut self) {
         self.move_messages();
-        self.wire.hold();
+        self.wire.hold(self.now());
         self.record_faults();
         self.move_messages();
     }
@@ -97,18 +99,23 @@ impl Cluster {
     /// The held messages, the oldest first.
     #[doc(hidden)]
     pub fn held(&self) -> impl Iterator<Item = Held<'_>> {
-        self.wire.held().map(|message| Held {
-            number: message.ticket.number,
-            from: message.from,
-            to: message.to,
-            body: &message.line[message.body.clone()],
+        self.wire.held().map(|envelope| {
+            let (from, to) = link(envelope);
+            Held { number: self.tape.number(envelope), from, to, body: envelope.payload.body() }
         })
+    }
+
+    /// The held message with this number in the recording.
+    fn find_held(&self, number: u64) -> Option<Key> {
+        self.wire.held().find(|envelope| self.tape.number(envelope) == number).map(key)
     }
 
     /// Lets a held message travel on.
     #[doc(hidden)]
     pub fn step(&mut self, number: u64) {
-        self.wire.resume(self.now(), number);
+        if let Some(key) = self.find_held(number) {
+            self.wire.resume(self.now(), key);
+        }
         self.move_messages();
     }
 
@@ -121,7 +128,9 @@ impl Cluster {
     /// Drops a held message.
     #[doc(hidden)]
     pub fn drop_held(&mut self, number: u64) {
-        self.wire.drop_held(number);
+        if let Some(key) = self.find_held(number) {
+            self.wire.drop_held(self.now(), key);
+        }
         self.move_messages();
     }
 
@@ -139,7 +148,13 @@ impl Cluster {
     pub fn faults(&self) -> Faults {
         let paused = self.config.nodes.iter().zip(&self.slots).filter(|(_, slot)| slot.is_paused);
         let paused = paused.map(|(name, _)| name.clone()).collect();
-        Faults { paused, frozen: self.host.is_frozen(), ..self.wire.faults(&self.config.nodes) }
+        Faults {
+            paused,
+            frozen: self.host.is_frozen(),
+            hold: self.wire.is_holding(),
+            latency: self.config.latency.mean_ms,
+            ..self.rules.recorded(&self.config.nodes)
+        }
     }
 
     pub(super) fn record_faults(&mut self) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value as Json, json};
 
 use super::Cluster;
-use super::wire::Message;
+use super::transport::Message;
 use crate::lines::{self, Parsed, answer};
 use crate::process::Event;
 use crate::verdict::What;
@@ -85,7 +85,7 @@ impl Cluster {
         Some(request)
     }
 
-    fn place_of(&self, name: &str) -> Option<usize> {
+    pub(super) fn place_of(&self, name: &str) -> Option<usize> {
         self.config.nodes.iter().position(|node| node == name)
     }
 
@@ -99,11 +99,11 @@ impl Cluster {
 
     /// Delivers a body without the network.
     fn hand_in(&mut self, src: &str, place: usize, body: &[u8], asker: Asker) {
-        let (now, name) = (self.now(), &self.config.nodes[place]);
-        if asker != Asker::Observer {
-            self.tape.handed(now, src, name, body);
-        }
-        let line = lines::delivered(self.wire.id(), src, name, body);
+        let id = match asker {
+            Asker::Observer => self.wire.number(),
+            _ => self.bypass(Message::of_body(src, &self.config.nodes[place], body)),
+        };
+        let line = lines::delivered(id, src, &self.config.nodes[place], body);
         self.hand_over(self.place_of(src), place, line);
     }
 
@@ -115,16 +115,10 @@ impl Cluster {
             None => self.slots[from].open.iter().any(|open| open.client == dest).then_some(None),
         };
         let taken = match lines::read(&line, &self.config.nodes[from], find) {
-            Ok((parsed, Some(to))) => {
-                let (now, body) = (self.now(), parsed.body.as_bytes());
-                let mut record =
-                    |is_copy| self.tape.sent(now, &parsed.src, &parsed.dest, body, is_copy);
-                let ticket = record(false);
-                let body = parsed.body_start..parsed.body_start + body.len();
-                let message = Message { ticket, from, to, line: line.clone(), body };
-                self.wire.send(now, message, &parsed.kind, || record(true));
-                self.happened.push(Event::Sent { from, to, line });
-                return;
+            Ok((parsed, Some(_))) => {
+                let (src, dest) = (parsed.src.to_string(), parsed.dest.to_string());
+                let body = parsed.body_start..parsed.body_start + parsed.body.len();
+                return self.carry(Message { src, dest, line: line.clone(), body }, &parsed.kind);
             }
             Ok((parsed, None)) => {
                 self.on_answer(from, &parsed, &line).map_err(|cause| What::NotAnAnswer { cause })
@@ -154,7 +148,7 @@ impl Cluster {
             .and_then(|place| open.remove(place))
             .ok_or("it answers no request, or one that it has answered")?;
         if asker != Asker::Observer {
-            self.tape.handed(self.now(), &parsed.src, &parsed.dest, parsed.body.as_bytes());
+            self.bypass(Message::of_body(&parsed.src, &parsed.dest, parsed.body.as_bytes()));
         }
         let is_error = parsed.kind == "error";
         if let Err(cause) = answer::check(&kind, parsed)

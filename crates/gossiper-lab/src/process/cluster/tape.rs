@@ -1,12 +1,16 @@
-//! Turns what happens in a cluster into a stream of events with their meanings. Beyond the rate that
-//! a person's browser can take, messages are marked as skipped.
+//! A cluster's view of the testbed's stream: entries of a recording, with their meanings. Beyond the
+//! rate that a person's browser can take, messages are marked as skipped.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use crate::dialect::{Observer, Role, Seen};
+use super::transport::Message;
+use crate::dialect::{Meaning, Observer, Seen};
+use crate::network::Envelope;
 use crate::recording::{Entry, Event, Head};
+use crate::testbed::{self, Hop, Key, key};
 
 /// The limits hold for this time.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -21,11 +25,10 @@ const TEXT_BYTES_MAX: usize = 16 << 10;
 
 /// The tape's metadata for one message.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ticket {
+struct Ticket {
     /// The number in the recording.
-    pub(super) number: u64,
-    pub(super) role: Role,
-    pub(super) is_skipped: bool,
+    number: u64,
+    is_skipped: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +45,8 @@ pub(super) struct Tape {
     skipped_messages: u64,
     skipped_lines: u64,
     numbers: u64,
+    /// The messages in flight.
+    tickets: BTreeMap<Key, Ticket>,
 }
 
 impl Tape {
@@ -57,6 +62,7 @@ impl Tape {
             skipped_messages: 0,
             skipped_lines: 0,
             numbers: 0,
+            tickets: BTreeMap::new(),
         }
     }
 
@@ -65,51 +71,55 @@ impl Tape {
     }
 
     /// Adds an event, and returns it unless the tape is off.
-    pub(super) fn add(
-        &mut self,
-        now: Instant,
-        event: Event,
-        is_skipped: bool,
-    ) -> Option<&mut Seen> {
+    fn add(&mut self, now: Instant, event: Event, is_skipped: bool) -> Option<&mut Seen> {
         let seen = self.observer.as_mut()?.see(Entry::new(now - self.start, event));
         self.entries.push(Seen { is_skipped, ..seen });
         self.entries.last_mut()
     }
 
-    /// Gives a message its number and its role, and records it.
-    pub(super) fn sent(
+    /// Takes the next event of the stream. Returns the meaning of its message, unless the tape is off.
+    pub(super) fn record(
         &mut self,
         now: Instant,
-        from: &str,
-        to: &str,
-        body: &[u8],
-        copy: bool,
-    ) -> Ticket {
-        self.numbers += 1;
-        let is_skipped = self.messages >= MESSAGES_MAX || self.bytes >= BYTES_MAX;
-        let mut ticket = Ticket { number: self.numbers, role: Role::Other, is_skipped };
-        if self.observer.is_none() {
-            return ticket;
+        event: &testbed::Event<Message>,
+    ) -> Option<&Meaning> {
+        let testbed::Event { hop, envelope, .. } = event;
+        let (key, message) = (key(envelope), &envelope.payload);
+        if *hop == Hop::Sent {
+            let ticket = self.issue(message);
+            self.tickets.insert(key, ticket);
         }
-        let kept = if is_skipped { String::new() } else { shortened(body) };
-        self.skipped_messages += u64::from(is_skipped);
-        self.messages += 1;
-        self.bytes += kept.len();
-        let (from, to, body) = (from.into(), to.into(), String::from_utf8_lossy(body).into());
-        let event = Event::Sent { id: self.numbers, from, to, body, copy, purpose: None };
-        // The observer needs the whole body.
-        if let Some(Seen { entry, meaning: Some(meaning), .. }) = self.add(now, event, is_skipped)
-            && let Event::Sent { body, .. } = &mut entry.event
-        {
-            (*body, ticket.role) = (kept, meaning.role);
+        let Ticket { number: id, is_skipped } = match hop {
+            Hop::Delivered | Hop::Dropped(_) => self.tickets.remove(&key)?,
+            Hop::Sent | Hop::Held | Hop::Resumed => *self.tickets.get(&key)?,
+        };
+        self.observer.as_ref()?;
+        let sent = || {
+            let (from, to) = (message.src.clone(), message.dest.clone());
+            let body = String::from_utf8_lossy(message.body()).into();
+            Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None }
+        };
+        let Seen { entry, meaning, .. } = self.add(now, Event::of(*hop, id, sent), is_skipped)?;
+        // Only the observer needs the whole body.
+        if let Event::Sent { body, .. } = &mut entry.event {
+            *body = if is_skipped { String::new() } else { shortened(message.body()) };
         }
-        ticket
+        meaning.as_ref()
     }
 
-    /// Records a message that doesn't cross the network.
-    pub(super) fn handed(&mut self, now: Instant, from: &str, to: &str, body: &[u8]) {
-        let Ticket { number, is_skipped, .. } = self.sent(now, from, to, body, false);
-        self.add(now, Event::Delivered { id: number }, is_skipped);
+    /// Numbers a new message, and counts it against the limits.
+    fn issue(&mut self, message: &Message) -> Ticket {
+        let is_skipped = self.messages >= MESSAGES_MAX || self.bytes >= BYTES_MAX;
+        self.numbers += 1;
+        self.skipped_messages += u64::from(is_skipped);
+        self.messages += 1;
+        self.bytes += if is_skipped { 0 } else { message.body.len().min(TEXT_BYTES_MAX) };
+        Ticket { number: self.numbers, is_skipped }
+    }
+
+    /// The number of a message in flight.
+    pub(super) fn number(&self, envelope: &Envelope<Message>) -> u64 {
+        self.tickets[&key(envelope)].number
     }
 
     /// Records how a node's list of values differs from its previous one.
@@ -153,15 +163,20 @@ fn shortened(text: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::network::{Address, Latency, Network};
     use crate::recording::Recording;
+    use crate::testbed::Wire;
 
     #[test]
     fn a_flood_is_counted_instead_of_recorded() {
         let now = Instant::START;
         let head = Recording::new("", vec!["n1".into(), "n2".into()], None).head;
         let mut tape = Tape::new(Some(&head), now, 2);
+        let mut wire = Wire::new(Network::new(2, Latency::default(), 1));
+        let message = Message::of_body("n1", "n2", b"{}");
+        let mut sent = || wire.begin(now, Address::Node(0), Address::Node(1), message.clone());
         for _ in 0..10_000 {
-            tape.sent(now, "n1", "n2", b"{}", false);
+            tape.record(now, &sent());
             tape.stderr(now, 0, "n1", "again");
         }
         tape.stderr(now, 1, "n2", "a quiet node is still heard");
@@ -169,6 +184,7 @@ mod tests {
         let entries: Vec<Entry> = entries.map(|it| it.entry).collect();
         assert_eq!(entries.len(), MESSAGES_MAX + LINES_MAX + 2);
         assert_eq!(entries.last().unwrap().event, Event::Skipped { messages: 7000, lines: 9900 });
-        assert!(!tape.sent(now + WINDOW, "n1", "n2", b"{}", false).is_skipped);
+        tape.record(now + WINDOW, &sent());
+        assert!(!tape.take(now + WINDOW)[0].is_skipped);
     }
 }

@@ -21,6 +21,7 @@ lose n1 * TYPE       lose all messages from n1 to any node, or only a type, or r
 duplicate 20%        deliver one in five messages twice
 reorder 50%          give half of the messages a random latency, so that they overtake others
 slow 10              let messages take ten times as long
+single-file          let a push arrive only if it extends the path of its value
 heal, heal n1 n2     end all faults of the network; undo one cut
 latency 200          let messages take 200 ms
 

@@ -366,7 +366,7 @@ impl<'a> Player<'a> {
         loop {
             // Nodes that keep retrying always have a push in flight.
             let end = self.trace().now.tick + self.trace().patience();
-            while self.network.has_delayed_pushes() && self.trace().now.tick < end {
+            while self.trace().has_delayed_pushes() && self.trace().now.tick < end {
                 self.tick()?;
             }
             let Some((rule, mut need)) = self.judge()? else { break };

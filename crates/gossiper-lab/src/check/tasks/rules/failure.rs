@@ -73,8 +73,8 @@ fn not_late(trace: &Trace, findings: &mut Findings) -> Judged {
             };
             findings.cases += 1;
             // A node may answer first, and leave the direct messages to another thread.
-            let mut requests = ledger.checks.iter().map(|(request, _)| request.sent);
-            let next = requests.find(|&request| request > answer.sent);
+            let later = ledger.checks.partition_point(|(request, _)| request.sent <= answer.sent);
+            let next = ledger.checks.get(later).map(|(request, _)| request.sent);
             if next.is_some_and(|next| next < direct.sent) && late_answers.insert(answer.id) {
                 let Message { from, to, sent, .. } = awaited.push;
                 let after = (direct.sent.at - sent.at).as_millis();

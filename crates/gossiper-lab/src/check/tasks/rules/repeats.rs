@@ -33,6 +33,9 @@ pub(super) const ONCE: Rule =
 
 /// A node that sends a peer this many copies without any cause would go on forever.
 const SPARE_COPIES: usize = 6;
+/// After the first spare copy, the rule waits this many times the patience for further ones. That is
+/// one patience for each copy that it needs.
+const SPARE_WAITS_MAX: u32 = SPARE_COPIES as u32;
 /// A value may be circling once a node has received it this often.
 const CIRCLING_COPIES: usize = 48;
 
@@ -97,10 +100,10 @@ fn ends(trace: &Trace, findings: &mut Findings) -> Judged {
             return Err(violation.advise("stop once the forward has arrived"));
         }
         // Only a silence after the last spare copy shows that a slow timer has stopped sending them.
-        let is_within = |copy: Option<&Message>, waits: usize| {
-            copy.is_some_and(|it| trace.now.tick < it.sent.tick + waits as u32 * trace.patience())
+        let is_within = |copy: Option<&Message>, waits: u32| {
+            copy.is_some_and(|it| trace.now.tick < it.sent.tick + waits * trace.patience())
         };
-        if is_within(spare.clone().next(), SPARE_COPIES) && is_within(spare.last(), 1) {
+        if is_within(spare.clone().next(), SPARE_WAITS_MAX) && is_within(spare.last(), 1) {
             findings.need.get_or_insert(Need::Time);
         }
         if known.repeats.len() >= CIRCLING_COPIES {

@@ -1,10 +1,15 @@
 //! The faults of the network, as one list of rules.
 //!
-//! A plan of `gossiper test` and the commands of `gossiper play` both fill this list, and the network
-//! asks it about every message. A new fault is a variant of [`Rule`] here, and its words in `text`.
+//! A plan of `gossiper test`, a scenario of `gossiper check`, and the commands of `gossiper play` all
+//! fill this list, and the network asks it about every message. A new fault is a variant of [`Rule`]
+//! here, and its words in `text`. If it looks at a message's content, it also has an arm in `screen`.
 
+mod screen;
 mod text;
 
+use std::mem::discriminant;
+
+pub(crate) use self::screen::{Content, Screen};
 use super::{Direction, Fault, Kind};
 use crate::dialect::{Purpose, Role};
 use crate::network::Conditions;
@@ -30,6 +35,13 @@ pub enum Rule {
     Reorder(f64),
     /// The factor for all latencies.
     Slow(f64),
+    /// A push arrives only if it extends the path of its value, so that paths get long.
+    SingleFile,
+    /// A push is dropped if its receiver has already got each of its values this often.
+    Copies(usize),
+    /// A node gets gossip up to this weight, until the budgets are renewed. A message weighs 1, and
+    /// a list of 1,000 values 1,000 more.
+    GossipBudget(usize),
 }
 
 /// A pattern of messages. A missing part matches every message.
@@ -46,8 +58,11 @@ pub struct Lose {
 }
 
 impl Lose {
-    fn has_link(&self, from: usize, to: usize) -> bool {
-        self.from.is_none_or(|it| it == from) && self.to.is_none_or(|it| it == to)
+    fn matches(&self, from: usize, to: usize, kind: &str, role: Role) -> bool {
+        self.from.is_none_or(|it| it == from)
+            && self.to.is_none_or(|it| it == to)
+            && self.kind.as_ref().is_none_or(|it| it == kind)
+            && self.purpose.is_none_or(|it| Some(it) == Purpose::of(role))
     }
 }
 
@@ -71,7 +86,8 @@ impl Rule {
     /// Of each kind, one rule is in force at a time. Rules without a kind add up.
     fn kind(&self) -> Option<Kind> {
         Some(match self {
-            Self::Cut(..) | Self::Lose(_) => return None,
+            Self::Cut(..) | Self::Lose(_) | Self::SingleFile => return None,
+            Self::Copies(_) | Self::GossipBudget(_) => return None,
             Self::Partition(_) | Self::Ring(_) => Kind::Partition,
             Self::OneWay(..) => Kind::OneWay,
             Self::Loss(_) => Kind::Loss,
@@ -98,7 +114,8 @@ impl Rule {
 pub struct Rules(Vec<Rule>);
 
 impl Rules {
-    /// Adds a rule, in place of any of its kind. So `loss 0` ends a loss.
+    /// Adds a rule, in place of any of its kind. So `loss 0` ends a loss. A limit that changes keeps
+    /// its place in the list.
     pub fn add(&mut self, rule: Rule) {
         if let Some(kind) = rule.kind() {
             self.stop(kind);
@@ -106,6 +123,12 @@ impl Rules {
         match rule {
             Rule::Loss(0.0) | Rule::Duplicate(0.0) | Rule::Reorder(0.0) | Rule::Slow(1.0) => {}
             Rule::Cut(one, other) if one > other => self.add(Rule::Cut(other, one)),
+            Rule::Copies(_) | Rule::GossipBudget(_) => {
+                match self.0.iter_mut().find(|it| discriminant(&**it) == discriminant(&rule)) {
+                    Some(old) => *old = rule,
+                    None => self.0.push(rule),
+                }
+            }
             _ if self.0.contains(&rule) => {}
             _ => self.0.push(rule),
         }
@@ -119,16 +142,6 @@ impl Rules {
     /// Ends the [`Rule::Cut`] between two nodes.
     pub fn join(&mut self, one: usize, other: usize) {
         self.0.retain(|rule| *rule != Rule::Cut(one.min(other), one.max(other)));
-    }
-
-    /// Whether a [`Rule::Lose`] matches a message.
-    pub fn loses(&self, from: usize, to: usize, kind: &str, role: Role) -> bool {
-        self.0.iter().any(|rule| {
-            let Rule::Lose(lose) = rule else { return false };
-            lose.has_link(from, to)
-                && lose.kind.as_ref().is_none_or(|it| it == kind)
-                && lose.purpose.is_none_or(|it| Some(it) == Purpose::of(role))
-        })
     }
 
     fn number(&self, kind: Kind) -> Option<f64> {

@@ -8,8 +8,17 @@ use crate::text;
 
 impl Rule {
     /// The first words of the commands.
-    pub const COMMANDS: [&str; 8] =
-        ["partition", "one-way", "cut", "loss", "lose", "duplicate", "reorder", "slow"];
+    pub const COMMANDS: [&str; 9] = [
+        "partition",
+        "one-way",
+        "cut",
+        "loss",
+        "lose",
+        "duplicate",
+        "reorder",
+        "slow",
+        "single-file",
+    ];
 
     /// Parses a command. Returns `None` if it has the form of no rule.
     ///
@@ -56,6 +65,7 @@ impl Rule {
             ("loss", [text]) => Self::Loss(share(text)?),
             ("duplicate", [text]) => Self::Duplicate(share(text)?),
             ("reorder", [text]) => Self::Reorder(share(text)?),
+            ("single-file", []) => Self::SingleFile,
             ("slow", [text]) => {
                 let factor = text.parse().ok().filter(|it| (0.0..=FACTOR_MAX).contains(it));
                 Self::Slow(factor.ok_or(format!("slow takes a factor from 0 to {FACTOR_MAX}"))?)
@@ -85,6 +95,9 @@ impl Rule {
             Self::Duplicate(share) => format!("duplicate {}", percent(share)),
             Self::Reorder(share) => format!("reorder {}", percent(share)),
             Self::Slow(factor) => format!("slow {factor}"),
+            Self::SingleFile => "single-file".into(),
+            // These limits only keep a check from overloading its machine.
+            Self::Copies(_) | Self::GossipBudget(_) => return Vec::new(),
         }]
     }
 
@@ -116,6 +129,9 @@ impl Rule {
             Self::Duplicate(share) => by_chance("arrive twice", share),
             Self::Reorder(share) => by_chance("get a random latency", share),
             Self::Slow(factor) => format!("messages between nodes take {factor} times as long"),
+            Self::SingleFile => "a push arrives only if it extends the path of its value".into(),
+            Self::Copies(most) => format!("a node gets a value in {most} pushes at most"),
+            Self::GossipBudget(weight) => format!("a node gets gossip up to a weight of {weight}"),
         }
     }
 
@@ -179,9 +195,14 @@ mod tests {
 
     use super::*;
     use crate::dialect::Role;
-    use crate::fault::{FaultState, Intensity, Kind, PlanConfig, Target};
+    use crate::fault::{Content, FaultState, Intensity, Kind, PlanConfig, Screen, Target};
     use crate::network::Conditions as _;
     use crate::run::RunConfig;
+
+    fn loses(rules: &Rules, from: usize, to: usize, kind: &str, role: Role) -> bool {
+        let content = Content { kind, role, ..Content::UNKNOWN };
+        Screen::default().stops(rules, from, to, &content).is_some()
+    }
 
     fn parsed(commands: &[String], names: &[String]) -> Rules {
         let mut rules = Rules::default();
@@ -197,7 +218,7 @@ mod tests {
         for nodes in 2..9 {
             let names = RunConfig::node_names(Some(nodes));
             let effect = |it: &Rules| {
-                let is_lost = |from, to| it.is_cut(from, to) || it.loses(from, to, "", Role::Push);
+                let is_lost = |from, to| it.is_cut(from, to) || loses(it, from, to, "", Role::Push);
                 let links: Vec<bool> =
                     (0..nodes * nodes).map(|it| is_lost(it / nodes, it % nodes)).collect();
                 (links, it.loss(), it.duplicate(), it.reorder(), it.latency_factor())
@@ -228,8 +249,8 @@ mod tests {
         let (names, command) = (RunConfig::node_names(None), ["lose * n2 share role=push".into()]);
         let rules = parsed(&command, &names);
         assert_eq!(rules.commands(&names)[1..], command);
-        assert!(rules.loses(0, 1, "share", Role::Push));
-        assert!(!rules.loses(0, 1, "share", Role::Gossip));
-        assert!(!rules.loses(0, 2, "share", Role::Push));
+        assert!(loses(&rules, 0, 1, "share", Role::Push));
+        assert!(!loses(&rules, 0, 1, "share", Role::Gossip));
+        assert!(!loses(&rules, 0, 2, "share", Role::Push));
     }
 }

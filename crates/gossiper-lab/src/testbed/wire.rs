@@ -1,0 +1,288 @@
+//! The one network under every command: it carries messages under a list of [`Rules`], can stop them
+//! in flight, and reports each step as an [`Event`].
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use gossiper_core::Instant;
+
+use super::event::{Event, Hop, Key, key};
+use crate::fault::{Content, Rules, Screen};
+use crate::network::{Address, Conditions as _, Envelope, Latency, Launch, Network, Outcome};
+use crate::recording::Cause;
+
+/// A limit for the memory of the messages in flight, including held messages.
+#[derive(Debug)]
+struct Memory<M> {
+    size_of: fn(&M) -> usize,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+/// All messages in flight. Each is in exactly one of `network`, `held`, and `resumed`.
+///
+/// A message begins with [`Self::begin`]. The owner records that event, and learns from it what the
+/// message means. Then it lets the wire [carry](Self::carry) the message, or [bypasses](Self::bypass)
+/// the network. All further events come from [`Self::advance`]. The wire has no clock, and the owner
+/// writes a delivered message to its node.
+#[derive(Debug)]
+pub(crate) struct Wire<M> {
+    network: Network<M>,
+    screen: Screen,
+    memory: Memory<M>,
+    is_holding: bool,
+    held: BTreeMap<Key, Envelope<M>>,
+    /// Messages that were held and travel on, in the order of their arrival.
+    resumed: VecDeque<(Instant, Envelope<M>)>,
+    /// The events that the owner hasn't taken yet.
+    events: Vec<Event<M>>,
+    /// Empty between calls; kept for its allocation.
+    outcomes: Vec<Outcome<M>>,
+}
+
+impl<M: Clone> Wire<M> {
+    pub(crate) fn new(network: Network<M>) -> Self {
+        Self {
+            network,
+            screen: Screen::default(),
+            memory: Memory { size_of: |_| 0, bytes: 0, bytes_max: usize::MAX },
+            is_holding: false,
+            held: BTreeMap::new(),
+            resumed: VecDeque::new(),
+            events: Vec::new(),
+            outcomes: Vec::new(),
+        }
+    }
+
+    /// The same wire, which drops further messages while those in flight take more memory than this.
+    pub(crate) fn with_memory(self, bytes_max: usize, size_of: fn(&M) -> usize) -> Self {
+        Self { memory: Memory { size_of, bytes: 0, bytes_max }, ..self }
+    }
+
+    /// The queues and the counts.
+    pub(crate) fn network(&self) -> &Network<M> {
+        &self.network
+    }
+
+    /// Takes an `id` for a line that is no part of the stream, such as a probe.
+    pub(crate) fn number(&mut self) -> u64 {
+        self.network.number()
+    }
+
+    pub(crate) fn set_latency(&mut self, latency: Latency) {
+        self.network.set_latency(latency);
+    }
+
+    pub(crate) fn kill(&mut self, now: Instant, node: usize, rules: &Rules) {
+        self.network.kill(now, node, rules);
+    }
+
+    pub(crate) fn revive(&mut self, node: usize) {
+        self.network.revive(node);
+    }
+
+    /// Gives every node a new budget under [`Rule::GossipBudget`](crate::fault::Rule::GossipBudget).
+    pub(crate) fn renew_budgets(&mut self) {
+        self.screen.renew_budgets();
+    }
+
+    /// The first event of a message.
+    pub(crate) fn begin(
+        &mut self,
+        at: Instant,
+        from: Address,
+        to: Address,
+        payload: M,
+    ) -> Event<M> {
+        Event { at, hop: Hop::Sent, envelope: self.network.envelope(at, from, to, payload) }
+    }
+
+    /// Delivers a message at once, whatever the faults are. Returns its last event.
+    pub(crate) fn bypass(&self, sent: Event<M>) -> Event<M> {
+        Event { hop: Hop::Delivered, ..sent }
+    }
+
+    /// Puts a message on the network. Returns the first event of its duplicate, if it gets one.
+    pub(crate) fn carry(
+        &mut self,
+        Event { at, envelope, .. }: Event<M>,
+        content: &Content<'_>,
+        rules: &Rules,
+    ) -> Option<Event<M>> {
+        let (size, is_full) =
+            ((self.memory.size_of)(&envelope.payload), self.memory.bytes > self.memory.bytes_max);
+        self.memory.bytes += size;
+        let screen = |from, to| {
+            self.screen.stops(rules, from, to, content).or(is_full.then_some(Cause::Overflow))
+        };
+        match self.network.launch(envelope, rules, screen) {
+            Launch::Single => None,
+            Launch::Stopped(cause, envelope) => {
+                self.end(at, envelope, Some(cause));
+                None
+            }
+            Launch::Duplicated(envelope) => {
+                self.memory.bytes += size;
+                Some(Event { at, hop: Hop::Sent, envelope })
+            }
+        }
+    }
+
+    /// When to call [`Self::advance`] next; `None` if nothing moves.
+    pub(crate) fn next_event(&self) -> Option<Instant> {
+        let resumed = self.resumed.front().map(|(due, _)| *due);
+        let untaken = self.events.first().map(|event| event.at);
+        [untaken, self.network.next_event(), resumed].into_iter().flatten().min()
+    }
+
+    /// Lets everything happen that is due, and appends what has happened since the last call.
+    pub(crate) fn advance(&mut self, now: Instant, rules: &Rules, events: &mut Vec<Event<M>>) {
+        let mut outcomes = std::mem::take(&mut self.outcomes);
+        self.network.advance(now, rules, &mut outcomes);
+        for Outcome { at, dropped, envelope } in outcomes.drain(..) {
+            match dropped {
+                None if self.is_holding => self.stop(at, envelope),
+                _ => self.end(at, envelope, dropped.map(Cause::from)),
+            }
+        }
+        self.outcomes = outcomes;
+        if self.is_holding {
+            self.network.drain().into_iter().for_each(|envelope| self.stop(now, envelope));
+        }
+        while self.resumed.front().is_some_and(|(due, _)| *due <= now)
+            && let Some((due, envelope)) = self.resumed.pop_front()
+        {
+            let cause = match (envelope.from, envelope.to) {
+                (Address::Node(from), Address::Node(to)) if rules.is_cut(from, to) => {
+                    Some(Cause::Cut)
+                }
+                (_, Address::Node(to)) if self.network.is_down(to) => Some(Cause::Down),
+                _ => None,
+            };
+            self.end(due, envelope, cause);
+        }
+        events.append(&mut self.events);
+    }
+
+    /// Removes the messages that are on the network at the end of a run, the oldest first.
+    pub(crate) fn abandon(&mut self) -> Vec<Envelope<M>> {
+        self.network.drain()
+    }
+
+    fn stop(&mut self, at: Instant, envelope: Envelope<M>) {
+        self.events.push(Event { at, hop: Hop::Held, envelope: envelope.clone() });
+        self.held.insert(key(&envelope), envelope);
+    }
+
+    fn end(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<Cause>) {
+        self.memory.bytes -= (self.memory.size_of)(&envelope.payload);
+        self.events.push(Event { at, hop: cause.map_or(Hop::Delivered, Hop::Dropped), envelope });
+    }
+
+    /// From the next call of [`Self::advance`] on, messages are held.
+    pub(crate) fn hold(&mut self, now: Instant) {
+        self.is_holding = true;
+        for (_, envelope) in std::mem::take(&mut self.resumed) {
+            self.stop(now, envelope);
+        }
+    }
+
+    pub(crate) fn is_holding(&self) -> bool {
+        self.is_holding
+    }
+
+    /// The held messages, the oldest first.
+    pub(crate) fn held(&self) -> impl Iterator<Item = &Envelope<M>> {
+        self.held.values()
+    }
+
+    /// Lets a held message travel the second half of its way.
+    pub(crate) fn resume(&mut self, now: Instant, key: Key) {
+        let Some(envelope) = self.held.remove(&key) else { return };
+        let due = now + Duration::from_millis((self.network.latency().mean_ms / 2).into());
+        let due = self.resumed.back().map_or(due, |(last, _)| due.max(*last));
+        self.events.push(Event { at: now, hop: Hop::Resumed, envelope: envelope.clone() });
+        self.resumed.push_back((due, envelope));
+    }
+
+    /// Whether a message that was held is still on its way.
+    pub(crate) fn has_resumed(&self) -> bool {
+        !self.resumed.is_empty()
+    }
+
+    pub(crate) fn drop_held(&mut self, now: Instant, key: Key) {
+        if let Some(envelope) = self.held.remove(&key) {
+            self.end(now, envelope, Some(Cause::Choice));
+        }
+    }
+
+    /// Stops holding, and lets all held messages travel on.
+    pub(crate) fn release(&mut self, now: Instant) {
+        self.is_holding = false;
+        while let Some(&key) = self.held.keys().next() {
+            self.resume(now, key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::fault::{Lose, Rule};
+
+    proptest! {
+        #[test]
+        fn every_message_begins_and_ends_once_and_none_passes_a_hold(
+            steps in prop::collection::vec((0..9_u8, 0..3_usize, 0..3_usize), 0..200),
+            mean_ms in 0..30_u32,
+        ) {
+            let network = Network::new(3, Latency { mean_ms, ..Latency::default() }, 1);
+            let (mut wire, mut rules) = (Wire::new(network).with_memory(20, |()| 1), Rules::default());
+            rules.add(Rule::Duplicate(0.3));
+            let (mut now, mut events) = (Instant::START, Vec::new());
+            let (mut flying, mut stepped) = (BTreeSet::new(), BTreeSet::new());
+            let finish = [(4, 0, 0), (8, 0, 0), (8, 0, 0), (8, 0, 0), (8, 0, 0)];
+            for (step, from, to) in steps.into_iter().chain(finish) {
+                let held = wire.held().nth(from).map(key);
+                match (step, held) {
+                    (0 | 1, _) => {
+                        let sent = wire.begin(now, Address::Node(from), Address::Node(to), ());
+                        events.push(sent.clone());
+                        events.extend(wire.carry(sent, &Content::UNKNOWN, &rules));
+                    }
+                    (2, Some(key)) => wire.drop_held(now, key),
+                    (3, Some(key)) => {
+                        stepped.insert(key);
+                        wire.resume(now, key);
+                    }
+                    (4, _) => wire.release(now),
+                    (5, _) => {
+                        stepped.clear();
+                        wire.hold(now);
+                    }
+                    (6, _) => rules.add(Rule::Cut(from, to)),
+                    (7, _) => {
+                        rules.add(Rule::Lose(Lose { from: Some(from), to: Some(to), ..Lose::default() }));
+                    }
+                    _ => now = now + Duration::from_millis(10),
+                }
+                wire.advance(now, &rules, &mut events);
+                for Event { hop, envelope, .. } in events.drain(..) {
+                    let key = key(&envelope);
+                    prop_assert!(hop != Hop::Delivered || !wire.is_holding() || stepped.contains(&key));
+                    let is_in_order = match hop {
+                        Hop::Sent => flying.insert(key),
+                        Hop::Held | Hop::Resumed => flying.contains(&key),
+                        Hop::Delivered | Hop::Dropped(_) => flying.remove(&key),
+                    };
+                    prop_assert!(is_in_order, "{:?} of {:?}", hop, key);
+                }
+            }
+            prop_assert_eq!((flying.len(), wire.memory.bytes), (0, 0));
+        }
+    }
+}
