@@ -147,8 +147,8 @@ class Scheduler:
 
     def wait_for_input(self) -> None:
         """Like `wait_until(has_input)`, but no thread is woken if no other thread can run."""
-        while not (self.ready or self.conditions or self.has_input()):
-            self.idle(self.next_timer())
+        while not (self.input or self.ready or self.conditions or self.is_input_closed):
+            self.idle(self.next_timer() if self.timers else NEVER)
         if self.ready or self.conditions:
             self.wait_until(self.has_input)
 
@@ -170,10 +170,13 @@ class Scheduler:
 
     def idle(self, due: int) -> None:
         """Lets time pass until the next line, or at most until `due`."""
-        self.now += self.work
-        if self.lines:
-            due = min(due, self.lines[0][0])
-        if (now := max(self.now, due)) < self.horizon:
+        # This runs for every line, and a comparison is five times as fast as `min` and `max`.
+        self.now = now = self.now + self.work
+        if self.lines and self.lines[0][0] < due:
+            due = self.lines[0][0]
+        if now < due:
+            now = due
+        if now < self.horizon:
             self.mark(now)
             if not self.is_ahead:
                 self.is_ahead = True
@@ -204,7 +207,7 @@ class Scheduler:
 
     def begin(self, now: int) -> None:
         """Moves the clock, and lets the lines and the timers that are due take effect."""
-        self.now = self.host_now = max(self.now, now)
+        self.now = self.host_now = now if now > self.now else self.now
         self.work = self.polls = 0
         lines = self.lines
         while lines and lines[0][0] <= now:

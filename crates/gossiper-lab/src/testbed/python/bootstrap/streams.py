@@ -29,14 +29,14 @@ real_read, real_select, real_print = os.read, select.select, print
 is_blocking = getattr(os, "get_blocking", lambda _: True)
 
 
-def take_input(size: int) -> bytes | None:
+def take_input(size: int) -> bytearray | None:
     """Reads as from a pipe. Returns None if there is no input, and stdin is non-blocking."""
-    while not SCHEDULER.has_input():
+    while not (SCHEDULER.input or SCHEDULER.is_input_closed):
         if not is_blocking(0):
             SCHEDULER.count_poll()
             return None
         SCHEDULER.wait_for_input()
-    taken = bytes(SCHEDULER.input[:size])
+    taken = SCHEDULER.input[:size]
     del SCHEDULER.input[:size]
     if not taken:
         SCHEDULER.count_poll()
@@ -64,7 +64,7 @@ def read(descriptor: int, size: int) -> bytes:
     taken = take_input(size) if descriptor == 0 else real_read(descriptor, size)
     if taken is None:
         raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
-    return taken
+    return bytes(taken)
 
 
 def wait_for_files(
