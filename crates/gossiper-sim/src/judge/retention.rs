@@ -144,9 +144,12 @@ impl Judge<'_> {
             let message = &self.published[number];
             (message.bytes + OVERHEAD) * (1 + u64::from(self.may_double(number)))
         };
+        // A faulty disk can store and evict messages in one step, so the node may have had those that it lacks.
+        let unseen = || self.missing(machine).filter(|_| self.now < node.faulty_until);
+        let had = || node.folder.kept.keys().copied().chain(unseen());
         match self.scenario.machines[machine] {
             Kind::Total(most)
-                if node.folder.kept.keys().map(size).sum::<u64>() + self.act_bytes() > most =>
+                if had().map(|it| size(&it)).sum::<u64>() + self.act_bytes() > most =>
             {
                 Some("total")
             }
