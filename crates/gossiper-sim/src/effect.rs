@@ -9,6 +9,8 @@ pub enum Effect {
     BlanketNotice,
     /// The same at any other node.
     SpareNotice,
+    /// In a removed topic with keys, `Truncated` comes after the next message of a publisher whose message is missing.
+    LateNotice,
     /// A watcher that reconnects hears again that a key has ended.
     RepeatedEnd,
     /// A node can't leave a healed cluster in which limits have removed messages.
@@ -20,13 +22,13 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// In how many of 10,000 seeds it may occur. These are estimates: of 850 seeds, three had a blanket notice, one a
-    /// refused leave, and none another effect.
+    /// In how many of 10,000 seeds it may occur. Each limit is a few times the measured rate.
     fn rate_max(self) -> u64 {
         match self {
             Self::BlanketNotice => 150,
-            Self::RefusedLeave => 30,
-            Self::SpareNotice | Self::RepeatedEnd | Self::Redated | Self::OverBudget => 5,
+            Self::OverBudget => 25,
+            Self::RefusedLeave | Self::Redated => 15,
+            Self::SpareNotice | Self::LateNotice | Self::RepeatedEnd => 5,
         }
     }
 

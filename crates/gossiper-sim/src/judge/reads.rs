@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
 
-use super::{Folder, Guarantee, Judge, UNAWARE_MS};
+use super::{Effect, Folder, Guarantee, Judge, UNAWARE_MS};
 use crate::host::{Item, Message};
 use crate::scenario::{Incident, What};
 
@@ -151,10 +151,15 @@ impl Judge<'_> {
                 && !seen.passed.contains(&earlier)
                 && seen.truncated_at.is_none_or(|at| at < it.at)
         });
-        self.check(Guarantee::Noticed, skipped.is_none(), || {
+        let what = || {
             let skipped = skipped.unwrap_or_default();
             format!("machine {machine} read message {number} without {skipped}, and had no notice")
-        });
+        };
+        // A removal can also take a later value of that publisher, and the notice then has the position of that value.
+        if self.was_removed(topic) && self.acts_in(topic, |_| true).0 > 0 {
+            return self.count(Guarantee::Noticed, Effect::LateNotice, skipped.is_none(), what);
+        }
+        self.check(Guarantee::Noticed, skipped.is_none(), what);
     }
 
     /// A message that a subscriber has neither got nor been warned about.
