@@ -80,13 +80,13 @@ say(len(deadlines))";
 }
 
 #[test]
-fn a_short_sleep_takes_a_millisecond_and_a_spin_lets_other_threads_run() {
+fn polling_slows_down_and_a_spin_lets_other_threads_run() {
     let source = "
-for _ in range(1000): time.sleep(0.00001)
+for _ in range(1200): time.sleep(0.00001)
 say('slept')
 got = threading.Event()
 threading.Thread(target=lambda: input() and got.set()).start()
-time.sleep(8.85); start = time.time()
+time.sleep(8.82); start = time.time()
 while not got.is_set() and time.time() - start < 0.15: pass
 say(got.is_set())";
     assert_plays(source, "1 slept, 10 True, 10 exit code 0");

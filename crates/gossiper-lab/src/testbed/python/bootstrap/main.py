@@ -7,6 +7,7 @@ import builtins
 import gc
 import io
 import os
+import re
 import sys
 import threading
 import traceback
@@ -19,8 +20,8 @@ from typing import Any, NoReturn
 from . import escapes, forks, sources, streams, threads
 from .scheduler import SCHEDULER, patch
 
-# If the program mentions a word, its module is imported once for all forks. A node that isn't
-# forked imports the same modules, so that it reads the clock equally often.
+# If the program or a file that it imports mentions a word, its module is imported once for all
+# forks. A node that isn't forked imports the same modules, so it reads the clock equally often.
 SHARED_MODULES = {
     **{name: name for name in ("asyncio", "dataclasses", "datetime", "json", "logging", "uuid")},
     "concurrent": "concurrent.futures.thread",
@@ -113,8 +114,12 @@ def main(early_modules: set[str]) -> NoReturn:
     streams.install()
     hide_own_frames()
     source = source_of(path)
+    imported = (
+        f"{folder}/{it.decode()}.py" for it in re.findall(rb"(?:import|from) +(\w+)", source)
+    )
+    text = source + b"".join(map(source_of, filter(os.path.isfile, imported)))
     for word, name in SHARED_MODULES.items():
-        if word.encode() in source:
+        if word.encode() in text:
             __import__(name)
     threads.order_futures()
     for name in sorted(sys.modules.keys() - early_modules - set(sys.builtin_module_names)):

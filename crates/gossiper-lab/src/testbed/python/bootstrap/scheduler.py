@@ -28,7 +28,9 @@ LEAD_MAX = 1_000_000
 LINE = 50_000
 # Timers fire at multiples of this time, so that timers that are close share a turn.
 TIMER_GRID = 100_000
-# A shorter wait takes this long, because a loop around it would be slower than in real time.
+# After so many shorter waits without input, each takes this long. Otherwise, a loop that polls with
+# them would be slower than in real time.
+SHORT_WAITS_MAX = 200
 WAIT_MIN = 1_000_000
 # After so many polls, or 5 ms, a thread that doesn't wait lets the others run, as in CPython.
 POLLS_ALONE = 5_000
@@ -60,6 +62,7 @@ class Scheduler:
         self.host_now = 0
         self.work = 0
         self.polls = 0
+        self.short_waits = 0
         self.seed = 0
         self.input = bytearray()
         self.is_input_closed = False
@@ -98,6 +101,7 @@ class Scheduler:
         self.now += READING
         if self.now > self.host_now + LEAD_MAX:
             self.await_host()
+            self.now += READING  # Another thread may have had the last reading.
         return self.now
 
     def await_host(self) -> None:
@@ -125,7 +129,9 @@ class Scheduler:
             waiter.is_timed_out = True
             self.wake(waiter)
         elif seconds is not None:
-            due = self.now + max(int(seconds * 1e9), WAIT_MIN)
+            span = int(seconds * 1e9)
+            self.short_waits += span < WAIT_MIN
+            due = self.now + (max(span, WAIT_MIN) if self.short_waits > SHORT_WAITS_MAX else span)
             due += TIMER_GRID - due % TIMER_GRID
             self.timers_set += 1
             heappush(self.timers, (min(due, NEVER), self.timers_set, waiter))
@@ -213,6 +219,8 @@ class Scheduler:
         while lines and lines[0][0] <= now:
             batch = lines.popleft()[1]
             self.input += batch
+            if batch:
+                self.short_waits = 0
             self.work += LINE * batch.count(b"\n")
         timers = self.timers
         while timers and timers[0][0] <= now:
