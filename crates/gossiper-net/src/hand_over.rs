@@ -64,7 +64,7 @@ impl Gossiper {
     /// # Errors
     ///
     /// If members have confirmed no further message for the time of `patience`, no member is reachable, or the node has
-    /// shut down.
+    /// shut down. The time in which a question queues behind messages on a busy link doesn't count, up to 21 minutes.
     pub async fn drain(&self, patience: Duration) -> Result<Drained, HandOverError> {
         let departure = Departure::refusing_writes();
         self.wait_for_copies(&departure, patience, &mut HandOverError::Unconfirmed).await?;

@@ -73,9 +73,10 @@ pub struct HandOver {
     now: Instant,
     began: Instant,
     progressed: Instant,
-    /// When the present question was asked, and how long the host waits for its answer.
+    /// When the present question was asked.
     asked: Instant,
-    answers_in: Duration,
+    /// How long the host waits for each peer whose link has been busy.
+    waits: BTreeMap<NodeId, Duration>,
     pass: Pass,
     /// The peers whose answers count, and that have answered every question of this round.
     peers: Vec<NodeId>,
@@ -164,7 +165,7 @@ impl HandOver {
             began: now,
             progressed: now,
             asked: now,
-            answers_in: Self::ANSWERS_IN,
+            waits: BTreeMap::new(),
             pass: Pass::First,
             peers: Vec::new(),
             unhelpful: Vec::new(),
@@ -209,18 +210,20 @@ impl HandOver {
     /// How long the host waits for the answer to the present question.
     ///
     /// On a narrow link, a question or its answer can queue behind messages for minutes. So if a peer sends frames, but
-    /// no answer in time, the wait doubles, and the patience begins again.
+    /// no answer in time, the wait for that peer doubles, and the patience begins again. Later rounds ask that peer last.
     #[must_use]
     pub fn answers_in(&self) -> Duration {
-        self.answers_in
+        let wait = self.asked_peer().and_then(|peer| self.waits.get(&peer));
+        wait.copied().unwrap_or(Self::ANSWERS_IN)
     }
 
     /// Takes the answer to [`HandOverStep::Ask`], or `None` if the peer hasn't answered in time.
     pub fn on_answer(&mut self, answer: Option<Audited>, now: Instant) -> HandOverStep {
         self.now = now;
         self.has_answer |= answer.is_some();
-        if answer.is_none() && self.is_queued() {
-            (self.answers_in, self.progressed) = (2 * self.answers_in, now);
+        if let Some(peer) = self.asked_peer().filter(|&it| answer.is_none() && self.is_busy(it)) {
+            self.waits.insert(peer, 2 * self.answers_in());
+            self.progressed = now;
         }
         let answer = answer.filter(|it| it.custody.is_none_or(|peer| self.departure.trusts(peer)));
         match (mem::replace(&mut self.asking, Asking::Nothing), answer) {
@@ -262,7 +265,7 @@ impl HandOver {
     pub fn confirm(&mut self) -> HandOverStep {
         let (pass, unhelpful) = (self.pass, mem::take(&mut self.unhelpful));
         let next = Self::new(self.log.clone(), self.departure.clone(), self.patience, self.now);
-        *self = Self { pass: Pass::Second, unhelpful, answers_in: self.answers_in, ..next };
+        *self = Self { pass: Pass::Second, unhelpful, waits: mem::take(&mut self.waits), ..next };
         match pass {
             Pass::First => HandOverStep::Recheck(SETTLES_IN),
             Pass::Second => HandOverStep::Done,
@@ -275,14 +278,17 @@ impl HandOver {
         self.missing
     }
 
-    /// Whether the present question has timed out only because its link is busy.
-    fn is_queued(&self) -> bool {
-        let (Asking::Messages { peer, .. } | Asking::Limits { peer, .. }) = self.asking else {
-            return false;
-        };
-        self.now - self.asked >= self.answers_in
-            && self.answers_in < ANSWERS_IN_MAX
-            && self.departure.take_heard(self.peers[peer])
+    fn asked_peer(&self) -> Option<NodeId> {
+        match self.asking {
+            Asking::Messages { peer, .. } | Asking::Limits { peer, .. } => Some(self.peers[peer]),
+            Asking::Nothing => None,
+        }
+    }
+
+    /// Whether the present question has timed out only because the link to its peer is busy.
+    fn is_busy(&self, peer: NodeId) -> bool {
+        let wait = self.answers_in();
+        self.now - self.asked >= wait && wait < ANSWERS_IN_MAX && self.departure.take_heard(peer)
     }
 
     fn ask(&mut self, peer: NodeId, ids: Vec<RumorId>, topics: Vec<String>) -> HandOverStep {

@@ -318,7 +318,24 @@ fn a_question_may_queue_for_minutes_while_the_peer_sends_frames() {
         assert!(end == HandOverStep::Done && took <= 5 * seconds, "{seconds} s: {end:?}, {took} s");
     }
     assert_eq!(leave_behind_a_queue(Duration::MAX, false), (HandOverStep::Stuck, 20));
-    assert_eq!(leave_behind_a_queue(Duration::MAX, true).0, HandOverStep::Stuck);
+    assert_eq!(leave_behind_a_queue(Duration::MAX, true), (HandOverStep::Stuck, 1_276));
+}
+
+#[test]
+fn a_busy_link_prolongs_only_the_wait_for_its_own_peer() {
+    let (writer, departure) = (three_messages(), Departure::refusing_writes());
+    let (mut departures, began) = (Departures::default(), now().at);
+    departures.begin(&departure, 3, Custody::Disk);
+    let mut hand_over = HandOver::new(writer.log().clone(), departure, HandOver::PATIENCE, began);
+    let (peers, at) = (vec![NodeId(2), NodeId(3)], began + HandOver::ANSWERS_IN);
+    hand_over.begin(peers.clone(), began);
+    departures.on_frame(NodeId(2));
+    assert_eq!(hand_over.on_answer(None, at), ask(3, &[1, 2, 3]));
+    assert_eq!(hand_over.answers_in(), HandOver::ANSWERS_IN);
+    hand_over.on_answer(Some(Audited { awaited: vec![id(1)], ..lacks(&[1]) }), at);
+    assert_eq!(hand_over.begin(peers, at), ask(3, &[1]));
+    assert_eq!(hand_over.on_answer(Some(lacks(&[1])), at), ask(2, &[1]));
+    assert_eq!(hand_over.answers_in(), 2 * HandOver::ANSWERS_IN);
 }
 
 #[test]
