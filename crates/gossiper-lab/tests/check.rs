@@ -1,5 +1,7 @@
 //! `gossiper_lab::check` with small shell scripts as nodes, correct ones and broken ones.
 
+#![cfg(unix)]
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -3,6 +3,8 @@
 //! No test depends on the speed of the machine: a run goes on until the expected event, and is then
 //! interrupted.
 
+#![cfg(unix)]
+
 use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};

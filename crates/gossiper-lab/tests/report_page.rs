@@ -2,6 +2,8 @@
 //!
 //! `CHROMIUM` can name the browser; otherwise, one in `PATH` is used.
 
+#![cfg(unix)]
+
 mod support;
 
 use std::fs;

@@ -21,12 +21,18 @@ use crate::program;
 use crate::program::source::Language;
 use crate::test::ClockArgs;
 
+/// The text of a file with cases. `build.rs` finds their folder.
+macro_rules! cases {
+    ($name:literal) => {
+        include_str!(concat!("../", env!("GOSSIPER_CASES"), "/", $name))
+    };
+}
+
 /// The course's cases as they were published. They require gossiper's numbering of messages.
-// `cases/` here links to the project's, so that the package contains them.
-const PUBLISHED: (&str, &str) = ("The course's cases", include_str!("../cases/seed.json"));
+const PUBLISHED: (&str, &str) = ("The course's cases", cases!("seed.json"));
 /// The same dialogues for nodes with any numbering.
-const COURSE: (&str, &str) = ("The course's tasks", include_str!("../cases/course.json"));
-const ANY_NODE: (&str, &str) = ("Every broadcast node", include_str!("../cases/any-node.json"));
+const COURSE: (&str, &str) = ("The course's tasks", cases!("course.json"));
+const ANY_NODE: (&str, &str) = ("Every broadcast node", cases!("any-node.json"));
 /// Where runs that break a rule are saved, beside the results of `gossiper test`.
 const FAILURES: &str = "store/check";
 /// The file in which a check leaves its results for `gossiper grade`.

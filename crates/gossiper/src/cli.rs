@@ -313,7 +313,7 @@ pub(crate) fn command_line(seed: Option<u64>) -> String {
         words.splice(end..end, ["--seed".to_owned(), seed.to_string()]);
     }
     words.insert(0, "gossiper".into());
-    shlex::try_join(words.iter().map(String::as_str)).unwrap_or_else(|_| words.join(" "))
+    gossiper_lab::testbed::os::command_line(words.iter().map(String::as_str))
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! `gossiper examples`: writes out the Python nodes, for people who have no checkout.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, ErrorKind, Write as _, stdout};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use gossiper_lab::testbed::os;
 
 use crate::exit::{self, Failure};
 
-/// `python` is a link to the repository's `examples`, so that the published crate has the files.
+/// `build.rs` finds the folder with the files.
 macro_rules! example {
     ($name:literal, $purpose:literal) => {
-        ($name, $purpose, include_str!(concat!("../python/", $name)))
+        ($name, $purpose, include_str!(concat!("../", env!("GOSSIPER_EXAMPLES"), "/", $name)))
     };
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn run(ExamplesArgs { folder, starter }: &ExamplesArgs) -> Result<u8,
         report += &format!("{}{padding}{outcome}\n", path.display());
     }
     let starter = folder.join("starter.py").display().to_string();
-    let starter = shlex::try_quote(&starter).map_err(exit::bad)?;
+    let starter = os::quote(&starter);
     report +=
         &format!("\nEdit the starter, and then run: gossiper check {starter} --task fanout\n");
     stdout().write_all(report.as_bytes()).map_err(exit::crash)?;
@@ -67,6 +67,6 @@ pub(crate) fn run(ExamplesArgs { folder, starter }: &ExamplesArgs) -> Result<u8,
 
 /// Creates an executable file. If the disk is full, no part of it stays, which a retry would keep.
 fn create(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::options().write(true).create_new(true).mode(0o777).open(path)?;
+    let mut file = os::create_script(path)?;
     file.write_all(text.as_bytes()).inspect_err(|_| _ = fs::remove_file(path))
 }

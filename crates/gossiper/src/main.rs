@@ -19,7 +19,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, Parser as _};
 
 fn main() -> ExitCode {
-    let mut args: Vec<_> = std::env::args_os().collect();
+    let mut args = gossiper_lab::testbed::os::arguments();
     if args.len() < 2 {
         if stdin().is_terminal() {
             // If stdout is closed, there is nothing left to do.

@@ -6,9 +6,10 @@ pub(crate) mod source;
 use std::convert::Infallible;
 use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
+use std::path::{self, Path};
 
 use clap::Command;
+use gossiper_lab::testbed::os;
 
 /// Stands before a flag that is for the node. No argument of a process can contain it.
 const GUARD: char = '\0';
@@ -114,7 +115,7 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
     // A path may contain spaces, so what names a file isn't split.
     let command = match fs::exists(text) {
         Ok(true) => vec![text.to_owned()],
-        _ => shlex::split(text)
+        _ => os::split_program(text)
             .filter(|words| !words.is_empty())
             .ok_or_else(|| format!("{text:?} names no program: is a quote left open?"))?,
     };
@@ -127,7 +128,7 @@ pub(crate) fn startable(mut command: Vec<String>) -> Result<Vec<String>, String>
     let is_local =
         Path::new(&command[0]).metadata().is_ok_and(|it| !it.is_dir() || command.len() == 1);
     // The system looks for names without a slash only in PATH.
-    if !command[0].contains('/') && is_local {
+    if !command[0].contains(path::is_separator) && is_local {
         command[0] = format!("./{}", command[0]);
     }
     if let Some(launcher) = source::launcher(Path::new(&command[0]))? {

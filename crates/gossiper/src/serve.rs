@@ -4,7 +4,7 @@ use std::fmt::{Display, Write as _};
 use std::fs::{self, File};
 use std::io::{Write as _, stderr, stdout};
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::{Component, MAIN_SEPARATOR, Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 
@@ -68,7 +68,7 @@ fn serve(args: &ServeArgs) -> Result<u8, Failure> {
 }
 
 fn open(address: &str) {
-    let opener = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+    let opener = gossiper_lab::testbed::os::BROWSER_OPENER;
     let command =
         Command::new(opener).arg(address).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     if let Err(error) = command {
@@ -102,6 +102,10 @@ fn answer(request: Request, store: &Path) {
 /// The file or folder of a URL, if it is in the store.
 fn find(store: &Path, url: &str) -> Option<PathBuf> {
     let path = url.split('?').next()?.trim_start_matches('/');
+    // On Windows, a path may name another machine, which resolving it would contact.
+    if matches!(Path::new(path).components().next(), Some(Component::Prefix(_))) {
+        return None;
+    }
     // This resolves `..` and links, so no path leads out of the store.
     let path = store.join(path).canonicalize().ok()?;
     path.starts_with(store).then_some(path)
@@ -235,7 +239,7 @@ fn files(store: &Path, folder: &Path) -> String {
 
 /// A path for URLs and texts.
 fn relative(store: &Path, path: &Path) -> String {
-    escape(&path.strip_prefix(store).unwrap_or(path).to_string_lossy())
+    escape(&path.strip_prefix(store).unwrap_or(path).to_string_lossy().replace(MAIN_SEPARATOR, "/"))
 }
 
 fn escape(text: &(impl Display + ?Sized)) -> String {

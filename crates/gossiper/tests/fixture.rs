@@ -1,5 +1,7 @@
 //! Checks that the nodes of fixture/ behave as their README says.
 
+#![cfg(unix)]
+
 mod fixture_path;
 
 use std::collections::HashSet;

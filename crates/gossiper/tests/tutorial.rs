@@ -4,6 +4,8 @@
 //! The runs are shorter than the page's, and only what any machine prints is compared: the verdict,
 //! its reasons, and the names of the figures.
 
+#![cfg(unix)]
+
 mod skip;
 
 use std::fs;

@@ -12,10 +12,10 @@ mod cluster;
 mod event;
 mod lateness;
 
-use std::fs;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fs, io};
 
 use gossiper_core::Instant;
 
@@ -24,6 +24,7 @@ pub use self::cluster::Cluster;
 pub use self::cluster::Held;
 pub use self::event::{ClusterConfig, Event};
 use self::lateness::Lateness;
+use crate::fault::Kind;
 use crate::run::{Order, Phase, Run};
 #[doc(inline)]
 pub use crate::testbed::HostError;
@@ -105,6 +106,9 @@ pub fn play_program(
     is_interrupted: &AtomicBool,
     observer: &mut dyn FnMut(Report<'_>),
 ) -> Result<Hosted, Error> {
+    if run.config().faults.has(Kind::Pause) {
+        program.allow_pauses().map_err(io::Error::other).map_err(system("play the faults"))?;
+    }
     let mut host = Host::new(program, run.config().nodes.len(), run.config().seed)?;
     fs::create_dir_all(&config.log_folder).map_err(system("make the folder of the logs"))?;
     if config.owns_children {

@@ -36,24 +36,14 @@ impl fmt::Display for HostError {
             Self::Start { program, error } => {
                 write!(f, "cannot start the node program {program}: {error}")?;
                 match error.kind() {
-                    io::ErrorKind::NotFound if Path::new(program).exists() => f.write_str(
-                        ". The file exists, but the interpreter that its first line names does not",
-                    ),
-                    io::ErrorKind::NotFound => {
+                    io::ErrorKind::NotFound if !Path::new(program).exists() => {
                         f.write_str(". Check the path, and whether the program is built")
                     }
                     io::ErrorKind::PermissionDenied if Path::new(program).is_dir() => {
                         f.write_str(". It is a folder")
                     }
-                    io::ErrorKind::PermissionDenied => {
-                        write!(f, ". Is it executable? Try: chmod +x {program}")
-                    }
-                    _ => match super::os::is_unknown_format(error) {
-                        true => f.write_str(
-                            ". A script needs a first line such as #!/usr/bin/env python3",
-                        ),
-                        false => Ok(()),
-                    },
+                    _ => super::os::start_advice(program, error)
+                        .map_or(Ok(()), |advice| write!(f, ". {advice}")),
                 }
             }
             Self::TooManyNodes { needed, allowed } => write!(

@@ -17,7 +17,7 @@ mod event;
 mod host;
 mod log;
 mod node;
-mod os;
+pub mod os;
 mod program;
 mod python;
 mod script;

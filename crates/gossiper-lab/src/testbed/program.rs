@@ -110,6 +110,21 @@ impl Program {
         self.clock
     }
 
+    /// Whether the nodes can be paused.
+    ///
+    /// # Errors
+    ///
+    /// In real time, on a system that can't stop a process. The text names the fault and the reason.
+    pub fn allow_pauses(&self) -> Result<(), String> {
+        match os::PAUSE_REFUSAL.filter(|_| self.clock == Clock::Real) {
+            Some(why) => Err(format!(
+                "the fault `pause` is impossible in real time, because {why}. A Python node can be \
+                 paused in virtual time, with --virtual"
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// The same program in virtual time, after a rehearsal: one node gets a few requests, twice, in
     /// separate interpreters. That finds most escapes before a run, and those that only show as
     /// different output.

@@ -84,7 +84,7 @@ fn flaw(head: &[u8], file: &str) -> Option<String> {
     let unmarked = head.strip_prefix(BYTE_ORDER_MARK);
     let text = unmarked.unwrap_or(head);
     let script = text.trim_ascii_start();
-    if !script.starts_with(b"#!") {
+    if !os::RUNS_SCRIPTS || !script.starts_with(b"#!") {
         return None;
     }
     let mut flaws = Vec::new();
@@ -138,6 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg(unix)]
     fn each_way_to_save_a_script_wrongly_is_named() {
         for (head, says) in [
             (&b"\xef\xbb\xbf#!/bin/sh\n"[..], "it starts with a byte order mark"),

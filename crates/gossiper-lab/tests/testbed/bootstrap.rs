@@ -123,6 +123,7 @@ fn every_way_to_read_stdin_gets_the_lines_and_the_end() {
         "for line in sys.stdin: say(line.strip())",
         "while line := sys.stdin.buffer.readline(): say(line.decode().strip())",
         "say(input()); say(input()); sys.stdin.read()",
+        #[cfg(unix)]
         "
 import selectors
 os.set_blocking(0, False)
@@ -134,6 +135,7 @@ async def main():
     while line := await asyncio.to_thread(sys.stdin.readline):
         await asyncio.sleep(0.5); say(line.strip())
 asyncio.run(main())",
+        #[cfg(unix)]
         "
 import asyncio
 async def main():

@@ -1,9 +1,11 @@
 //! Programs that virtual time can't control.
 
 use std::fmt::Debug;
-use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
+
+/// Only Linux tells the host what a process does.
+const IS_OBSERVED: bool = cfg!(target_os = "linux");
 
 #[track_caller]
 fn assert_escape(result: Result<impl Debug, Error>, says: &str) {
@@ -17,9 +19,12 @@ fn each_escape_is_named_even_if_the_program_catches_errors() {
     for program in script.programs(Clock::Virtual) {
         for (line, says) in [
             ("import subprocess; subprocess.run('true')", "starts another process"),
+            #[cfg(unix)]
             ("os.fork()", "starts another process"),
             ("import socket; socket.socket().bind(('127.0.0.1', 0))", "uses a socket"),
+            #[cfg(unix)]
             ("import signal; signal.alarm(1)", "calls signal.alarm"),
+            #[cfg(unix)]
             ("select.poll()", "calls select.poll"),
             ("import _thread; _thread.start_new_thread(int, ())", "start_new_thread"),
             ("open('/dev/urandom', 'rb')", "reads /dev/urandom"),
@@ -27,8 +32,9 @@ fn each_escape_is_named_even_if_the_program_catches_errors() {
             ("import fcntl, termios; fcntl.ioctl(0, termios.FIONREAD, b'1234')", "ioctl on stdin"),
             ("while time.time(): pass", "busy loop"),
             ("while True: time.sleep(0)", "busy loop"),
-            ("while True: pass", "computes for 2 s"),
+            ("while True: pass", if IS_OBSERVED { "computes for 2 s" } else { "without end" }),
             ("while True: say('x' * 99999)", "without waiting"),
+            #[cfg(target_os = "linux")]
             ("threading.Thread(target=input).start(); input()", "two threads read stdin"),
         ] {
             let mut host = host::started(program.clone());
@@ -59,7 +65,10 @@ fn a_module_beside_the_program_is_not_replaced_by_the_bootstraps() {
 }
 
 #[test]
+#[cfg(unix)]
 fn only_commands_that_start_a_python_file_get_virtual_time() {
+    use std::os::unix::fs::PermissionsExt as _;
+
     let script = Script::new("");
     // A `#!` line can't name a path with spaces.
     let venv = Script(env::temp_dir().join(format!("gossiper-venv-{}", process::id())));

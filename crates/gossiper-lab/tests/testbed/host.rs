@@ -40,6 +40,18 @@ fn lines_beyond_the_size_of_pipes_and_batches_arrive_in_order_under_every_clock(
 }
 
 #[test]
+fn a_write_of_no_bytes_does_not_end_stdout() {
+    let script = Script::new("for line in sys.stdin: os.write(1, b''); say(line.strip())");
+    let mut host = started(script.programs(Clock::Real).remove(0));
+    for line in ["a", "b"] {
+        host.write(0, line.as_bytes());
+        assert_eq!(until(&mut host, line), [""; 0]);
+    }
+    host.close_stdin(0);
+    assert_eq!(until(&mut host, "exit code 0"), [""; 0]);
+}
+
+#[test]
 fn a_paused_node_does_nothing_while_its_clock_goes_on() {
     let script = Script::new(&format!("threading.Timer(2, say, ['timer']).start()\n{ECHO}"));
     let mut host = started(script.programs(Clock::Virtual).remove(0));

@@ -1,6 +1,6 @@
 //! The host, with real Python processes under each clock.
 //!
-//! `GOSSIPER_PYTHONS` names the interpreters, separated by colons. The default is `python3`.
+//! `GOSSIPER_PYTHONS` names the interpreters, separated as in `PATH`. The default is the system's.
 
 mod bootstrap;
 mod escapes;
@@ -13,7 +13,7 @@ use std::time::Duration;
 use std::{env, fs, process};
 
 use gossiper_core::Instant;
-use gossiper_lab::testbed::{Clock, Error, Host, Output, Program};
+use gossiper_lab::testbed::{Clock, Error, Host, Output, Program, os};
 
 /// Every script begins with these two lines. The second one undoes `PYTHONUNBUFFERED`.
 const PRELUDE: &str = "import os, queue, random, select, sys, threading, time
@@ -36,12 +36,12 @@ impl Script {
 
     /// The script under each interpreter.
     fn programs(&self, clock: Clock) -> Vec<Program> {
-        let pythons = env::var("GOSSIPER_PYTHONS").unwrap_or("python3".into());
+        let pythons = env::var("GOSSIPER_PYTHONS").unwrap_or(os::PYTHON_NAMES[0].into());
         let program = |python| {
             let command = [python, "node.py", "an argument"].map(String::from).into();
             Program::in_folder(command, self.0.clone()).with_clock(clock).unwrap()
         };
-        pythons.split(':').map(program).collect()
+        pythons.split(if cfg!(windows) { ';' } else { ':' }).map(program).collect()
     }
 }
 

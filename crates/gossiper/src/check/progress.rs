@@ -1,9 +1,11 @@
 //! Tells the user on stderr what a check waits for, once it has been silent for a moment.
 
-use std::io::{IsTerminal as _, Write as _, stderr};
+use std::io::{IsTerminal as _, Stderr, Write as _, stderr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
+
+use anstream::AutoStream;
 
 /// A terminal gets one line that changes in place, this often.
 const REFRESH: Duration = Duration::from_millis(200);
@@ -40,7 +42,7 @@ impl Progress {
         if text.is_empty() {
             if state.is_terminal && !state.shown.is_empty() {
                 // If stderr is closed, the check goes on without progress.
-                let _ = write!(stderr(), "\r\x1b[K");
+                let _ = write!(terminal(), "\r\x1b[K");
             }
             (state.shown, state.last_output) = (String::new(), Instant::now());
         }
@@ -65,9 +67,14 @@ impl State {
         }
         let _ = match self.is_terminal {
             // Wrapping is switched off for this line, so that a narrow terminal can overwrite it too.
-            true => write!(stderr(), "\r\x1b[K\x1b[?7l  ...   {}\x1b[?7h", self.text),
+            true => write!(terminal(), "\r\x1b[K\x1b[?7l  ...   {}\x1b[?7h", self.text),
             false => writeln!(stderr(), "  ...   {}", self.text),
         };
         (self.shown, self.last_output) = (self.text.clone(), Instant::now());
     }
+}
+
+/// Stderr, where escape sequences work. The older console of Windows must be asked for that.
+fn terminal() -> AutoStream<Stderr> {
+    AutoStream::always_ansi(stderr())
 }

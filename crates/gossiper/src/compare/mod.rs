@@ -18,7 +18,6 @@ use self::args::RUNS_MAX;
 use self::runner::Job;
 use crate::cli::{command_line, note};
 use crate::exit::{self, Failure, bad, crash};
-use crate::test::interrupts;
 
 /// By default, at most this many runs take place at a time, with at most this many nodes in all.
 const JOBS: usize = 8;
@@ -62,7 +61,7 @@ fn try_run(args: &CompareArgs) -> Result<u8, Failure> {
     // A comparison takes a while, so a path that can't be written is refused before it.
     try_writing(&args.report).map_err(unwritable)?;
     let _ = writeln!(stderr(), "{}, in {clock} time", plan(&design, jobs.len(), args.seeds));
-    let stop = interrupts().map_err(crash)?;
+    let stop = gossiper_lab::testbed::os::interrupts().map_err(crash)?;
     let outcomes = runner::play_all(&design, &jobs, threads.min(jobs.len()), args.clock, &stop)?;
 
     let seeds = args.seeds as usize;

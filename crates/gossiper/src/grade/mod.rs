@@ -10,14 +10,14 @@ mod table;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use clap::Args;
 use gossiper_lab::check::Task;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use gossiper_lab::testbed::os;
 
 use self::row::{Grade, Grader, Row};
 use self::submission::Submission;
@@ -99,10 +99,7 @@ pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
             .open(path)
             .map_err(|error| failed(path, error))?;
     }
-    let is_interrupted = Arc::new(AtomicBool::new(false));
-    for signal in [SIGINT, SIGTERM] {
-        signal_hook::flag::register(signal, Arc::clone(&is_interrupted)).map_err(crash)?;
-    }
+    let is_interrupted = os::stop_requests().map_err(crash)?;
 
     let grader = Grader { args, criteria: &criteria, out: &out, is_interrupted: &is_interrupted };
     let jobs = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));

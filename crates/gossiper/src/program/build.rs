@@ -10,7 +10,7 @@ use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::Args;
-use gossiper_lab::testbed::BYTE_ORDER_MARK;
+use gossiper_lab::testbed::{BYTE_ORDER_MARK, os};
 use gossiper_lab::text::cut;
 use memchr::memmem;
 
@@ -35,14 +35,9 @@ pub(crate) struct RunArgs {
 pub(crate) fn run(RunArgs { file_and_args }: &RunArgs) -> Result<u8, Failure> {
     let mut command = command(&file_and_args[0], false).map_err(crash)?;
     command.args(&file_and_args[1..]);
-    #[cfg(unix)]
-    let error = std::os::unix::process::CommandExt::exec(&mut command);
-    #[cfg(not(unix))]
-    let error = match command.status() {
-        Ok(status) => return Ok(status.code().unwrap_or(1) as u8),
-        Err(error) => error,
-    };
-    Err(crash(format!("cannot start {}: {error}", command.get_program().display())))
+    os::replace_process(&mut command).map_err(|error| {
+        crash(format!("cannot start {}: {error}", command.get_program().display()))
+    })
 }
 
 /// The command that runs a source file. Builds the file if it has changed, or if the build `is_forced`.
@@ -106,6 +101,7 @@ fn build(file: &Path, language: Language, tool: &str, is_forced: bool) -> io::Re
             let classes = [out].into_iter().chain(std::env::split_paths(&inherited));
             let mut java = Command::new("java");
             java.args(JVM_FLAGS)
+                .args(os::JAVA_FLAGS)
                 .arg("-cp")
                 .arg(std::env::join_paths(classes).map_err(io::Error::other)?)
                 .arg(class);

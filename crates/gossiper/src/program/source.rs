@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use gossiper_lab::testbed::{Script, is_installed};
+use gossiper_lab::testbed::{Script, is_installed, os};
 
 use super::{build, own_command};
 
@@ -32,7 +32,7 @@ impl Language {
     /// The name under which the interpreter or the compiler is installed. The error says what to install.
     pub(super) fn tool(self, file: &Path) -> Result<&'static str, String> {
         let (names, package): (&[&str], _) = match self {
-            Self::Python => (&["python3", "python"], "Python 3"),
+            Self::Python => (os::PYTHON_NAMES, "Python 3"),
             Self::JavaScript => (&["node", "nodejs"], "Node.js"),
             Self::Ruby => (&["ruby"], "Ruby"),
             Self::Go => (&["go"], "Go"),

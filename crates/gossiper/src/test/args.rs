@@ -211,7 +211,7 @@ impl TestArgs {
         let mut args = program.chain(self.args.iter().map(String::as_str)).peekable();
         words.extend(args.peek().map(|_| "--"));
         words.extend(args);
-        shlex::try_join(words.iter().copied()).unwrap_or_else(|_| words.join(" "))
+        gossiper_lab::testbed::os::command_line(words)
     }
 
     /// The flags for the node that Maelstrom would have taken for its own.

@@ -2,9 +2,10 @@
 
 use std::fs::{self, DirEntry};
 use std::io;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
+
+use gossiper_lab::testbed::os::link_folder;
 
 /// The folder for all runs, as in Maelstrom.
 const STORE: &str = "store";
@@ -58,8 +59,8 @@ impl Folder {
             return;
         };
         let store = Path::new(STORE);
-        let _ = point(&store.join(workload).join("latest"), Path::new(name));
-        let _ = point(&store.join("latest"), &Path::new(workload).join(name));
+        let _ = link_folder(&store.join(workload).join("latest"), Path::new(name));
+        let _ = link_folder(&store.join("latest"), &Path::new(workload).join(name));
     }
 
     /// Deletes the oldest runs in the store, so that `keep` are left, including this one.
@@ -107,11 +108,6 @@ fn new_path(workload: &str, started: SystemTime) -> PathBuf {
     let numbered = (2..).map(|number| parent.join(format!("{time}-{number}")));
     let mut paths = std::iter::once(parent.join(&time)).chain(numbered);
     paths.find(|path| !path.exists()).unwrap_or_else(|| parent.join(&time))
-}
-
-fn point(link: &Path, to: &Path) -> io::Result<()> {
-    remove(link)?;
-    symlink(to, link)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

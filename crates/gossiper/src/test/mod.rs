@@ -12,8 +12,6 @@ mod summary;
 use std::fs;
 use std::io::{BufWriter, Write as _, stderr};
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime};
 
 use gossiper_lab::challenge::Parameters;
@@ -29,7 +27,6 @@ use gossiper_lab::run::{About, Run, RunConfig};
 use gossiper_lab::testbed;
 use gossiper_lab::verdict::Verdict;
 use gossiper_maelstrom::Settings;
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use self::args::TargetArg;
 pub(crate) use self::args::TestArgs;
@@ -40,9 +37,6 @@ use self::progress::Progress;
 use crate::cli::note;
 use crate::exit::{self, Failure, bad, crash};
 use crate::program;
-
-/// The exit code after a second interrupt.
-const INTERRUPTED: i32 = 130;
 
 /// Maelstrom's defaults. A challenge may have others.
 const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -71,6 +65,9 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
         Some(_) => testbed::Program::new(program.command.clone()),
         None => args.clock.program(program.command.clone(), &name)?,
     };
+    if program.in_memory.is_none() && config.faults.has(Kind::Pause) {
+        hosted_program.allow_pauses().map_err(bad)?;
+    }
     let started = SystemTime::now();
     let workload = args.workload();
     let folder = Folder::make(args.out.as_deref(), workload.name(), started).map_err(crash)?;
@@ -88,7 +85,7 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
         folder.discard();
         bad(error)
     })?;
-    let interrupted = interrupts().map_err(crash)?;
+    let interrupted = testbed::os::interrupts().map_err(crash)?;
     let mut progress = Progress::new(run.config());
     // Print the folder only after the nodes have started, because it is removed if they can't.
     let mut place = Some(format!("results in {}", folder.path().display()));
@@ -341,17 +338,6 @@ fn deviations(args: &TestArgs, config: &RunConfig, challenge: ChallengeArg) -> V
         deviations.push(format!("{} latency", config.latency.distribution));
     }
     deviations
-}
-
-/// A flag that is set by an interrupt. A second interrupt ends the process.
-pub(crate) fn interrupts() -> std::io::Result<Arc<AtomicBool>> {
-    let is_interrupted = Arc::<AtomicBool>::default();
-    for signal in [SIGINT, SIGTERM, SIGHUP] {
-        let flag = Arc::clone(&is_interrupted);
-        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, flag)?;
-        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
-    }
-    Ok(is_interrupted)
 }
 
 /// Prints to stdout, in color if it is a terminal and NO_COLOR isn't set. If its reader is gone,

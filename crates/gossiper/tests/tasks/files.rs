@@ -1,5 +1,7 @@
 //! A source file runs as its editor has saved it.
 
+#![cfg(unix)]
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;

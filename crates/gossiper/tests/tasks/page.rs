@@ -85,7 +85,8 @@ fn the_page_on_the_check_shows_what_it_prints_and_the_commands_below_its_failure
     let [session] = &sessions("docs/learn/check.md")[..] else { panic!("it has one session") };
     let (command, shown) = session.split_once('\n').unwrap();
     let folder = Folder::new();
-    std::os::unix::fs::symlink(root().join("examples"), folder.0.join("examples")).unwrap();
+    gossiper_lab::testbed::os::link_folder(&folder.0.join("examples"), &root().join("examples"))
+        .unwrap();
     let (_, printed) = gossiper_in(&folder.0, &Vec::from_iter(command.split(' ')), "");
     // Another Python may shrink the scenario to other nodes and values.
     let is_settled = |line: &&str| !line.contains("The scenario, ");

@@ -4,6 +4,8 @@
 //! Most of a run is waiting, so each test starts all its runs at once, and then judges one after
 //! the other. No test fails because the machine is slow.
 
+#![cfg(unix)]
+
 mod arguments;
 mod broken;
 mod clocks;

@@ -25,7 +25,8 @@ pub(crate) fn find_program(names: &[&str]) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     // Debian installs servers where only root looks for programs.
     let folders: Vec<_> = env::split_paths(&path).chain(["/usr/sbin".into()]).collect();
-    let mut paths = names.iter().flat_map(|name| folders.iter().map(move |it| it.join(name)));
+    let files = names.iter().map(|name| format!("{name}{}", env::consts::EXE_SUFFIX));
+    let mut paths = files.flat_map(|file| folders.iter().map(move |it| it.join(&file)));
     let found = paths.find(|program| program.is_file());
     if found.is_none() {
         let what = format!("the program {}", names.join(" or "));

@@ -16,6 +16,7 @@ use super::{Subject, rules};
 use crate::dialect::Purpose;
 use crate::fault::{Lose, Rule, Rules};
 use crate::recording::{self, Cause, Event, Mark, Recording};
+use crate::testbed::os;
 
 /// A shorter pause isn't worth a line of the script.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -56,9 +57,8 @@ pub(super) fn write(
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     recording.save(path)?;
 
-    let quoted = |text: &str| shlex::try_quote(text).unwrap_or_default().into_owned();
-    let program = shlex::try_join(command.iter().map(String::as_str)).unwrap_or_default();
-    let (file, program) = (quoted(&path.display().to_string()), quoted(&program));
+    let file = os::quote(&path.display().to_string());
+    let program = os::quote(&os::join_program(command));
     Ok([
         format!("Watch this run: gossiper play --web --recording {file} {program}"),
         format!("Run it again: gossiper check --rerun {file} {program}"),

@@ -288,6 +288,13 @@ impl FaultPlan {
     pub fn events(&self) -> &[Event] {
         &self.events
     }
+
+    /// Whether the plan starts a fault of this kind.
+    pub fn has(&self, kind: Kind) -> bool {
+        self.events
+            .iter()
+            .any(|it| matches!(&it.action, Action::Start(fault) if fault.kind() == kind))
+    }
 }
 
 /// Checks a single event.

@@ -76,6 +76,12 @@ impl Cluster {
         self.hold();
     }
 
+    /// Whether this system can pause the nodes. The error says why it can't.
+    #[doc(hidden)]
+    pub fn allow_pauses(&self) -> Result<(), String> {
+        self.host.program().allow_pauses()
+    }
+
     /// Stops a running node without notice, or lets it continue.
     #[doc(hidden)]
     pub fn pause(&mut self, place: usize, is_paused: bool) {

@@ -35,6 +35,8 @@ const TURN_CPU_MAX: Duration = Duration::from_secs(2);
 /// state of a process, a turn may last for the larger number of looks.
 const BLOCKED_LOOKS_MAX: u32 = 6;
 const BLIND_LOOKS_MAX: u32 = 40;
+/// Each other node adds this many blind looks, because all interpreters start at once and share the CPUs.
+const BLIND_LOOKS_PER_NODE: u32 = 4;
 
 /// One node's turn in progress.
 #[derive(Debug, Default)]
@@ -185,7 +187,7 @@ impl Host {
                     turn.serve(node, &mut self.buffer)?;
                 }
                 if is_look && !turn.is_enough {
-                    turn.watch(os::usage(node.child.id()))?;
+                    turn.watch(os::usage(node.child.id()), self.slots.len())?;
                 }
             }
             if is_look {
@@ -227,10 +229,11 @@ impl Turn {
     }
 
     /// Judges a long turn by the node's CPU time, so that a busy machine causes no escape.
-    fn watch(&mut self, usage: Option<os::Usage>) -> Result<(), Escape> {
+    fn watch(&mut self, usage: Option<os::Usage>, nodes: usize) -> Result<(), Escape> {
         self.idle_looks += 1;
         let Some(usage) = usage else {
-            let is_stuck = self.idle_looks > BLIND_LOOKS_MAX;
+            let is_stuck =
+                self.idle_looks > BLIND_LOOKS_MAX + BLIND_LOOKS_PER_NODE * (nodes as u32 - 1);
             return if is_stuck {
                 Err(Escape::new("computes or blocks without end"))
             } else {

@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::{Host, HostError, Pipe, system};
+use super::{Host, HostError, Pipe, os, system};
 
-/// The shortest time that the system can wait for pipes. Shorter times are slept.
-const POLL_MIN: Duration = Duration::from_millis(1);
-/// The longest sleep without checking the pipes.
+/// A time that is too short for the poller is slept, but at most this long without checking the pipes.
 const SLEEP_MAX: Duration = Duration::from_micros(250);
 /// How often to check all processes, and how often while one has closed its stdout.
 const REAP_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,8 +21,7 @@ impl Host {
             true => until.min(self.next_reap) - self.now(),
             false => Duration::ZERO,
         };
-        // The system waits for whole milliseconds, and often too long.
-        let timeout = Duration::from_millis(left.as_millis() as u64);
+        let timeout = os::Poller::timeout_within(left);
         for (place, pipe) in self.poller.wait(timeout).map_err(system("wait for pipes"))? {
             match pipe {
                 _ if place >= self.slots.len() => false,
@@ -32,7 +29,7 @@ impl Host {
                 Pipe::Stdout | Pipe::Stderr => self.readable.insert((place, pipe)),
             };
         }
-        if self.readable.is_empty() && self.writable.is_empty() && left < POLL_MIN {
+        if self.readable.is_empty() && self.writable.is_empty() && timeout.is_zero() {
             thread::sleep(left.min(SLEEP_MAX));
         }
         let mut readable = std::mem::take(&mut self.readable);

@@ -1,33 +1,128 @@
-//! All of the testbed that depends on the operating system. This is the version for Unix.
+//! All of the workbench that depends on the operating system. It has a side for Unix, and one for
+//! Windows. Both export the same names, and a reader of the other modules needn't know which.
 //!
-//! Another system has to provide:
+//! | file on each side | what it provides |
+//! | --- | --- |
+//! | `child` | A process that is killed together with its descendants. |
+//! | `poller` | Waits until a pipe may be ready. It may also name pipes that aren't. |
+//! | `programs` | The rules that say whether the system can start a file. |
+//! | `shell` | The user's surroundings: quotes in commands, interrupts, links, and the browser. |
+//! | `strays` | Ends descendants that a node has left behind. |
 //!
-//! - [`Child`], a process that can be paused and killed together with its descendants.
-//! - Pipes that never block. A read gets all that the child has written before, up to the size of
-//!   the buffer.
-//! - A [`Poller`], which waits until a pipe may be ready. It may also name pipes that aren't.
-//! - A [`Guard`], which ends the children when the host dies.
-//! - The rules in `programs`, which say whether the system can start a file.
+//! Pipes never block. A read gets all that the child has written before, up to the size of the buffer.
+//! No child outlives the host: on Unix, a `Guard` sees to that, and on Windows the child's job object.
 //!
-//! The rest is optional: [`ForkServer::start`] may fail, [`usage()`] may know nothing, and [`Strays`]
-//! may do nothing. They work only on Linux.
+//! The rest is optional, and works only on Linux: `ForkServer::start` may fail, and `usage` may know
+//! nothing.
 
-mod child;
-mod fork;
-mod guard;
-mod limits;
-mod poller;
-mod programs;
-mod strays;
-mod usage;
+#[cfg_attr(unix, path = "unix/mod.rs")]
+#[cfg_attr(windows, path = "windows/mod.rs")]
+mod side;
 
-pub(super) use self::child::{Child, Reader, Started, Writer};
-pub(super) use self::fork::ForkServer;
-pub(super) use self::guard::Guard;
-pub use self::limits::allow_files_for;
-pub(super) use self::poller::{Pipe, Poller};
-pub(super) use self::programs::{SPLITS_SCRIPT_ARGUMENTS, is_unknown_format};
-pub use self::programs::{is_executable, is_installed};
-pub use self::strays::Strays;
-pub(crate) use self::usage::free_memory;
-pub(super) use self::usage::{Usage, memory, usage};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+pub(crate) use self::side::free_memory;
+pub use self::side::{
+    BROWSER_OPENER, JAVA_FLAGS, PYTHON_NAMES, Strays, allow_files_for, arguments, create_script,
+    is_executable, is_installed, join_program, link_folder, quote, replace_process, split_program,
+};
+pub(super) use self::side::{
+    Child, ForkServer, Guard, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader, SPLITS_SCRIPT_ARGUMENTS,
+    Writer, memory, start_advice, usage,
+};
+
+/// The exit code after a second interrupt.
+const INTERRUPTED: i32 = 130;
+const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
+
+/// A new process, and its pipes.
+#[derive(Debug)]
+pub(crate) struct Started {
+    pub(super) child: Child,
+    pub(super) stdin: Writer,
+    pub(super) stdout: Reader,
+    pub(super) stderr: Reader,
+}
+
+/// A pipe of a child.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub(crate) enum Pipe {
+    Stdin,
+    Stdout,
+    Stderr,
+}
+
+impl Pipe {
+    /// The poller's name for this pipe of the child at `place`.
+    fn token(self, place: usize) -> mio::Token {
+        mio::Token(place * PIPES.len() + self as usize)
+    }
+
+    fn of_token(mio::Token(token): mio::Token) -> (usize, Self) {
+        (token / PIPES.len(), PIPES[token % PIPES.len()])
+    }
+}
+
+/// The figures of a process since its start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// The CPU time of all its threads.
+    pub(super) cpu: Duration,
+    /// How long it has waited for a CPU, by the thread that has waited longest.
+    pub(super) starved: Duration,
+    /// Whether no thread runs, or waits for a CPU or a disk, here or in a child.
+    pub(super) is_blocked: bool,
+}
+
+/// A command as the user would type it into this system's shell.
+pub fn command_line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
+    words.into_iter().map(quote).collect::<Vec<_>>().join(" ")
+}
+
+/// A flag that is set by Ctrl-C, by a request to terminate, or by the loss of the terminal. A second
+/// interrupt ends the process.
+///
+/// # Errors
+///
+/// If the system refuses a handler.
+pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
+    let is_interrupted = Arc::<AtomicBool>::default();
+    for signal in side::INTERRUPTS {
+        let flag = Arc::clone(&is_interrupted);
+        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, flag)?;
+        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
+    }
+    Ok(is_interrupted)
+}
+
+/// A flag that is set by Ctrl-C, or by a request to terminate, however often they come.
+///
+/// # Errors
+///
+/// If the system refuses a handler.
+pub fn stop_requests() -> io::Result<Arc<AtomicBool>> {
+    let is_requested = Arc::<AtomicBool>::default();
+    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&is_requested))?;
+    }
+    Ok(is_requested)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_joined_program_is_split_into_the_same_words(
+            words in prop::collection::vec(r"[ab\\/:. ü-]{0,6}('s)?[ab\\]{0,2}", 1..4),
+        ) {
+            prop_assert_eq!(split_program(&join_program(&words)), Some(words));
+        }
+    }
+}

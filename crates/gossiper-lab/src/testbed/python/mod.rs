@@ -11,13 +11,14 @@ use super::{Escape, Script, os};
 
 const LOADER: &str = include_str!("loader.py");
 /// Each module imports only earlier ones.
-const MODULES: [(&str, &str); 7] = [
+const MODULES: [(&str, &str); 8] = [
     ("scheduler", include_str!("bootstrap/scheduler.py")),
     ("threads", include_str!("bootstrap/threads.py")),
     ("sources", include_str!("bootstrap/sources.py")),
     ("streams", include_str!("bootstrap/streams.py")),
     ("escapes", include_str!("bootstrap/escapes.py")),
     ("forks", include_str!("bootstrap/forks.py")),
+    ("proactor", include_str!("bootstrap/proactor.py")),
     ("main", include_str!("bootstrap/main.py")),
 ];
 
@@ -51,6 +52,8 @@ impl Python {
             file += match flag {
                 "W" | "X" => 2,
                 _ if flag.starts_with(['W', 'X']) => 1,
+                // The launcher `py` takes a version, such as `-3.12`.
+                _ if flag.starts_with('3') => 1,
                 // Other flags name no file, or make Python ignore the seed for hashes.
                 _ if !flag.is_empty() && flag.chars().all(|it| "bBOPqsSu".contains(it)) => 1,
                 _ => return Err(Escape::new(format!("is started with Python's flag -{flag}"))),
@@ -92,6 +95,9 @@ impl Python {
 
 fn is_python(program: &str) -> bool {
     let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let version = name.trim_end_matches(".exe").strip_prefix("python");
-    version.is_some_and(|version| version.chars().all(|it| it.is_ascii_digit() || it == '.'))
+    let name = name.trim_end_matches(".exe");
+    os::PYTHON_NAMES.contains(&name)
+        || name
+            .strip_prefix("python")
+            .is_some_and(|version| version.chars().all(|it| it.is_ascii_digit() || it == '.'))
 }

@@ -138,6 +138,7 @@ impl Session<'_> {
             }
             Command::Pause(node, true) => {
                 self.require_running(node)?;
+                self.cluster.allow_pauses()?;
                 self.cluster.pause(node, true);
                 format!(
                     "{0} stands still, and its messages wait, until: resume {0}",

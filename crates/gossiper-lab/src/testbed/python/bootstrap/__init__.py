@@ -2,5 +2,6 @@
 
 `scheduler` lets one thread run at a time, and asks the host for time and input when all threads
 wait. `threads`, `sources`, and `streams` send the standard library's waits to the scheduler.
+`proactor` does that for asyncio on Windows.
 `escapes` notices what they don't cover, and `main` starts the program.
 """

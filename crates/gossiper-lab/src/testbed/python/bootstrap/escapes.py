@@ -18,7 +18,7 @@ from .scheduler import SCHEDULER, patch
 STARTS = ("os.exec", "os.fork", "os.forkpty", "os.posix_spawn", "os.spawn", "os.system")
 # The reasons for audit events. A pair of sockets within the node is harmless, and asyncio has one.
 REASONS = {
-    **dict.fromkeys((*STARTS, "subprocess.Popen"), "starts another process"),
+    **dict.fromkeys((*STARTS, "os.startfile", "subprocess.Popen"), "starts another process"),
     **dict.fromkeys(("socket.bind", "socket.connect", "socket.sendto"), "uses a socket"),
     **dict.fromkeys(("os.kill", "os.killpg", "signal.pthread_kill"), "sends a signal"),
     "ctypes.dlsym": "calls C code through ctypes",

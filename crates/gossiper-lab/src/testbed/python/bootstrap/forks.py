@@ -1,4 +1,4 @@
-"""The fork server, which saves each node the start of an interpreter. See `os/fork.rs`."""
+"""The fork server, which saves each node the start of an interpreter. See `os/unix/fork.rs`."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from importlib.machinery import SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Any, NoReturn
 
-from . import escapes, forks, sources, streams, threads
+from . import escapes, forks, proactor, sources, streams, threads
 from .scheduler import SCHEDULER, patch
 
 # If the program or a file that it imports mentions a word, its module is imported once for all
@@ -112,6 +112,7 @@ def main(early_modules: set[str]) -> NoReturn:
     threads.install()
     sources.install()
     streams.install()
+    proactor.install()
     hide_own_frames()
     source = source_of(path)
     imported = (

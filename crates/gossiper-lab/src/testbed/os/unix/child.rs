@@ -11,15 +11,10 @@ pub(crate) use mio::unix::pipe::{Receiver as Reader, Sender as Writer};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::ForkServer;
+use crate::testbed::os::Started;
 
-/// A new process, and its pipes.
-#[derive(Debug)]
-pub(crate) struct Started {
-    pub(crate) child: Child,
-    pub(crate) stdin: Writer,
-    pub(crate) stdout: Reader,
-    pub(crate) stderr: Reader,
-}
+/// Why a process can't be paused. Here, it can.
+pub(crate) const PAUSE_REFUSAL: Option<&str> = None;
 
 /// A process. Dropping it kills its process group.
 #[derive(Debug)]

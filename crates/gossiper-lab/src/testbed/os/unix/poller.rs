@@ -3,21 +3,12 @@
 use std::io;
 use std::time::Duration;
 
-use mio::{Events, Interest, Poll, Token};
+use mio::{Events, Interest, Poll};
 
-use super::Started;
+use crate::testbed::os::{Pipe, Started};
 
 /// Pipes that are reported after one wait.
 const EVENTS_MAX: usize = 1024;
-const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
-
-/// A pipe of a child.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) enum Pipe {
-    Stdin,
-    Stdout,
-    Stderr,
-}
 
 /// Reports a pipe when it becomes ready, and not again until it was emptied or filled.
 #[derive(Debug)]
@@ -31,9 +22,15 @@ impl Poller {
         Ok(Self { poll: Poll::new()?, events: Events::with_capacity(EVENTS_MAX) })
     }
 
+    /// The longest timeout with which a wait is over within this time.
+    pub(crate) fn timeout_within(time: Duration) -> Duration {
+        // The system waits for whole milliseconds, and often too long.
+        Duration::from_millis(time.as_millis() as u64)
+    }
+
     /// Watches a child's pipes, with or without stdout, until they are closed.
     pub(crate) fn watch(&self, place: usize, child: &mut Started, stdout: bool) -> io::Result<()> {
-        let token = |pipe| Token(place * PIPES.len() + pipe as usize);
+        let token = |pipe: Pipe| pipe.token(place);
         let registry = self.poll.registry();
         registry.register(&mut child.stdin, token(Pipe::Stdin), Interest::WRITABLE)?;
         if stdout {
@@ -51,7 +48,6 @@ impl Poller {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => self.events.clear(),
             result => result?,
         }
-        let tokens = self.events.iter().map(|event| event.token().0);
-        Ok(tokens.map(|token| (token / PIPES.len(), PIPES[token % PIPES.len()])))
+        Ok(self.events.iter().map(|event| Pipe::of_token(event.token())))
     }
 }

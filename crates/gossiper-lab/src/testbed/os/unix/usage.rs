@@ -4,19 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::testbed::os::Usage;
+
 /// The unit of CPU time in `/proc`.
 const TICK_MS: u64 = 10;
-
-/// The figures of a process since its start.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Usage {
-    /// The CPU time of all its threads.
-    pub(crate) cpu: Duration,
-    /// How long it has waited for a CPU, by the thread that has waited longest.
-    pub(crate) starved: Duration,
-    /// Whether no thread runs, or waits for a CPU or a disk, here or in a child.
-    pub(crate) is_blocked: bool,
-}
 
 pub(crate) fn usage(process: u32) -> Option<Usage> {
     let folder = Path::new("/proc").join(process.to_string());

@@ -1,0 +1,26 @@
+//! Finds the files that the program includes, and sets the size of its stack on Windows.
+
+use std::path::Path;
+use std::{env, io, io::Write as _};
+
+/// The main thread's stack on Linux and macOS. Windows would give it an eighth of that.
+const STACK_BYTES: usize = 8 << 20;
+
+fn main() -> io::Result<()> {
+    let mut cargo = io::stdout();
+    writeln!(cargo, "cargo::rerun-if-changed=build.rs")?;
+    // `python` and the files in `cases` are links to the repository's, so that the published crate has
+    // copies. Git for Windows checks a link out as a text file, and then the originals are needed.
+    let (examples, cases) = match Path::new("python").is_dir() {
+        true => ("python", "cases"),
+        false => ("../../examples", "../../cases"),
+    };
+    writeln!(cargo, "cargo::rustc-env=GOSSIPER_EXAMPLES={examples}")?;
+    writeln!(cargo, "cargo::rustc-env=GOSSIPER_CASES={cases}")?;
+    if env::var_os("CARGO_CFG_WINDOWS").is_some() {
+        let is_msvc = env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|it| it == "msvc");
+        let flag = if is_msvc { "/STACK:" } else { "-Wl,--stack," };
+        writeln!(cargo, "cargo::rustc-link-arg-bins={flag}{STACK_BYTES}")?;
+    }
+    Ok(())
+}
