@@ -93,6 +93,7 @@ say(got.is_set())";
 }
 
 #[test]
+#[cfg(unix)]
 fn calls_that_do_not_block_raise_the_usual_errors() {
     let source = "
 import errno

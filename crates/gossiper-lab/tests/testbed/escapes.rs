@@ -29,6 +29,7 @@ fn each_escape_is_named_even_if_the_program_catches_errors() {
             ("import _thread; _thread.start_new_thread(int, ())", "start_new_thread"),
             ("open('/dev/urandom', 'rb')", "reads /dev/urandom"),
             ("open(0)", "opens stdin a second time"),
+            #[cfg(unix)]
             ("import fcntl, termios; fcntl.ioctl(0, termios.FIONREAD, b'1234')", "ioctl on stdin"),
             ("while time.time(): pass", "busy loop"),
             ("while True: time.sleep(0)", "busy loop"),

@@ -44,9 +44,11 @@ fn has_version(program: &Path) -> bool {
 
 /// What the user can do about a file that exists, but hasn't started.
 pub(crate) fn start_advice(program: &str, error: &io::Error) -> Option<String> {
-    (error.raw_os_error() == Some(ERROR_BAD_EXE_FORMAT) || !is_executable(Path::new(program))).then(
-        || format!("Windows ignores a #! line, so name the interpreter too: \"python {program}\""),
-    )
+    let file = Path::new(program);
+    let is_script = file.is_file() && !is_executable(file);
+    let advice =
+        format!("Windows ignores a #! line, so name the interpreter too: \"python {program}\"");
+    (is_script || error.raw_os_error() == Some(ERROR_BAD_EXE_FORMAT)).then_some(advice)
 }
 
 /// Creates a file for a script, unless a file has that name.
