@@ -19,7 +19,7 @@ README = Path(__file__).parents[4] / "README.md"
 # No test waits this long unless it fails.
 PATIENCE = 900
 GREETING = "grün 世界"
-PATIENT = "--time-limit 120"
+PATIENT = "--time-limit 20"
 SHORT = "--node-count 2 --time-limit 2 --rate 10"
 
 # It ignores Ctrl-C and the end of its stdin, and so does a process that it starts.
