@@ -36,12 +36,15 @@ const NEVER: Instant = Instant(u64::MAX);
 ///
 /// Switching between processes costs more than handling a line. So the node gets these lines in one
 /// turn, and runs ahead. The owner still writes each line at its time, and takes each output at its
-/// time, so a forecast changes nothing in a run. A line that it has left out reaches the node late.
-/// The node must not be paused before the end.
+/// time, so a forecast changes nothing in a run, unless it has a later `start`. A line that it has left
+/// out reaches the node late. The node must not be paused before the end.
 #[derive(Debug)]
 pub struct Forecast {
     /// The lines and their times, in order.
     pub lines: Vec<(Instant, Arc<[u8]>)>,
+    /// The latest time for the line that the owner has just written, such as a probe whose answer isn't
+    /// urgent. The host needn't wait for the node until then. It is before the first of `lines`.
+    pub start: Instant,
     /// The first time at which the node may get another line.
     pub end: Instant,
 }
@@ -139,12 +142,14 @@ impl Turns {
         let bytes: usize = self.lines.iter().take(count).map(|line| line.len()).sum();
         let is_complete = count == self.lines.len();
         let forecast = (is_complete && !self.is_closing).then(|| forecast(self.timer)).flatten();
-        self.reached = Some(now);
         self.waiting_bytes -= bytes;
         self.was_plain = count == 1 && now < self.timer && forecast.is_none();
         self.is_closed = self.is_closing && is_complete;
-        let Forecast { lines: later, end } =
-            forecast.unwrap_or(Forecast { lines: Vec::new(), end: now });
+        let Forecast { lines: later, start, end } =
+            forecast.unwrap_or(Forecast { lines: Vec::new(), start: now, end: now });
+        // The line must find the node as it is now, so no timer may come first.
+        let now = if count == 1 && start < self.timer { start.max(now) } else { now };
+        self.reached = Some(now);
         let mut turn = Vec::with_capacity(bytes + count + 64);
         let _ = write!(turn, "{} {} {} {}", end.0, u8::from(self.is_closed), now.0, bytes + count);
         for (at, line) in &later {

@@ -113,7 +113,7 @@ fn a_node_that_runs_ahead_takes_one_turn_and_ends_at_its_time() {
         let mut host = host::started(program);
         let at = |seconds| Instant::START + Duration::from_secs(seconds);
         let lines = vec![(at(2), b"a"[..].into()), (at(4), b"b"[..].into())];
-        let mut forecast = Some(Forecast { lines, end: at(9) });
+        let mut forecast = Some(Forecast { lines, start: Instant::START, end: at(9) });
         host.wait_with(at(1), &mut |_, _, _| forecast.take()).unwrap();
         let mut trace = Trace::new();
         for line in [b"a", b"b"] {
@@ -126,5 +126,21 @@ fn a_node_that_runs_ahead_takes_one_turn_and_ends_at_its_time() {
         trace.extend(pass(&mut host, Duration::from_secs(1)).unwrap());
         assert_eq!(summary(&trace), "2 a, 3 timer, 4 stderr: bye, 4 b, 4 exit code 1");
         assert_eq!(host.turns(), 1);
+    }
+}
+
+#[test]
+fn a_line_waits_for_a_later_start_unless_a_timer_comes_first() {
+    let script = Script::new("threading.Timer(3, say, ['timer']).start()\nsay(input()); input()");
+    let at = |seconds| Instant::START + Duration::from_secs(seconds);
+    for (start, expected) in [(2, "2 a, 3 timer"), (4, "1 a, 3 timer")] {
+        let mut host = host::started(script.programs(Clock::Virtual).remove(0));
+        let left = at(1) - host.now();
+        let mut trace = pass(&mut host, left).unwrap();
+        host.write(0, b"a");
+        let mut forecast = Some(Forecast { lines: Vec::new(), start: at(start), end: at(9) });
+        host.wait_with(at(1), &mut |_, _, _| forecast.take()).unwrap();
+        trace.extend(pass(&mut host, Duration::from_secs(5)).unwrap());
+        assert_eq!(summary(&trace), expected);
     }
 }

@@ -11,8 +11,13 @@ use gossiper_core::Instant;
 use super::{Phase, Run};
 use crate::testbed::Forecast;
 
-/// The longest forecast, and so the longest delay of a probe.
+/// The longest forecast, and so the longest time for which a probe is postponed.
 const SPAN_MAX: Duration = Duration::from_millis(100);
+/// A probe may reach its node this much later, if nothing happens to the node meanwhile. The answer is
+/// the same, and the node writes it on another core while the host goes on.
+const PROBE_DELAY_MAX: Duration = Duration::from_millis(20);
+/// Such a probe comes this long before the node's next line, so that it doesn't delay that line.
+const PROBE_LEAD: Duration = Duration::from_micros(200);
 /// A node with more messages in flight gets no forecast. Sorting them would cost more than it saves.
 const QUEUED_MAX: usize = 128;
 
@@ -35,7 +40,12 @@ impl Run {
             return None;
         }
         self.probes.postpone(node, end);
-        Some(Forecast { lines, end })
+        let next = lines.first().map_or(end, |&(at, _)| at).min(timer);
+        let start = match self.probes.is_only_input(node, now) {
+            true => now + (next.max(now) - now).saturating_sub(PROBE_LEAD).min(PROBE_DELAY_MAX),
+            false => now,
+        };
+        Some(Forecast { lines, start, end })
     }
 
     /// Before this time, the node gets nothing but the messages that are in flight.

@@ -9,7 +9,7 @@
 //! asked repeatedly. A value that appears without a message counts from the answer. In virtual time,
 //! the host may know that a node hasn't run since its last answer, and then it isn't asked again.
 //!
-//! A probe also waits while its node runs ahead of the host, for 100 ms at most. That changes no figure
+//! A probe also waits while its node runs ahead of the host, for 120 ms at most. That changes no figure
 //! as long as messages contain the numbers of their values. Once one doesn't, no node runs ahead.
 //!
 //! Some nodes contact their peers whenever they are asked to `read`. Probes would cause messages,
@@ -185,6 +185,12 @@ impl Probes {
     /// Whether the node's probes may be [postponed](Self::postpone).
     pub(super) fn can_wait(&self, node: usize) -> bool {
         !self.is_on || self.is_stopped() || self.nodes[node].is_tried && !self.has_guessed
+    }
+
+    /// Whether the node has been sent a probe at this moment, and nothing else.
+    pub(super) fn is_only_input(&self, node: usize, now: Instant) -> bool {
+        let probed = &self.nodes[node];
+        probed.is_asked && probed.asked_at == Some(now) && probed.given_at < now
     }
 
     /// The node gets no probe before this time.

@@ -5,7 +5,7 @@
 //! nothing in a run. Only the watchdog looks at real time, and it can only report an escape.
 //!
 //! A node that runs ahead works on another core while the host goes on. Its output is held back until
-//! the host's clock gets there.
+//! the host's clock gets there. If its turn has a later start, the host doesn't even wait for the first line.
 
 use std::mem::take;
 use std::thread;
@@ -130,8 +130,8 @@ impl Host {
             if state.due().is_none_or(|due| due > now) {
                 continue;
             }
-            due.push(place);
             if state.has_output() {
+                due.push(place);
                 continue;
             }
             if let Some(mut turn) = slot.turn.take() {
@@ -144,8 +144,14 @@ impl Host {
                 let forecast = |timer| may_run_ahead.then(|| forecast(place, now, timer))?;
                 stdin.push(&[&state.begin(now, forecast)]);
                 stdin.flush();
-                turns.push(Turn { place, ..Turn::default() });
+                let turn = Turn { place, ..Turn::default() };
+                if state.due().is_some_and(|start| start > now) {
+                    slot.turn = Some(turn);
+                    continue;
+                }
+                turns.push(turn);
             }
+            due.push(place);
         }
         self.await_turns(&mut turns)?;
         for turn in turns.into_iter().filter(|turn| !turn.is_over) {
