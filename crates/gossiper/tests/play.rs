@@ -298,3 +298,11 @@ fn a_script_has_its_usual_result_if_a_node_escapes_from_virtual_time() {
     expect(&node.play("1", script), &parts);
     assert_eq!(play(&[&node.1, "--nodes", "1", "--virtual"], script).status.code(), Some(254));
 }
+
+#[test]
+fn single_file_sends_a_value_along_one_path_around_dead_nodes_and_cuts() {
+    let Some(node) = Variant::new("single-file", "", "") else { return };
+    let script = "nodes 5 total\nkill n2\ncut n1 n3\nsingle-file\nn1 broadcast 5\nwait 5\n";
+    let parts = ["from n1, 1 hop\n", "from n4, 2 hops\n", "from n3, 3 hops\n"];
+    expect(&node.play("1", script), &parts);
+}

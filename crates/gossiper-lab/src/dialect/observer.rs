@@ -10,6 +10,7 @@ use serde_json::Value as Json;
 
 use super::values::{declared, listed, wrapped};
 use super::{Dialect, Form, Meaning, Outline, Role, Route, Seen, Value, notation, words};
+use crate::fault::Content;
 use crate::recording::{Entry, Event, Head};
 use crate::text;
 
@@ -35,6 +36,8 @@ struct Known {
     /// Whether the value is new from a client or from a push, and the node hasn't sent it yet.
     awaits_pass: bool,
     is_pushed: bool,
+    /// The messages that have brought the value first, or have offered it again.
+    copies: usize,
     /// When the node first sent the value along the tree.
     forwarded: Option<u64>,
 }
@@ -325,6 +328,18 @@ impl Observer {
         }
     }
 
+    /// What the rules of the network need to know about a message that has just been sent to a node.
+    pub(crate) fn content<'a>(&self, kind: &'a str, to: usize, message: &Meaning) -> Content<'a> {
+        let Node { listed, known, .. } = &self.nodes[to];
+        let copies =
+            |it| known.get(it).map(|known| known.copies).or(listed.contains(it).then_some(0));
+        Content::new(
+            kind,
+            message.role,
+            message.carried.iter().map(|it| (Value::of(it), copies(it))),
+        )
+    }
+
     fn has_had(&self, node: usize, values: &[String]) -> bool {
         let Node { listed, known, .. } = &self.nodes[node];
         !values.is_empty() && values.iter().all(|it| listed.contains(it) || known.contains_key(it))
@@ -338,6 +353,7 @@ impl Observer {
             let awaits_pass = matches!(message.role, Role::Client | Role::Push);
             let known = node.known.entry(value.clone());
             let known = known.or_insert_with(|| Known { awaits_pass, ..Known::default() });
+            known.copies += usize::from(awaits_pass || known.copies == 0);
             if message.role == Role::Push || !known.is_pushed && !node.listed.contains(value) {
                 known.offers.extend(message.from.map(|from| (from, self.now)));
             }

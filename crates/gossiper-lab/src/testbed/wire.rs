@@ -86,6 +86,11 @@ impl<M: Clone> Wire<M> {
         self.screen.renew_budgets();
     }
 
+    /// Lets every value begin a new path under [`Rule::SingleFile`](crate::fault::Rule::SingleFile).
+    pub(crate) fn forget_paths(&mut self) {
+        self.screen.forget_paths();
+    }
+
     /// The first event of a message.
     pub(crate) fn begin(
         &mut self,
@@ -112,8 +117,10 @@ impl<M: Clone> Wire<M> {
         let (size, is_full) =
             ((self.memory.size_of)(&envelope.payload), self.memory.bytes > self.memory.bytes_max);
         self.memory.bytes += size;
-        let screen = |from, to| {
-            self.screen.stops(rules, from, to, content).or(is_full.then_some(Cause::Overflow))
+        let screen = |link, may_arrive| {
+            self.screen
+                .stops(rules, link, may_arrive, content)
+                .or(is_full.then_some(Cause::Overflow))
         };
         match self.network.launch(envelope, rules, screen) {
             Launch::Single => None,

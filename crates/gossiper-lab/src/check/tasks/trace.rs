@@ -214,16 +214,9 @@ impl Trace {
     pub(super) fn content(&self, id: Id) -> Content<'_> {
         let message = &self[id];
         let log = message.to.node().and_then(|to| self.logs.get(&to));
-        let known = |value| log?.values.get(value);
-        let copies = |value| known(value).map_or(0, |it| it.arrivals.len() + it.repeats.len());
-        let pushed = if message.role == Role::Push { &*message.values } else { &[] };
-        Content {
-            kind: message.kind(),
-            role: message.role,
-            values: message.values.len(),
-            first: pushed.first().map(|it| (dialect::Value::Number(*it), known(it).is_some())),
-            copies: pushed.iter().map(copies).min().unwrap_or(usize::MAX),
-        }
+        let copies = |value| log?.values.get(value).map(|it| it.arrivals.len() + it.repeats.len());
+        let values = message.values.iter().map(|it| (dialect::Value::Number(*it), copies(it)));
+        Content::new(message.kind(), message.role, values)
     }
 
     /// Takes the next event of the stream, which happens just now.

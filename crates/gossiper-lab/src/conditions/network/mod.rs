@@ -214,14 +214,14 @@ impl<M: Clone> Network<M> {
         Envelope { id: self.number(), from, to, sent: now, due: now, is_copy: false, payload }
     }
 
-    /// Sends a numbered message. If the link between two nodes would carry it, `screen` gets their
-    /// indices, and may stop it. The message has had its random draw by then, so a screen changes
-    /// the fate of no other message.
+    /// Sends a numbered message. Unless a message between nodes is dropped at once, `screen` may stop
+    /// it. `screen` gets the link, and whether that link is whole and its receiver up. The message has
+    /// had its random draw by then, so a screen changes the fate of no other message.
     pub(crate) fn launch<C>(
         &mut self,
         mut envelope: Envelope<M>,
         conditions: &impl Conditions,
-        screen: impl FnOnce(usize, usize) -> Option<C>,
+        screen: impl FnOnce((usize, usize), bool) -> Option<C>,
     ) -> Launch<M, C> {
         let Envelope { from, to, sent: now, .. } = envelope;
         self.run(now, conditions);
@@ -243,7 +243,8 @@ impl<M: Clone> Network<M> {
             self.drop_for(reason, now, envelope);
             return Launch::Single;
         }
-        if let Some(cause) = screen(sender, receiver) {
+        let may_arrive = !self.is_down(receiver) && !conditions.is_cut(sender, receiver);
+        if let Some(cause) = screen((sender, receiver), may_arrive) {
             self.count(from, to).dropped[DropReason::Loss as usize] += 1;
             return Launch::Stopped(cause, envelope);
         }

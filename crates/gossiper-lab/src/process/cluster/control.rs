@@ -35,6 +35,7 @@ impl Cluster {
     /// Repairs all links, and ends all losses.
     pub fn heal(&mut self) {
         self.rules = Rules::default();
+        self.wire.forget_paths();
         self.record_faults();
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 use gossiper_core::Instant;
 
 use super::transport::Message;
-use crate::dialect::{Meaning, Observer, Seen};
+use crate::dialect::{Observer, Role, Seen};
+use crate::fault::Content;
 use crate::network::Envelope;
 use crate::recording::{Entry, Event, Head};
 use crate::testbed::{self, Hop, Key, key};
@@ -77,34 +78,41 @@ impl Tape {
         self.entries.last_mut()
     }
 
-    /// Takes the next event of the stream. Returns the meaning of its message, unless the tape is off.
-    pub(super) fn record(
-        &mut self,
-        now: Instant,
-        event: &testbed::Event<Message>,
-    ) -> Option<&Meaning> {
+    /// Takes the next event of the stream.
+    pub(super) fn record(&mut self, now: Instant, event: &testbed::Event<Message>) {
         let testbed::Event { hop, envelope, .. } = event;
         let (key, message) = (key(envelope), &envelope.payload);
         if *hop == Hop::Sent {
             let ticket = self.issue(message);
             self.tickets.insert(key, ticket);
         }
-        let Ticket { number: id, is_skipped } = match hop {
-            Hop::Delivered | Hop::Dropped(_) => self.tickets.remove(&key)?,
-            Hop::Sent | Hop::Held | Hop::Resumed => *self.tickets.get(&key)?,
+        let ticket = match hop {
+            Hop::Delivered | Hop::Dropped(_) => self.tickets.remove(&key),
+            Hop::Sent | Hop::Held | Hop::Resumed => self.tickets.get(&key).copied(),
         };
-        self.observer.as_ref()?;
+        let Some(Ticket { number: id, is_skipped }) = ticket.filter(|_| self.observer.is_some())
+        else {
+            return;
+        };
         let sent = || {
             let (from, to) = (message.src.clone(), message.dest.clone());
             let body = String::from_utf8_lossy(message.body()).into();
             Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None }
         };
-        let Seen { entry, meaning, .. } = self.add(now, Event::of(*hop, id, sent), is_skipped)?;
         // Only the observer needs the whole body.
-        if let Event::Sent { body, .. } = &mut entry.event {
+        if let Some(seen) = self.add(now, Event::of(*hop, id, sent), is_skipped)
+            && let Event::Sent { body, .. } = &mut seen.entry.event
+        {
             *body = if is_skipped { String::new() } else { shortened(message.body()) };
         }
-        meaning.as_ref()
+    }
+
+    /// The content of the message that has just been recorded. It has this type and this receiver.
+    pub(super) fn last_content<'a>(&self, kind: &'a str, to: usize) -> Content<'a> {
+        match self.observer.as_ref().zip(self.entries.last().and_then(|it| it.meaning.as_ref())) {
+            Some((observer, meaning)) => observer.content(kind, to, meaning),
+            None => Content::new(kind, Role::Other, std::iter::empty()),
+        }
     }
 
     /// Numbers a new message, and counts it against the limits.

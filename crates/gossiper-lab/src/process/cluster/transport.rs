@@ -4,8 +4,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::Cluster;
-use crate::dialect::Value;
-use crate::fault::Content;
 use crate::lines;
 use crate::network::{Address, Envelope, Network};
 use crate::process::{ClusterConfig, Event};
@@ -64,11 +62,8 @@ impl Cluster {
         let sent = self.begin(message);
         let (now, (from, to)) = (sent.at, link(&sent.envelope));
         self.happened.push(Event::Sent { from, to, line: sent.envelope.payload.line.clone() });
-        let mut content = Content { kind, ..Content::UNKNOWN };
-        if let Some(meaning) = self.tape.record(now, &sent) {
-            (content.role, content.values) = (meaning.role, meaning.carried.len());
-            content.first = meaning.carried.first().map(|it| (Value::of(it), meaning.duplicate));
-        }
+        self.tape.record(now, &sent);
+        let content = self.tape.last_content(kind, to);
         if let Some(copy) = self.wire.carry(sent, &content, &self.rules) {
             self.tape.record(now, &copy);
         }

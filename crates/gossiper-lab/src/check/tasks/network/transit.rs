@@ -57,7 +57,6 @@ impl Transit {
 fn rules(task: Task, faults: &Faults, nodes: usize) -> Rules {
     let loses_gossip = faults.loses_gossip || task.loses_gossip();
     let mut rules = Rules::default();
-    // A surplus copy must not move the head of a single file, and lost gossip must cost no budget.
     rules.add(Rule::Copies(COPIES_MAX));
     Faults { loses_gossip, ..faults.clone() }.add_rules(&mut rules, nodes);
     rules.add(Rule::GossipBudget(GOSSIP_BUDGET));

@@ -10,20 +10,34 @@ use crate::recording::Cause;
 #[derive(Clone, Debug)]
 pub(crate) struct Content<'a> {
     /// The body's `type`.
-    pub(crate) kind: &'a str,
-    pub(crate) role: Role,
+    kind: &'a str,
+    role: Role,
     /// The number of its values.
-    pub(crate) values: usize,
-    /// Its first value, and whether the receiver has had that value.
-    pub(crate) first: Option<(Value, bool)>,
+    values: usize,
+    /// The least value of a push, and whether the receiver has had that value.
+    least: Option<(Value, bool)>,
     /// The receiver has got each of the values of a push at least this often.
-    pub(crate) copies: usize,
+    copies: usize,
 }
 
-impl Content<'_> {
+impl<'a> Content<'a> {
     /// A message that nobody has interpreted.
     pub(crate) const UNKNOWN: Self =
-        Self { kind: "", role: Role::Other, values: 0, first: None, copies: 0 };
+        Self { kind: "", role: Role::Other, values: 0, least: None, copies: 0 };
+
+    /// A message with these values. Each comes with the number of times that the receiver has got it,
+    /// or with `None` if the receiver has never had it. Only the values of a push are looked at.
+    pub(crate) fn new(
+        kind: &'a str,
+        role: Role,
+        values: impl ExactSizeIterator<Item = (Value, Option<usize>)>,
+    ) -> Self {
+        let count = values.len();
+        let pushed: Vec<_> = if role == Role::Push { values.collect() } else { Vec::new() };
+        let copies = pushed.iter().map(|(_, it)| it.unwrap_or(0)).min().unwrap_or(usize::MAX);
+        let least = pushed.into_iter().min().map(|(value, copies)| (value, copies.is_some()));
+        Self { kind, role, values: count, least, copies }
+    }
 }
 
 /// What those rules remember about earlier messages.
@@ -40,24 +54,34 @@ impl Screen {
         self.spent.clear();
     }
 
-    /// Why a message that its link would carry is dropped. The first rule that drops it decides, and
-    /// later rules don't see it.
+    pub(crate) fn forget_paths(&mut self) {
+        self.heads.clear();
+    }
+
+    /// Why a message is dropped for its content. `may_arrive` is false if its link is cut or its
+    /// receiver is down. A message that is lost anyway extends no path, and costs no budget.
     pub(crate) fn stops(
         &mut self,
         rules: &Rules,
-        from: usize,
-        to: usize,
+        (from, to): (usize, usize),
+        may_arrive: bool,
         content: &Content<'_>,
     ) -> Option<Cause> {
-        rules.0.iter().find_map(|rule| match (rule, content.role) {
+        let lost = rules.0.iter().find_map(|rule| match (rule, content.role) {
             (Rule::Lose(lose), role) => {
                 lose.matches(from, to, content.kind, role).then_some(Cause::Choice)
             }
             (Rule::Copies(most), Role::Push) => {
                 (content.copies >= *most).then_some(Cause::Overflow)
             }
+            _ => None,
+        });
+        if lost.is_some() || !may_arrive {
+            return lost;
+        }
+        rules.0.iter().find_map(|rule| match (rule, content.role) {
             (Rule::SingleFile, Role::Push) => {
-                let (value, is_known) = content.first.as_ref()?;
+                let (value, is_known) = content.least.as_ref()?;
                 if *is_known || self.heads.get(value).is_some_and(|&head| head != from) {
                     return Some(Cause::Choice);
                 }
@@ -78,19 +102,31 @@ impl Screen {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fault::Lose;
 
-    fn push(is_known: bool, copies: usize) -> Content<'static> {
-        let first = Some((Value::Number(7), is_known));
-        Content { role: Role::Push, values: 1, first, copies, ..Content::UNKNOWN }
+    /// A push of 7 and 8 to a node that has got each so often.
+    fn push(copies: [Option<usize>; 2]) -> Content<'static> {
+        let values = [(Value::Number(8), copies[1]), (Value::Number(7), copies[0])];
+        Content::new("", Role::Push, values.into_iter())
     }
 
     #[test]
     fn in_single_file_only_the_newest_holder_passes_a_value_on() {
         let (mut screen, rules) = (Screen::default(), Rules(vec![Rule::SingleFile]));
-        let pushes = [(0, 1, false), (0, 2, false), (1, 0, true), (1, 2, false)];
-        let causes =
-            pushes.map(|(from, to, known)| screen.stops(&rules, from, to, &push(known, 0)));
+        let pushes = [((0, 1), None), ((0, 2), None), ((1, 0), Some(1)), ((1, 2), None)];
+        let causes = pushes.map(|(link, has)| screen.stops(&rules, link, true, &push([has, None])));
         assert_eq!(causes, [None, Some(Cause::Choice), Some(Cause::Choice), None]);
+        screen.forget_paths();
+        assert_eq!(screen.stops(&rules, (0, 3), true, &push([None; 2])), None);
+    }
+
+    #[test]
+    fn a_push_that_is_lost_anyway_extends_no_path() {
+        let lose = Rule::Lose(Lose { to: Some(1), ..Lose::default() });
+        let (mut screen, rules) = (Screen::default(), Rules(vec![Rule::SingleFile, lose]));
+        let causes = [(1, true), (2, false), (3, true), (4, true)]
+            .map(|(to, may_arrive)| screen.stops(&rules, (0, to), may_arrive, &push([None; 2])));
+        assert_eq!(causes, [Some(Cause::Choice), None, None, Some(Cause::Choice)]);
     }
 
     #[test]
@@ -98,11 +134,11 @@ mod tests {
         let (mut screen, rules) =
             (Screen::default(), Rules(vec![Rule::Copies(4), Rule::GossipBudget(1000)]));
         let list = Content { role: Role::Gossip, values: 1000, ..Content::UNKNOWN };
-        let messages =
-            [(1, &list), (1, &list), (2, &list), (1, &push(true, 3)), (1, &push(true, 4))];
-        let causes = messages.map(|(to, content)| screen.stops(&rules, 0, to, content));
+        let [fresh, stale] = [3, 4].map(|copies| push([Some(9), Some(copies)]));
+        let messages = [(1, &list), (1, &list), (2, &list), (1, &fresh), (1, &stale)];
+        let causes = messages.map(|(to, content)| screen.stops(&rules, (0, to), true, content));
         assert_eq!(causes, [None, Some(Cause::Overflow), None, None, Some(Cause::Overflow)]);
         screen.renew_budgets();
-        assert_eq!(screen.stops(&rules, 0, 1, &list), None);
+        assert_eq!(screen.stops(&rules, (0, 1), true, &list), None);
     }
 }

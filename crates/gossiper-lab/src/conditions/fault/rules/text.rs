@@ -200,8 +200,8 @@ mod tests {
     use crate::run::RunConfig;
 
     fn loses(rules: &Rules, from: usize, to: usize, kind: &str, role: Role) -> bool {
-        let content = Content { kind, role, ..Content::UNKNOWN };
-        Screen::default().stops(rules, from, to, &content).is_some()
+        let content = Content::new(kind, role, std::iter::empty());
+        Screen::default().stops(rules, (from, to), true, &content).is_some()
     }
 
     fn parsed(commands: &[String], names: &[String]) -> Rules {
