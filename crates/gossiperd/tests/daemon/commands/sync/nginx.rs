@@ -1,5 +1,6 @@
 //! Three nginx servers, with the commands, the tokens, and the unit of the recipe.
 
+mod reload;
 mod stages;
 
 use std::fs::{self, File, Permissions};
