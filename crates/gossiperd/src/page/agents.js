@@ -107,19 +107,21 @@ function stages() {
 function stageHeading(stage, rows) {
   const { after, soak_ms } = rows[0].agent.rollout;
   const done = `${num(rows.filter((it) => it.tone === "up").length)} of ${count(rows.length, "agent")} done`;
-  const facts = after ? `after ${after} has been healthy for ${duration(soak_ms * 1000)} · ${done}` : done;
+  const facts = after ? `follows ${after} after a soak of ${duration(soak_ms * 1000)} · ${done}` : done;
   return el("li", { class: "agent stage", "data-key": `/${stage}` }, el("bdi", {}, stage ? `Stage ${stage}` : "Without a stage"), el("span", { class: "small" }, facts));
 }
 
 /** In each stage, lists the agents in trouble first, and leaves out the end of a long list. */
-function agentRows(fate, more = () => [], overview = null) {
+function agentRows(fateAt, more = () => [], overview = null) {
   const hasStages = agents().some((it) => it.rollout.stage);
   return stages().flatMap(([stage, members]) => {
-    const all = members.map((agent) => ({ agent, ...fate(agent) }));
+    const all = members.map((agent) => ({ agent, ...fateAt(agent) }));
     all.sort((a, b) => WORST_TONES.indexOf(a.tone) - WORST_TONES.indexOf(b.tone));
-    const rows = all.slice(0, ROWS).map(({ agent, tone, text }) => {
+    const rows = all.slice(0, ROWS).map(({ agent, tone, text }, at) => {
+      const isRepeated = text.startsWith("held: ") && text === all[at - 1]?.text;
+      const fate = el("span", { class: "fate" }, isRepeated ? "held for the same reason" : shortened(text, 1200));
       const name = el("bdi", { class: `dot ${tone}` }, agent.name);
-      return el("li", { class: "agent", "data-key": agent.name }, name, el("span", { class: "fate" }, shortened(text, 1200)), more(agent));
+      return el("li", { class: "agent", "data-key": agent.name }, name, fate, more(agent));
     });
     if (all.length > ROWS) rows.push(el("li", { class: "agent small" }, `and ${count(all.length - ROWS, "more agent")}`));
     return [...(hasStages ? [stageHeading(stage, all)] : []), ...stageRevision(overview, stage), ...rows];

@@ -18,15 +18,17 @@ export async function refreshRollout(known) {
   known.nextOverview = start + (performance.now() - start) * ROLLOUT_FACTOR;
 }
 
-/** The topic's revision, the stages without agents, mistakes in the flags, and the commands that help. */
+/** The topic's revision, what holds it, the stages without agents, mistakes in the flags, and the commands that help. */
 export function rolloutSummary(overview) {
   if (!overview) return [];
   const { revision, files, stages, warnings, remedies } = overview;
   const left = stages.flatMap((stage) => stage.machines.filter((it) => it.state === "left")
     .map((it) => `${it.name} has left the stage ${stage.name} after this revision failed there: ${it.reason}`));
   const empty = stages.filter((it) => it.machines.every(({ state }) => state === "left")).map((it) => `The stage ${it.name} has no agent.`);
+  const waiting = stages.find((it) => it.held);
   return [
     el("p", {}, "The topic has the revision ", revisionName(revision), `, with ${count(files, "file")}.`),
+    ...(waiting ? [el("p", { class: "dot behind" }, el("b", {}, `The stage ${waiting.name} is held:`), ` ${shortened(waiting.held, 1200)}`)] : []),
     ...[...empty, ...left, ...warnings.map((it) => `Warning: ${it}.`)].map((it) => el("p", { class: "dot trouble" }, shortened(it, 1200))),
     ...remedies.map(({ advice, command }) => el("p", { class: "remedy" }, `${advice}:`, el("code", {}, command))),
   ];

@@ -19,6 +19,7 @@ fn agents_are_listed_by_stage_and_a_killed_one_is_in_trouble() {
     );
     page.wait_for("#agent-list li:first-child", "Stage pilot1 of 1 agent done");
     page.wait_for("#agent-list [data-key='/fleet/revision']", "differs in site (added)");
+    page.wait_for("#rollout", "The stage fleet is held: the stage pilot hasn't been healthy");
     canary.kill();
     page.wait_for("#rollout .remedy code", "gossiperd remove t.applied web1");
     page.wait_for("#agent-list [data-key=web1]:has(.trouble)", "has no heartbeat");
