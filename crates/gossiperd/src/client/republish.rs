@@ -12,13 +12,13 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use reqwest::Method;
 use serde_json::Value;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::change::{Condition, Write};
 use super::format::Format;
 use super::state::list;
 use super::transfer::WRITES_AT_ONCE;
-use super::view::{Entry, Options, Update, View};
+use super::view::{Entry, Options, Progress, Update, View};
 use super::{check_reach, is_condition_false, text, warn_if_pattern, writer};
 use crate::cli::RepublishArgs;
 use crate::remote::Remote;
@@ -106,11 +106,9 @@ async fn read(args: &RepublishArgs, topic: &str) -> Result<Keys, Failure> {
     let options =
         Options { has_tombstones: true, first_answer_within: Some(patience), ..Options::default() };
     let mut view = View::open(&args.client, vec![gossiper_net::literal(topic)], options)?;
-    let (mut removed, mut live_at) = (BTreeSet::new(), None::<Instant>);
-    loop {
-        let left = patience.saturating_sub(live_at.map_or(Duration::ZERO, |at| at.elapsed()));
-        let update = timeout(left, view.next()).await;
-        match update.map_err(|_| not_caught_up("the node hasn't caught up"))?? {
+    let mut removed = BTreeSet::new();
+    let take = |update| {
+        match update {
             Update::Removed(removal) if removal.id.is_some() && !removal.is_expiry() => {
                 removed.insert(removal.key);
             }
@@ -120,14 +118,14 @@ async fn read(args: &RepublishArgs, topic: &str) -> Result<Keys, Failure> {
                     format!("{key:?} is damaged: use another node, or set the key again").into()
                 );
             }
-            Update::Live => _ = live_at.get_or_insert_with(Instant::now),
-            Update::Currency { is_current: true } => {
-                let values = view.entries().cloned().collect();
-                return Ok(Keys { values, removed, read_at: Instant::now() });
-            }
             _ => {}
         }
+        Ok(())
+    };
+    if view.read_until(Progress::Current, patience, take).await? < Progress::Current {
+        return Err(not_caught_up("the node hasn't caught up"));
     }
+    Ok(Keys { values: view.entries().cloned().collect(), removed, read_at: Instant::now() })
 }
 
 /// Each write has a condition, so it undoes no change that the node has got since the keys were read. Returns

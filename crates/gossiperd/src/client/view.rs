@@ -25,7 +25,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 pub(crate) use self::cluster::ClusterIds;
 pub(crate) use self::entry::{Entry, Removal};
@@ -38,6 +38,9 @@ use crate::remote::Remote;
 
 /// How many events may wait for a slow consumer. After that, the node waits.
 const QUEUE: usize = 64;
+/// [`View::read_until`] waits this much longer for the first values. A view distrusts a node that lags for two
+/// seconds, and the error of [`Options::first_answer_within`] says more than a timeout.
+const FIRST_VALUES_SLACK: Duration = Duration::from_secs(3);
 
 /// A change of a [`View`].
 #[derive(Debug)]
@@ -64,6 +67,17 @@ pub(crate) enum Update {
     Cluster,
     /// [`View::lost_keys`] has changed.
     Lost,
+}
+
+/// How far a [`View`] has got with a node's values.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Progress {
+    /// No node has sent all its values.
+    Partial,
+    /// A node has sent all its values, but they may be stale.
+    Complete,
+    /// See [`View::is_current`].
+    Current,
 }
 
 /// How a [`View`] differs from the usual one.
@@ -124,6 +138,31 @@ impl View {
                 self.doubt.notify_one();
             }
         }
+    }
+
+    /// Passes the updates to `take` until the view has reached `goal`, and returns how far it has got. It gives up
+    /// `patience` after the values are complete. Before that, it only gives up on a silent node, because a large
+    /// topic takes a while.
+    pub(crate) async fn read_until(
+        &mut self,
+        goal: Progress,
+        patience: Duration,
+        mut take: impl FnMut(Update) -> Result<(), Failure>,
+    ) -> Result<Progress, Failure> {
+        let (mut progress, mut deadline) = (Progress::Partial, None);
+        while progress < goal {
+            let until = deadline.unwrap_or_else(|| Instant::now() + patience + FIRST_VALUES_SLACK);
+            let Ok(update) = timeout_at(until, self.next()).await else { break };
+            match update? {
+                Update::Live => {
+                    progress = Progress::Complete;
+                    deadline.get_or_insert_with(|| Instant::now() + patience);
+                }
+                Update::Currency { is_current: true } => progress = Progress::Current,
+                update => take(update)?,
+            }
+        }
+        Ok(progress)
     }
 
     /// Sorted by topic and key. They can be ahead of the updates, but not at [`Update::Live`].

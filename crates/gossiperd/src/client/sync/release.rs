@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use gossiper_net::literal;
-use tokio::time::{Instant, timeout_at};
 
 use super::inbox::{change, fetch_history};
 use super::plan::{Change, Changes, release_id};
@@ -16,7 +15,7 @@ use crate::client::applied::{Waiter, Written};
 use crate::client::change::Write;
 use crate::client::format::Format;
 use crate::client::rollout::{connection_flags, rejected_values};
-use crate::client::view::{Options, Update, View};
+use crate::client::view::{Options, Progress, Update, View};
 use crate::client::{confirm, some_of, warn_if_pattern, writer};
 use crate::remote::Remote;
 use crate::rollout::{RejectedValue, command};
@@ -115,19 +114,8 @@ async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Fail
     let options = Options { has_tombstones: true, first_answer_within, ..Options::default() };
     let mut view = View::open(&args.client, vec![literal(&args.topic)], options)?;
     let (mut changes, mut awaited) = (Changes::new(), BTreeMap::new());
-    let mut deadline = None;
-    loop {
-        let update = match deadline {
-            None => view.next().await,
-            Some(deadline) => timeout_at(deadline, view.next()).await.map_err(|_| {
-                format!(
-                    "nothing is changed, because the node hasn't caught up, and may lack newer values or the agents' \
-                     rejections. Use another node, or release the values of this one: {}",
-                    forced_command(args)
-                )
-            })?,
-        };
-        match update? {
+    let take = |update| {
+        match update {
             Update::Set(entry) | Update::Renewed(entry) if entry.key != OVERRIDE_KEY => {
                 changes.insert(entry.key.clone(), change(&entry.json, Some(entry.value.clone())));
                 awaited.insert(entry.key.clone(), Written::new(&entry.key, &entry.json));
@@ -141,13 +129,24 @@ async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Fail
             Update::Damaged { key, .. } => {
                 return Err(format!("{key:?} is damaged at this node: use another one").into());
             }
-            Update::Live if args.force => break,
-            Update::Live => _ = deadline.get_or_insert(Instant::now() + args.client.timeout),
-            Update::Currency { is_current: true } => break,
             _ => {}
         }
+        Ok(())
+    };
+    let goal = if args.force { Progress::Complete } else { Progress::Current };
+    match view.read_until(goal, args.client.timeout, take).await? {
+        progress if progress >= goal => Ok((changes, awaited.into_values().collect())),
+        Progress::Partial => Err(
+            "nothing is changed, because the node hasn't sent the topic's values in time: use another node"
+                .into(),
+        ),
+        _ => Err(format!(
+            "nothing is changed, because the node hasn't caught up, and may lack newer values or the agents' \
+             rejections. Use another node, or release the values of this one: {}",
+            forced_command(args)
+        )
+        .into()),
     }
-    Ok((changes, awaited.into_values().collect()))
 }
 
 fn newest_removal(changes: &Changes) -> u64 {
