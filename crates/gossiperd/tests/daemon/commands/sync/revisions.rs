@@ -30,7 +30,7 @@ fn wait_until_good(node: &Node) {
 }
 
 /// Says what an agent would say about the topic's revision, and returns its id.
-fn prove(node: &Node) -> String {
+pub(super) fn prove(node: &Node) -> String {
     let keys = node.api.get("/v1/topics/t/keys?limit=1000");
     let version =
         keys["keys"].as_array().unwrap().iter().filter_map(|it| it["version"].as_u64()).max();
