@@ -260,6 +260,18 @@ impl Folder {
         Ok(())
     }
 
+    /// The keys whose changes someone has made by hand. No check has seen those changes, and the service may still run
+    /// the recorded files.
+    pub(super) fn changed_by_hand<'a>(
+        &self,
+        settled: &'a Records,
+    ) -> impl Iterator<Item = &'a String> {
+        let differs = |(key, it): &(&String, &Record)| {
+            self.content(key).is_some_and(|old| Some(old) != it.content())
+        };
+        settled.iter().filter(differs).map(|it| it.0)
+    }
+
     /// Keeps the steps. `settled` has further records of the same change, whose files needed no step.
     pub(super) fn commit(&mut self, steps: &[Step<'_>], settled: &Records) -> io::Result<()> {
         let records = steps.iter().map(|it| (it.key.to_owned(), it.record.clone()));
@@ -267,11 +279,7 @@ impl Folder {
         let edit = self.edit_of(|meta| {
             meta.journal.clear();
             meta.unloaded.extend(steps.iter().map(|it| it.key.into()));
-            // Someone has made these changes by hand, but the service may still run the recorded files.
-            let by_hand = settled
-                .iter()
-                .filter(|(key, it)| self.content(key).is_some_and(|old| Some(old) != it.content()));
-            meta.unloaded.extend(by_hand.map(|(key, _)| key.clone()));
+            meta.unloaded.extend(self.changed_by_hand(settled).cloned());
         });
         self.edit(Edit { records, folders: self.vanished(self.affected_folders()), ..edit })
     }

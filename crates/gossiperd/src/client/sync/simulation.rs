@@ -243,6 +243,13 @@ fn seeds_keep_the_rules() {
 }
 
 #[test]
+fn seeds_that_have_found_faults_keep_the_rules() {
+    for seed in [301_908, 302_174, 307_235, 308_533] {
+        assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
+    }
+}
+
+#[test]
 fn the_simulation_notices_each_rule_that_is_taken_out() {
     let mut unnoticed = Vec::new();
     // The search begins at a seed that is known to work, which only saves time.

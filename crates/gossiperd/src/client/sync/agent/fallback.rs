@@ -12,7 +12,7 @@ use crate::client::sync::plan::{Change, Changes};
 use crate::client::sync::report::Differences;
 use crate::client::sync::stage::SetId;
 
-/// Its methods return whether they have changed the folder. After an error, a later attempt may work.
+/// The methods that install files return whether they have changed the folder. After an error, a later attempt may work.
 pub(super) struct Fallback<'a> {
     pub(super) service: &'a mut Service,
     pub(super) newest: &'a Changes,
@@ -58,12 +58,11 @@ impl Fallback<'_> {
         Ok(false)
     }
 
-    /// Installs a set that the earlier stage has run, if the histories still have all its values.
+    /// The values of a set that the earlier stage has run, if the histories still have all of them.
     pub(super) async fn rebuild(
-        &mut self,
-        set: &SetId,
+        &self,
         differences: &Differences,
-    ) -> Result<bool, String> {
+    ) -> Result<Option<Changes>, String> {
         let mut changes = self.newest.clone();
         for (key, start) in differences {
             let change = match start {
@@ -73,10 +72,10 @@ impl Fallback<'_> {
                 }
                 None => Some(Change::default()),
             };
-            let Some(change) = change else { return Ok(false) };
+            let Some(change) = change else { return Ok(None) };
             changes.insert(key.clone(), change);
         }
-        self.install_revision(set, changes).await
+        Ok(Some(changes))
     }
 
     /// Installs a revision, if these values are really all of its files.

@@ -125,7 +125,7 @@ impl Rounds {
         if !is_complete && self.searches.histories.as_ref() != Some(&search) {
             if self.service.settings.after.is_some() {
                 for (set, differences) in &search.1 {
-                    if self.fallback().rebuild(set, differences).await? {
+                    if self.take_soaked(set, differences).await? {
                         *fates = self.apply_newest().await.map_err(|error| error.to_string())?;
                         return Ok(true);
                     }
@@ -137,6 +137,23 @@ impl Rounds {
             self.searches.histories = Some(search);
         }
         Ok(is_complete && self.service.folder.file_count() > 0)
+    }
+
+    /// Installs a set that the earlier stage has soaked, and returns whether that has worked.
+    async fn take_soaked(
+        &mut self,
+        set: &SetId,
+        differences: &Differences,
+    ) -> Result<bool, String> {
+        let Some(changes) = self.fallback().rebuild(differences).await? else { return Ok(false) };
+        // Reading the histories can take seconds.
+        if let Some(rollout) = &mut self.rollout {
+            rollout.listen(&mut self.service).await;
+            if rollout.fallbacks().iter().all(|it| it.0 != *set) {
+                return Err(format!("the earlier stage no longer vouches for {}", set.short()));
+            }
+        }
+        self.fallback().install_revision(set, changes).await
     }
 
     /// It takes all rejected batches back together, because the check may need each of them. Then each

@@ -71,9 +71,10 @@ impl Rollout {
                 .fail(diff.keys(), &format!("a revision is applied only as a whole, and {reason}"));
         } else if let Some(retry) = self.retry.as_ref().filter(|it| service.port.now() < it.at) {
             fates.retry(diff.keys(), retry.at);
-        } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await)
-            && !topic.is_overridden()
-        {
+        } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await) {
+            // Not even an override ends this wait, because the machine would have no way back.
+            fates = self.hold(diff.keys(), reason);
+        } else if let Some(reason) = self.ask_gate_again(service, topic).await {
             fates = self.hold(diff.keys(), reason);
         } else if let Err(setback) = self.install(service, topic, plan, &settled).await? {
             if let Setback::Rejected(error) | Setback::Hung(error) = &setback {
@@ -139,6 +140,13 @@ impl Rollout {
         let wanted = self.trial.wanted()?;
         let bars = |it: &Rejection| it.bars(wanted, &topic.changes, topic.written);
         self.gate.as_mut()?.admit(wanted, &bars, &self.trial, &self.peers).err()
+    }
+
+    /// The check of a repair, or a question to a node, can take seconds, and an earlier stage may have failed or
+    /// moved on meanwhile. So nothing may wait between this and the transaction.
+    async fn ask_gate_again(&mut self, service: &mut Service, topic: &mut Topic) -> Option<String> {
+        self.listen(service).await;
+        self.ask_gate(topic).filter(|_| !topic.is_overridden())
     }
 
     /// Whether the gate has opened for the revision that waits, or holds it for another reason.

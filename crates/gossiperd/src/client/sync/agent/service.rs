@@ -91,7 +91,7 @@ impl Service {
     async fn attempt(&mut self, steps: &[Step<'_>], settled: &Records) -> Result<(), Setback> {
         self.folder.keep_for(&self.kept, steps, settled).map_err(unwritten)?;
         self.folder.begin(steps).map_err(unwritten)?;
-        if !steps.is_empty() {
+        if !steps.is_empty() || self.folder.changed_by_hand(settled).next().is_some() {
             match self.run(Hook::Check).await.ok_or(Setback::Interrupted)? {
                 (Ok(()), time) => self.check_time = time,
                 (Err(error), time) if time >= self.settings.hook_timeout => {

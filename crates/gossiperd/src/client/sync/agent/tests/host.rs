@@ -8,12 +8,24 @@ pub(super) struct Host {
     pub(super) now: Duration,
     /// `ready`, and the hooks that the agent has asked for.
     pub(super) events: Vec<String>,
+    /// The other agents say this from the moment that the agent reads a history, until the step ends.
+    pub(super) peers_after_history: Option<Peers>,
+    /// No node answers a request for a history.
+    pub(super) is_history_down: bool,
 }
 
 impl Host {
     pub(super) fn new(folder: Folder, hooks: Hooks, settings: Settings) -> Self {
         let settings = Settings { hooks: hooks.given(), hook_timeout: hooks.timeout, ..settings };
-        Self { agent: Agent::new(folder, settings), hooks, now: Duration::ZERO, events: Vec::new() }
+        let (now, events, peers_after_history, is_history_down) = Default::default();
+        Self {
+            agent: Agent::new(folder, settings),
+            hooks,
+            now,
+            events,
+            peers_after_history,
+            is_history_down,
+        }
     }
 
     /// `history` has all changes, oldest first.
@@ -23,6 +35,7 @@ impl Host {
         peers: &Peers,
         history: &[(String, Change)],
     ) -> Output {
+        let mut peers = peers.clone();
         loop {
             let (notices, request) = self.agent.handle(self.now, reply);
             self.events.extend(
@@ -35,9 +48,12 @@ impl Host {
                     self.events.push(format!("{hook:?}"));
                     Reply::Run(self.hooks.run(hook), Duration::ZERO)
                 }
-                Request::History(key) => Reply::History(
-                    history.iter().rev().filter(|it| it.0 == key).map(|it| it.1.clone()).collect(),
-                ),
+                Request::History(_) if self.is_history_down => Reply::Unanswered("503".into()),
+                Request::History(key) => {
+                    peers = self.peers_after_history.take().unwrap_or(peers);
+                    let changes = history.iter().rev().filter(|it| it.0 == key);
+                    Reply::History(changes.map(|it| it.1.clone()).collect())
+                }
                 Request::Record => Reply::Record(StageRecord::default()),
                 Request::Files(_) => unreachable!("the cluster keeps no revision"),
             };

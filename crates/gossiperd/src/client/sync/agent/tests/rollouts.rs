@@ -212,6 +212,34 @@ fn a_new_machine_takes_the_set_that_the_earlier_stage_has_soaked() {
 }
 
 #[test]
+fn a_canary_that_fails_while_the_agent_reads_a_history_still_holds_the_revision() {
+    for (is_new, fails) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut canary, mut fleet) = (Machine::canary(), Machine::fleet());
+        canary.apply(&["a=1"]);
+        fleet.hear(canary.soak());
+        if is_new {
+            // The machine needs the history to rebuild the revision that the canary has soaked.
+            canary.news(&["a=2"]);
+            fleet.hear(canary.step(canary.values()));
+        } else {
+            // The machine needs the history for a copy of its own revision's file.
+            fleet.join(&canary);
+            fs::write(fleet.path("a"), "edited").unwrap();
+            fleet.restart(true, None);
+            canary.apply(&["a=2"]);
+            fleet.hear(canary.soak());
+        }
+        let (before, mut roster) = (fleet.files(), fleet.roster.clone());
+        roster.heartbeats.values_mut().for_each(|it| it.failure = fails.then(|| "health".into()));
+        fleet.agent.as_mut().unwrap().peers_after_history =
+            Some(roster.peers("me", Some("fleet"), Some("canary")));
+        fleet.join(&canary);
+        assert!(fleet.agent.as_ref().unwrap().peers_after_history.is_none());
+        assert_eq!(fleet.files() == before, fails, "is_new: {is_new}");
+    }
+}
+
+#[test]
 fn a_new_machine_takes_the_newest_values_that_pass_its_check() {
     let mut old = Machine::new();
     for changes in [

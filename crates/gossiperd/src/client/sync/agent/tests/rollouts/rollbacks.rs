@@ -26,6 +26,35 @@ fn a_file_that_was_changed_by_hand_comes_back_as_the_good_revision_has_it() {
 }
 
 #[test]
+fn an_override_does_not_cost_a_machine_its_way_back() {
+    let mut it = Machine::canary();
+    it.apply(&["a=1", "b=1"]);
+    it.soak();
+    fs::remove_file(it.path("a")).unwrap();
+    let news = it.news(&["a", "b=sick"]);
+    it.release(it.version);
+    it.agent.as_mut().unwrap().is_history_down = true;
+    let held = it.step(news).status.unwrap().report.rollout.held;
+    assert_eq!(held.unwrap(), "can't read the history of a: 503");
+    it.agent.as_mut().unwrap().is_history_down = false;
+    it.apply(&[]);
+    assert_eq!(it.files(), ["b=sick"]);
+    it.apply(&[]);
+    assert_eq!(it.files(), ["a=1", "b=1"]);
+}
+
+#[test]
+fn the_removal_of_a_file_that_is_gone_already_needs_the_check() {
+    let mut it = Machine::canary();
+    it.apply(&["a=needs", "base=1"]);
+    it.soak();
+    fs::remove_file(it.path("base")).unwrap();
+    it.history.lock().unwrap().clear();
+    it.hooks();
+    assert_eq!((it.apply(&["base"]), it.hooks()), (vec!["base".into()], "check".into()));
+}
+
+#[test]
 fn a_rollback_waits_for_an_edited_file_and_leaves_a_foreign_one() {
     let mut it = Machine::canary();
     it.apply(&["a=1", "b=1"]);
