@@ -28,7 +28,7 @@ fn the_reload_script_fails_if_nginx_ends_or_the_pid_file_names_no_process() {
     let master = Pid::from_child(&machine.processes[0]);
     kill_process(master, Signal::STOP).unwrap();
     let script = reload();
-    wait_until("the script has begun the reload", || machine.reloads() == 1);
+    wait_until("the script has started the reload", || machine.reloads() == 1);
     kill_process(master, Signal::KILL).unwrap();
     assert_eq!(error_of(script), "nginx has ended during the reload; see error.log\n");
 
