@@ -43,6 +43,11 @@ def isolated(script, **variables):
     return shell(unshare, SCRIPT=f"ip link set lo up\n{script}", **variables)
 
 
+def unpack_image():
+    shell(f"mkdir image; tar -xf {package('*.oci.tar')} -C image")
+    shell("umoci unpack --image image:$(umoci ls --layout image) bundle")
+
+
 @pytest.fixture(autouse=True)
 def empty_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -87,11 +92,14 @@ def test_the_archive_has_the_files_for_monitoring(prefix):
 def test_the_packages_have_the_manual_and_the_files_that_it_names(prefix):
     shell(f"dpkg-deb --extract {package('*.deb')} deb")
     shell(f"pip install --quiet --prefix wheel {package('gossiper_cli-*.whl')}")
-    for root in [prefix, Path("deb/usr"), Path("wheel")]:
+    unpack_image()
+    for root in [prefix, Path("deb/usr"), Path("wheel"), Path("bundle/rootfs/usr")]:
         manual = root / "share/doc/gossiper"
         text = "".join(page.read_text() for page in manual.rglob("*.md"))
         named = set(re.findall(r"[ `(](docs/[\w/-]+\.md|deploy/[\w@.-]*\w)", text))
         assert {"docs/install.md", "deploy/reload-nginx"} <= named
+        # The data folders of earlier releases have a notice that names this page.
+        named.add("docs/upgrading.md")
         assert [path for path in named if not (manual / path).exists()] == []
 
 
@@ -123,6 +131,10 @@ def test_a_student_checks_an_example_with_the_wheel_alone(tmp_path):
         PIPX_BIN_DIR=tmp_path / "bin",
         PIPX_MAN_DIR=tmp_path / "man",
     )
+
+
+def test_the_wheel_passes_the_trial_that_all_systems_share():
+    shell(f"python3 {Path(__file__).parents[2]}/.ci/wheel {PACKAGES}")
 
 
 def test_the_archive_has_stripped_programs_with_completions_and_man_pages(prefix):
@@ -212,8 +224,7 @@ def test_the_image_loads_under_its_own_name(load):
 
 
 def test_the_image_runs_a_node_in_a_container(tmp_path):
-    shell(f"mkdir image; tar -xf {package('*.oci.tar')} -C image")
-    shell("umoci unpack --image image:$(umoci ls --layout image) bundle")
+    unpack_image()
     shell("mkdir secrets; bundle/rootfs/usr/local/bin/gossiperd secret >secrets/cluster.key")
     path = Path("bundle/config.json")
     config = json.loads(path.read_text())
