@@ -115,6 +115,7 @@ fn a_new_folder_gets_the_notice() {
     upgrade_opened(&folder, &mut |_| Ok(())).unwrap();
     let notice = fs::read_to_string(folder.database()).unwrap();
     assert!(notice.starts_with("This folder belongs to gossiper 0.2"), "{notice}");
+    assert!(!notice.contains(".md"), "`cargo install` installs no manual: {notice}");
     assert!(folder.has_notice().unwrap());
 }
 
