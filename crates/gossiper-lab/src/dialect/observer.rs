@@ -328,7 +328,7 @@ impl Observer {
         }
     }
 
-    /// What the rules of the network need to know about a message that has just been sent to a node.
+    /// The facts that the rules of the network need about a message that has just been sent to a node.
     pub(crate) fn content<'a>(&self, kind: &'a str, to: usize, message: &Meaning) -> Content<'a> {
         let Node { listed, known, .. } = &self.nodes[to];
         let copies =

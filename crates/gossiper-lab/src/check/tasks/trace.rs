@@ -210,7 +210,7 @@ impl Trace {
         })
     }
 
-    /// What the rules of the network need to know about a message between nodes.
+    /// The facts that the rules of the network need about a message between nodes.
     pub(super) fn content(&self, id: Id) -> Content<'_> {
         let message = &self[id];
         let log = message.to.node().and_then(|to| self.logs.get(&to));

@@ -131,7 +131,7 @@ pub struct Outcome<M> {
     pub envelope: Envelope<M>,
 }
 
-/// What became of a message when it was sent.
+/// The immediate result of sending a message.
 pub(crate) enum Launch<M, C> {
     /// It will have an [`Outcome`].
     Single,

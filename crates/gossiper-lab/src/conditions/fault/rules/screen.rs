@@ -6,7 +6,7 @@ use super::{Rule, Rules};
 use crate::dialect::{Role, Value};
 use crate::recording::Cause;
 
-/// What the interpreter has found in a message between nodes.
+/// The facts that the interpreter has found in a message between nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct Content<'a> {
     /// The body's `type`.
@@ -21,7 +21,7 @@ pub(crate) struct Content<'a> {
 }
 
 impl<'a> Content<'a> {
-    /// A message that nobody has interpreted.
+    /// A message that has not been interpreted.
     pub(crate) const UNKNOWN: Self =
         Self { kind: "", role: Role::Other, values: 0, least: None, copies: 0 };
 
@@ -40,7 +40,7 @@ impl<'a> Content<'a> {
     }
 }
 
-/// What those rules remember about earlier messages.
+/// The state that the rules by content keep about earlier messages.
 #[derive(Debug, Default)]
 pub(crate) struct Screen {
     /// The node that each value has reached last, under [`Rule::SingleFile`].
