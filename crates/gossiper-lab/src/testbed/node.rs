@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read as _};
+use std::time::Instant as WallClock;
 
 use gossiper_core::Instant;
 use gossiper_wire::LINE_BYTES_MAX;
@@ -41,6 +42,8 @@ pub(super) struct Node {
     pub(super) is_stderr_closed: bool,
     /// `None` in real time.
     pub(super) turns: Option<Turns>,
+    /// The real time of the start, until the first turn is over.
+    pub(super) starting_since: Option<WallClock>,
 }
 
 impl Node {
@@ -59,6 +62,7 @@ impl Node {
             closed: None,
             is_stderr_closed: false,
             turns: None,
+            starting_since: Some(WallClock::now()),
         }
     }
 

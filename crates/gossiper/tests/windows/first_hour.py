@@ -3,6 +3,7 @@
 It runs in a Windows Python. On Linux, `.ci/windows` starts it under Wine.
 """
 
+import _winapi
 import ctypes
 import json
 import os
@@ -176,7 +177,7 @@ class FirstHour(unittest.TestCase):
         command = rf"gossiper test examples\node.py {SHORT} --fault-plan pause"
         self.assertIn("the fault `pause` is impossible", run(command, 254))
         run(f"{command} --virtual")
-        refusal = run("gossiper play --nodes 1", 254, b"pause n1\r\n")
+        refusal = run("gossiper play --nodes 1", 1, b"pause n1\r\n")
         self.assertIn("the fault `pause` is impossible", refusal)
 
     def test_a_file_that_windows_cannot_start_gets_advice(self) -> None:
@@ -201,10 +202,9 @@ class FirstHour(unittest.TestCase):
         self, folder: str, command: str, end: Callable[[subprocess.Popen], object], code: int
     ) -> None:
         """Starts two stubborn nodes with a child each, and ends the command."""
-        import _winapi
-
         save(f"{folder}/stubborn.py", STUBBORN)
-        options = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL, "stderr": subprocess.STDOUT}
+        quiet = subprocess.DEVNULL
+        options = {"stdin": subprocess.PIPE, "stdout": quiet, "stderr": quiet}
         flags = subprocess.CREATE_NO_WINDOW
         with subprocess.Popen(command, 0, cwd=folder, creationflags=flags, **options) as process:
             self.addCleanup(process.kill)

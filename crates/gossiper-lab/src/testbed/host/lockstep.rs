@@ -35,8 +35,6 @@ const TURN_CPU_MAX: Duration = Duration::from_secs(2);
 /// state of a process, a turn may last for the larger number of looks.
 const BLOCKED_LOOKS_MAX: u32 = 6;
 const BLIND_LOOKS_MAX: u32 = 40;
-/// Each other node adds this many blind looks, because all interpreters start at once and share the CPUs.
-const BLIND_LOOKS_PER_NODE: u32 = 4;
 
 /// One node's turn in progress.
 #[derive(Debug, Default)]
@@ -192,8 +190,8 @@ impl Host {
                 if is_look || ready.is_empty() || ready.contains(&turn.place) {
                     turn.serve(node, &mut self.buffer)?;
                 }
-                if is_look && !turn.is_enough {
-                    turn.watch(os::usage(node.child.id()), self.slots.len())?;
+                if is_look && !turn.is_enough && !is_starting(node) {
+                    turn.watch(os::usage(node.child.id()))?;
                 }
             }
             if is_look {
@@ -231,15 +229,15 @@ impl Turn {
             false => {}
         }
         self.is_enough = state.has_output();
+        node.starting_since.take_if(|_| self.is_enough);
         Ok(())
     }
 
     /// Judges a long turn by the node's CPU time, so that a busy machine causes no escape.
-    fn watch(&mut self, usage: Option<os::Usage>, nodes: usize) -> Result<(), Escape> {
+    fn watch(&mut self, usage: Option<os::Usage>) -> Result<(), Escape> {
         self.idle_looks += 1;
         let Some(usage) = usage else {
-            let is_stuck =
-                self.idle_looks > BLIND_LOOKS_MAX + BLIND_LOOKS_PER_NODE * (nodes as u32 - 1);
+            let is_stuck = self.idle_looks > BLIND_LOOKS_MAX;
             return if is_stuck {
                 Err(Escape::new("computes or blocks without end"))
             } else {
@@ -259,6 +257,11 @@ impl Turn {
             Ok(())
         }
     }
+}
+
+/// Whether the node's interpreter may still be starting, which the watchdog doesn't hold against it.
+fn is_starting(node: &Node) -> bool {
+    node.starting_since.is_some_and(|it| it.elapsed() < os::START_TIME_MAX)
 }
 
 /// Appends all that is in a pipe. Returns whether the pipe is still open.

@@ -19,19 +19,17 @@
 #[cfg_attr(windows, path = "windows/mod.rs")]
 mod side;
 
-use std::io;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 pub(crate) use self::side::free_memory;
 pub use self::side::{
     BROWSER_OPENER, JAVA_FLAGS, PYTHON_NAMES, Strays, allow_files_for, arguments, create_script,
-    is_executable, is_installed, join_program, link_folder, quote, replace_process, split_program,
+    interrupts, is_executable, is_installed, join_program, link_folder, quote, replace_process,
+    split_program, stop_requests,
 };
 pub(super) use self::side::{
     Child, ForkServer, Guard, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader, SPLITS_SCRIPT_ARGUMENTS,
-    Writer, memory, start_advice, usage,
+    START_TIME_MAX, Writer, memory, start_advice, usage,
 };
 
 /// The exit code after a second interrupt.
@@ -80,35 +78,6 @@ pub(crate) struct Usage {
 /// A command as the user would type it into this system's shell.
 pub fn command_line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     words.into_iter().map(quote).collect::<Vec<_>>().join(" ")
-}
-
-/// A flag that is set by Ctrl-C, by a request to terminate, or by the loss of the terminal. A second
-/// interrupt ends the process.
-///
-/// # Errors
-///
-/// If the system refuses a handler.
-pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
-    let is_interrupted = Arc::<AtomicBool>::default();
-    for signal in side::INTERRUPTS {
-        let flag = Arc::clone(&is_interrupted);
-        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, flag)?;
-        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
-    }
-    Ok(is_interrupted)
-}
-
-/// A flag that is set by Ctrl-C, or by a request to terminate, however often they come.
-///
-/// # Errors
-///
-/// If the system refuses a handler.
-pub fn stop_requests() -> io::Result<Arc<AtomicBool>> {
-    let is_requested = Arc::<AtomicBool>::default();
-    for signal in [signal_hook::consts::SIGINT, signal_hook::consts::SIGTERM] {
-        signal_hook::flag::register(signal, Arc::clone(&is_requested))?;
-    }
-    Ok(is_requested)
 }
 
 #[cfg(test)]

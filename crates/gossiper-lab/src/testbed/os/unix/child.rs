@@ -5,6 +5,7 @@ use std::os::fd::AsRawFd as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{self, Command, ExitStatus, Stdio};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mio::unix::pipe;
 pub(crate) use mio::unix::pipe::{Receiver as Reader, Sender as Writer};
@@ -15,6 +16,8 @@ use crate::testbed::os::Started;
 
 /// Why a process can't be paused. Here, it can.
 pub(crate) const PAUSE_REFUSAL: Option<&str> = None;
+/// The time that an interpreter's start may add to its first turn. Here, it needs no allowance.
+pub(crate) const START_TIME_MAX: Duration = Duration::ZERO;
 
 /// A process. Dropping it kills its process group.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ mod shell;
 mod strays;
 mod usage;
 
-pub(crate) use self::child::{Child, PAUSE_REFUSAL, Reader, Writer};
+pub(crate) use self::child::{Child, PAUSE_REFUSAL, Reader, START_TIME_MAX, Writer};
 pub(crate) use self::fork::ForkServer;
 pub(crate) use self::guard::Guard;
 pub use self::limits::allow_files_for;
@@ -19,7 +19,9 @@ pub use self::programs::{
     JAVA_FLAGS, PYTHON_NAMES, create_script, is_executable, is_installed, replace_process,
 };
 pub(crate) use self::programs::{RUNS_SCRIPTS, SPLITS_SCRIPT_ARGUMENTS, start_advice};
-pub(super) use self::shell::INTERRUPTS;
-pub use self::shell::{BROWSER_OPENER, arguments, join_program, link_folder, quote, split_program};
+pub use self::shell::{
+    BROWSER_OPENER, arguments, interrupts, join_program, link_folder, quote, split_program,
+    stop_requests,
+};
 pub use self::strays::Strays;
 pub(crate) use self::usage::{free_memory, memory, usage};

@@ -1,12 +1,14 @@
 //! The user's surroundings: quotes in commands, interrupts, links, and the browser.
 
-use std::ffi::{OsString, c_int};
+use std::ffi::OsString;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::{env, fs, io};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-pub(crate) const INTERRUPTS: [c_int; 3] = [SIGINT, SIGTERM, SIGHUP];
+use crate::testbed::os::{INTERRUPTED, command_line};
 
 /// The program that shows an address in the user's browser.
 pub const BROWSER_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
@@ -14,6 +16,35 @@ pub const BROWSER_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { 
 /// The words of this process's command line. The shell has expanded patterns such as `*.py`.
 pub fn arguments() -> Vec<OsString> {
     env::args_os().collect()
+}
+
+/// A flag that is set by Ctrl-C, by a request to terminate, or by the loss of the terminal. A second
+/// interrupt ends the process.
+///
+/// # Errors
+///
+/// If the system refuses a handler.
+pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
+    let is_interrupted = Arc::<AtomicBool>::default();
+    for signal in [SIGINT, SIGTERM, SIGHUP] {
+        let flag = Arc::clone(&is_interrupted);
+        signal_hook::flag::register_conditional_shutdown(signal, INTERRUPTED, flag)?;
+        signal_hook::flag::register(signal, Arc::clone(&is_interrupted))?;
+    }
+    Ok(is_interrupted)
+}
+
+/// A flag that is set by Ctrl-C, or by a request to terminate, however often they come.
+///
+/// # Errors
+///
+/// If the system refuses a handler.
+pub fn stop_requests() -> io::Result<Arc<AtomicBool>> {
+    let is_requested = Arc::<AtomicBool>::default();
+    for signal in [SIGINT, SIGTERM] {
+        signal_hook::flag::register(signal, Arc::clone(&is_requested))?;
+    }
+    Ok(is_requested)
 }
 
 /// A text as one word for the shell.
@@ -28,7 +59,7 @@ pub fn split_program(text: &str) -> Option<Vec<String>> {
 
 /// The reverse of [`split_program`].
 pub fn join_program(words: &[String]) -> String {
-    crate::testbed::os::command_line(words.iter().map(String::as_str))
+    command_line(words.iter().map(String::as_str))
 }
 
 /// Points a link at a folder, in place of an earlier link. `to` is relative to the link's folder.

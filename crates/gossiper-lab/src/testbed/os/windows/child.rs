@@ -5,6 +5,7 @@ use std::os::windows::io::AsRawHandle as _;
 use std::os::windows::process::CommandExt as _;
 use std::process::{self, Command, ExitStatus};
 use std::sync::Arc;
+use std::time::Duration;
 
 use win32job::Job;
 
@@ -14,6 +15,9 @@ use crate::testbed::os::Started;
 
 /// Why a process can't be paused.
 pub(crate) const PAUSE_REFUSAL: Option<&str> = Some("Windows has no signal that stops a process");
+/// The time that an interpreter's start may add to its first turn. All interpreters of a cluster
+/// start at once, and a virus scanner may read each of their files.
+pub(crate) const START_TIME_MAX: Duration = Duration::from_secs(60);
 /// With this flag of `CreateProcess`, Ctrl-C reaches the host, but not its nodes.
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
 

@@ -1,13 +1,12 @@
 //! The user's surroundings: quotes in commands, interrupts, links, and the browser.
 
-use std::ffi::{OsString, c_int};
+use std::ffi::OsString;
 use std::path::Path;
-use std::{fs, io};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, io, process};
 
-use signal_hook::consts::{SIGBREAK, SIGINT};
-
-/// Ctrl-C and Ctrl-Break.
-pub(crate) const INTERRUPTS: [c_int; 2] = [SIGINT, SIGBREAK];
+use crate::testbed::os::INTERRUPTED;
 
 /// The program that shows an address in the user's browser.
 pub const BROWSER_OPENER: &str = "explorer";
@@ -18,6 +17,36 @@ const QUOTES: [char; 2] = ['\'', '"'];
 /// quotes, because neither cmd nor PowerShell does that.
 pub fn arguments() -> Vec<OsString> {
     wild::args_os().collect()
+}
+
+/// A flag that is set by Ctrl-C or Ctrl-Break. A second interrupt ends the process.
+///
+/// # Errors
+///
+/// If the process has such a flag already.
+pub fn interrupts() -> io::Result<Arc<AtomicBool>> {
+    flag_of_console(|| process::exit(INTERRUPTED))
+}
+
+/// A flag that is set by Ctrl-C or Ctrl-Break, however often they come.
+///
+/// # Errors
+///
+/// If the process has such a flag already.
+pub fn stop_requests() -> io::Result<Arc<AtomicBool>> {
+    flag_of_console(|| {})
+}
+
+fn flag_of_console(on_repeat: fn()) -> io::Result<Arc<AtomicBool>> {
+    let flag = Arc::<AtomicBool>::default();
+    let shared = Arc::clone(&flag);
+    let handler = move || {
+        if shared.swap(true, Ordering::SeqCst) {
+            on_repeat();
+        }
+    };
+    ctrlc::set_handler(handler).map_err(io::Error::other)?;
+    Ok(flag)
 }
 
 /// A text as one word for cmd and for PowerShell, which share only double quotes.
