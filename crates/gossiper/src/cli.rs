@@ -306,7 +306,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 
 /// The command that repeats a run: what the user typed, with the seed.
 pub(crate) fn command_line(seed: Option<u64>) -> String {
-    let mut words: Vec<String> = std::env::args().skip(1).collect();
+    let args = gossiper_lab::testbed::os::arguments();
+    let mut words: Vec<String> =
+        args.iter().skip(1).map(|it| it.to_string_lossy().into()).collect();
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
     let has_seed = words[..end].iter().any(|word| word == "--seed" || word.starts_with("--seed="));
     if let Some(seed) = seed.filter(|_| !has_seed) {

@@ -62,7 +62,9 @@ pub(super) fn launcher(file: &Path) -> Result<Option<Vec<String>>, String> {
         Language::Python | Language::Ruby => false,
     };
     if !needs_build {
-        return Ok(Some([vec![tool.to_owned()], flags(&script, tool)].concat()));
+        // Without a version, the launcher `py` would look for the program in the `#!` line.
+        let version = if tool == "py" { vec!["-3".to_owned()] } else { Vec::new() };
+        return Ok(Some([vec![tool.to_owned()], version, flags(&script, tool)].concat()));
     }
     // A file that it imports may have changed.
     build::command(file, true)?;

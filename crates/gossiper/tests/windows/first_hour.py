@@ -45,12 +45,14 @@ assert ctypes.windll.kernel32.GenerateConsoleCtrlEvent(signal.CTRL_C_EVENT, 0)
 sys.exit(command.wait())
 """
 ASYNC_NODE = """\
-import asyncio, json, sys
+import asyncio, json, sys, time
 async def main():
     while line := await asyncio.to_thread(sys.stdin.readline):
         message = json.loads(line)
         body = message["body"]
-        await asyncio.sleep(0.1)
+        start = time.monotonic()
+        await asyncio.gather(asyncio.sleep(0.001), asyncio.sleep(0.01))
+        assert time.monotonic() - start >= 0.01
         reply = {**body, "type": body["type"] + "_ok", "in_reply_to": body["msg_id"]}
         reply = {key: reply[key] for key in ("type", "in_reply_to", "echo") if key in reply}
         print(json.dumps({"src": message["dest"], "dest": message["src"], "body": reply}))
@@ -166,7 +168,7 @@ class FirstHour(unittest.TestCase):
 
     def test_asyncio_runs_in_virtual_time(self) -> None:
         save("echo.py", ASYNC_NODE)
-        run("gossiper test echo.py -w echo --node-count 1 --time-limit 20 --rate 1 --virtual")
+        run(f'gossiper test "Python.EXE echo.py" -w echo {SHORT} --virtual')
 
     def test_compare_expands_a_pattern(self) -> None:
         table = run(r"gossiper compare examples\f*.py --nodes 3 --partition 0 --seeds 1 --virtual")

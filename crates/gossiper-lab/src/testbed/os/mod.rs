@@ -28,8 +28,8 @@ pub use self::side::{
     split_program, stop_requests,
 };
 pub(super) use self::side::{
-    Child, ForkServer, Guard, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader, SPLITS_SCRIPT_ARGUMENTS,
-    START_TIME_MAX, Writer, memory, start_advice, usage,
+    Child, ForkServer, Guard, IGNORES_CASE, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader,
+    SPLITS_SCRIPT_ARGUMENTS, START_TIME_MAX, Writer, memory, start_advice, usage,
 };
 
 /// The exit code after a second interrupt.

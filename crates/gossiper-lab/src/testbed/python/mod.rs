@@ -95,6 +95,7 @@ impl Python {
 
 fn is_python(program: &str) -> bool {
     let name = Path::new(program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    let name = if os::IGNORES_CASE { name.to_lowercase() } else { name.to_owned() };
     let name = name.trim_end_matches(".exe");
     os::PYTHON_NAMES.contains(&name)
         || name

@@ -15,10 +15,12 @@ pub(crate) use self::fork::ForkServer;
 pub(crate) use self::guard::Guard;
 pub use self::limits::allow_files_for;
 pub(crate) use self::poller::Poller;
+pub(crate) use self::programs::{
+    IGNORES_CASE, RUNS_SCRIPTS, SPLITS_SCRIPT_ARGUMENTS, start_advice,
+};
 pub use self::programs::{
     JAVA_FLAGS, PYTHON_NAMES, create_script, is_executable, is_installed, replace_process,
 };
-pub(crate) use self::programs::{RUNS_SCRIPTS, SPLITS_SCRIPT_ARGUMENTS, start_advice};
 pub use self::shell::{
     BROWSER_OPENER, arguments, interrupts, join_program, link_folder, quote, split_program,
     stop_requests,

@@ -9,6 +9,8 @@ use std::{env, io};
 
 use rustix::io::Errno;
 
+/// Whether `Python` and `python` are the same program's name.
+pub(crate) const IGNORES_CASE: bool = false;
 /// Whether the system starts a script by its `#!` line.
 pub(crate) const RUNS_SCRIPTS: bool = true;
 /// Whether the words after the interpreter in a `#!` line become several arguments. Linux passes them

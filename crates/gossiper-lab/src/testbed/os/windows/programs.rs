@@ -7,6 +7,8 @@ use std::{env, io};
 
 use super::Strays;
 
+/// Whether `Python` and `python` are the same program's name.
+pub(crate) const IGNORES_CASE: bool = true;
 /// Whether the system starts a script by its `#!` line.
 pub(crate) const RUNS_SCRIPTS: bool = false;
 pub(crate) const SPLITS_SCRIPT_ARGUMENTS: bool = false;

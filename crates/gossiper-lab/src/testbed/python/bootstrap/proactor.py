@@ -30,6 +30,8 @@ class Bell:
 def make_bell(loop: Any) -> None:
     loop._ssock = loop._csock = loop._proactor.bell = Bell()
     loop._internal_fds += 1
+    # With the 15.6 ms of the real clock, the loop would fire its timers that much too early.
+    loop._clock_resolution = 1e-9
 
 
 def poll(proactor: Any, timeout: float | None = None) -> None:
