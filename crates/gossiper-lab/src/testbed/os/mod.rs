@@ -10,7 +10,7 @@
 //! | `strays` | Ends descendants that a node has left behind. |
 //!
 //! Pipes never block. A read gets all that the child has written before, up to the size of the buffer.
-//! No child outlives the host: on Unix, a `Guard` sees to that, and on Windows the child's job object.
+//! No child outlives the host: on Unix, a `Guard` ensures that, and on Windows a job object does.
 //!
 //! The rest is optional, and works only on Linux: `ForkServer::start` may fail, and `usage` may know
 //! nothing.

@@ -35,7 +35,7 @@ pub fn is_installed(name: &str) -> bool {
     env::split_paths(&folders).any(|folder| is_executable(&folder.join(name)))
 }
 
-/// What the user can do about a file that exists, but hasn't started.
+/// Advice for the user on a file that exists, but hasn't started.
 pub(crate) fn start_advice(program: &str, error: &io::Error) -> Option<String> {
     Some(match error.kind() {
         io::ErrorKind::NotFound => {

@@ -20,7 +20,7 @@ use crate::testbed::os::{Pipe, Started};
 
 /// Results that are taken from the port at a time.
 const EVENTS_MAX: usize = 1024;
-/// A wait at the port ends with a tick of the system's timer, which comes 64 times a second.
+/// A wait at the port ends with a tick of the system's timer, which comes 64 times per second.
 const TICK_MS: u64 = 16;
 /// A write is copied, and accepted at once. This limit lets the rest wait where the host counts it.
 const WRITE_BYTES_MAX: usize = 64 << 10;

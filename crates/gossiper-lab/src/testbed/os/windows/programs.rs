@@ -44,7 +44,7 @@ fn has_version(program: &Path) -> bool {
     output.is_ok_and(|it| it.status.success())
 }
 
-/// What the user can do about a file that exists, but hasn't started.
+/// Advice for the user on a file that exists, but hasn't started.
 pub(crate) fn start_advice(program: &str, error: &io::Error) -> Option<String> {
     let file = Path::new(program);
     let is_script = file.is_file() && !is_executable(file);
