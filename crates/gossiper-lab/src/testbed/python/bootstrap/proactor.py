@@ -6,7 +6,7 @@ Other threads wake that loop through a socket on the loopback interface. Here, t
 from __future__ import annotations
 
 import sys
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import PathFinder
 from typing import Any
 
 from .scheduler import SCHEDULER, patch
@@ -48,7 +48,7 @@ def refuse(*_: object) -> None:
 class Finder:
     """Changes the loop when it is imported. Importing asyncio beforehand would slow every node."""
 
-    def find_spec(self, name: str, path: Any, target: Any = None) -> ModuleSpec | None:
+    def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
         spec: Any = PathFinder.find_spec(name, path) if name == "asyncio.windows_events" else None
         if spec:
             real_exec = spec.loader.exec_module

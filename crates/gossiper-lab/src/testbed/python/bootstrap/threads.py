@@ -139,7 +139,7 @@ def order_futures() -> None:
     """Keeps the order of `as_completed` from following the addresses of its futures."""
     numbers = count()
     if futures := sys.modules.get("concurrent.futures"):
-        patch(futures.Future, __hash__=lambda it: vars(it).setdefault("_number", next(numbers)))
+        patch(futures.Future, __hash__=lambda it: it.__dict__.setdefault("_number", next(numbers)))
     if asyncio := sys.modules.get("asyncio"):
         real = asyncio.as_completed
 
