@@ -35,6 +35,8 @@ use crate::client::RETRY_PAUSE;
 
 /// Without changes, the agent looks at the other agents and at its files this often.
 const STEP_EVERY: Duration = Duration::from_secs(1);
+/// After a long outage, a new machine would otherwise stay without files for another minute.
+const HELD_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Without a reason, the agent runs a round this often. It is also the longest pause between retries.
 const ROUND_EVERY: Duration = Duration::from_secs(30);
 /// How long a starting agent waits for a node before it is ready without one, and how often it looks.
@@ -92,6 +94,8 @@ struct Fates {
     retry_at: Option<Duration>,
     /// Something has failed that may work soon without any change.
     wants_retry: bool,
+    /// That retry needs only a node's answer or the gate, so the pause is at most [`HELD_PAUSE_MAX`].
+    is_held: bool,
 }
 
 /// How far an agent has started.
@@ -253,7 +257,7 @@ impl Rounds {
         let now = self.service.port.now();
         let pause = if fates.wants_retry { self.retry_pause } else { ROUND_EVERY };
         self.retry_pause = if fates.wants_retry { ROUND_EVERY.min(pause * 2) } else { RETRY_PAUSE };
-        self.next_round = now + pause;
+        self.next_round = now + if fates.is_held { pause.min(HELD_PAUSE_MAX) } else { pause };
         let decision_at = fates.retry_at.into_iter().chain(self.topic.lost_at(now)).min();
         self.is_undecided = problem.is_none() && decision_at.is_some();
         if problem.is_none() {

@@ -244,7 +244,7 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
-    for seed in [301_908, 302_174, 307_235, 308_533] {
+    for seed in [301_908, 302_174, 307_235, 308_533, 745_367, 745_731] {
         assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
     }
 }

@@ -161,7 +161,8 @@ impl Rollout {
         reason: String,
     ) -> Fates {
         self.held = Some(reason);
-        Fates { pending: keys.cloned().collect(), wants_retry: true, ..Fates::default() }
+        let pending = keys.cloned().collect();
+        Fates { pending, wants_retry: true, is_held: true, ..Fates::default() }
     }
 
     /// The topic's revision has failed at another machine, and this one is new.

@@ -192,7 +192,12 @@ impl Rollout {
                     let record = service.folder.records().get(key).cloned().unwrap_or_default();
                     let (hash, instead) =
                         (record.content().map(Into::into), earlier.hash().map(Into::into));
-                    (key.clone(), RejectedFile { stamp: record.stamp, hash, instead })
+                    // An edited file keeps its old record, so an earlier repetition of its value would lift the bar.
+                    let repeated = topic.changes.get(key).filter(|it| {
+                        it.hash() == record.content() && self.trial.has_seen(it.stamp.version)
+                    });
+                    let stamp = repeated.map_or(record.stamp, |it| it.stamp.clone());
+                    (key.clone(), RejectedFile { stamp, hash, instead })
                 }));
                 let (revision, error) = (self.trial.set().clone(), error.clone());
                 let version = Some(self.trial.state().runs.version)

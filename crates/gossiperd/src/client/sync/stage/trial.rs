@@ -98,6 +98,11 @@ impl Trial {
         self.wanted.as_ref().map(|it| &it.0)
     }
 
+    /// Whether the last round has seen the topic at this version, or at a later one.
+    pub(crate) fn has_seen(&self, version: Option<u64>) -> bool {
+        self.wanted.as_ref().is_some_and(|it| version <= Some(it.1))
+    }
+
     /// The service may be starting now, and has until then.
     pub(crate) fn allow_start(&mut self, until: Duration) {
         if Rule::ServiceMayStart.holds() {
