@@ -27,7 +27,7 @@ def shell(script, **options):
 
 
 def wait_until(condition):
-    """pytest's timeout ends a wait in vain."""
+    """If the condition never holds, the timeout of pytest ends the wait."""
     while not condition():
         time.sleep(0.2)
 

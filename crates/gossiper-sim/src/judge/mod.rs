@@ -362,7 +362,7 @@ impl<'a> Judge<'a> {
     pub(super) fn on_published(&mut self, machine: usize, number: usize, id: Option<RumorId>) {
         let (node, message) = (&mut self.nodes[machine], &mut self.published[number]);
         message.is_acknowledged = id.is_some();
-        // In an ordinary run, a higher id can only be that of a later message, whose stream has just begun.
+        // In an ordinary run, a higher id can only be that of a later message, whose stream has just started.
         let may_be_outranked = node.replaced_at.is_some() && self.scenario.is_exotic();
         message.is_outranked = id.filter(|_| may_be_outranked).is_some_and(|id| {
             let mut higher = self.ids.range(id..).map(|it| it.0).chain(self.act_ids.range(id..));
