@@ -22,7 +22,8 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// In how many of 10,000 seeds it may occur. Each limit is a few times the measured rate.
+    /// In how many of 10,000 seeds it may occur. Of 4,000 seeds, 23 had a blanket notice, four a cost over its budget, two
+    /// a redated value, one a refused leave, and none another effect.
     fn rate_max(self) -> u64 {
         match self {
             Self::BlanketNotice => 150,
