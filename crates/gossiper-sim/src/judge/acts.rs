@@ -80,15 +80,18 @@ impl Judge<'_> {
     /// test count. A change counts twice, because it keeps the value before it.
     pub(super) fn acts_in(&self, topic: usize, counts: impl Fn(u64) -> bool) -> (usize, u64) {
         let (mut count, mut bytes) = (0, 0);
-        let is_shared = topic == 0 && self.scenario.shares_topic;
-        for act in
-            self.acts.iter().filter(|it| is_shared && it.does.uses_own_topic() && counts(it.at))
-        {
+        for act in self.acts_of(topic).filter(|it| counts(it.at)) {
             let times = 1 + u64::from(act.key().is_some());
             count += (times * act.does.messages()) as usize;
             bytes += times * self.scenario.bytes_of(act.does, 0);
         }
         (count, bytes)
+    }
+
+    /// The acts that write to a topic of the scenario's messages.
+    pub(super) fn acts_of(&self, topic: usize) -> impl Iterator<Item = &Acted> {
+        let is_shared = topic == 0 && self.scenario.shares_topic;
+        self.acts.iter().filter(move |it| is_shared && it.does.uses_own_topic())
     }
 
     pub(super) fn act_bytes(&self) -> u64 {

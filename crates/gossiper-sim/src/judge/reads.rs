@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
 
+use super::acts::Acted;
 use super::{Effect, Folder, Guarantee, Judge, UNAWARE_MS};
 use crate::host::{Item, Message};
 use crate::scenario::{Incident, What};
@@ -155,8 +156,10 @@ impl Judge<'_> {
             let skipped = skipped.unwrap_or_default();
             format!("machine {machine} read message {number} without {skipped}, and had no notice")
         };
-        // A removal can also take a later value of that publisher, and the notice then has the position of that value.
-        if self.was_removed(topic) && self.acts_in(topic, |_| true).0 > 0 {
+        // A topic keeps one notice for each publisher. If a removal also takes a key that the publisher has changed after this
+        // message, the notice has the position of that change.
+        let is_later_change = |act: &Acted| act.by == message.by && act.at >= message.at;
+        if self.was_removed(topic) && self.acts_of(topic).any(is_later_change) {
             return self.count(Guarantee::Noticed, Effect::LateNotice, skipped.is_none(), what);
         }
         self.check(Guarantee::Noticed, skipped.is_none(), what);
