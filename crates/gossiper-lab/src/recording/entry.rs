@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dialect::Role;
 use crate::network::DropReason;
-use crate::testbed::Hop;
+use crate::testbed::Transition;
 
 /// An event and its time.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -89,13 +89,13 @@ impl Event {
     }
 
     /// The saved form of an event of the testbed's stream. `sent` gives the first event of message `id`.
-    pub(crate) fn of(hop: Hop, id: u64, sent: impl FnOnce() -> Self) -> Self {
-        match hop {
-            Hop::Sent => sent(),
-            Hop::Held => Self::Held { id },
-            Hop::Resumed => Self::Resumed { id },
-            Hop::Delivered => Self::Delivered { id },
-            Hop::Dropped(cause) => Self::Dropped { id, cause },
+    pub(crate) fn of(transition: Transition, id: u64, sent: impl FnOnce() -> Self) -> Self {
+        match transition {
+            Transition::Sent => sent(),
+            Transition::Held => Self::Held { id },
+            Transition::Resumed => Self::Resumed { id },
+            Transition::Delivered => Self::Delivered { id },
+            Transition::Dropped(cause) => Self::Dropped { id, cause },
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::recording::Cause;
 
 /// A step on the way of a message. The first step is `Sent`, and the last is `Delivered` or `Dropped`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Hop {
+pub(crate) enum Transition {
     /// A node or a client has sent the message, or the network has made it as a duplicate.
     Sent,
     /// The message has been stopped in flight.
@@ -33,7 +33,7 @@ pub(crate) enum Hop {
 #[derive(Clone, Debug)]
 pub(crate) struct Event<M> {
     pub(crate) at: Instant,
-    pub(crate) hop: Hop,
+    pub(crate) transition: Transition,
     pub(crate) envelope: Envelope<M>,
 }
 

@@ -27,7 +27,7 @@ mod wire;
 
 pub(crate) use self::error::system;
 pub use self::error::{Error, Escape, HostError};
-pub(crate) use self::event::{Event, Hop, Key, key};
+pub(crate) use self::event::{Event, Key, Transition, key};
 pub use self::host::{Host, Output};
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};

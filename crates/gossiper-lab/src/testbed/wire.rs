@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::event::{Event, Hop, Key, key};
-use crate::fault::{Content, Rules, Screen};
+use super::event::{Event, Key, Transition, key};
+use crate::fault::{Content, ContentFilter, Rules};
 use crate::network::{Address, Conditions as _, Envelope, Latency, Launch, Network, Outcome};
 use crate::recording::Cause;
 
@@ -28,7 +28,7 @@ struct Memory<M> {
 #[derive(Debug)]
 pub(crate) struct Wire<M> {
     network: Network<M>,
-    screen: Screen,
+    filter: ContentFilter,
     memory: Memory<M>,
     is_holding: bool,
     held: BTreeMap<Key, Envelope<M>>,
@@ -44,7 +44,7 @@ impl<M: Clone> Wire<M> {
     pub(crate) fn new(network: Network<M>) -> Self {
         Self {
             network,
-            screen: Screen::default(),
+            filter: ContentFilter::default(),
             memory: Memory { size_of: |_| 0, bytes: 0, bytes_max: usize::MAX },
             is_holding: false,
             held: BTreeMap::new(),
@@ -83,12 +83,12 @@ impl<M: Clone> Wire<M> {
 
     /// Gives every node a new budget under [`Rule::GossipBudget`](crate::fault::Rule::GossipBudget).
     pub(crate) fn renew_budgets(&mut self) {
-        self.screen.renew_budgets();
+        self.filter.renew_budgets();
     }
 
     /// Lets every value begin a new path under [`Rule::SingleFile`](crate::fault::Rule::SingleFile).
     pub(crate) fn forget_paths(&mut self) {
-        self.screen.forget_paths();
+        self.filter.forget_paths();
     }
 
     /// The first event of a message.
@@ -99,12 +99,16 @@ impl<M: Clone> Wire<M> {
         to: Address,
         payload: M,
     ) -> Event<M> {
-        Event { at, hop: Hop::Sent, envelope: self.network.envelope(at, from, to, payload) }
+        Event {
+            at,
+            transition: Transition::Sent,
+            envelope: self.network.envelope(at, from, to, payload),
+        }
     }
 
     /// Delivers a message at once, whatever the faults are. Returns its last event.
     pub(crate) fn bypass(&self, sent: Event<M>) -> Event<M> {
-        Event { hop: Hop::Delivered, ..sent }
+        Event { transition: Transition::Delivered, ..sent }
     }
 
     /// Puts a message on the network. Returns the first event of its duplicate, if it gets one.
@@ -117,20 +121,20 @@ impl<M: Clone> Wire<M> {
         let (size, is_full) =
             ((self.memory.size_of)(&envelope.payload), self.memory.bytes > self.memory.bytes_max);
         self.memory.bytes += size;
-        let screen = |link, may_arrive| {
-            self.screen
+        let filter = |link, may_arrive| {
+            self.filter
                 .stops(rules, link, may_arrive, content)
                 .or(is_full.then_some(Cause::Overflow))
         };
-        match self.network.launch(envelope, rules, screen) {
+        match self.network.launch(envelope, rules, filter) {
             Launch::Single => None,
             Launch::Stopped(cause, envelope) => {
-                self.end(at, envelope, Some(cause));
+                self.finish(at, envelope, Some(cause));
                 None
             }
             Launch::Duplicated(envelope) => {
                 self.memory.bytes += size;
-                Some(Event { at, hop: Hop::Sent, envelope })
+                Some(Event { at, transition: Transition::Sent, envelope })
             }
         }
     }
@@ -148,13 +152,13 @@ impl<M: Clone> Wire<M> {
         self.network.advance(now, rules, &mut outcomes);
         for Outcome { at, dropped, envelope } in outcomes.drain(..) {
             match dropped {
-                None if self.is_holding => self.stop(at, envelope),
-                _ => self.end(at, envelope, dropped.map(Cause::from)),
+                None if self.is_holding => self.put_on_hold(at, envelope),
+                _ => self.finish(at, envelope, dropped.map(Cause::from)),
             }
         }
         self.outcomes = outcomes;
         if self.is_holding {
-            self.network.drain().into_iter().for_each(|envelope| self.stop(now, envelope));
+            self.network.drain().into_iter().for_each(|envelope| self.put_on_hold(now, envelope));
         }
         while self.resumed.front().is_some_and(|(due, _)| *due <= now)
             && let Some((due, envelope)) = self.resumed.pop_front()
@@ -166,7 +170,7 @@ impl<M: Clone> Wire<M> {
                 (_, Address::Node(to)) if self.network.is_down(to) => Some(Cause::Down),
                 _ => None,
             };
-            self.end(due, envelope, cause);
+            self.finish(due, envelope, cause);
         }
         events.append(&mut self.events);
     }
@@ -176,21 +180,25 @@ impl<M: Clone> Wire<M> {
         self.network.drain()
     }
 
-    fn stop(&mut self, at: Instant, envelope: Envelope<M>) {
-        self.events.push(Event { at, hop: Hop::Held, envelope: envelope.clone() });
+    fn put_on_hold(&mut self, at: Instant, envelope: Envelope<M>) {
+        self.events.push(Event { at, transition: Transition::Held, envelope: envelope.clone() });
         self.held.insert(key(&envelope), envelope);
     }
 
-    fn end(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<Cause>) {
+    fn finish(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<Cause>) {
         self.memory.bytes -= (self.memory.size_of)(&envelope.payload);
-        self.events.push(Event { at, hop: cause.map_or(Hop::Delivered, Hop::Dropped), envelope });
+        self.events.push(Event {
+            at,
+            transition: cause.map_or(Transition::Delivered, Transition::Dropped),
+            envelope,
+        });
     }
 
     /// From the next call of [`Self::advance`] on, messages are held.
     pub(crate) fn hold(&mut self, now: Instant) {
         self.is_holding = true;
         for (_, envelope) in std::mem::take(&mut self.resumed) {
-            self.stop(now, envelope);
+            self.put_on_hold(now, envelope);
         }
     }
 
@@ -208,7 +216,11 @@ impl<M: Clone> Wire<M> {
         let Some(envelope) = self.held.remove(&key) else { return };
         let due = now + Duration::from_millis((self.network.latency().mean_ms / 2).into());
         let due = self.resumed.back().map_or(due, |(last, _)| due.max(*last));
-        self.events.push(Event { at: now, hop: Hop::Resumed, envelope: envelope.clone() });
+        self.events.push(Event {
+            at: now,
+            transition: Transition::Resumed,
+            envelope: envelope.clone(),
+        });
         self.resumed.push_back((due, envelope));
     }
 
@@ -219,7 +231,7 @@ impl<M: Clone> Wire<M> {
 
     pub(crate) fn drop_held(&mut self, now: Instant, key: Key) {
         if let Some(envelope) = self.held.remove(&key) {
-            self.end(now, envelope, Some(Cause::Choice));
+            self.finish(now, envelope, Some(Cause::Choice));
         }
     }
 
@@ -278,15 +290,15 @@ mod tests {
                     _ => now = now + Duration::from_millis(10),
                 }
                 wire.advance(now, &rules, &mut events);
-                for Event { hop, envelope, .. } in events.drain(..) {
+                for Event { transition, envelope, .. } in events.drain(..) {
                     let key = key(&envelope);
-                    prop_assert!(hop != Hop::Delivered || !wire.is_holding() || stepped.contains(&key));
-                    let is_in_order = match hop {
-                        Hop::Sent => flying.insert(key),
-                        Hop::Held | Hop::Resumed => flying.contains(&key),
-                        Hop::Delivered | Hop::Dropped(_) => flying.remove(&key),
+                    prop_assert!(transition != Transition::Delivered || !wire.is_holding() || stepped.contains(&key));
+                    let is_in_order = match transition {
+                        Transition::Sent => flying.insert(key),
+                        Transition::Held | Transition::Resumed => flying.contains(&key),
+                        Transition::Delivered | Transition::Dropped(_) => flying.remove(&key),
                     };
-                    prop_assert!(is_in_order, "{:?} of {:?}", hop, key);
+                    prop_assert!(is_in_order, "{:?} of {:?}", transition, key);
                 }
             }
             prop_assert_eq!((flying.len(), wire.memory.bytes), (0, 0));

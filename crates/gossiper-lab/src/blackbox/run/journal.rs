@@ -7,7 +7,7 @@ use gossiper_core::Instant;
 
 use super::message::{Kinds, Message};
 use crate::network::{Address, DropReason, Envelope};
-use crate::testbed::{Event, Hop};
+use crate::testbed::{Event, Transition};
 
 /// A longer body is left out.
 const BODY_BYTES_MAX: usize = 1024;
@@ -73,12 +73,12 @@ impl Journal {
     /// Takes the next event of the stream. `start` is the start of the main phase, or the earliest
     /// possible one.
     pub(super) fn record(&mut self, event: &Event<Message>, start: Instant, kinds: &Kinds) {
-        let Event { at, hop, envelope } = event;
-        let dropped = match hop {
-            Hop::Sent if !envelope.is_copy => return self.count_sent(envelope),
-            Hop::Sent | Hop::Held | Hop::Resumed => return,
-            Hop::Delivered => None,
-            Hop::Dropped(cause) => Some(cause.reason()),
+        let Event { at, transition, envelope } = event;
+        let dropped = match transition {
+            Transition::Sent if !envelope.is_copy => return self.count_sent(envelope),
+            Transition::Sent | Transition::Held | Transition::Resumed => return,
+            Transition::Delivered => None,
+            Transition::Dropped(cause) => Some(cause.reason()),
         };
         if let (Address::Node(_), Address::Node(to)) = (envelope.from, envelope.to) {
             match dropped {

@@ -12,7 +12,7 @@ use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
 use crate::fault::Content;
 use crate::network::{self, Address, Envelope};
 use crate::recording::Cause;
-use crate::testbed::{Event, Hop};
+use crate::testbed::{Event, Transition};
 use crate::verdict::What;
 use crate::{dialect, lines};
 
@@ -84,18 +84,23 @@ impl Run {
         self.wire.advance(self.now, self.faults.rules(), &mut events);
         for event in events.drain(..) {
             self.record(&event);
-            let Event { at, hop, envelope } = event;
+            let Event { at, transition, envelope } = event;
             let Address::Node(node) = envelope.to else { continue };
             if let Address::Node(from) = envelope.from
                 && !envelope.is_copy
             {
-                self.observe(from, node, &envelope, (hop == Hop::Delivered).then_some(at));
+                self.observe(
+                    from,
+                    node,
+                    &envelope,
+                    (transition == Transition::Delivered).then_some(at),
+                );
                 let bytes = envelope.payload.line.len();
                 self.under_way_bytes = self.under_way_bytes.saturating_sub(bytes);
             }
-            match hop {
-                Hop::Delivered => self.hand_over(node, at, &envelope),
-                Hop::Dropped(Cause::Overflow) => self.on_overflow(envelope.from),
+            match transition {
+                Transition::Delivered => self.hand_over(node, at, &envelope),
+                Transition::Dropped(Cause::Overflow) => self.on_overflow(envelope.from),
                 _ => {}
             }
         }

@@ -9,7 +9,7 @@ use super::message::{End, Id, Message, Moment, Node, Role, Value};
 use super::scenario::{Cluster, Faults};
 use crate::dialect::{self, mentions};
 use crate::fault::Content;
-use crate::testbed::Hop;
+use crate::testbed::Transition;
 
 /// The shortest time that a tick takes.
 pub(super) const TICK: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ pub(super) struct Trace {
     pub(super) time_limit: Duration,
     pub(super) now: Moment,
     /// The stream, in order.
-    pub(super) events: Vec<(Moment, Hop, Id)>,
+    pub(super) events: Vec<(Moment, Transition, Id)>,
     /// Every message, except the `read`s of barriers and those of their answers that bring no change.
     pub(super) messages: Vec<Message>,
     /// The nodes that run.
@@ -220,17 +220,17 @@ impl Trace {
     }
 
     /// Takes the next event of the stream, which happens just now.
-    pub(super) fn record(&mut self, hop: Hop, id: Id) {
-        self.events.push((self.now, hop, id));
+    pub(super) fn record(&mut self, transition: Transition, id: Id) {
+        self.events.push((self.now, transition, id));
         let pushes = usize::from(self[id].role == Role::Push);
-        match hop {
-            Hop::Sent => self.pushes_in_flight += pushes,
-            Hop::Held | Hop::Resumed => {}
-            Hop::Delivered => {
+        match transition {
+            Transition::Sent => self.pushes_in_flight += pushes,
+            Transition::Held | Transition::Resumed => {}
+            Transition::Delivered => {
                 self.pushes_in_flight -= pushes;
                 self.on_delivered(id);
             }
-            Hop::Dropped(cause) => {
+            Transition::Dropped(cause) => {
                 self.pushes_in_flight -= pushes;
                 self.messages[id].lost = Some(cause);
             }

@@ -60,7 +60,7 @@ mod state;
 
 pub(crate) use self::plan::{AT_MS_MAX, check as check_event};
 pub use self::plan::{Action, Direction, Event, Fault, FaultPlan, Group, Kind, PlanError, Shape};
-pub(crate) use self::rules::{Content, Screen};
+pub(crate) use self::rules::{Content, ContentFilter};
 #[doc(hidden)]
 pub use self::rules::{Lose, Rule, Rules};
 pub use self::schedule::{Intensity, PlanConfig, Target};

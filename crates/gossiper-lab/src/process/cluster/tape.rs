@@ -11,7 +11,7 @@ use crate::dialect::{Observer, Role, Seen};
 use crate::fault::Content;
 use crate::network::Envelope;
 use crate::recording::{Entry, Event, Head};
-use crate::testbed::{self, Hop, Key, key};
+use crate::testbed::{self, Key, Transition, key};
 
 /// The limits hold for this time.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -80,15 +80,17 @@ impl Tape {
 
     /// Takes the next event of the stream.
     pub(super) fn record(&mut self, now: Instant, event: &testbed::Event<Message>) {
-        let testbed::Event { hop, envelope, .. } = event;
+        let testbed::Event { transition, envelope, .. } = event;
         let (key, message) = (key(envelope), &envelope.payload);
-        if *hop == Hop::Sent {
+        if *transition == Transition::Sent {
             let ticket = self.issue(message);
             self.tickets.insert(key, ticket);
         }
-        let ticket = match hop {
-            Hop::Delivered | Hop::Dropped(_) => self.tickets.remove(&key),
-            Hop::Sent | Hop::Held | Hop::Resumed => self.tickets.get(&key).copied(),
+        let ticket = match transition {
+            Transition::Delivered | Transition::Dropped(_) => self.tickets.remove(&key),
+            Transition::Sent | Transition::Held | Transition::Resumed => {
+                self.tickets.get(&key).copied()
+            }
         };
         let Some(Ticket { number: id, is_skipped }) = ticket.filter(|_| self.observer.is_some())
         else {
@@ -100,7 +102,7 @@ impl Tape {
             Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None }
         };
         // Only the observer needs the whole body.
-        if let Some(seen) = self.add(now, Event::of(*hop, id, sent), is_skipped)
+        if let Some(seen) = self.add(now, Event::of(*transition, id, sent), is_skipped)
             && let Event::Sent { body, .. } = &mut seen.entry.event
         {
             *body = if is_skipped { String::new() } else { shortened(message.body()) };

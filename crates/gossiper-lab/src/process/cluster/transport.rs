@@ -7,7 +7,7 @@ use super::Cluster;
 use crate::lines;
 use crate::network::{Address, Envelope, Network};
 use crate::process::{ClusterConfig, Event};
-use crate::testbed::{self, Hop, Wire};
+use crate::testbed::{self, Transition, Wire};
 
 /// The memory for messages in flight, including held messages. Further messages are dropped.
 const FLIGHT_BYTES_MAX: usize = 256 << 20;
@@ -85,19 +85,19 @@ impl Cluster {
             self.tape.record(self.host.now(), &event);
             let (from, to) = link(&event.envelope);
             let Envelope { id, payload: it, .. } = event.envelope;
-            match event.hop {
-                Hop::Delivered => {
+            match event.transition {
+                Transition::Delivered => {
                     self.hand_over(
                         Some(from),
                         to,
                         lines::delivered(id, &it.src, &it.dest, it.body()),
                     );
                 }
-                Hop::Dropped(cause) => {
+                Transition::Dropped(cause) => {
                     let (line, reason) = (it.line, cause.reason());
                     self.happened.push(Event::Dropped { from, to, line, reason });
                 }
-                Hop::Sent | Hop::Held | Hop::Resumed => {}
+                Transition::Sent | Transition::Held | Transition::Resumed => {}
             }
         }
     }

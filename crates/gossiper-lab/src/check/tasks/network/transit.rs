@@ -12,7 +12,7 @@ use crate::check::tasks::scenario::{Faults, Scenario};
 use crate::fault::{Rule, Rules};
 use crate::network::{self, Address, Latency};
 use crate::recording::Cause;
-use crate::testbed::{Event, Hop, Wire};
+use crate::testbed::{Event, Transition, Wire};
 
 /// The gossip that a node gets between two barriers. So a fast timer can't bury a slow peer.
 const GOSSIP_BUDGET: usize = 2000;
@@ -84,7 +84,7 @@ impl Network<'_> {
             End::Node(node) => Address::Node(place(node)),
         });
         let sent = self.transit.wire.begin(self.host.now(), from, to, id);
-        self.trace.record(sent.hop, id);
+        self.trace.record(sent.transition, id);
         sent
     }
 
@@ -125,14 +125,14 @@ impl Network<'_> {
         events.iter().for_each(|event| self.on_event(event));
     }
 
-    fn on_event(&mut self, Event { hop, envelope, .. }: &Event<Id>) {
+    fn on_event(&mut self, Event { transition, envelope, .. }: &Event<Id>) {
         let id = envelope.payload;
-        let receiver = self.trace[id].to.node().filter(|_| *hop == Hop::Delivered);
+        let receiver = self.trace[id].to.node().filter(|_| *transition == Transition::Delivered);
         if let Some(to) = receiver {
             self.stamp();
             self.hand_over(id, to);
         }
-        self.trace.record(*hop, id);
+        self.trace.record(*transition, id);
     }
 
     /// Whether the copies are so slow that further gossip would only add to their backlog.

@@ -83,7 +83,7 @@ mod tests {
     use crate::check::tasks::message::{End, Node, Role};
     use crate::check::tasks::scenario::Cluster;
     use crate::check::tasks::trace::{PATIENCE, TICK};
-    use crate::testbed::Hop;
+    use crate::testbed::Transition;
 
     const A: Value = 111_111_111;
     const B: Value = 222_222_222;
@@ -98,7 +98,9 @@ mod tests {
         for body in gossip {
             let message = dialect.read(from, to, &body.to_string());
             let id = trace.add(Message { role: Role::Gossip, ..message });
-            [Hop::Sent, Hop::Delivered].into_iter().for_each(|hop| trace.record(hop, id));
+            [Transition::Sent, Transition::Delivered]
+                .into_iter()
+                .for_each(|transition| trace.record(transition, id));
         }
         trace.add(Message::new(to, End::Client(1), "", json!({"type": "read_ok"}), [A].into()));
         (0..ticks).for_each(|_| trace.beat(TICK, true));

@@ -2,14 +2,14 @@
 //!
 //! A plan of `gossiper test`, a scenario of `gossiper check`, and the commands of `gossiper play` all
 //! fill this list, and the network asks it about every message. A new fault is a variant of [`Rule`]
-//! here, and its words in `text`. If it looks at a message's content, it also has an arm in `screen`.
+//! here, and its words in `text`. If it looks at a message's content, it also has an arm in `filter`.
 
-mod screen;
+mod filter;
 mod text;
 
 use std::mem::discriminant;
 
-pub(crate) use self::screen::{Content, Screen};
+pub(crate) use self::filter::{Content, ContentFilter};
 use super::{Direction, Fault, Kind};
 use crate::dialect::{Purpose, Role};
 use crate::network::Conditions;

@@ -42,14 +42,14 @@ impl<'a> Content<'a> {
 
 /// The state that the rules by content keep about earlier messages.
 #[derive(Debug, Default)]
-pub(crate) struct Screen {
+pub(crate) struct ContentFilter {
     /// The node that each value has reached last, under [`Rule::SingleFile`].
     heads: BTreeMap<Value, usize>,
     /// The gossip that each node has been sent, under [`Rule::GossipBudget`].
     spent: BTreeMap<usize, usize>,
 }
 
-impl Screen {
+impl ContentFilter {
     pub(crate) fn renew_budgets(&mut self) {
         self.spent.clear();
     }
@@ -112,33 +112,33 @@ mod tests {
 
     #[test]
     fn in_single_file_only_the_newest_holder_passes_a_value_on() {
-        let (mut screen, rules) = (Screen::default(), Rules(vec![Rule::SingleFile]));
+        let (mut filter, rules) = (ContentFilter::default(), Rules(vec![Rule::SingleFile]));
         let pushes = [((0, 1), None), ((0, 2), None), ((1, 0), Some(1)), ((1, 2), None)];
-        let causes = pushes.map(|(link, has)| screen.stops(&rules, link, true, &push([has, None])));
+        let causes = pushes.map(|(link, has)| filter.stops(&rules, link, true, &push([has, None])));
         assert_eq!(causes, [None, Some(Cause::Choice), Some(Cause::Choice), None]);
-        screen.forget_paths();
-        assert_eq!(screen.stops(&rules, (0, 3), true, &push([None; 2])), None);
+        filter.forget_paths();
+        assert_eq!(filter.stops(&rules, (0, 3), true, &push([None; 2])), None);
     }
 
     #[test]
     fn a_push_that_is_lost_anyway_extends_no_path() {
         let lose = Rule::Lose(Lose { to: Some(1), ..Lose::default() });
-        let (mut screen, rules) = (Screen::default(), Rules(vec![Rule::SingleFile, lose]));
+        let (mut filter, rules) = (ContentFilter::default(), Rules(vec![Rule::SingleFile, lose]));
         let causes = [(1, true), (2, false), (3, true), (4, true)]
-            .map(|(to, may_arrive)| screen.stops(&rules, (0, to), may_arrive, &push([None; 2])));
+            .map(|(to, may_arrive)| filter.stops(&rules, (0, to), may_arrive, &push([None; 2])));
         assert_eq!(causes, [Some(Cause::Choice), None, None, Some(Cause::Choice)]);
     }
 
     #[test]
     fn limits_keep_pushes_and_gossip_from_burying_a_node() {
-        let (mut screen, rules) =
-            (Screen::default(), Rules(vec![Rule::Copies(4), Rule::GossipBudget(1000)]));
+        let (mut filter, rules) =
+            (ContentFilter::default(), Rules(vec![Rule::Copies(4), Rule::GossipBudget(1000)]));
         let list = Content { role: Role::Gossip, values: 1000, ..Content::UNKNOWN };
         let [fresh, stale] = [3, 4].map(|copies| push([Some(9), Some(copies)]));
         let messages = [(1, &list), (1, &list), (2, &list), (1, &fresh), (1, &stale)];
-        let causes = messages.map(|(to, content)| screen.stops(&rules, (0, to), true, content));
+        let causes = messages.map(|(to, content)| filter.stops(&rules, (0, to), true, content));
         assert_eq!(causes, [None, Some(Cause::Overflow), None, None, Some(Cause::Overflow)]);
-        screen.renew_budgets();
-        assert_eq!(screen.stops(&rules, (0, 1), true, &list), None);
+        filter.renew_budgets();
+        assert_eq!(filter.stops(&rules, (0, 1), true, &list), None);
     }
 }
