@@ -6,11 +6,12 @@
 //! | question | answered by |
 //! | --- | --- |
 //! | Which values does a message carry? | `values`, from a `scan` of its bytes |
-//! | Is it a push, gossip, or a reply? | `Dialect::role`, from its `words` and from earlier messages |
+//! | Is it a push, gossip, or a reply? | `Dialect::role`, from its `words` and from the `evidence` of earlier messages |
 //! | Does a push follow the tree, and is it a duplicate? | the [`Observer`], which follows a stream of events |
 //!
 //! `test` and `compare` ask only the first question, and only when they need the answer.
 
+mod evidence;
 mod meaning;
 mod observer;
 mod scan;
@@ -20,10 +21,12 @@ mod values;
 mod words;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+pub(crate) use self::evidence::{Evidence, TIMEOUT};
 pub use self::meaning::{Form, Meaning, Route, Seen};
 pub use self::observer::Observer;
 use self::values::Values;
@@ -88,6 +91,16 @@ impl Purpose {
     }
 }
 
+/// A message that a node sends to a peer just now.
+pub(crate) struct Sent<'a, V> {
+    pub(crate) at: Duration,
+    /// The sender and the receiver.
+    pub(crate) link: (usize, usize),
+    /// See [`Outline::fields`].
+    pub(crate) fields: &'a Json,
+    pub(crate) values: &'a [V],
+}
+
 /// The message formats of a program, as they are learned during one run.
 #[derive(Debug)]
 pub(crate) struct Dialect {
@@ -126,22 +139,21 @@ impl Dialect {
         }
     }
 
-    /// The purpose of a message between nodes, which has these [fields](Outline::fields) and this
-    /// many values.
+    /// The purpose of a message between nodes.
     ///
-    /// It `is_echo` if its receiver has just sent all its values to its sender. A type that only ever
-    /// does so is an acknowledgement, whatever it is called. `is_echo` learns whether the type has been
-    /// one before: load may delay such a message for any time.
+    /// A message is an echo if its receiver has just sent all its values to its sender. A type that is
+    /// only ever an echo is an acknowledgement, whatever it is called. Once a type has been an echo, load
+    /// may delay its messages for any time.
     ///
     /// A name decides only where the behavior doesn't: a forward may be called `gossip`, and so may a
     /// single value that the sender `may_bypass` with.
-    pub(crate) fn role(
+    pub(crate) fn role<V: Clone + Ord>(
         &mut self,
-        fields: &Json,
-        values: usize,
+        sent: &Sent<'_, V>,
+        evidence: &Evidence<V>,
         may_bypass: bool,
-        is_echo: impl FnOnce(bool) -> bool,
     ) -> Role {
+        let (fields, values) = (sent.fields, sent.values.len());
         let kind = words::kind(fields).to_ascii_lowercase();
         if kind == words::FRAME {
             return match [fields.get("number"), fields.get("acked")] {
@@ -179,11 +191,11 @@ impl Dialect {
             return if is_hybrid || is_digest { Role::Gossip } else { Role::Other };
         }
         let has_kind = is_hybrid && self.forwards.iter().any(|forward| forward.kind == shape.kind);
-        if !is_direct
-            && !has_kind
-            && !self.offers.contains(&kind)
-            && is_echo(self.echoes.contains(&kind))
-        {
+        let is_echo = || match self.echoes.contains(&kind) {
+            true => evidence.came_from(sent.link.0, sent.link.1, sent.values),
+            false => evidence.may_acknowledge(sent.at, sent.link, sent.values),
+        };
+        if !is_direct && !has_kind && !self.offers.contains(&kind) && is_echo() {
             remember(&mut self.echoes, kind);
             return Role::Reply;
         }

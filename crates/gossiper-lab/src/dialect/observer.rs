@@ -5,11 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::Value as Json;
 
 use super::values::{declared, listed, wrapped};
-use super::{Dialect, Form, Meaning, Outline, Role, Route, Seen, Value, notation, words};
+use super::{
+    Dialect, Evidence, Form, Meaning, Outline, Role, Route, Seen, Sent, TIMEOUT, Value, notation,
+    words,
+};
 use crate::fault::Content;
 use crate::recording::{Entry, Event, Head};
 use crate::text;
@@ -24,50 +28,27 @@ const INVENTED_BYTES_MAX: usize = 1 << 20;
 const SUMMARY_CHARS_MAX: usize = 120;
 /// The unacknowledged pushes that are remembered for each node.
 const PUSHES_MAX: usize = 1000;
-/// The failure task's timeout of 500 ms, with a margin, in microseconds. From then on, a message with
-/// a value may be a direct delivery.
-const TIMEOUT: u64 = 480_000;
-
-/// The history of one value at one node.
-#[derive(Debug, Default)]
-struct Known {
-    /// The peers that have pushed the value or may have been the first to bring it, and when.
-    offers: BTreeMap<usize, u64>,
-    /// Whether the value is new from a client or from a push, and the node hasn't sent it yet.
-    awaits_pass: bool,
-    is_pushed: bool,
-    /// The messages that have brought the value first, or have offered it again.
-    copies: usize,
-    /// When the node first sent the value along the tree.
-    forwarded: Option<u64>,
-}
 
 /// The observations about a node since its last start.
 #[derive(Debug, Default)]
 struct Node {
     /// The followed values that it lists.
     listed: BTreeSet<String>,
-    /// The values that it has received or pushed.
-    known: BTreeMap<String, Known>,
+    /// The values that are new from a client or from a push, and that it hasn't sent yet.
+    unpassed: BTreeSet<String>,
+    /// When it first sent each value along the tree.
+    forwarded: BTreeMap<String, Duration>,
     /// The values of unacknowledged pushes, by neighbor and `msg_id`.
     pushes: BTreeMap<(usize, String), Arc<[String]>>,
-    /// When it last acknowledged a push of each peer.
-    acks: BTreeMap<usize, u64>,
     ignores_topology: bool,
     has_repeated: bool,
-}
-
-impl Node {
-    /// When the peer last offered each value, if it did.
-    fn offers(&self, peer: usize, values: &[String]) -> impl Iterator<Item = Option<u64>> {
-        values.iter().map(move |it| self.known.get(it)?.offers.get(&peer).copied())
-    }
 }
 
 /// Follows the events of one cluster, from its start.
 #[derive(Debug)]
 pub struct Observer {
     dialect: Dialect,
+    evidence: Evidence<String>,
     names: Vec<String>,
     nodes: Vec<Node>,
     neighbors: Vec<Vec<usize>>,
@@ -79,7 +60,7 @@ pub struct Observer {
     followed: BTreeSet<String>,
     invented_bytes: usize,
     flights: BTreeMap<u64, Meaning>,
-    now: u64,
+    now: Duration,
 }
 
 impl Observer {
@@ -94,6 +75,7 @@ impl Observer {
         let strategy = head.program.strip_prefix(Head::OWN_PROGRAM);
         let mut observer = Self {
             dialect: Dialect::new(None, Vec::new()),
+            evidence: Evidence::new(head.nodes.len()),
             names: head.nodes.clone(),
             nodes: head.nodes.iter().map(|_| Node::default()).collect(),
             has_tree: neighbors.iter().map(Vec::len).sum::<usize>() + 2 == 2 * head.nodes.len(),
@@ -104,7 +86,7 @@ impl Observer {
             followed: head.value.iter().cloned().collect(),
             invented_bytes: 0,
             flights: BTreeMap::new(),
-            now: 0,
+            now: Duration::ZERO,
         };
         head.value.iter().for_each(|value| observer.issue(value, true));
         observer
@@ -112,7 +94,7 @@ impl Observer {
 
     /// Takes the next entry.
     pub fn see(&mut self, entry: Entry) -> Seen {
-        self.now = entry.at;
+        self.now = Duration::from_micros(entry.at);
         let meaning = match &entry.event {
             Event::Sent { id, from, to, body, purpose, .. } => {
                 let meaning = self.on_sent(from, to, body, *purpose);
@@ -164,10 +146,14 @@ impl Observer {
             Event::Values { gained, lost, .. } => {
                 gained.iter().for_each(|value| self.issue(value, false));
                 let gained = self.follow(gained);
+                self.evidence.on_shown(node, &gained);
                 self.nodes[node].listed.extend(gained);
                 self.nodes[node].listed.retain(|value| !lost.contains(value));
             }
-            _ => self.nodes[node] = Node::default(),
+            _ => {
+                self.nodes[node] = Node::default();
+                self.evidence.forget(node);
+            }
         }
     }
 
@@ -229,7 +215,7 @@ impl Observer {
             let role = self.role(from, to, &fields, &carried);
             let role = purpose.unwrap_or(role);
             // An acknowledgement may repeat the values of its message.
-            let is_repeat = || self.nodes[from].offers(to, &carried).all(|at| at.is_some());
+            let is_repeat = || self.evidence.came_from(from, to, &carried);
             if role == Role::Reply && (!has_list && !has_object || is_repeat()) {
                 carried.clear();
             }
@@ -259,26 +245,23 @@ impl Observer {
             form,
             summary: format!("{src} → {dest}  {}", text::cut(&notation(body), SUMMARY_CHARS_MAX)),
         };
-        self.note_sent(&meaning);
+        self.note_sent(&meaning, &fields);
         meaning
     }
 
     fn role(&mut self, from: usize, to: usize, fields: &Json, values: &[String]) -> Role {
-        let (node, now) = (&self.nodes[from], self.now);
         // A leaf has no neighbor to forward to, so its first message with a value may well be gossip.
-        let is_onward = |known: &Known| {
-            known.offers.is_empty()
-                || self.neighbors[from].contains(&to) && !known.offers.contains_key(&to)
+        let is_onward = |value| {
+            self.evidence.sources(from, value).next().is_none()
+                || self.neighbors[from].contains(&to)
+                    && self.evidence.sources(from, value).all(|peer| peer != to)
         };
-        let mut known = values.iter().filter_map(|value| node.known.get(value));
-        if known.any(|it| it.awaits_pass && is_onward(it)) {
+        if values.iter().any(|it| self.nodes[from].unpassed.contains(it) && is_onward(it)) {
             self.dialect.on_first_pass(fields, values.len());
         }
-        let is_open = |at| node.acks.get(&to).is_none_or(|&ack| ack < at) || now - at < TIMEOUT;
-        let is_echo = |is_known| {
-            node.offers(to, values).all(|at| at.is_some_and(|at| is_known || is_open(at.min(now))))
-        };
-        self.dialect.role(fields, values.len(), false, is_echo)
+        let sent = Sent { at: self.now, link: (from, to), fields, values };
+        // Only the failure task, which the observer doesn't know, lets a direct delivery be called gossip.
+        self.dialect.role(&sent, &self.evidence, false)
     }
 
     /// The route of a message that is neither gossip nor a reply.
@@ -286,7 +269,7 @@ impl Observer {
         let (sender, is_frame) = (&self.nodes[from], words::kind(fields) == words::FRAME);
         let is_overdue = |pushed: &Arc<[String]>| pushed.iter().any(|it| values.contains(it));
         // A forward without a `msg_id` has no acknowledgement that could be matched with it.
-        let mut forwarded = values.iter().filter_map(|it| sender.known.get(it)?.forwarded);
+        let mut forwarded = values.iter().filter_map(|it| sender.forwarded.get(it).copied());
         if is_frame && values.is_empty() {
             Route::Ack
         } else if self.only_gossips {
@@ -305,20 +288,15 @@ impl Observer {
         }
     }
 
-    fn note_sent(&mut self, message: &Meaning) {
+    fn note_sent(&mut self, message: &Meaning, fields: &Json) {
         let Some((from, to)) = message.from.zip(message.to) else { return };
+        self.evidence.on_sent((from, to), message.role, fields, &message.carried);
         let node = &mut self.nodes[from];
         for value in message.carried.iter() {
-            if let Some(known) = node.known.get_mut(value) {
-                known.awaits_pass = false;
-                known.is_pushed |= message.role == Role::Push;
-                if message.route == Route::Tree {
-                    known.forwarded.get_or_insert(self.now);
-                }
+            node.unpassed.remove(value);
+            if message.route == Route::Tree {
+                node.forwarded.entry(value.clone()).or_insert(self.now);
             }
-        }
-        if message.role == Role::Reply && !message.form.says_gossip {
-            node.acks.insert(to, self.now);
         }
         if let (Route::Tree, Some(msg_id)) = (message.route, &message.form.msg_id) {
             if node.pushes.len() == PUSHES_MAX {
@@ -330,34 +308,23 @@ impl Observer {
 
     /// The facts that the rules of the network need about a message that has just been sent to a node.
     pub(crate) fn content<'a>(&self, kind: &'a str, to: usize, message: &Meaning) -> Content<'a> {
-        let Node { listed, known, .. } = &self.nodes[to];
-        let copies =
-            |it| known.get(it).map(|known| known.copies).or(listed.contains(it).then_some(0));
-        Content::new(
-            kind,
-            message.role,
-            message.carried.iter().map(|it| (Value::of(it), copies(it))),
-        )
+        let values = message.carried.iter().map(|it| (Value::of(it), self.evidence.copies(to, it)));
+        Content::new(kind, message.role, values)
     }
 
     fn has_had(&self, node: usize, values: &[String]) -> bool {
-        let Node { listed, known, .. } = &self.nodes[node];
-        !values.is_empty() && values.iter().all(|it| listed.contains(it) || known.contains_key(it))
+        !values.is_empty() && values.iter().all(|it| self.evidence.copies(node, it).is_some())
     }
 
     fn on_delivered(&mut self, mut message: Meaning) -> Meaning {
         let Some(to) = message.to else { return message };
         message.duplicate = self.has_had(to, &message.carried);
         let node = &mut self.nodes[to];
-        for value in message.carried.iter() {
-            let awaits_pass = matches!(message.role, Role::Client | Role::Push);
-            let known = node.known.entry(value.clone());
-            let known = known.or_insert_with(|| Known { awaits_pass, ..Known::default() });
-            known.copies += usize::from(awaits_pass || known.copies == 0);
-            if message.role == Role::Push || !known.is_pushed && !node.listed.contains(value) {
-                known.offers.extend(message.from.map(|from| (from, self.now)));
-            }
+        if matches!(message.role, Role::Client | Role::Push) {
+            let new = message.carried.iter().filter(|it| self.evidence.copies(to, it).is_none());
+            node.unpassed.extend(new.cloned());
         }
+        self.evidence.on_delivered(self.now, (message.from, to), message.role, &message.carried);
         if let Some(push) = message.from.zip(message.form.answers.clone()) {
             node.pushes.remove(&push);
         }

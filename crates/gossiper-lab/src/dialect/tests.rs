@@ -118,7 +118,9 @@ fn gossip_may_have_the_type_of_a_forward() {
             (r#","g":1"#, Role::Unclear),
             (r#","in_reply_to":4"#, Role::Reply),
         ] {
-            assert_eq!(dialect.role(&fields(more), 1, false, |_| false), role, "{more}");
+            let fields = &fields(more);
+            let sent = Sent { at: Duration::ZERO, link: (0, 1), fields, values: &[42] };
+            assert_eq!(dialect.role(&sent, &Evidence::new(2), false), role, "{more}");
         }
     }
 }

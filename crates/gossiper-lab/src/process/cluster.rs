@@ -22,7 +22,6 @@ use self::tape::Tape;
 use self::transport::Message;
 use super::event::{ClusterConfig, Event};
 use crate::dialect::Seen;
-use crate::fault::Rules;
 use crate::lines::{self, flaw};
 use crate::recording::{Event as Recorded, Head, Recording, named};
 use crate::testbed::{Error, Host, HostError, Output, Program, Wire};
@@ -36,7 +35,6 @@ const TURN: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 struct Slot {
     stage: Stage,
-    is_paused: bool,
     /// The unanswered requests, the oldest first.
     open: VecDeque<Open>,
     /// The tracebacks since the last start.
@@ -52,7 +50,6 @@ pub struct Cluster {
     /// The neighbors that `topology` gives each node; `None` if the nodes get no such request.
     links: Option<Vec<Vec<usize>>>,
     wire: Wire<Message>,
-    rules: Rules,
     /// The name of the program in the recording; `None` if nothing is recorded.
     title: Option<String>,
     tape: Tape,
@@ -106,7 +103,6 @@ impl Cluster {
             host,
             links,
             wire: transport::wire(&config),
-            rules: Rules::default(),
             title,
             tape: Tape::new(None, Instant::START, count),
             requests: 0,
@@ -136,7 +132,7 @@ impl Cluster {
         self.host.reset(count)?;
         self.slots = (0..count).map(|_| Slot::default()).collect();
         (self.config.nodes, self.links, self.title) = (nodes, links, Some(title));
-        (self.wire, self.rules) = (transport::wire(&self.config), Rules::default());
+        self.wire = transport::wire(&self.config);
         self.misconducts = Misconducts::default();
         self.mistakes.clear();
         self.happened.clear();
@@ -153,7 +149,7 @@ impl Cluster {
     fn begin_tape(&mut self, start: Instant) {
         let head = self.title.is_some().then(|| self.head());
         self.tape = Tape::new(head.as_ref(), start, self.slots.len());
-        self.record_faults();
+        self.set_latency(self.config.latency);
     }
 
     /// The description of the cluster in its recording.
@@ -232,9 +228,9 @@ impl Cluster {
     #[doc(hidden)]
     pub fn start_node_with(&mut self, place: usize, topology: bool) -> Result<(), HostError> {
         self.host.start(place, None)?;
-        self.wire.revive(place);
+        self.wire.start(place);
         self.slots[place] = Slot { stage: Stage::Init(topology), ..Slot::default() };
-        self.record(Recorded::Started { node: self.config.nodes[place].clone() });
+        self.take_events();
         let fields = lines::init_fields(&self.config.nodes, place);
         self.request(place, "init", &fields, Asker::SetUp);
         Ok(())
@@ -244,17 +240,14 @@ impl Cluster {
     pub fn kill(&mut self, place: usize) {
         self.host.kill(place);
         self.take_output();
-        self.end(place);
-        self.record(Recorded::Killed { node: self.config.nodes[place].clone() });
+        self.wire.kill(self.now(), place);
+        self.on_down(place);
     }
 
-    fn end(&mut self, place: usize) {
-        self.wire.kill(self.now(), place, &self.rules);
+    fn on_down(&mut self, place: usize) {
         let tracebacks = std::mem::take(&mut self.slots[place].tracebacks);
-        let old = std::mem::replace(&mut self.slots[place], Slot { tracebacks, ..Slot::default() });
-        if old.is_paused {
-            self.record_faults();
-        }
+        self.slots[place] = Slot { tracebacks, ..Slot::default() };
+        self.take_events();
     }
 
     /// The nodes' mistakes since the last call, as sentences. They follow the rules of `gossiper
@@ -332,12 +325,11 @@ impl Cluster {
     fn on_ended(&mut self, place: usize, status: String) {
         let last_lines = self.host.last_lines(place);
         let was_at_topology = self.set_up_request(place) == Some("topology");
-        self.end(place);
+        self.wire.on_ended(self.now(), place, status.clone());
+        self.on_down(place);
         if was_at_topology {
             self.slots[place].stage = Stage::EndedAtTopology;
         }
-        let name = self.config.nodes[place].clone();
-        self.record(Recorded::Ended { node: name, status: status.clone() });
         self.happened.push(Event::Ended { node: place, status, last_lines });
     }
 }

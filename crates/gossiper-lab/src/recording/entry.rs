@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dialect::Role;
 use crate::network::DropReason;
-use crate::testbed::Transition;
+use crate::testbed::{self, Change, Transition};
 
 /// An event and its time.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -88,7 +88,7 @@ impl Event {
         Self::Sent { id, from: from.into(), to: to.into(), body, copy: false, purpose: None }
     }
 
-    /// The saved form of an event of the testbed's stream. `sent` gives the first event of message `id`.
+    /// The saved form of a message's transition. `sent` gives the first event of message `id`.
     pub(crate) fn of(transition: Transition, id: u64, sent: impl FnOnce() -> Self) -> Self {
         match transition {
             Transition::Sent => sent(),
@@ -96,6 +96,18 @@ impl Event {
             Transition::Resumed => Self::Resumed { id },
             Transition::Delivered => Self::Delivered { id },
             Transition::Dropped(cause) => Self::Dropped { id, cause },
+        }
+    }
+
+    /// The saved form of a change in a cluster whose nodes have these names.
+    pub(crate) fn of_change(change: &Change, names: &[String]) -> Self {
+        match change {
+            Change::Started(node) => Self::Started { node: names[*node].clone() },
+            Change::Killed(node) => Self::Killed { node: names[*node].clone() },
+            Change::Ended(node, status) => {
+                Self::Ended { node: names[*node].clone(), status: status.clone() }
+            }
+            Change::Faults(faults) => Self::Network(Faults::of(faults, names)),
         }
     }
 }
@@ -161,4 +173,16 @@ pub struct Faults {
     pub hold: bool,
     /// The mean latency between nodes in milliseconds.
     pub latency: u32,
+}
+
+impl Faults {
+    pub(crate) fn of(faults: &testbed::Faults, names: &[String]) -> Self {
+        Self {
+            paused: faults.paused.iter().map(|&node| names[node].clone()).collect(),
+            frozen: faults.is_frozen,
+            hold: faults.is_holding,
+            latency: faults.latency.mean_ms,
+            ..faults.rules.recorded(names)
+        }
+    }
 }

@@ -11,9 +11,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 
-use super::{Cause, Event, Faults, Mark, NODES_MAX, Recording};
+use super::{Cause, Event, Mark, NODES_MAX, Recording};
 use crate::dialect;
-use crate::fault::{Change, FaultPlan, FaultState};
+use crate::fault::{Change, FaultPlan, FaultState, Rules};
+use crate::network::{Latency, Network};
+use crate::testbed::{self, Wire};
 use crate::topology::Topology;
 
 /// The recording has this many bytes of messages, which a page can still show. Of a larger run, it
@@ -132,7 +134,7 @@ pub(super) fn read(folder: &Path) -> Result<Recording, String> {
 }
 
 fn add_faults(recording: &mut Recording, folder: &Path, plan: &Plan) -> Result<Script, String> {
-    let (names, latency) = (&plan.nodes, plan.latency_ms);
+    let (names, mean_ms) = (&plan.nodes, plan.latency_ms);
     let text = fs::read_to_string(folder.join("faults.jsonl"))
         .map_err(|it| format!("faults.jsonl: {it}"))?;
     let faults = match text.trim() {
@@ -141,26 +143,33 @@ fn add_faults(recording: &mut Recording, folder: &Path, plan: &Plan) -> Result<S
     };
     let mut state = FaultState::new(faults.map_err(|error| error.to_string())?);
     let mut script = Script::new();
-    recording.push(Duration::ZERO, Event::Network(Faults { latency, ..Faults::default() }));
+    let mut wire = Wire::<()>::new(Network::new(names.len(), Latency::default(), 0));
+    let mut record = |at, wire: &mut Wire<()>| {
+        for event in wire.take_events() {
+            if let testbed::Event::Change(change) = event {
+                recording.push(at, Event::of_change(&change, names));
+            }
+        }
+    };
+    wire.set_network(Rules::default(), Latency { mean_ms, ..Latency::default() });
+    record(Duration::ZERO, &mut wire);
     while let Some(next) = state.next_event() {
         let at = next - Instant::START;
         // A run's own plan names the node that was the hub.
-        for change in state.advance(next, || 0).into_iter().flat_map(|applied| applied.changes) {
-            let (command, node, event) = match change {
-                Change::Kill(it) => ("kill", it, Some(Event::Killed { node: names[it].clone() })),
-                Change::Restart(it) => {
-                    ("start", it, Some(Event::Started { node: names[it].clone() }))
-                }
-                Change::Pause(it) => ("pause", it, None),
-                Change::Resume(it) => ("resume", it, None),
+        let changes: Vec<Change> =
+            state.advance(next, || 0).into_iter().flat_map(|applied| applied.changes).collect();
+        wire.follow_plan(next, &state, &changes);
+        record(at, &mut wire);
+        for change in changes {
+            let (command, node) = match change {
+                Change::Kill(it) => ("kill", it),
+                Change::Restart(it) => ("start", it),
+                Change::Pause(it) => ("pause", it),
+                Change::Resume(it) => ("resume", it),
             };
-            event.into_iter().for_each(|event| recording.push(at, event));
             script.push((at, format!("{command} {}", names[node])));
         }
         script.extend(state.rules().commands(names).into_iter().map(|command| (at, command)));
-        let paused = (0..names.len()).filter(|&it| state.is_paused(it)).map(|it| names[it].clone());
-        let faults = Faults { latency, paused: paused.collect(), ..state.rules().recorded(names) };
-        recording.push(at, Event::Network(faults));
     }
     Ok(script)
 }

@@ -8,7 +8,8 @@
 //! In virtual time, each node runs under the bootstrap in `python`, and does nothing between its
 //! `turns`. A program that does what the bootstrap can't control ends the run with an [`Escape`].
 //!
-//! Messages travel on the `wire`, which reports each of their steps as an `event`.
+//! Messages travel on the `wire`, which also has the faults. It reports each step of a message, and each change of a
+//! node or of the faults, as an `event`.
 //!
 //! Everything that depends on the operating system is in `os`.
 
@@ -27,7 +28,7 @@ mod wire;
 
 pub(crate) use self::error::system;
 pub use self::error::{Error, Escape, HostError};
-pub(crate) use self::event::{Event, Key, Transition, key};
+pub(crate) use self::event::{Change, Event, Faults, Key, MessageEvent, Transition, key};
 pub use self::host::{Host, Output};
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};

@@ -1,14 +1,16 @@
-//! The one network under every command: it carries messages under a list of [`Rules`], can stop them
+//! The one network under every command: it carries messages under the [`Faults`] in force, can stop them
 //! in flight, and reports each step as an [`Event`].
+
+mod changes;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use gossiper_core::Instant;
 
-use super::event::{Event, Key, Transition, key};
-use crate::fault::{Content, ContentFilter, Rules};
-use crate::network::{Address, Conditions as _, Envelope, Latency, Launch, Network, Outcome};
+use super::event::{Event, Faults, Key, MessageEvent, Transition, key};
+use crate::fault::{Content, ContentFilter};
+use crate::network::{Address, Conditions as _, Envelope, Launch, Network, Outcome};
 use crate::recording::Cause;
 
 /// A limit for the memory of the messages in flight, including held messages.
@@ -23,14 +25,14 @@ struct Memory<M> {
 ///
 /// A message begins with [`Self::begin`]. The owner records that event, and learns from it what the
 /// message means. Then it lets the wire [carry](Self::carry) the message, or [bypasses](Self::bypass)
-/// the network. All further events come from [`Self::advance`]. The wire has no clock, and the owner
+/// the network. All further events come from [`Self::advance`] or [`Self::take_events`]. The wire has no clock, and the owner
 /// writes a delivered message to its node.
 #[derive(Debug)]
 pub(crate) struct Wire<M> {
     network: Network<M>,
     filter: ContentFilter,
     memory: Memory<M>,
-    is_holding: bool,
+    faults: Faults,
     held: BTreeMap<Key, Envelope<M>>,
     /// Messages that were held and travel on, in the order of their arrival.
     resumed: VecDeque<(Instant, Envelope<M>)>,
@@ -43,10 +45,10 @@ pub(crate) struct Wire<M> {
 impl<M: Clone> Wire<M> {
     pub(crate) fn new(network: Network<M>) -> Self {
         Self {
+            faults: Faults { latency: network.latency(), ..Faults::default() },
             network,
             filter: ContentFilter::default(),
             memory: Memory { size_of: |_| 0, bytes: 0, bytes_max: usize::MAX },
-            is_holding: false,
             held: BTreeMap::new(),
             resumed: VecDeque::new(),
             events: Vec::new(),
@@ -69,28 +71,6 @@ impl<M: Clone> Wire<M> {
         self.network.number()
     }
 
-    pub(crate) fn set_latency(&mut self, latency: Latency) {
-        self.network.set_latency(latency);
-    }
-
-    pub(crate) fn kill(&mut self, now: Instant, node: usize, rules: &Rules) {
-        self.network.kill(now, node, rules);
-    }
-
-    pub(crate) fn revive(&mut self, node: usize) {
-        self.network.revive(node);
-    }
-
-    /// Gives every node a new budget under [`Rule::GossipBudget`](crate::fault::Rule::GossipBudget).
-    pub(crate) fn renew_budgets(&mut self) {
-        self.filter.renew_budgets();
-    }
-
-    /// Lets every value begin a new path under [`Rule::SingleFile`](crate::fault::Rule::SingleFile).
-    pub(crate) fn forget_paths(&mut self) {
-        self.filter.forget_paths();
-    }
-
     /// The first event of a message.
     pub(crate) fn begin(
         &mut self,
@@ -98,8 +78,8 @@ impl<M: Clone> Wire<M> {
         from: Address,
         to: Address,
         payload: M,
-    ) -> Event<M> {
-        Event {
+    ) -> MessageEvent<M> {
+        MessageEvent {
             at,
             transition: Transition::Sent,
             envelope: self.network.envelope(at, from, to, payload),
@@ -107,20 +87,20 @@ impl<M: Clone> Wire<M> {
     }
 
     /// Delivers a message at once, whatever the faults are. Returns its last event.
-    pub(crate) fn bypass(&self, sent: Event<M>) -> Event<M> {
-        Event { transition: Transition::Delivered, ..sent }
+    pub(crate) fn bypass(&self, sent: MessageEvent<M>) -> MessageEvent<M> {
+        MessageEvent { transition: Transition::Delivered, ..sent }
     }
 
     /// Puts a message on the network. Returns the first event of its duplicate, if it gets one.
     pub(crate) fn carry(
         &mut self,
-        Event { at, envelope, .. }: Event<M>,
+        MessageEvent { at, envelope, .. }: MessageEvent<M>,
         content: &Content<'_>,
-        rules: &Rules,
-    ) -> Option<Event<M>> {
+    ) -> Option<MessageEvent<M>> {
         let (size, is_full) =
             ((self.memory.size_of)(&envelope.payload), self.memory.bytes > self.memory.bytes_max);
         self.memory.bytes += size;
+        let rules = &self.faults.rules;
         let filter = |link, may_arrive| {
             self.filter
                 .stops(rules, link, may_arrive, content)
@@ -134,7 +114,7 @@ impl<M: Clone> Wire<M> {
             }
             Launch::Duplicated(envelope) => {
                 self.memory.bytes += size;
-                Some(Event { at, transition: Transition::Sent, envelope })
+                Some(MessageEvent { at, transition: Transition::Sent, envelope })
             }
         }
     }
@@ -142,29 +122,32 @@ impl<M: Clone> Wire<M> {
     /// When to call [`Self::advance`] next; `None` if nothing moves.
     pub(crate) fn next_event(&self) -> Option<Instant> {
         let resumed = self.resumed.front().map(|(due, _)| *due);
-        let untaken = self.events.first().map(|event| event.at);
+        let untaken = self.events.iter().find_map(|event| match event {
+            Event::Message(it) => Some(it.at),
+            Event::Change(_) => None,
+        });
         [untaken, self.network.next_event(), resumed].into_iter().flatten().min()
     }
 
     /// Lets everything happen that is due, and appends what has happened since the last call.
-    pub(crate) fn advance(&mut self, now: Instant, rules: &Rules, events: &mut Vec<Event<M>>) {
+    pub(crate) fn advance(&mut self, now: Instant, events: &mut Vec<Event<M>>) {
         let mut outcomes = std::mem::take(&mut self.outcomes);
-        self.network.advance(now, rules, &mut outcomes);
+        self.network.advance(now, &self.faults.rules, &mut outcomes);
         for Outcome { at, dropped, envelope } in outcomes.drain(..) {
             match dropped {
-                None if self.is_holding => self.put_on_hold(at, envelope),
+                None if self.faults.is_holding => self.put_on_hold(at, envelope),
                 _ => self.finish(at, envelope, dropped.map(Cause::from)),
             }
         }
         self.outcomes = outcomes;
-        if self.is_holding {
+        if self.faults.is_holding {
             self.network.drain().into_iter().for_each(|envelope| self.put_on_hold(now, envelope));
         }
         while self.resumed.front().is_some_and(|(due, _)| *due <= now)
             && let Some((due, envelope)) = self.resumed.pop_front()
         {
             let cause = match (envelope.from, envelope.to) {
-                (Address::Node(from), Address::Node(to)) if rules.is_cut(from, to) => {
+                (Address::Node(from), Address::Node(to)) if self.faults.rules.is_cut(from, to) => {
                     Some(Cause::Cut)
                 }
                 (_, Address::Node(to)) if self.network.is_down(to) => Some(Cause::Down),
@@ -175,35 +158,37 @@ impl<M: Clone> Wire<M> {
         events.append(&mut self.events);
     }
 
+    /// The events since the last call, or since [`Self::advance`]. No message moves.
+    pub(crate) fn take_events(&mut self) -> Vec<Event<M>> {
+        std::mem::take(&mut self.events)
+    }
+
+    fn report(&mut self, at: Instant, transition: Transition, envelope: Envelope<M>) {
+        self.events.push(Event::Message(MessageEvent { at, transition, envelope }));
+    }
+
     /// Removes the messages that are on the network at the end of a run, the oldest first.
     pub(crate) fn abandon(&mut self) -> Vec<Envelope<M>> {
         self.network.drain()
     }
 
     fn put_on_hold(&mut self, at: Instant, envelope: Envelope<M>) {
-        self.events.push(Event { at, transition: Transition::Held, envelope: envelope.clone() });
+        self.report(at, Transition::Held, envelope.clone());
         self.held.insert(key(&envelope), envelope);
     }
 
     fn finish(&mut self, at: Instant, envelope: Envelope<M>, cause: Option<Cause>) {
         self.memory.bytes -= (self.memory.size_of)(&envelope.payload);
-        self.events.push(Event {
-            at,
-            transition: cause.map_or(Transition::Delivered, Transition::Dropped),
-            envelope,
-        });
+        self.report(at, cause.map_or(Transition::Delivered, Transition::Dropped), envelope);
     }
 
-    /// From the next call of [`Self::advance`] on, messages are held.
-    pub(crate) fn hold(&mut self, now: Instant) {
-        self.is_holding = true;
+    /// From the next call of [`Self::advance`] on, messages are held. The host knows whether the nodes' clocks stand still.
+    pub(crate) fn hold(&mut self, now: Instant, is_frozen: bool) {
+        (self.faults.is_holding, self.faults.is_frozen) = (true, is_frozen);
+        self.report_faults();
         for (_, envelope) in std::mem::take(&mut self.resumed) {
             self.put_on_hold(now, envelope);
         }
-    }
-
-    pub(crate) fn is_holding(&self) -> bool {
-        self.is_holding
     }
 
     /// The held messages, the oldest first.
@@ -216,11 +201,7 @@ impl<M: Clone> Wire<M> {
         let Some(envelope) = self.held.remove(&key) else { return };
         let due = now + Duration::from_millis((self.network.latency().mean_ms / 2).into());
         let due = self.resumed.back().map_or(due, |(last, _)| due.max(*last));
-        self.events.push(Event {
-            at: now,
-            transition: Transition::Resumed,
-            envelope: envelope.clone(),
-        });
+        self.report(now, Transition::Resumed, envelope.clone());
         self.resumed.push_back((due, envelope));
     }
 
@@ -237,7 +218,8 @@ impl<M: Clone> Wire<M> {
 
     /// Stops holding, and lets all held messages travel on.
     pub(crate) fn release(&mut self, now: Instant) {
-        self.is_holding = false;
+        (self.faults.is_holding, self.faults.is_frozen) = (false, false);
+        self.report_faults();
         while let Some(&key) = self.held.keys().next() {
             self.resume(now, key);
         }
@@ -252,6 +234,7 @@ mod tests {
 
     use super::*;
     use crate::fault::{Lose, Rule};
+    use crate::network::Latency;
 
     proptest! {
         #[test]
@@ -260,8 +243,8 @@ mod tests {
             mean_ms in 0..30_u32,
         ) {
             let network = Network::new(3, Latency { mean_ms, ..Latency::default() }, 1);
-            let (mut wire, mut rules) = (Wire::new(network).with_memory(20, |()| 1), Rules::default());
-            rules.add(Rule::Duplicate(0.3));
+            let mut wire = Wire::new(network).with_memory(20, |()| 1);
+            wire.change_rules(|rules| rules.add(Rule::Duplicate(0.3)));
             let (mut now, mut events) = (Instant::START, Vec::new());
             let (mut flying, mut stepped) = (BTreeSet::new(), BTreeSet::new());
             let finish = [(4, 0, 0), (8, 0, 0), (8, 0, 0), (8, 0, 0), (8, 0, 0)];
@@ -270,8 +253,8 @@ mod tests {
                 match (step, held) {
                     (0 | 1, _) => {
                         let sent = wire.begin(now, Address::Node(from), Address::Node(to), ());
-                        events.push(sent.clone());
-                        events.extend(wire.carry(sent, &Content::UNKNOWN, &rules));
+                        events.push(Event::Message(sent.clone()));
+                        events.extend(wire.carry(sent, &Content::UNKNOWN).map(Event::Message));
                     }
                     (2, Some(key)) => wire.drop_held(now, key),
                     (3, Some(key)) => {
@@ -281,18 +264,20 @@ mod tests {
                     (4, _) => wire.release(now),
                     (5, _) => {
                         stepped.clear();
-                        wire.hold(now);
+                        wire.hold(now, false);
                     }
-                    (6, _) => rules.add(Rule::Cut(from, to)),
+                    (6, _) => wire.change_rules(|rules| rules.add(Rule::Cut(from, to))),
                     (7, _) => {
-                        rules.add(Rule::Lose(Lose { from: Some(from), to: Some(to), ..Lose::default() }));
+                        let lose = Lose { from: Some(from), to: Some(to), ..Lose::default() };
+                        wire.change_rules(|rules| rules.add(Rule::Lose(lose)));
                     }
                     _ => now = now + Duration::from_millis(10),
                 }
-                wire.advance(now, &rules, &mut events);
-                for Event { transition, envelope, .. } in events.drain(..) {
+                wire.advance(now, &mut events);
+                for event in events.drain(..) {
+                    let Event::Message(MessageEvent { transition, envelope, .. }) = event else { continue };
                     let key = key(&envelope);
-                    prop_assert!(transition != Transition::Delivered || !wire.is_holding() || stepped.contains(&key));
+                    prop_assert!(transition != Transition::Delivered || !wire.faults.is_holding || stepped.contains(&key));
                     let is_in_order = match transition {
                         Transition::Sent => flying.insert(key),
                         Transition::Held | Transition::Resumed => flying.contains(&key),

@@ -46,6 +46,7 @@ impl Run {
             self.silences.on_healed(self.now);
         }
         self.applied.push(event);
+        self.wire.follow_plan(self.now, &self.faults, &changes);
         for &change in &changes {
             let (Change::Kill(node)
             | Change::Restart(node)
@@ -58,7 +59,6 @@ impl Run {
             }
             match change {
                 Change::Kill(node) => {
-                    self.wire.kill(self.now, node, self.faults.rules());
                     self.propagation.kill(node as u32, at);
                     self.probes.on_killed(node);
                     self.clients.forget_node(node);
@@ -67,7 +67,6 @@ impl Run {
                     self.orders.push(Order::Kill(node));
                 }
                 Change::Restart(node) => {
-                    self.wire.revive(node);
                     self.propagation.restart(node as u32, at);
                     self.probes.on_restarted(node, self.now);
                     self.restart(node);

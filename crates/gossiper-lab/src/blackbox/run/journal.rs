@@ -7,7 +7,7 @@ use gossiper_core::Instant;
 
 use super::message::{Kinds, Message};
 use crate::network::{Address, DropReason, Envelope};
-use crate::testbed::{Event, Transition};
+use crate::testbed::{MessageEvent, Transition};
 
 /// A longer body is left out.
 const BODY_BYTES_MAX: usize = 1024;
@@ -70,10 +70,10 @@ impl Journal {
         }
     }
 
-    /// Takes the next event of the stream. `start` is the start of the main phase, or the earliest
+    /// Takes the next event about a message. `start` is the start of the main phase, or the earliest
     /// possible one.
-    pub(super) fn record(&mut self, event: &Event<Message>, start: Instant, kinds: &Kinds) {
-        let Event { at, transition, envelope } = event;
+    pub(super) fn record(&mut self, event: &MessageEvent<Message>, start: Instant, kinds: &Kinds) {
+        let MessageEvent { at, transition, envelope } = event;
         let dropped = match transition {
             Transition::Sent if !envelope.is_copy => return self.count_sent(envelope),
             Transition::Sent | Transition::Held | Transition::Resumed => return,

@@ -12,7 +12,7 @@ use super::{CLIENT_TIMEOUT, Cut, Order, Phase, Run, UNDER_WAY_BYTES_MAX};
 use crate::fault::Content;
 use crate::network::{self, Address, Envelope};
 use crate::recording::Cause;
-use crate::testbed::{Event, Transition};
+use crate::testbed::{Event, MessageEvent, Transition};
 use crate::verdict::What;
 use crate::{dialect, lines};
 
@@ -81,10 +81,12 @@ impl Run {
 
     pub(super) fn move_messages(&mut self) {
         let mut events = std::mem::take(&mut self.events);
-        self.wire.advance(self.now, self.faults.rules(), &mut events);
+        self.wire.advance(self.now, &mut events);
         for event in events.drain(..) {
+            // The run's files need no changes, because `faults.jsonl` has the plan that causes them.
+            let Event::Message(event) = event else { continue };
             self.record(&event);
-            let Event { at, transition, envelope } = event;
+            let MessageEvent { at, transition, envelope } = event;
             let Address::Node(node) = envelope.to else { continue };
             if let Address::Node(from) = envelope.from
                 && !envelope.is_copy
@@ -107,7 +109,7 @@ impl Run {
         self.events = events;
     }
 
-    fn record(&mut self, event: &Event<Message>) {
+    fn record(&mut self, event: &MessageEvent<Message>) {
         self.journal.record(event, self.phases.main.unwrap_or(self.now), &self.kinds);
     }
 
@@ -209,7 +211,7 @@ impl Run {
         let sent = self.wire.begin(self.now, from, to, message);
         self.record(&sent);
         // No fault of a plan looks at a message's content, so no body has to be parsed.
-        if let Some(copy) = self.wire.carry(sent, &Content::UNKNOWN, self.faults.rules()) {
+        if let Some(copy) = self.wire.carry(sent, &Content::UNKNOWN) {
             self.record(&copy);
         }
     }

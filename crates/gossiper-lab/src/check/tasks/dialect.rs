@@ -6,9 +6,11 @@ use std::sync::Arc;
 use serde_json::Value as Json;
 
 use super::Task;
-use super::message::{End, Message, Role, Value};
+use super::message::{End, Message, Node, Role, Value};
+use super::network::place;
+use super::trace::Trace;
 pub(super) use crate::dialect::Shape;
-use crate::dialect::{self, Outline};
+use crate::dialect::{self, Outline, Sent};
 
 /// A list of this many bytes is searched only once if a node sends it again and again.
 const LONG_LIST: usize = 200;
@@ -61,13 +63,16 @@ impl Dialect {
         values.into()
     }
 
-    /// See [`dialect::Dialect::role`].
+    /// The role of a message that a node sends to a peer just now.
     pub(super) fn role(
         &mut self,
+        trace: &Trace,
+        (from, to): (Node, Node),
         message: &Message,
-        may_bypass: bool,
-        is_echo: impl FnOnce(bool) -> bool,
     ) -> Role {
-        self.shared.role(&message.fields, message.values.len(), may_bypass, is_echo)
+        let Message { fields, values, .. } = message;
+        let may_bypass = values.first().is_some_and(|&it| trace.may_bypass(from, it));
+        let sent = Sent { at: trace.now.at, link: (place(from), place(to)), fields, values };
+        self.shared.role(&sent, &trace.evidence, may_bypass)
     }
 }

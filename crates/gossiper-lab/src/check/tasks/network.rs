@@ -98,7 +98,7 @@ impl<'a> Network<'a> {
         gauge: &'a Gauge,
     ) -> Result<Self, Error> {
         let cluster = &scenario.cluster;
-        Ok(Self {
+        let mut network = Self {
             subject,
             gauge,
             is_circling: false,
@@ -115,7 +115,9 @@ impl<'a> Network<'a> {
             asked: None,
             bytes: 0,
             searched: 0,
-        })
+        };
+        network.take_events();
+        Ok(network)
     }
 
     /// The time since the run began, on the nodes' clock.
@@ -224,10 +226,13 @@ impl<'a> Network<'a> {
             Output::Unfinished => return Ok(()),
             Output::Clogged(_) => return Err(Stop::Full),
             Output::TooLong(_) => format!("{node} printed a line without end"),
-            Output::Ended(_) => match self.host.exit_status(place(node)) {
-                Some(status) => format!("{node} has ended ({status})"),
-                None => format!("{node} has closed its stdout"),
-            },
+            Output::Ended(status) => {
+                self.on_ended(node, status);
+                match self.host.exit_status(place(node)) {
+                    Some(status) => format!("{node} has ended ({status})"),
+                    None => format!("{node} has closed its stdout"),
+                }
+            }
         };
         Err(self.ended(node, text).into())
     }
@@ -273,13 +278,7 @@ impl<'a> Network<'a> {
         self.undisturbed.remove(&node);
         let mut message = self.dialect.read(End::Node(node), to, parsed.body);
         if let Some(peer) = to.node() {
-            let is_echo = |is_known| match is_known {
-                true => self.trace.came_from(node, peer, &message.values),
-                false => self.trace.may_acknowledge(node, peer, &message.values),
-            };
-            let may_bypass =
-                message.values.first().is_some_and(|&it| self.trace.may_bypass(node, it));
-            message.role = self.dialect.role(&message, may_bypass, is_echo);
+            message.role = self.dialect.role(&self.trace, (node, peer), &message);
         }
         let id = self.trace.add(message);
         self.bytes += line.len();

@@ -7,15 +7,14 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::message::{Id, Message, Moment, Node, Role};
-use super::network::place;
 use super::player::Run;
 use super::rerun::Rerun;
 use super::scenario::Faults;
-use super::trace::Trace;
+use super::trace::{Entry, Trace};
 use super::{Subject, rules};
 use crate::dialect::Purpose;
 use crate::fault::{Lose, Rule, Rules};
-use crate::recording::{self, Cause, Event, Mark, Recording};
+use crate::recording::{Cause, Event, Mark, Recording};
 use crate::testbed::os;
 
 /// A shorter pause isn't worth a line of the script.
@@ -88,28 +87,24 @@ fn kept<'a>(trace: &'a Trace, end: Moment, marked: &[Id]) -> Vec<&'a Message> {
 /// These messages and the faults up to a moment, as a stream of events.
 pub(super) fn recording(program: &str, trace: &Trace, kept: &[&Message], end: Moment) -> Recording {
     let names = names(trace);
-    let mut events: Vec<(Moment, Event)> = Vec::new();
-    events
-        .extend(dead(trace).map(|it| (Moment::default(), Event::Killed { node: it.to_string() })));
-    for (since, faults) in trace.faults.iter().filter(|(since, _)| *since <= end) {
-        let latency = faults.delay.as_millis() as u32 / 2;
-        let faults = recording::Faults { latency, ..rules(trace, faults).recorded(&names) };
-        events.push((*since, Event::Network(faults)));
-    }
     let kept: BTreeSet<Id> = kept.iter().map(|it| it.id).collect();
-    for &(moment, hop, id) in trace.events.iter().filter(|(_, _, id)| kept.contains(id)) {
-        let (message, id) = (&trace[id], id as u64);
-        let sent = || {
-            let (from, to) = (message.from.to_string(), message.to.to_string());
-            let (body, purpose) = (message.body.to_string(), message.link().map(|_| message.role));
-            Event::Sent { id, from, to, body, copy: false, purpose }
+    let mut recording = Recording::new(program, names.clone(), trace.cluster.topology());
+    for (moment, entry) in &trace.events {
+        let event = match *entry {
+            Entry::Change(ref change) if *moment <= end => Event::of_change(change, &names),
+            Entry::Message(transition, id) if kept.contains(&id) => {
+                let (message, id) = (&trace[id], id as u64);
+                Event::of(transition, id, || {
+                    let (from, to) = (message.from.to_string(), message.to.to_string());
+                    let (body, purpose) =
+                        (message.body.to_string(), message.link().map(|_| message.role));
+                    Event::Sent { id, from, to, body, copy: false, purpose }
+                })
+            }
+            Entry::Change(_) | Entry::Message(..) => continue,
         };
-        events.push((moment, Event::of(hop, id, sent)));
+        recording.push(moment.at, event);
     }
-    // In virtual time, many events have the same time, so only their moments tell their order.
-    events.sort_by_key(|(moment, _)| *moment);
-    let mut recording = Recording::new(program, names, trace.cluster.topology());
-    events.into_iter().for_each(|(moment, event)| recording.push(moment.at, event));
     recording
 }
 
@@ -159,15 +154,9 @@ fn dead(trace: &Trace) -> impl Iterator<Item = Node> {
     trace.cluster.nodes().filter(|node| !trace.logs.contains_key(node))
 }
 
-/// The rules of a state of the network. An isolated node is named, instead of each of its links.
+/// The rules that a script needs for a state of the network.
 fn rules(trace: &Trace, faults: &Faults) -> Rules {
-    let linked = Faults { isolated: Vec::new(), cuts: Vec::new(), ..faults.clone() };
-    let mut rules = Rules::default();
-    linked.add_rules(&mut rules, trace.cluster.size);
-    let isolated = faults.isolated.iter().flat_map(|&it| [(Some(it), None), (None, Some(it))]);
-    for (from, to) in isolated.chain(faults.cuts.iter().map(|it| (Some(it.0), Some(it.1)))) {
-        rules.add(Rule::Lose(Lose { from: from.map(place), to: to.map(place), ..Lose::default() }));
-    }
+    let mut rules = faults.rules();
     // Two tasks lose all gossip. `gossiper play` doesn't know the task, and may take a push that is
     // called `gossip` for gossip. So this rule also names the types that were gossip in the run.
     if trace.task.loses_gossip() {

@@ -127,18 +127,14 @@ impl Cluster {
 }
 
 impl Faults {
-    /// Adds the rules for a cluster of this size. The delay is the network's latency.
-    pub(super) fn add_rules(&self, rules: &mut Rules, size: usize) {
-        let hears = |to, from| {
-            !self.isolated.iter().any(|it| [from, to].contains(it))
-                && !self.cuts.contains(&(from, to))
-        };
-        let all = || (1..=size).map(Node);
-        let lose = |to, purpose| Rule::Lose(Lose { to, purpose: Some(purpose), ..Lose::default() });
-        if !self.isolated.is_empty() || !self.cuts.is_empty() {
-            let sees = all().map(|to| all().map(|from| hears(to, from)).collect());
-            rules.add(Rule::Ring(sees.collect()));
+    /// The rules for this state. The delay is the network's latency.
+    pub(super) fn rules(&self) -> Rules {
+        let mut rules = Rules::default();
+        let isolated = self.isolated.iter().flat_map(|&it| [(Some(it), None), (None, Some(it))]);
+        for (from, to) in isolated.chain(self.cuts.iter().map(|it| (Some(it.0), Some(it.1)))) {
+            rules.add(Rule::Block(from.map(place), to.map(place)));
         }
+        let lose = |to, purpose| Rule::Lose(Lose { to, purpose: Some(purpose), ..Lose::default() });
         rules.add(Rule::Loss(self.loss));
         if self.is_single_file {
             rules.add(Rule::SingleFile);
@@ -147,6 +143,7 @@ impl Faults {
         if self.loses_gossip {
             rules.add(lose(None, Purpose::Gossip));
         }
+        rules
     }
 }
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use super::Task;
 use super::message::{End, Id, Message, Moment, Node, Role, Value};
+use super::network::place;
 use super::scenario::{Cluster, Faults};
-use crate::dialect::{self, mentions};
+use crate::dialect::{self, Evidence, mentions};
 use crate::fault::Content;
-use crate::testbed::Transition;
+use crate::testbed::{Change, Transition};
 
 /// The shortest time that a tick takes.
 pub(super) const TICK: Duration = Duration::from_millis(50);
@@ -17,8 +18,14 @@ pub(super) const TICK: Duration = Duration::from_millis(50);
 pub(super) const PATIENCE: u32 = 50;
 /// This many beats after its last input, whatever a node sends is taken for the work of its timer.
 const QUIET: u32 = 3;
-/// The timeout of 500 ms in the failure task, with a margin for coarse clocks.
-pub(super) const TOO_EARLY: Duration = Duration::from_millis(480);
+/// A node that gives up on an acknowledgement before this time is too early.
+pub(super) const TOO_EARLY: Duration = dialect::TIMEOUT;
+
+/// An event of the testbed's stream, as the trace keeps it.
+pub(super) enum Entry {
+    Message(Transition, Id),
+    Change(Change),
+}
 
 /// The testbed's stream of events in one run, with indexes that grow along with it.
 pub(super) struct Trace {
@@ -28,13 +35,14 @@ pub(super) struct Trace {
     pub(super) time_limit: Duration,
     pub(super) now: Moment,
     /// The stream, in order.
-    pub(super) events: Vec<(Moment, Transition, Id)>,
+    pub(super) events: Vec<(Moment, Entry)>,
+    pub(super) evidence: Evidence<Value>,
     /// Every message, except the `read`s of barriers and those of their answers that bring no change.
     pub(super) messages: Vec<Message>,
     /// The nodes that run.
     pub(super) logs: BTreeMap<Node, NodeLog>,
     pub(super) barriers: Vec<Barrier>,
-    /// The states of the network, each with the moment at which it began.
+    /// The states of the network as the scenario describes them, each with the moment at which it began.
     pub(super) faults: Vec<(Moment, Faults)>,
     /// For each wording on a node's stderr, the lines from its first use to its last.
     pub(super) wordings: BTreeMap<Node, Vec<Range<u64>>>,
@@ -109,6 +117,7 @@ impl Trace {
     pub(super) fn new(task: Task, cluster: Cluster, time_limit: Duration) -> Self {
         Self {
             logs: cluster.running.iter().map(|&node| (node, NodeLog::default())).collect(),
+            evidence: Evidence::new(cluster.size),
             task,
             cluster,
             time_limit,
@@ -152,9 +161,14 @@ impl Trace {
         let mut pushed =
             if message.role == Role::Push { message.values.to_vec() } else { Vec::new() };
         pushed.retain(|&value| self.task != Task::Fanout || !self.is_retry(&message, value));
-        if let Some(log) = message.from.node().and_then(|node| self.logs.get_mut(&node))
+        if let Some(from) = message.from.node()
+            && let Some(log) = self.logs.get_mut(&from)
             && !message.is_injected
         {
+            if let Some(to) = message.to.node() {
+                let link = (place(from), place(to));
+                self.evidence.on_sent(link, message.role, &message.fields, &message.values);
+            }
             match message.role {
                 Role::Push => {
                     let known = |value| log.values.entry(value).or_default().pushes.push(id);
@@ -174,6 +188,7 @@ impl Trace {
                         if known.listed.is_none() {
                             known.listed = Some(self.now);
                             log.listed.push((self.now, value));
+                            self.evidence.on_shown(place(from), &[value]);
                         }
                     }
                     log.reads.push(id);
@@ -213,15 +228,19 @@ impl Trace {
     /// The facts that the rules of the network need about a message between nodes.
     pub(super) fn content(&self, id: Id) -> Content<'_> {
         let message = &self[id];
-        let log = message.to.node().and_then(|to| self.logs.get(&to));
-        let copies = |value| log?.values.get(value).map(|it| it.arrivals.len() + it.repeats.len());
+        let copies = |value| self.evidence.copies(place(message.to.node()?), value);
         let values = message.values.iter().map(|it| (dialect::Value::Number(*it), copies(it)));
         Content::new(message.kind(), message.role, values)
     }
 
-    /// Takes the next event of the stream, which happens just now.
+    /// Takes a change of the cluster, which happens just now.
+    pub(super) fn record_change(&mut self, change: Change) {
+        self.events.push((self.now, Entry::Change(change)));
+    }
+
+    /// Takes the next transition of a message, which happens just now.
     pub(super) fn record(&mut self, transition: Transition, id: Id) {
-        self.events.push((self.now, transition, id));
+        self.events.push((self.now, Entry::Message(transition, id)));
         let pushes = usize::from(self[id].role == Role::Push);
         match transition {
             Transition::Sent => self.pushes_in_flight += pushes,
@@ -244,7 +263,8 @@ impl Trace {
     fn on_delivered(&mut self, id: Id) {
         let message = &mut self.messages[id];
         message.delivered = Some(self.now);
-        let Some(log) = message.to.node().and_then(|node| self.logs.get_mut(&node)) else { return };
+        let Some(to) = message.to.node() else { return };
+        let Some(log) = self.logs.get_mut(&to) else { return };
         if message.role != Role::Reply {
             log.last_input = self.now;
         }
@@ -262,6 +282,8 @@ impl Trace {
         if message.role == Role::Client && !is_offer {
             return;
         }
+        let link = (message.from.node().map(place), place(to));
+        self.evidence.on_delivered(self.now.at, link, message.role, &message.values);
         for &value in message.values.iter() {
             let known = log.values.entry(value).or_default();
             if known.listed.is_none() && known.pushes.is_empty() {
@@ -365,15 +387,7 @@ impl Trace {
 
     /// Whether `peer` had sent all of these values to `node`.
     pub(super) fn came_from(&self, node: Node, peer: Node, values: &[Value]) -> bool {
-        values.iter().all(|&value| self.offers(node, peer, value).next().is_some())
-    }
-
-    /// Whether `node` may be acknowledging these values if it sends them to `peer` now. If it has acknowledged them
-    /// long ago, it is rather delivering them directly to everyone, their source included.
-    pub(super) fn may_acknowledge(&self, node: Node, peer: Node, values: &[Value]) -> bool {
-        let is_open =
-            |it: &Message| it.answer.is_none() || self.now.at < it.arrived().at + TOO_EARLY;
-        values.iter().all(|&value| self.offers(node, peer, value).any(is_open))
+        self.evidence.came_from(place(node), place(peer), values)
     }
 
     /// Whether a forward of the value by this node may have timed out.
@@ -385,13 +399,6 @@ impl Trace {
             due <= self.now.at
                 && self.all(&known.pushes).any(|it| handled(it).is_none_or(|it| it.at >= due))
         })
-    }
-
-    /// The messages that have brought a value from `peer` to `node`.
-    fn offers(&self, node: Node, peer: Node, value: Value) -> impl Iterator<Item = &Message> {
-        let known = self.logs[&node].values.get(&value).into_iter();
-        let all = known.flat_map(|known| self.all(&known.arrivals).chain(self.all(&known.repeats)));
-        all.filter(move |it| it.from == peer)
     }
 
     /// The end of the `count`th barrier that began after a moment.

@@ -214,14 +214,14 @@ impl<M: Clone> Network<M> {
         Envelope { id: self.number(), from, to, sent: now, due: now, is_copy: false, payload }
     }
 
-    /// Sends a numbered message. Unless a message between nodes is dropped at once, `screen` may stop
-    /// it. `screen` gets the link, and whether that link is whole and its receiver up. The message has
-    /// had its random draw by then, so a screen changes the fate of no other message.
+    /// Sends a numbered message. Unless a message between nodes is dropped at once, `filter` may stop
+    /// it. `filter` gets the link, and whether that link is whole and its receiver up. The message has
+    /// had its random draw by then, so a filter changes the fate of no other message.
     pub(crate) fn launch<C>(
         &mut self,
         mut envelope: Envelope<M>,
         conditions: &impl Conditions,
-        screen: impl FnOnce((usize, usize), bool) -> Option<C>,
+        filter: impl FnOnce((usize, usize), bool) -> Option<C>,
     ) -> Launch<M, C> {
         let Envelope { from, to, sent: now, .. } = envelope;
         self.run(now, conditions);
@@ -244,7 +244,7 @@ impl<M: Clone> Network<M> {
             return Launch::Single;
         }
         let may_arrive = !self.is_down(receiver) && !conditions.is_cut(sender, receiver);
-        if let Some(cause) = screen((sender, receiver), may_arrive) {
+        if let Some(cause) = filter((sender, receiver), may_arrive) {
             self.count(from, to).dropped[DropReason::Loss as usize] += 1;
             return Launch::Stopped(cause, envelope);
         }

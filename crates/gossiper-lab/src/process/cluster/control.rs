@@ -2,9 +2,9 @@
 
 use super::Cluster;
 use super::transport::link;
-use crate::fault::{Rule, Rules};
+use crate::fault::Rule;
 use crate::network::Latency;
-use crate::recording::{Event, Faults};
+use crate::recording::Faults;
 use crate::testbed::{Key, key};
 
 /// A message that has been stopped in flight.
@@ -34,39 +34,37 @@ impl Cluster {
 
     /// Repairs all links, and ends all losses.
     pub fn heal(&mut self) {
-        self.rules = Rules::default();
-        self.wire.forget_paths();
-        self.record_faults();
+        self.wire.heal();
+        self.take_events();
     }
 
     /// Repairs one link.
     #[doc(hidden)]
     pub fn heal_link(&mut self, one: usize, other: usize) {
-        self.rules.join(one, other);
-        self.record_faults();
+        self.wire.change_rules(|rules| rules.join(one, other));
+        self.take_events();
     }
 
     /// Puts a rule in force, until [`Self::heal`].
     #[doc(hidden)]
     pub fn impose(&mut self, rule: Rule) {
-        self.rules.add(rule);
-        self.record_faults();
+        self.wire.change_rules(|rules| rules.add(rule));
+        self.take_events();
     }
 
     /// Sets the latency of messages that are sent from now on.
     #[doc(hidden)]
     pub fn set_latency(&mut self, latency: Latency) {
         self.config.latency = latency;
-        self.wire.set_latency(latency);
-        self.record_faults();
+        self.wire.set_network(self.wire.faults().rules.clone(), latency);
+        self.take_events();
     }
 
     /// Stops all messages in flight, and all later ones, until [`Self::release`].
     #[doc(hidden)]
     pub fn hold(&mut self) {
         self.move_messages();
-        self.wire.hold(self.now());
-        self.record_faults();
+        self.wire.hold(self.now(), self.host.is_frozen());
         self.move_messages();
     }
 
@@ -87,20 +85,20 @@ impl Cluster {
     #[doc(hidden)]
     pub fn pause(&mut self, place: usize, is_paused: bool) {
         self.host.pause(place, is_paused);
-        self.slots[place].is_paused = is_paused;
-        self.record_faults();
+        self.wire.pause(place, is_paused);
+        self.take_events();
     }
 
     /// Whether a node is up, and not paused.
     #[doc(hidden)]
     pub fn is_running(&self, place: usize) -> bool {
-        self.is_up(place) && !self.slots[place].is_paused
+        self.is_up(place) && !self.wire.faults().paused.contains(&place)
     }
 
     /// Whether messages are held.
     #[doc(hidden)]
     pub fn is_holding(&self) -> bool {
-        self.wire.is_holding()
+        self.wire.faults().is_holding
     }
 
     /// The held messages, the oldest first.
@@ -146,25 +144,12 @@ impl Cluster {
     pub fn release(&mut self) {
         self.host.freeze(false);
         self.wire.release(self.now());
-        self.record_faults();
         self.move_messages();
     }
 
     /// The current faults.
     #[doc(hidden)]
     pub fn faults(&self) -> Faults {
-        let paused = self.config.nodes.iter().zip(&self.slots).filter(|(_, slot)| slot.is_paused);
-        let paused = paused.map(|(name, _)| name.clone()).collect();
-        Faults {
-            paused,
-            frozen: self.host.is_frozen(),
-            hold: self.wire.is_holding(),
-            latency: self.config.latency.mean_ms,
-            ..self.rules.recorded(&self.config.nodes)
-        }
-    }
-
-    pub(super) fn record_faults(&mut self) {
-        self.record(Event::Network(self.faults()));
+        Faults::of(self.wire.faults(), &self.config.nodes)
     }
 }

@@ -11,7 +11,7 @@ use crate::dialect::{Observer, Role, Seen};
 use crate::fault::Content;
 use crate::network::Envelope;
 use crate::recording::{Entry, Event, Head};
-use crate::testbed::{self, Key, Transition, key};
+use crate::testbed::{Key, MessageEvent, Transition, key};
 
 /// The limits hold for this time.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -78,9 +78,9 @@ impl Tape {
         self.entries.last_mut()
     }
 
-    /// Takes the next event of the stream.
-    pub(super) fn record(&mut self, now: Instant, event: &testbed::Event<Message>) {
-        let testbed::Event { transition, envelope, .. } = event;
+    /// Takes the next event about a message.
+    pub(super) fn record(&mut self, now: Instant, event: &MessageEvent<Message>) {
+        let MessageEvent { transition, envelope, .. } = event;
         let (key, message) = (key(envelope), &envelope.payload);
         if *transition == Transition::Sent {
             let ticket = self.issue(message);

@@ -7,7 +7,8 @@ use super::Cluster;
 use crate::lines;
 use crate::network::{Address, Envelope, Network};
 use crate::process::{ClusterConfig, Event};
-use crate::testbed::{self, Transition, Wire};
+use crate::recording::Event as Recorded;
+use crate::testbed::{self, MessageEvent, Transition, Wire};
 
 /// The memory for messages in flight, including held messages. Further messages are dropped.
 const FLIGHT_BYTES_MAX: usize = 256 << 20;
@@ -51,7 +52,7 @@ pub(super) fn link(envelope: &Envelope<Message>) -> (usize, usize) {
 }
 
 impl Cluster {
-    fn begin(&mut self, message: Message) -> testbed::Event<Message> {
+    fn begin(&mut self, message: Message) -> MessageEvent<Message> {
         let [from, to] = [&message.src, &message.dest]
             .map(|name| self.place_of(name).map_or(Address::Client(0), Address::Node));
         self.wire.begin(self.host.now(), from, to, message)
@@ -64,7 +65,7 @@ impl Cluster {
         self.happened.push(Event::Sent { from, to, line: sent.envelope.payload.line.clone() });
         self.tape.record(now, &sent);
         let content = self.tape.last_content(kind, to);
-        if let Some(copy) = self.wire.carry(sent, &content, &self.rules) {
+        if let Some(copy) = self.wire.carry(sent, &content) {
             self.tape.record(now, &copy);
         }
     }
@@ -80,8 +81,25 @@ impl Cluster {
 
     pub(super) fn move_messages(&mut self) {
         let mut events = Vec::new();
-        self.wire.advance(self.host.now(), &self.rules, &mut events);
+        self.wire.advance(self.host.now(), &mut events);
+        self.on_events(events);
+    }
+
+    /// Records a change of the wire at once, so that it comes before the messages that are sent next.
+    pub(super) fn take_events(&mut self) {
+        let events = self.wire.take_events();
+        self.on_events(events);
+    }
+
+    fn on_events(&mut self, events: Vec<testbed::Event<Message>>) {
         for event in events {
+            let event = match event {
+                testbed::Event::Message(event) => event,
+                testbed::Event::Change(change) => {
+                    self.record(Recorded::of_change(&change, &self.config.nodes));
+                    continue;
+                }
+            };
             self.tape.record(self.host.now(), &event);
             let (from, to) = link(&event.envelope);
             let Envelope { id, payload: it, .. } = event.envelope;

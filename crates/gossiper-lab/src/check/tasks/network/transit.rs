@@ -9,10 +9,9 @@ use super::{Network, place};
 use crate::check::Task;
 use crate::check::tasks::message::{End, Id, Node, Role};
 use crate::check::tasks::scenario::{Faults, Scenario};
-use crate::fault::{Rule, Rules};
 use crate::network::{self, Address, Latency};
 use crate::recording::Cause;
-use crate::testbed::{Event, Transition, Wire};
+use crate::testbed::{Event, MessageEvent, Transition, Wire};
 
 /// The gossip that a node gets between two barriers. So a fast timer can't bury a slow peer.
 const GOSSIP_BUDGET: usize = 2000;
@@ -24,24 +23,30 @@ const COPIES_AFTER_FAILURE: usize = 4;
 /// All gossip is lost while a barrier has taken longer than this.
 const BACKLOG: Duration = Duration::from_secs(1);
 
-/// The wire, and the rules that the scenario has put on it.
+/// The wire, and the faults that the scenario is about to put on it.
 pub(super) struct Transit {
     wire: Wire<Id>,
-    rules: Rules,
     /// The next state of the network, and the messages between nodes that come before it.
     ambush: Option<(usize, Faults)>,
 }
 
 impl Transit {
     pub(super) fn new(task: Task, Scenario { cluster, seed, .. }: &Scenario) -> Self {
-        let rules = rules(task, &Faults::default(), cluster.size);
         // The rules of the tasks judge a message's fate as soon as it is sent.
         let network = network::Network::new(cluster.size, Latency::default(), *seed);
-        let mut wire = Wire::new(network.without_input_threads());
+        let mut transit = Self { wire: Wire::new(network.without_input_threads()), ambush: None };
         for node in cluster.nodes().filter(|node| !cluster.running.contains(node)) {
-            wire.kill(Instant::START, place(node), &rules);
+            transit.wire.kill(Instant::START, place(node));
         }
-        Self { wire, rules, ambush: None }
+        transit.impose(task, &Faults::default());
+        transit
+    }
+
+    /// Puts a state of a scenario's network on the wire.
+    fn impose(&mut self, task: Task, faults: &Faults) {
+        let loses_gossip = faults.loses_gossip || task.loses_gossip();
+        let latency = Latency::range(0, faults.delay.as_millis() as u32);
+        self.wire.set_network(Faults { loses_gossip, ..faults.clone() }.rules(), latency);
     }
 
     pub(super) fn next_arrival(&self) -> Option<Instant> {
@@ -53,16 +58,6 @@ impl Transit {
     }
 }
 
-/// The rules for a state of a scenario's network.
-fn rules(task: Task, faults: &Faults, nodes: usize) -> Rules {
-    let loses_gossip = faults.loses_gossip || task.loses_gossip();
-    let mut rules = Rules::default();
-    rules.add(Rule::Copies(COPIES_MAX));
-    Faults { loses_gossip, ..faults.clone() }.add_rules(&mut rules, nodes);
-    rules.add(Rule::GossipBudget(GOSSIP_BUDGET));
-    rules
-}
-
 impl Network<'_> {
     /// Changes the network after this many further messages between nodes.
     pub(in crate::check::tasks) fn set_faults(&mut self, after: usize, faults: Faults) {
@@ -71,14 +66,26 @@ impl Network<'_> {
             self.transit.ambush = Some((after, faults));
             return;
         }
-        self.transit.rules = rules(self.subject.task, &faults, self.trace.cluster.size);
-        self.transit.wire.set_latency(Latency::range(0, faults.delay.as_millis() as u32));
+        self.transit.impose(self.subject.task, &faults);
         let now = self.stamp();
         self.trace.faults.push((now, faults));
+        self.take_events();
+    }
+
+    /// Records that a node has ended by itself.
+    pub(super) fn on_ended(&mut self, node: Node, status: String) {
+        self.transit.wire.on_ended(self.host.now(), place(node), status);
+        self.stamp();
+        self.take_events();
+    }
+
+    /// Records the changes of the wire at this moment.
+    pub(super) fn take_events(&mut self) {
+        self.transit.wire.take_events().into_iter().for_each(|event| self.on_event(event));
     }
 
     /// Records that a message of the trace has been sent.
-    pub(super) fn begin(&mut self, id: Id) -> Event<Id> {
+    pub(super) fn begin(&mut self, id: Id) -> MessageEvent<Id> {
         let [from, to] = [self.trace[id].from, self.trace[id].to].map(|end| match end {
             End::Client(number) => Address::Client(number),
             End::Node(node) => Address::Node(place(node)),
@@ -91,16 +98,15 @@ impl Network<'_> {
     /// Delivers a message at once, whatever the faults are.
     pub(super) fn bypass(&mut self, id: Id) {
         let sent = self.begin(id);
-        self.on_event(&self.transit.wire.bypass(sent));
+        self.on_message(&self.transit.wire.bypass(sent));
     }
 
     /// Delivers, delays, or loses a message between nodes.
     pub(super) fn carry(&mut self, id: Id, from: Node, to: Node) {
         let (sent, is_behind) = (self.begin(id), self.is_behind());
-        let Transit { wire, rules, .. } = &mut self.transit;
-        rules.add(Rule::Copies(if self.is_circling { COPIES_AFTER_FAILURE } else { COPIES_MAX }));
-        rules.add(Rule::GossipBudget(if is_behind { 0 } else { GOSSIP_BUDGET }));
-        let copy = wire.carry(sent, &self.trace.content(id), rules);
+        let copies = if self.is_circling { COPIES_AFTER_FAILURE } else { COPIES_MAX };
+        self.transit.wire.set_limits(copies, if is_behind { 0 } else { GOSSIP_BUDGET });
+        let copy = self.transit.wire.carry(sent, &self.trace.content(id));
         debug_assert!(copy.is_none(), "a scenario injects its duplicates");
         self.move_messages();
         // The rounds task is about what a node sends, so the checker stands in for absent peers.
@@ -121,11 +127,18 @@ impl Network<'_> {
     /// Delivers the messages that are due.
     pub(super) fn move_messages(&mut self) {
         let mut events = Vec::new();
-        self.transit.wire.advance(self.host.now(), &self.transit.rules, &mut events);
-        events.iter().for_each(|event| self.on_event(event));
+        self.transit.wire.advance(self.host.now(), &mut events);
+        events.into_iter().for_each(|event| self.on_event(event));
     }
 
-    fn on_event(&mut self, Event { transition, envelope, .. }: &Event<Id>) {
+    fn on_event(&mut self, event: Event<Id>) {
+        match event {
+            Event::Message(event) => self.on_message(&event),
+            Event::Change(change) => self.trace.record_change(change),
+        }
+    }
+
+    fn on_message(&mut self, MessageEvent { transition, envelope, .. }: &MessageEvent<Id>) {
         let id = envelope.payload;
         let receiver = self.trace[id].to.node().filter(|_| *transition == Transition::Delivered);
         if let Some(to) = receiver {

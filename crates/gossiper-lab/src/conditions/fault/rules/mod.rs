@@ -25,6 +25,8 @@ pub enum Rule {
     Ring(Vec<Vec<bool>>),
     /// No message passes between a side and the rest in one direction.
     OneWay(Direction, Vec<bool>),
+    /// No message passes from the first node to the second. A missing end stands for any node.
+    Block(Option<usize>, Option<usize>),
     /// Every matching message is lost.
     Lose(Lose),
     /// The probability that a message is lost.
@@ -58,6 +60,11 @@ pub struct Lose {
 }
 
 impl Lose {
+    /// All messages from one node to another.
+    fn link(from: Option<usize>, to: Option<usize>) -> Self {
+        Self { from, to, ..Self::default() }
+    }
+
     fn matches(&self, from: usize, to: usize, kind: &str, role: Role) -> bool {
         self.from.is_none_or(|it| it == from)
             && self.to.is_none_or(|it| it == to)
@@ -86,7 +93,7 @@ impl Rule {
     /// Of each kind, one rule is in force at a time. Rules without a kind add up.
     fn kind(&self) -> Option<Kind> {
         Some(match self {
-            Self::Cut(..) | Self::Lose(_) | Self::SingleFile => return None,
+            Self::Cut(..) | Self::Block(..) | Self::Lose(_) | Self::SingleFile => return None,
             Self::Copies(_) | Self::GossipBudget(_) => return None,
             Self::Partition(_) | Self::Ring(_) => Kind::Partition,
             Self::OneWay(..) => Kind::OneWay,
@@ -104,6 +111,9 @@ impl Rule {
             Self::Ring(sees) => from != to && !sees[to][from],
             Self::OneWay(Direction::In, side) => side[to] && !side[from],
             Self::OneWay(Direction::Out, side) => side[from] && !side[to],
+            Self::Block(sender, receiver) => {
+                sender.is_none_or(|it| it == from) && receiver.is_none_or(|it| it == to)
+            }
             _ => false,
         }
     }

@@ -90,6 +90,7 @@ impl Rule {
             }
             Self::OneWay(Direction::In, side) => format!("one-way in {}", listed(side)),
             Self::OneWay(Direction::Out, side) => format!("one-way out {}", listed(side)),
+            Self::Block(from, to) => format!("lose {}", Lose::link(*from, *to).words(names)),
             Self::Lose(lose) => format!("lose {}", lose.words(names)),
             Self::Loss(share) => format!("loss {}", percent(share)),
             Self::Duplicate(share) => format!("duplicate {}", percent(share)),
@@ -118,6 +119,7 @@ impl Rule {
                 let is_out = *direction == Direction::Out;
                 format!("no message passes from {} to {}", of(side, is_out), of(side, !is_out))
             }
+            Self::Block(from, to) => Self::Lose(Lose::link(*from, *to)).describe(names),
             Self::Lose(Lose { from, to, kind, purpose }) => {
                 let [from, to] = [from, to].map(|node| node.map_or("any node", |it| &names[it]));
                 let kind = kind.as_ref().map(|kind| format!("\"{kind}\" ")).unwrap_or_default();
@@ -166,6 +168,7 @@ impl Rules {
                 Rule::Cut(one, other) => {
                     faults.cuts.push((names[*one].clone(), names[*other].clone()))
                 }
+                Rule::Block(from, to) => faults.lose.push(Lose::link(*from, *to).words(names)),
                 Rule::Lose(lose) => faults.lose.push(lose.words(names)),
                 Rule::Loss(share) => faults.loss = *share,
                 Rule::Ring(_) => faults.rules.push("partition in a ring".into()),
@@ -195,13 +198,13 @@ mod tests {
 
     use super::*;
     use crate::dialect::Role;
-    use crate::fault::{Content, FaultState, Intensity, Kind, PlanConfig, Screen, Target};
+    use crate::fault::{Content, ContentFilter, FaultState, Intensity, Kind, PlanConfig, Target};
     use crate::network::Conditions as _;
     use crate::run::RunConfig;
 
     fn loses(rules: &Rules, from: usize, to: usize, kind: &str, role: Role) -> bool {
         let content = Content::new(kind, role, std::iter::empty());
-        Screen::default().stops(rules, (from, to), true, &content).is_some()
+        ContentFilter::default().stops(rules, (from, to), true, &content).is_some()
     }
 
     fn parsed(commands: &[String], names: &[String]) -> Rules {
