@@ -72,12 +72,16 @@ impl Node {
     }
 
     async fn wait(&self, what: &str, is_so: impl AsyncFn(&Self) -> bool) {
+        self.wait_at_most(PATIENCE, what, is_so).await;
+    }
+
+    async fn wait_at_most(&self, limit: Duration, what: &str, is_so: impl AsyncFn(&Self) -> bool) {
         let waiting = async {
             while !is_so(self).await {
                 sleep(Duration::from_millis(20)).await;
             }
         };
-        assert!(timeout(PATIENCE, waiting).await.is_ok(), "waited too long for {what}");
+        assert!(timeout(limit, waiting).await.is_ok(), "waited too long for {what}");
     }
 
     async fn publish(&self, payload: impl ToString) {
