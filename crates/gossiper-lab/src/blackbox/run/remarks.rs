@@ -114,9 +114,13 @@ impl Run {
     /// the final reads decides.
     pub(super) fn incomplete_text(&self, gaps: &Gaps, values: usize) -> Option<String> {
         let named = gaps.nodes.iter().take(NODES_NAMED);
-        let named: Vec<String> = named
+        let mut named: Vec<String> = named
             .map(|&(node, count)| format!("{} lacks {count}", self.config.nodes[node]))
             .collect();
+        // Values are numbers, too, so "n1 lacks 21" alone would seem to name one.
+        if let Some(first) = named.first_mut() {
+            first.push_str(" of them");
+        }
         let more = match gaps.nodes.len().saturating_sub(NODES_NAMED) {
             0 => String::new(),
             more => format!(" and {more} more nodes lack some"),
