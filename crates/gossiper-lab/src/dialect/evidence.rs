@@ -34,17 +34,25 @@ struct Known {
     is_shown: bool,
 }
 
+/// The pushes of one peer to a node.
+#[derive(Clone, Copy, Debug, Default)]
+struct Link {
+    /// The `msg_id` of the last push.
+    last_push: Option<i64>,
+    /// The number of acknowledgements that the node has sent.
+    acks: u64,
+}
+
 /// The evidence about a node since its last start.
 #[derive(Debug)]
 struct Node<V> {
     known: BTreeMap<V, Known>,
-    /// The number of its acknowledgements, by receiver.
-    acks: BTreeMap<usize, u64>,
+    links: BTreeMap<usize, Link>,
 }
 
 impl<V> Default for Node<V> {
     fn default() -> Self {
-        Self { known: BTreeMap::new(), acks: BTreeMap::new() }
+        Self { known: BTreeMap::new(), links: BTreeMap::new() }
     }
 }
 
@@ -78,13 +86,18 @@ impl<V: Clone + Ord> Evidence<V> {
         values: &[V],
     ) {
         let (from, to) = link;
-        match role {
-            Role::Push => self.on_shown(from, values),
-            Role::Reply if !words::says(fields, &words::GOSSIP) => {
-                *self.0[from].acks.entry(to).or_default() += 1;
-            }
-            _ => {}
+        if role == Role::Push {
+            return self.on_shown(from, values);
         }
+        // `gossip_ok` may answer gossip, and `received` may mean anything, unless they name the push.
+        let link = self.0[from].links.entry(to).or_default();
+        let mut others = fields.as_object().into_iter().flatten().filter(|(it, _)| *it != "msg_id");
+        let names_push = link.last_push.is_some_and(|id| others.any(|(_, it)| *it == id));
+        link.acks += u64::from(match role {
+            Role::Reply => names_push || !words::says(fields, &words::GOSSIP),
+            Role::Other => names_push,
+            _ => false,
+        });
     }
 
     /// A node has got a message of a peer, or a client's broadcast if there is no `peer`.
@@ -92,12 +105,17 @@ impl<V: Clone + Ord> Evidence<V> {
         &mut self,
         at: Duration,
         (peer, to): (Option<usize>, usize),
-        role: Role,
+        (role, msg_id): (Role, Option<i64>),
         values: &[V],
     ) {
         let node = &mut self.0[to];
-        let offer =
-            peer.map(|peer| Offer { peer, at, acks: node.acks.get(&peer).copied().unwrap_or(0) });
+        let offer = peer.map(|peer| {
+            let link = node.links.entry(peer).or_default();
+            if role == Role::Push {
+                link.last_push = msg_id;
+            }
+            Offer { peer, at, acks: link.acks }
+        });
         for value in values {
             let known = node.known.entry(value.clone()).or_default();
             if !known.is_shown || matches!(role, Role::Client | Role::Push) {
@@ -131,7 +149,7 @@ impl<V: Clone + Ord> Evidence<V> {
         (node, peer): (usize, usize),
         values: &[V],
     ) -> bool {
-        let acks = self.0[node].acks.get(&peer).copied().unwrap_or(0);
+        let acks = self.0[node].links.get(&peer).map_or(0, |link| link.acks);
         let is_open = |it: &Offer| it.peer == peer && (it.acks == acks || now < it.at + TIMEOUT);
         values.iter().all(|value| self.offers(node, value).any(is_open))
     }
@@ -149,25 +167,31 @@ mod tests {
 
     #[test]
     fn an_offer_stays_open_until_it_is_acknowledged_and_has_timed_out() {
-        let mut evidence = Evidence::new(3);
-        evidence.on_delivered(Duration::ZERO, (Some(0), 1), Role::Push, &[42]);
-        evidence.on_sent((1, 0), Role::Reply, &json!({"type": "gossip_ok"}), &[]);
-        assert!(evidence.may_acknowledge(TIMEOUT * 9, (1, 0), &[42]));
-        assert!(!evidence.may_acknowledge(Duration::ZERO, (1, 2), &[42]));
-        evidence.on_sent((1, 0), Role::Reply, &json!({"type": "broadcast_ok"}), &[]);
-        assert!(evidence.may_acknowledge(TIMEOUT / 2, (1, 0), &[42]));
-        assert!(!evidence.may_acknowledge(TIMEOUT, (1, 0), &[42]));
-        assert!(evidence.came_from(1, 0, &[42]));
+        for (role, answer, is_ack) in [
+            (Role::Reply, json!({"type": "broadcast_ok"}), true),
+            (Role::Reply, json!({"type": "gossip_ok", "in_reply_to": 7}), true),
+            (Role::Reply, json!({"type": "gossip_ok", "in_reply_to": 8}), false),
+            (Role::Other, json!({"type": "received", "for": 7}), true),
+            (Role::Other, json!({"type": "heartbeat", "msg_id": 7}), false),
+        ] {
+            let mut evidence = Evidence::new(3);
+            evidence.on_delivered(Duration::ZERO, (Some(0), 1), (Role::Push, Some(7)), &[42]);
+            evidence.on_sent((1, 0), role, &answer, &[]);
+            assert!(evidence.may_acknowledge(TIMEOUT / 2, (1, 0), &[42]));
+            assert!(!evidence.may_acknowledge(TIMEOUT / 2, (1, 2), &[42]));
+            assert_eq!(evidence.may_acknowledge(TIMEOUT, (1, 0), &[42]), !is_ack, "{answer}");
+            assert!(evidence.came_from(1, 0, &[42]));
+        }
     }
 
     #[test]
     fn gossip_offers_a_value_only_until_the_node_has_shown_it() {
         let mut evidence = Evidence::new(3);
-        evidence.on_delivered(Duration::ZERO, (Some(0), 1), Role::Gossip, &[42]);
+        evidence.on_delivered(Duration::ZERO, (Some(0), 1), (Role::Gossip, None), &[42]);
         evidence.on_shown(1, &[42]);
-        evidence.on_delivered(Duration::ZERO, (Some(2), 1), Role::Gossip, &[42]);
+        evidence.on_delivered(Duration::ZERO, (Some(2), 1), (Role::Gossip, None), &[42]);
         assert_eq!((evidence.copies(1, &42), evidence.came_from(1, 2, &[42])), (Some(1), false));
-        evidence.on_delivered(Duration::ZERO, (Some(2), 1), Role::Push, &[42]);
+        evidence.on_delivered(Duration::ZERO, (Some(2), 1), (Role::Push, None), &[42]);
         assert_eq!((evidence.copies(1, &42), evidence.came_from(1, 2, &[42])), (Some(2), true));
         evidence.forget(1);
         assert_eq!(evidence.copies(1, &42), None);

@@ -324,7 +324,13 @@ impl Observer {
             let new = message.carried.iter().filter(|it| self.evidence.copies(to, it).is_none());
             node.unpassed.extend(new.cloned());
         }
-        self.evidence.on_delivered(self.now, (message.from, to), message.role, &message.carried);
+        let msg_id = message.form.msg_id.as_ref().and_then(|it| it.parse().ok());
+        self.evidence.on_delivered(
+            self.now,
+            (message.from, to),
+            (message.role, msg_id),
+            &message.carried,
+        );
         if let Some(push) = message.from.zip(message.form.answers.clone()) {
             node.pushes.remove(&push);
         }

@@ -63,7 +63,7 @@ fn every_choice_that_a_task_leaves_passes() {
             bypass_overdue()"#;
     let to_everyone =
         ("in behind(neighbor, {name, neighbor}):", "in set(tree) - {name, neighbor}:");
-    let variants: [(&str, Changes<'_>); 18] = [
+    let variants: [(&str, Changes<'_>); 19] = [
         // A peer gets `broadcast_ok` and `broadcast_ack`, and awaits only the second.
         (
             "failure",
@@ -131,6 +131,24 @@ fn every_choice_that_a_task_leaves_passes() {
                 ),
                 ("send(node, push)", r#"send(node, {**push, "type": "rescue"})"#),
                 (r#"== "broadcast":"#, r#"in ("broadcast", "rescue"):"#),
+            ],
+        ),
+        // The same, and only the number in a field of its own marks the acknowledgement.
+        (
+            "failure",
+            &[
+                (
+                    to_everyone.0,
+                    "in sorted(set(tree) - {name, neighbor}, key=lambda it: it not in tree[name]):",
+                ),
+                ("send(node, push)", r#"send(node, {**push, "type": "rescue"})"#),
+                (r#"== "broadcast":"#, r#"in ("broadcast", "rescue"):"#),
+                (
+                    r#"reply(message, type="broadcast_ack" if src in tree else "broadcast_ok")"#,
+                    r#"send(src, {"type": "got", "for": body.get("msg_id")}) if src in tree else reply(message)"#,
+                ),
+                (r#"in ("broadcast_ack", "broadcast_ok"):"#, r#"== "got":"#),
+                (r#"body["in_reply_to"]"#, r#"body["for"]"#),
             ],
         ),
         ("hybrid", &[("K = 2", "K = 1"), ("INTERVAL = 1.0", "INTERVAL = 0.02")]),

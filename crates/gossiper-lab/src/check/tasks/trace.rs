@@ -283,7 +283,8 @@ impl Trace {
             return;
         }
         let link = (message.from.node().map(place), place(to));
-        self.evidence.on_delivered(self.now.at, link, message.role, &message.values);
+        let msg_id = message.fields["msg_id"].as_i64();
+        self.evidence.on_delivered(self.now.at, link, (message.role, msg_id), &message.values);
         for &value in message.values.iter() {
             let known = log.values.entry(value).or_default();
             if known.listed.is_none() && known.pushes.is_empty() {

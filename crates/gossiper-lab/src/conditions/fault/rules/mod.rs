@@ -25,7 +25,7 @@ pub enum Rule {
     Ring(Vec<Vec<bool>>),
     /// No message passes between a side and the rest in one direction.
     OneWay(Direction, Vec<bool>),
-    /// No message passes from the first node to the second. A missing end stands for any node.
+    /// No message passes from the first node to the second. A missing end stands for any other node.
     Block(Option<usize>, Option<usize>),
     /// Every matching message is lost.
     Lose(Lose),
@@ -112,7 +112,9 @@ impl Rule {
             Self::OneWay(Direction::In, side) => side[to] && !side[from],
             Self::OneWay(Direction::Out, side) => side[from] && !side[to],
             Self::Block(sender, receiver) => {
-                sender.is_none_or(|it| it == from) && receiver.is_none_or(|it| it == to)
+                from != to
+                    && sender.is_none_or(|it| it == from)
+                    && receiver.is_none_or(|it| it == to)
             }
             _ => false,
         }
