@@ -131,7 +131,7 @@ fn watch_resumes_and_can_do_without_renewals() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_0_5_0; .ci/run builds it"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn watch_gets_everything_from_released_nodes() {
     assert!(watch_without_renewals(&daemon_of(LATEST)).iter().all(|&count| count > 0));
 }

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::skip::find_program;
 use crate::support::TOKEN;
+use crate::upgrade::{LATEST, daemon_of};
 
 /// An agent that is unhealthy while a file says `sick`, or while the file `NAME.down` exists.
 fn staged(cluster: &Cluster, node: &Node, name: &str, flags: &[&str]) -> Agent {
@@ -355,13 +356,12 @@ fn an_agent_with_files_outlasts_a_missing_and_a_refused_token() {
 }
 
 #[test]
-#[ignore = "needs GOSSIPERD_0_5_0; .ci/run builds it"]
+#[ignore = "needs the latest release; .ci/run builds it"]
 fn released_stages_and_these_wait_for_each_other_and_take_turns_in_their_folders() {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
-    let mut programs =
-        [std::env::var("GOSSIPERD_0_5_0").expect("that release's gossiperd"), GOSSIPERD.into()];
+    let mut programs = [daemon_of(LATEST), GOSSIPERD.into()];
     for round in 0..3 {
         let agents = [(0, "c", &CANARY[..]), (1, "f", &FLEET)].map(|(at, name, flags)| {
             let health = format!("--health=! grep -qs sick {name}/*");
