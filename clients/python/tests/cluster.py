@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from http.server import BaseHTTPRequestHandler, HTTPServer
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -138,7 +138,9 @@ class Cluster(ExitStack):
     def fake(self, answer: Callable[[BaseHTTPRequestHandler], object]) -> str:
         """Returns the URL of a server that calls `answer`, and then closes the connection."""
         methods = {f"do_{method}": answer for method in ("GET", "POST", "PUT", "DELETE")}
-        server = HTTPServer(("127.0.0.1", 0), type("Handler", (BaseHTTPRequestHandler,), methods))
+        handler = type("Handler", (BaseHTTPRequestHandler,), methods)
+        # A client that is closed while it connects may send nothing, and would block a lone thread.
+        server = ThreadingHTTPServer(("127.0.0.1", 0), handler)
         threading.Thread(target=server.serve_forever, args=[0.02]).start()
         self.enter_context(server)
         self.callback(server.shutdown)
