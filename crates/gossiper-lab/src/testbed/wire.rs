@@ -25,8 +25,8 @@ struct Memory<M> {
 ///
 /// A message begins with [`Self::begin`]. The owner records that event, and learns from it what the
 /// message means. Then it lets the wire [carry](Self::carry) the message, or [bypasses](Self::bypass)
-/// the network. All further events come from [`Self::advance`] or [`Self::take_events`]. The wire has no clock, and the owner
-/// writes a delivered message to its node.
+/// the network. All further events come from [`Self::advance`] or [`Self::take_events`]. The wire
+/// has no clock, and the owner writes a delivered message to its node.
 #[derive(Debug)]
 pub(crate) struct Wire<M> {
     network: Network<M>,
