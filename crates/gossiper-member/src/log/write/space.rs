@@ -103,7 +103,7 @@ impl Writer {
             Reading { used: store.used_bytes(), free, segment: store.file_bytes().into() };
         let noted = store.note(SHARE).and_then(|note| Share::decode(note));
         let first = if is_in_doubt { Share::in_doubt(reading) } else { Share::new(reading) };
-        let share = self.volume.share.get_or_insert(noted.unwrap_or(first));
+        let share = self.volume.share.get_or_insert(noted.map_or(first, |it| it.resumed(reading)));
         share.measure(reading);
         if noted.is_none_or(|noted| noted.differs_from(share, reading.segment)) {
             store.set_note(SHARE, share.encode());
@@ -220,19 +220,21 @@ impl Writer {
             return Gone::default();
         }
         let evicted_before = self.volume.evicted_bytes;
-        while let Some(store) = &self.store
-            && store.can_shrink()
-            && (self.volume.evicted_bytes == evicted_before || store.surplus(true).is_none())
+        // Compaction has just failed to make room. So a surplus segment only gives hope after something was evicted.
+        let must_evict = |it: &Self| {
+            it.store.as_ref().is_some_and(|store| {
+                store.can_shrink()
+                    && (it.volume.evicted_bytes == evicted_before || store.surplus(true).is_none())
+            })
+        };
+        while must_evict(self)
             && self.volume.evicted_bytes < evicted_max
             && let bytes @ 1.. = self.log.bytes()
         {
             evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
             self.volume.evicted_bytes += bytes - self.log.bytes();
         }
-        while self.store.as_ref().is_some_and(|it| it.can_shrink() && it.surplus(true).is_none())
-            && self.log.bytes() == 0
-            && self.show_unwritten().is_some()
-        {
+        while must_evict(self) && self.log.bytes() == 0 && self.show_unwritten().is_some() {
             self.volume.evicted_bytes += self.log.bytes();
             evicted.extend(self.shrink(0));
         }

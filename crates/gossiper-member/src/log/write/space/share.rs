@@ -58,6 +58,12 @@ impl Share {
         Self { largest: [share.saturating_add(reading.step() + 1), share], ..Self::new(reading) }
     }
 
+    /// For a note from before a start. A crash may have lost later notes, and nobody knows how much space the log had while it
+    /// grew after this one. So that growth counts as one segment at most, which can't make the share forget its past.
+    pub(super) fn resumed(self, reading: Reading) -> Self {
+        Self { used: self.used.max(reading.used.saturating_sub(reading.segment)), ..self }
+    }
+
     /// Whether other files have filled the volume. If a write fails although the volume has room, the log has reached a
     /// quota, which the free space doesn't show.
     pub(super) fn is_taken(&self, reading: Reading) -> bool {
@@ -124,6 +130,20 @@ mod tests {
         let mut share = Share::new(reading(100, 5_000));
         share.measure(reading(100, 4_000));
         assert!(!share.is_taken(reading(100, 4_000)) && share.is_taken(reading(100, 0)));
+    }
+
+    #[test]
+    fn growth_that_a_crash_has_kept_out_of_the_note_does_not_blame_the_log() {
+        for grown in 0..10 {
+            let (noted, full) = (Share::new(reading(100, 5_000)), reading(100 + grown, 0));
+            let mut share = noted.resumed(full);
+            share.measure(full);
+            assert!(share.is_taken(full), "{grown} segments");
+            // These segments are all that the volume had left.
+            let mut share = Share::new(reading(100, grown)).resumed(full);
+            share.measure(full);
+            assert!(!share.is_taken(full), "{grown} segments");
+        }
     }
 
     #[test]
