@@ -59,9 +59,10 @@ impl Share {
     }
 
     /// For a note from before a start. A crash may have lost later notes, and nobody knows how much space the log had while it
-    /// grew after this one. So that growth counts as one segment at most, which can't make the share forget its past.
+    /// grew after this one. So growth of more than a segment doesn't count, because it would make the share forget its past.
     pub(super) fn resumed(self, reading: Reading) -> Self {
-        Self { used: self.used.max(reading.used.saturating_sub(reading.segment)), ..self }
+        let is_stale = reading.used > self.used.saturating_add(reading.step());
+        Self { used: if is_stale { reading.used } else { self.used }, ..self }
     }
 
     /// Whether other files have filled the volume. If a write fails although the volume has room, the log has reached a
@@ -139,6 +140,11 @@ mod tests {
             let mut share = noted.resumed(full);
             share.measure(full);
             assert!(share.is_taken(full), "{grown} segments");
+            // A start deletes the spare segment, and the first write makes a new one.
+            let (started, again) = (reading(102 + grown, 1), reading(103 + grown, 0));
+            let mut share = noted.resumed(started);
+            [started, again].into_iter().for_each(|it| share.measure(it));
+            assert!(share.is_taken(again), "{grown} segments");
             // These segments are all that the volume had left.
             let mut share = Share::new(reading(100, grown)).resumed(full);
             share.measure(full);
