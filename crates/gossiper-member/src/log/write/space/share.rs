@@ -58,7 +58,7 @@ impl Share {
         Self { largest: [share.saturating_add(reading.step() + 1), share], ..Self::new(reading) }
     }
 
-    /// For a note from before a start. A crash may have lost later notes, and nobody knows how much space the log had while it
+    /// For a note from before a start. A crash may have lost later notes, and the node doesn't know how much space the log had while it
     /// grew after this one. So growth of more than a segment doesn't count, because it would make the share forget its past.
     pub(super) fn resumed(self, reading: Reading) -> Self {
         let is_stale = reading.used > self.used.saturating_add(reading.step());
