@@ -57,6 +57,8 @@ impl<V> Default for Node<V> {
 }
 
 /// The evidence about all nodes of a cluster, which are given by index. `V` is the caller's type for a value.
+///
+/// A node keeps one offer for each value and peer, the latest. That offer is unacknowledged while its `acks` equals the link's.
 #[derive(Debug)]
 pub(crate) struct Evidence<V>(Vec<Node<V>>);
 

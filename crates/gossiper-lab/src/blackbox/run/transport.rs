@@ -83,7 +83,7 @@ impl Run {
         let mut events = std::mem::take(&mut self.events);
         self.wire.advance(self.now, &mut events);
         for event in events.drain(..) {
-            // The run's files need no changes, because `faults.jsonl` has the plan that causes them.
+            // The run saves no events about nodes and faults, because replaying `faults.jsonl` repeats them.
             let Event::Message(event) = event else { continue };
             self.record(&event);
             let MessageEvent { at, transition, envelope } = event;

@@ -26,6 +26,7 @@ pub enum Rule {
     /// No message passes between a side and the rest in one direction.
     OneWay(Direction, Vec<bool>),
     /// No message passes from the first node to the second. A missing end stands for any other node.
+    /// Unlike [`Rule::Lose`], it cuts the link, so it also stops the messages that are in flight.
     Block(Option<usize>, Option<usize>),
     /// Every matching message is lost.
     Lose(Lose),
