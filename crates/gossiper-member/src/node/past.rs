@@ -161,9 +161,13 @@ impl Past {
 
 /// The time in nanoseconds, but higher than the `last` incarnation. A random part keeps a restored
 /// backup from repeating one, even if the clock is the same at each start.
+///
+/// A restored backup has only the clock to get above the incarnations that it has forgotten. So the random part is at
+/// most a millisecond, unless the clock was set back.
 pub(crate) fn next_incarnation(last: u64, now: SystemTime, random: u64) -> u64 {
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().min(1 << 63) as u64;
-    if now > last { now + (random >> 44) } else { last.wrapping_add(1 + (random >> 34)) }
+    let is_set_back = last.saturating_sub(now) > 1 << 30;
+    now.max(last).wrapping_add(1 + (random >> if is_set_back { 34 } else { 44 }))
 }
 
 /// Returns the node's number. Under another name, it gets another one, because the folder may be a
@@ -250,6 +254,13 @@ mod tests {
         assert_eq!(Vec::from_iter(in_log.map(|stored| Some(stored?.id))), expected);
         assert_eq!([0, 1, 2].map(|place| core.rumor_id(place)), expected);
         assert!(writer.tick(now()).expired.is_empty(), "the core must forget none");
+    }
+
+    #[test]
+    fn streams_that_begin_at_once_stay_below_a_backup_that_starts_a_moment_later() {
+        let now = now().time;
+        let last = (0..10).fold(0, |last, _| next_incarnation(last, now, u64::MAX));
+        assert!(next_incarnation(0, now + Duration::from_millis(20), 0) > last);
     }
 
     #[test]
