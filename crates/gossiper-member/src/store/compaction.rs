@@ -126,10 +126,22 @@ impl Store {
     /// How many bytes of entries and their index certainly fit without a new file. All notes may be written
     /// before them, and a spare file also begins with those.
     fn room_for_moves(&self) -> u32 {
-        let notes = self.notes_len() + NOTES_GROW;
+        let notes = self.room_for_notes();
         let rest = self.active.as_ref().map_or(0, Active::rest);
         let spare = self.spare.front().map_or(0, |spare| spare.1.saturating_sub(notes));
         rest.max(spare).saturating_sub(notes)
+    }
+
+    /// Deleting any file takes this much room, because all notes may have changed.
+    fn room_for_notes(&self) -> u32 {
+        self.notes_len().saturating_add(NOTES_GROW)
+    }
+
+    /// Whether the active segment takes these entries and a new list of files.
+    fn takes_all(&self, entries: &[Whole]) -> bool {
+        let sizes = entries.iter().map(|(_, it, _)| u64::from(it.size() + it.index_size()));
+        let list = self.note(FILES).map_or(0, Bytes::len) as u64 + u64::from(NOTES_GROW);
+        self.active.as_ref().is_some_and(|it| sizes.sum::<u64>() + list <= it.rest().into())
     }
 
     /// How many [steps](Self::move_some) keep pace with so many new entries and their bytes. A segment that is
@@ -157,7 +169,7 @@ impl Store {
         let Some((entries, rest)) = self.read_needed(file, bytes, is_needed, moved)? else {
             return self.sync().map(|()| true);
         };
-        let moves = self.copy(entries, Self::sync)?;
+        let moves = self.copy(entries, self.room_for_notes(), Self::sync)?;
         for (old, new) in moves {
             self.forget(old);
             moved(old, Some(new));
@@ -189,7 +201,9 @@ impl Store {
             return self.sync();
         };
         self.listing = None;
-        for (old, new) in self.copy(entries, |store| store.unlist(file, sealed))? {
+        // A move that can't run out of room ends with the deletion that the last room is kept for.
+        let kept = if self.takes_all(&entries) { 0 } else { self.room_for_notes() };
+        for (old, new) in self.copy(entries, kept, |store| store.unlist(file, sealed))? {
             moved(old, Some(new));
         }
         let [first, end] = [0, u32::MAX].map(|start| Location { file, start, len: 0 });
@@ -237,17 +251,17 @@ impl Store {
     }
 
     /// Copies entries to the active segment, where `sync` makes them last. Returns their old and their new
-    /// locations. After an error, the copies don't count.
+    /// locations. After an error, the copies don't count. Without a spare file, they leave `kept` bytes of the segment.
     fn copy(
         &mut self,
         entries: Vec<Whole>,
+        kept: u32,
         sync: impl FnOnce(&mut Self) -> io::Result<()>,
     ) -> io::Result<Vec<(Location, Location)>> {
-        let (mut moves, notes) = (Vec::new(), self.notes_len().saturating_add(NOTES_GROW));
+        let mut moves = Vec::new();
         let staged = entries.into_iter().try_for_each(|(location, shape, mut body)| {
             let head = body.split_to(shape.head.into());
-            // Deleting any file takes room for the notes. Without a spare file, this may be the last room.
-            let rest = if self.spare.is_empty() { notes } else { 0 };
+            let rest = if self.spare.is_empty() { kept } else { 0 };
             let shape = self.make_room_leaving(rest, shape.kind, &head, &body)?;
             moves.push((location, self.stage(shape, &head, &body)));
             Ok(())

@@ -381,6 +381,39 @@ fn a_refused_entry_leaves_room_to_delete() {
 }
 
 #[test]
+fn the_last_room_takes_the_last_entries_of_a_file() {
+    let disk = Faulty::new(1, 6 * FILE_BYTES as usize);
+    let (mut store, mut locations) = open(&disk, 1);
+    store.set_note("large", vec![1; 20_000].into());
+    for id in 1_u64.. {
+        let Ok(location) = store.append(KIND, &id.to_le_bytes(), &vec![7; 1_000].into()) else {
+            break;
+        };
+        store.sync().unwrap();
+        locations.insert(id, location);
+    }
+    disk.fill();
+    // Housekeeping leaves less room than all notes would take.
+    for value in 0_u8.. {
+        if store.active.as_ref().unwrap().rest() < 10_000 {
+            break;
+        }
+        store.set_note("held", vec![value; 3_000].into());
+        store.sync().unwrap();
+    }
+    let file = locations[&1].file;
+    for (id, location) in locations.clone().split_off(&4) {
+        if location.file == file {
+            store.forget(location);
+            locations.remove(&id);
+        }
+    }
+    assert!(compact(&mut store, &mut locations).unwrap());
+    assert!(locations.values().all(|location| location.file != file));
+    append(&mut store, 0).unwrap();
+}
+
+#[test]
 fn a_full_volume_has_room_for_a_start() {
     let disk = Faulty::new(1, 10_000_000);
     let (mut store, _) = open(&disk, 1);

@@ -113,6 +113,7 @@ impl Writer {
     fn write_staged(&mut self, must_sync: bool) -> io::Result<()> {
         self.write(must_sync)?;
         while !self.staged.is_empty() {
+            self.measure_growth();
             self.write(must_sync)?;
         }
         Ok(())

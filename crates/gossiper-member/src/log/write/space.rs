@@ -86,6 +86,12 @@ impl Writer {
             return;
         }
         self.volume.was_taken = [false; 2];
+        self.measure_growth();
+    }
+
+    /// Measures the share if the store has allocated a segment. A single measurement after several segments couldn't
+    /// tell whether the log or another program has grown last.
+    pub(super) fn measure_growth(&mut self) {
         if self.store.as_ref().is_some_and(|it| it.next_file() != self.volume.measured_at) {
             self.measure_share();
         }
