@@ -530,6 +530,11 @@ impl Process {
         }
     }
 
+    /// Whether a reading of a publisher's clock may be on its way from or to this node.
+    pub(crate) fn may_carry_reading(&self) -> bool {
+        self.sockets.wires.values().any(|wire| wire.may_carry_reading())
+    }
+
     fn flush(&mut self, traffic: &mut Traffic) {
         let mut unreadable = Vec::new();
         for (&id, wire) in &mut self.sockets.wires {

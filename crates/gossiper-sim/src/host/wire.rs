@@ -65,6 +65,8 @@ pub(super) struct Wire {
     sent: VecDeque<(Segment, Instant)>,
     unsent: VecDeque<Segment>,
     next: u64,
+    /// The segments from this one on have no reading of a publisher's clock.
+    readings_end: u64,
     window: usize,
     window_max: usize,
     expected: u64,
@@ -92,6 +94,7 @@ impl Wire {
             sent: VecDeque::new(),
             unsent: VecDeque::new(),
             next: 1,
+            readings_end: 0,
             window: WINDOW.0.min(window_max),
             window_max,
             expected: 1,
@@ -121,6 +124,14 @@ impl Wire {
     /// Whether the other end has been silent for too long.
     pub(super) fn is_dead(&self, now: Instant) -> bool {
         now - self.heard_at >= IDLE_TIMEOUT
+    }
+
+    /// Whether a reading of a publisher's clock may be on its way.
+    pub(super) fn may_carry_reading(&self) -> bool {
+        let oldest = self.sent.front().map(|it| &it.0).or(self.unsent.front());
+        oldest.is_some_and(|segment| segment.number < self.readings_end)
+            || self.queue.iter().any(|packet| matches!(packet, Packet::Source(_)))
+            || self.arrived.iter().any(|bytes| !bytes.is_empty())
     }
 
     pub(super) fn next_wakeup(&self) -> Instant {
@@ -222,13 +233,14 @@ impl Wire {
         traffic: &mut Traffic,
         complete: &mut impl FnMut(&mut Packet, &mut Encoder, &mut Vec<u8>),
     ) {
-        let (mut out, mut ends) = (Vec::new(), vec![0]);
+        let (mut out, mut ends, mut has_reading) = (Vec::new(), vec![0], false);
         while self.encoder.len(&out) < WINDOW.1
             && let Some(mut packet) = self.queue.pop_front()
         {
             self.queue_bytes -= packet.held_bytes();
             complete(&mut packet, &mut self.encoder, &mut out);
             let start = self.encoder.len(&out);
+            has_reading |= Some(&start) > ends.last() || matches!(packet, Packet::Source(_));
             if self.encoder.encode(&packet, &mut out) {
                 // The encoder leaves out huge messages that the stream has carried before.
                 traffic.message_bytes +=
@@ -246,6 +258,9 @@ impl Wire {
             let bytes = all.slice(whole(start)..whole(start + size));
             self.unsent.push_back(Segment { number: self.next, size, bytes, acked: 0 });
             self.next += 1;
+        }
+        if has_reading {
+            self.readings_end = self.next;
         }
     }
 }

@@ -102,8 +102,9 @@ pub(super) struct Folder {
     removed: BTreeMap<usize, u64>,
     /// When each of them first went.
     first_removed: BTreeMap<usize, u64>,
-    /// Messages that it may have stored and removed within a single write.
+    /// Messages that it may have stored and removed within a single write, and when it last evicted such a message.
     unseen: BTreeSet<usize>,
+    unseen_at: u64,
     /// Messages that the next start may or may not find.
     unsynced: BTreeSet<usize>,
     /// Messages that the node was allowed to give up, or to stop waiting for.

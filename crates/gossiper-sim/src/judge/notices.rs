@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Effect, Guarantee, Judge};
-use crate::scenario::Keep;
+use crate::scenario::{Keep, What};
 
 impl Judge<'_> {
     /// The messages that a notice at a machine stands for, in one topic or in all: those that are gone.
@@ -12,6 +12,10 @@ impl Judge<'_> {
     /// it. A bookmark can't say whether such a message was read.
     pub(super) fn excused_by_notice(&self, machine: usize, topic: Option<usize>) -> Vec<usize> {
         let folder = &self.nodes[machine].folder;
+        // On a full volume, one write can store a message and apply retention to it, so that no subscriber sees it.
+        let mut incidents = self.scenario.incidents.iter().filter(|it| it.at_ms <= self.now);
+        let was_full = self.nodes[machine].full_until > 0
+            || incidents.any(|it| it.machine == machine && it.what == What::FullDisk);
         let is_gone = |&number: &usize| {
             let message = &self.published[number];
             // A start can bring back a message that was removed for lack of room.
@@ -19,7 +23,7 @@ impl Judge<'_> {
                 folder.removed.contains_key(&number) || folder.unseen.contains(&number);
             let is_missed = message.is_removed()
                 || folder.overtaken.contains(&number)
-                || self.nodes[machine].full_until > 0 && self.expiry(machine, number).is_some();
+                || was_full && self.expiry(machine, number).is_some();
             was_removed
                 || message.is_covered
                 || message.is_forgotten

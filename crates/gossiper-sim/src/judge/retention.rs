@@ -214,7 +214,7 @@ impl Judge<'_> {
         if self.now < node.full_until || has_total && self.now < node.faulty_until {
             self.on_open_gap(machine);
             let folder = &mut self.nodes[machine].folder;
-            folder.has_gap = true;
+            (folder.has_gap, folder.unseen_at) = (true, self.now);
             folder
                 .overtaken
                 .extend((0..self.published.len()).filter(|it| !folder.kept.contains_key(it)));

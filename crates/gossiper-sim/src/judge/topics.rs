@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossiper_core::RumorId;
 
-use super::{Guarantee, Judge, OVERHEAD};
+use super::{Guarantee, Judge, OVERHEAD, PATIENCE_MS};
 use crate::acts::Does;
 use crate::scenario::Kind;
 
@@ -94,7 +94,12 @@ impl Judge<'_> {
         let size = |number: usize| self.published[number].bytes + OVERHEAD;
         let folder = &self.nodes[machine].folder;
         let new = folder.kept.iter().filter(|it| *it.1 == self.now).map(|it| *it.0);
-        let arriving: u64 = new.chain(self.missing(machine)).map(size).sum();
+        // An eviction that the judge hasn't seen may have spared messages that are held back, or on their way.
+        let is_recent = self.now <= folder.unseen_at + PATIENCE_MS;
+        let unseen = folder.unseen.iter().copied().filter(|it| {
+            is_recent && !folder.kept.contains_key(it) && !folder.removed.contains_key(it)
+        });
+        let arriving: u64 = new.chain(self.missing(machine)).chain(unseen).map(size).sum();
         let budget =
             SEGMENTS_MAX * self.scenario.segment_bytes() as u64 + arriving + self.act_bytes();
         let bytes = evicted.iter().map(|&number| self.published[number].bytes).sum();

@@ -156,7 +156,11 @@ impl Run<'_> {
                     && self.scenario.incidents.iter().all(is_over)
                     && self.worst_fill(place).is_some_and(|it| it.1 == Filled::Readable)
             }
-            What::Skip(_) => !self.judge.is_busy(),
+            // No network delivers a packet after hours, and such a reading would make messages seem that much younger.
+            What::Skip(_) => {
+                let mut machines = (0..self.sites.len()).filter_map(|it| self.world.player(it));
+                !self.judge.is_busy() && !machines.any(|it| it.process.may_carry_reading())
+            }
             What::Split | What::CutLink(_) | What::NarrowLink(..) | What::Loss(_) => true,
             _ if !site.is_member => false,
             What::Leave => self.sites.iter().filter(|site| site.is_member).count() > 1,
