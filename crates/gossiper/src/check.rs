@@ -34,7 +34,7 @@ const PUBLISHED: (&str, &str) = ("The course's cases", cases!("seed.json"));
 const COURSE: (&str, &str) = ("The course's tasks", cases!("course.json"));
 const ANY_NODE: (&str, &str) = ("Every broadcast node", cases!("any-node.json"));
 /// Where runs that break a rule are saved, beside the results of `gossiper test`.
-const FAILURES: &str = "store/check";
+const FAILURES: [&str; 2] = ["store", "check"];
 /// The file in which a check leaves its results for `gossiper grade`.
 pub(crate) const RESULTS: &str = "results.json";
 
@@ -257,6 +257,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         scope.samples_only =
             args.search.samples || wants_published(args, &program) && args.task.is_none();
         let progress = Progress::start();
+        let folder = args.grade_into.clone().unwrap_or_else(|| PathBuf::from_iter(FAILURES));
         let search = Search {
             seed: args.search.seed,
             seeds: args.search.seeds,
@@ -266,7 +267,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             timing: args.search.clock.timing(),
             published: Some(&published.cases),
             rerun: None,
-            folder: Some(args.grade_into.as_deref().unwrap_or(Path::new(FAILURES))),
+            folder: Some(&folder),
             progress: &|text| progress.set(text),
         };
         let results = check::search_tasks(&files, &program, &options, scope, search, out);

@@ -115,9 +115,11 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
     // A path may contain spaces, so what names a file isn't split.
     let command = match fs::exists(text) {
         Ok(true) => vec![text.to_owned()],
-        _ => os::split_program(text)
-            .filter(|words| !words.is_empty())
-            .ok_or_else(|| format!("{text:?} names no program: is a quote left open?"))?,
+        _ => os::split_program(text).filter(|words| !words.is_empty()).ok_or_else(|| {
+            format!(
+                "{text:?} names no program: is a quote left open? Put a path with spaces in double quotes"
+            )
+        })?,
     };
     startable(command)
 }

@@ -130,7 +130,8 @@ fn parse(line: &[u8]) -> Result<Json, String> {
 
 /// Shortens a line for reports.
 pub(super) fn cut(line: &str) -> String {
-    text::cut(line, LINE_CHARS_MAX)
+    // On Windows, lines end with CRLF, which only a comparison of bytes counts as a difference.
+    text::cut(line.strip_suffix('\r').unwrap_or(line), LINE_CHARS_MAX)
 }
 
 fn shown(differences: &[Difference]) -> Vec<String> {

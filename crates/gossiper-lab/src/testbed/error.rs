@@ -35,7 +35,12 @@ impl fmt::Display for HostError {
         match self {
             Self::Start { program, error } => {
                 write!(f, "cannot start the node program {program}: {error}")?;
+                if let Some((saved, meant)) = as_text_file(program) {
+                    return write!(f, ". Its editor has saved it as {saved}. Rename it to {meant}");
+                }
                 match error.kind() {
+                    // The error of a flawed script has its own advice.
+                    io::ErrorKind::Other => Ok(()),
                     io::ErrorKind::NotFound if !Path::new(program).exists() => {
                         f.write_str(". Check the path, and whether the program is built")
                     }
@@ -54,6 +59,15 @@ impl fmt::Display for HostError {
             Self::System { what, error } => write!(f, "cannot {what}: {error}"),
         }
     }
+}
+
+/// If the program's file has a name such as `main.py.txt`, returns that name and `main.py`. Notepad adds this
+/// extension, and Explorer hides it.
+fn as_text_file(program: &str) -> Option<(String, &str)> {
+    let meant = program.strip_suffix(".txt").unwrap_or(program);
+    let (saved, file) = (format!("{meant}.txt"), Path::new(meant));
+    let is_misnamed = file.extension().is_some() && !file.exists() && Path::new(&saved).is_file();
+    is_misnamed.then_some((saved, meant))
 }
 
 impl std::error::Error for HostError {

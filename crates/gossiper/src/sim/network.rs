@@ -8,6 +8,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use gossiper_lab::testbed::os;
 use gossiper_sim::{
     Breach, Counts, Effect, Faults, Guarantee, Hunt, Scenario, hunt_with, play_traced, shrink,
 };
@@ -172,7 +173,7 @@ fn failure(
         text,
         "\nThe first was shrunk in {plays} plays\n  {breach}\n  gossiper sim --swarm --network \
          --replay {}",
-        path.display()
+        os::quote(&path.display().to_string())
     );
     text
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use gossiper_lab::swarm::{
     self, Breach, Case, Hunt, Outcome, Scenario, Seen, Shrunk, Tally, core_node,
 };
+use gossiper_lab::testbed::os;
 use gossiper_lab::text::counted;
 use indicatif::ProgressBar;
 
@@ -181,7 +182,7 @@ fn failure(first: u64, hunt: &Hunt, failed: &Scenario, shrunk: &Shrunk, path: &P
         shrunk.plays,
         outline(&shrunk.scenario),
         shrunk.breach,
-        path.display()
+        os::quote(&path.display().to_string())
     );
     text
 }

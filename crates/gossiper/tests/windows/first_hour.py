@@ -114,6 +114,7 @@ class FirstHour(unittest.TestCase):
         report = run(f'gossiper check "{main}" --task fanout --fail-fast {PATIENT}', 1)
         self.assertIn("FAIL  fanout: A new value goes to K different peers", report)
         self.assertIn("in virtual time", report)
+        self.assertNotIn("\\r\n", report)
         again = re.search("Run it again: (.*)", report)[1]
         self.assertIn("FAIL", run(again, 1))
         save(main, example("fanout.py"))
@@ -185,6 +186,16 @@ class FirstHour(unittest.TestCase):
     def test_a_file_that_windows_cannot_start_gets_advice(self) -> None:
         save("node.txt", example("node.py"))
         self.assertIn("name the interpreter too", run(f"gossiper test node.txt {SHORT}", 255))
+        save("notepad.py.txt", example("node.py"))
+        self.assertIn("Rename it to notepad.py", run(f"gossiper test notepad.py {SHORT}", 255))
+        Path("wide.py").write_text(example("node.py"), encoding="utf-16")
+        refusal = run(f"gossiper test wide.py {SHORT}", 255)
+        self.assertIn("it is saved as UTF-16", refusal)
+        self.assertNotIn("interpreter", refusal)
+
+    def test_a_saved_session_replays_with_the_printed_command(self) -> None:
+        story = run("gossiper play --nodes 2", stdin=b'n1 broadcast 7\r\nsave "my run.play"\r\n')
+        self.assertIn("broadcast", run(re.search("Replay it with: (.*)", story)[1]))
 
     def test_no_process_outlives_a_script(self) -> None:
         command = "gossiper play stubborn.py --nodes 2 --real-time"

@@ -89,6 +89,7 @@ fn a_program_that_cannot_be_started_says_what_to_do() {
     let nameless = scratch.file("nameless", "no program\n");
     let windows = scratch.file("windows", "#!/usr/bin/env python3\r\n");
     let marked = scratch.file("marked", "\u{feff}#!/usr/bin/env python3\n");
+    let renamed = scratch.file("main.py.txt", "print()\n");
     for script in [&nameless, &windows, &marked] {
         fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
     }
@@ -97,6 +98,8 @@ fn a_program_that_cannot_be_started_says_what_to_do() {
         ("surely-not-in-the-path", "Check the path, and whether the program is built"),
         (&plain, "Is it executable? Try: chmod +x"),
         (&nameless, "A script needs a first line such as #!/usr/bin/env python3"),
+        (&renamed, "main.py.txt. Rename it to "),
+        (renamed.strip_suffix(".txt").unwrap(), "main.py.txt. Rename it to "),
         (&marked, "it starts with a byte order mark"),
         (&windows, "it has Windows line endings. Convert them with: sed -i 's/\\r$//' "),
     ] {

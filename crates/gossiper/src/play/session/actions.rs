@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use gossiper_lab::dialect::notation;
 use gossiper_lab::recording::{Event, Faults, Recording};
+use gossiper_lab::testbed::os;
 use gossiper_lab::text;
 
 use super::events::{HELD_SHOWN_MAX, Told, indented};
@@ -333,6 +334,7 @@ impl Session<'_> {
         let recording = Shared::lock(&self.shared).recording();
         recording.save(path).map_err(|error| format!("cannot write {shown}: {error}"))?;
         let program = if self.args.is_own() { "" } else { " PROGRAM" };
-        Ok(format!("saved. Replay it with: gossiper play{program} < {shown}"))
+        let file = os::quote(&shown.to_string());
+        Ok(format!("saved. Replay it with: gossiper play{program} < {file}"))
     }
 }

@@ -41,7 +41,9 @@ pub(crate) fn start_advice(program: &str, error: &io::Error) -> Option<String> {
         io::ErrorKind::NotFound => {
             "The file exists, but the interpreter that its first line names does not".into()
         }
-        io::ErrorKind::PermissionDenied => format!("Is it executable? Try: chmod +x {program}"),
+        io::ErrorKind::PermissionDenied => {
+            format!("Is it executable? Try: chmod +x {}", super::quote(program))
+        }
         _ if Errno::from_io_error(error) == Some(Errno::NOEXEC) => {
             "A script needs a first line such as #!/usr/bin/env python3".into()
         }

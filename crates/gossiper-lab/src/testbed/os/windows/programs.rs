@@ -48,8 +48,8 @@ fn has_version(program: &Path) -> bool {
 pub(crate) fn start_advice(program: &str, error: &io::Error) -> Option<String> {
     let file = Path::new(program);
     let is_script = file.is_file() && !is_executable(file);
-    let advice =
-        format!("Windows ignores a #! line, so name the interpreter too: \"python {program}\"");
+    let command = super::quote(&super::join_program(&["python".into(), program.into()]));
+    let advice = format!("Windows ignores a #! line, so name the interpreter too: {command}");
     (is_script || error.raw_os_error() == Some(ERROR_BAD_EXE_FORMAT)).then_some(advice)
 }
 
