@@ -94,10 +94,11 @@ impl Node {
             }
             Input::Wakeup => self.wake_up(),
         }
+        self.resume_values();
+        self.search.on_values(&mut self.cx, self.values.awaited_since());
         for rumors in self.search.take_skipped() {
             self.catch_ups.on_skipped(&rumors);
         }
-        self.resume_values();
         self.catch_ups.resume(&mut self.cx, self.recall.is_fetching() || self.search.may_report());
     }
 
@@ -111,6 +112,9 @@ impl Node {
     }
 
     fn send_frame(&mut self, to: NodeId, frame: Frame) {
+        if !frame.forgotten.is_empty() {
+            self.values.update_offer(&mut self.cx, to);
+        }
         let has_evicted = self.search.has_evicted(&self.cx);
         self.frames.send(&mut self.cx, to, frame, has_evicted);
     }
@@ -338,6 +342,10 @@ impl Node {
         }
         if !forgotten.is_empty() {
             self.recall.on_forgotten(&mut self.cx, from, &forgotten);
+            if forgotten.iter().any(|rumors| self.cx.core.missing(rumors).is_some()) {
+                self.values.on_forgotten(&self.cx, from);
+                self.search.on_values(&mut self.cx, self.values.awaited_since());
+            }
             self.search.on_forgotten(&mut self.cx, from, &forgotten);
         }
     }

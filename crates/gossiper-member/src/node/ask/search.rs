@@ -14,6 +14,8 @@
 //! the total limit has removed have *expired*, and are taken to have expired everywhere. In each case,
 //! subscribers get a notice. The answers [attribute](Attribution) it to the topics concerned.
 //!
+//! A round doesn't end before the node has [the values](crate::node::values) of the peers that have named its messages.
+//!
 //! In a large cluster, the node asks its peers first. It then floods the question, and other members answer
 //! only if they have some. There, some member is always absent, so the wait for them has an end.
 
@@ -61,6 +63,8 @@ pub(in crate::node) struct Search {
     /// The messages that no reachable member has, until the node [takes](Self::take_skipped) them.
     skipped: Vec<StreamDigest>,
     hearsay: Hearsay,
+    /// The node still lacks the values of a peer that has named forgotten messages at this time.
+    awaits_values_since: Option<Instant>,
 }
 
 /// The wait for absent members in a large cluster.
@@ -78,7 +82,8 @@ struct Round {
     rumors: Vec<StreamDigest>,
     /// The question also names [these messages](missing_before), but the round doesn't give them up.
     earlier: Vec<StreamDigest>,
-    /// Since when the node has been able to read answers.
+    began: Instant,
+    /// Since when the node has been able to read answers, and hasn't waited for values.
     since: Instant,
     /// When the node last looked at it. That happens at each tick, unless the node is frozen.
     resumed: Instant,
@@ -161,6 +166,14 @@ impl Search {
         }
     }
 
+    /// Says from which time on the node still lacks values of peers that have named forgotten messages.
+    pub(in crate::node) fn on_values(&mut self, cx: &mut Context, awaited_since: Option<Instant>) {
+        let earlier = mem::replace(&mut self.awaits_values_since, awaited_since);
+        if earlier.is_some() && earlier != awaited_since && self.round.is_some() {
+            self.resume(cx);
+        }
+    }
+
     /// A member has answered.
     pub(in crate::node) fn on_answer(&mut self, cx: &mut Context, from: NodeId, answer: &Searched) {
         for &(stream, previous) in &answer.predecessors {
@@ -200,11 +213,13 @@ impl Search {
         self.hearsay.resume(cx);
         while let Some(mut round) = self.round.take().or_else(|| self.begin_round(cx)) {
             let was_frozen = cx.now.at - mem::replace(&mut round.resumed, cx.now.at) >= STALL;
-            if was_frozen || !cx.backlog.takes_packets(cx.now.at) {
+            let awaits_values = self.awaits_values_since.is_some_and(|at| at <= round.began);
+            if was_frozen || awaits_values || !cx.backlog.takes_packets(cx.now.at) {
                 round.since = cx.now.at;
             }
             round.ask_peers(cx);
-            let Some(verdict) = self.judge(cx, &mut round) else {
+            let verdict = if awaits_values { None } else { self.judge(cx, &mut round) };
+            let Some(verdict) = verdict else {
                 self.round = Some(round);
                 return;
             };
@@ -228,6 +243,7 @@ impl Search {
             query: cx.next_query(),
             earlier: missing_before(cx, &rumors),
             rumors,
+            began: cx.now.at,
             since: cx.now.at,
             resumed: cx.now.at,
             stage: Stage::Peers,

@@ -1,7 +1,7 @@
 //! Values before history: keeps the node's keys current, and knows whether they are.
 //!
 //! The history arrives in each publisher's order, so the newest value of a key can be gigabytes away. This
-//! part fetches such values on the side, as *previews*, and leaves the history as it is. There are five rules:
+//! part fetches such values on the side, as *previews*, and leaves the history as it is. There are six rules:
 //!
 //! 1. **Peers offer their coverage:** the ids of the messages that their keys reflect. They do so on each
 //!    connection, and when it grows. A node that doesn't cover an offer is behind ([`offers`]).
@@ -11,11 +11,15 @@
 //!    state at one moment, so it has each publisher's changes up to some point, or their replacements.
 //! 4. **A node that is behind asks for no history.** So the old values come after the new ones, and lose.
 //! 5. **The own zone comes first,** for values and for history, as long as it has them ([`locality`]).
+//! 6. **A node gives up on messages only when it has the values of the peer that has forgotten them.** A lost message
+//!    may be a replaced change, and its publisher's later changes must not take effect before its replacement
+//!    ([`baselines`]).
 //!
 //! Previews are offered like all other changes, so a value spreads even if its original never arrives.
 //! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
 //! all this.
 
+mod baselines;
 mod fetch;
 mod history;
 mod locality;
@@ -29,6 +33,7 @@ use std::{cmp, mem};
 
 use gossiper_core::{Frame, NodeId, StreamDigest};
 
+use self::baselines::Baselines;
 use self::fetch::{Fetched, Fetcher};
 use self::history::History;
 use self::locality::Locality;
@@ -83,6 +88,7 @@ impl Delay {
 pub(super) struct Values {
     standing: Standing,
     offers: Offers,
+    baselines: Baselines,
     server: Server,
     history: History,
     locality: Locality,
@@ -112,6 +118,7 @@ impl Values {
         Self {
             standing: Standing::new(past.is_new, others + 1, cx.now.at),
             offers: Offers::default(),
+            baselines: Baselines::default(),
             server: Server::new(cx),
             history: History::default(),
             locality: Locality::default(),
@@ -221,12 +228,36 @@ impl Values {
         if cx.peers.is_near(cx.me, from) {
             self.locality.on_progress(cx.now.at);
         }
+        self.follow(cx, from);
+    }
+
+    fn follow(&mut self, cx: &Context, from: NodeId) {
         if self.offers.has_answered(from) {
             self.following = Some((from, cx.now.at + FOLLOWS_FOR));
             if self.fetcher.is_none() {
                 self.wake(cx);
             }
         }
+    }
+
+    /// Rule 6: call this before a frame tells a peer that messages are forgotten.
+    pub(super) fn update_offer(&mut self, cx: &mut Context, peer: NodeId) {
+        if self.offers.is_outdated_at(cx, peer) {
+            self.offers.tell(cx, peer, self.offer(None));
+        }
+    }
+
+    /// Rule 6: a peer has forgotten messages that this node lacks. The node fetches that peer's values at once.
+    pub(super) fn on_forgotten(&mut self, cx: &Context, from: NodeId) {
+        if self.baselines.add(cx, &self.offers, from, self.batches_committed) {
+            self.follow(cx, from);
+            self.wake(cx);
+        }
+    }
+
+    /// Rule 6: the node has the values of all peers that have named forgotten messages before this time.
+    pub(super) fn awaited_since(&self) -> Option<Instant> {
+        self.baselines.oldest()
     }
 
     pub(super) fn on_packet(
@@ -263,8 +294,11 @@ impl Values {
         let Some(fetcher) = fetcher else { return };
         let fetched = fetcher.on_part(cx, admission, part);
         self.batches_committed += u64::from(fetched == Fetched::Committed);
-        if fetched != Fetched::More && self.offers.on_fetched(from, cx.now.at) {
-            self.batches_awaited = self.batches_committed;
+        if fetched != Fetched::More {
+            self.baselines.on_fetched(from, self.batches_committed);
+            if self.offers.on_fetched(from, cx.now.at) {
+                self.batches_awaited = self.batches_committed;
+            }
         }
         self.wake(cx);
     }
@@ -321,6 +355,7 @@ impl Values {
             self.compare_again(cx);
         }
         self.offers.settle(cx);
+        self.baselines.settle(cx, &self.offers);
         let listed = self.status().members.max(cx.peers.len() + 1);
         self.locality.settle(cx, &self.offers, self.offers.comparison(now).members <= listed);
         let is_storing = cx.log.batches_shown() < self.batches_awaited;
@@ -341,6 +376,10 @@ impl Values {
         comparison.is_open |= is_amid_events || !self.history.is_complete();
         self.standing.update(cx, comparison);
         self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
+        if comparison.is_behind && !self.delay.applies(now) {
+            // The history no longer waits for the values, so its gaps mustn't either.
+            self.baselines = Baselines::default();
+        }
         if self.delay.applies(now) && !self.withheld.is_empty() {
             // Whatever waits for the history must not take this pause for its end.
             cx.batch.tasks.push(Task::Wait);
@@ -353,6 +392,7 @@ impl Values {
         }
 
         let waits = is_storing
+            || self.baselines.oldest().is_some()
             || is_amid_events
             || !self.history.is_complete()
             || awaits_own_zone

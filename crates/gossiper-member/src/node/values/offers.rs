@@ -89,6 +89,11 @@ impl Offers {
         streams
     }
 
+    /// Whether the node's coverage has grown since its last offer to a peer.
+    pub(super) fn is_outdated_at(&self, cx: &Context, peer: NodeId) -> bool {
+        self.told.get(&peer).is_some_and(|&told| told < cx.log.coverage_revision())
+    }
+
     /// Repeats open queries, and tells the peers whose last offer is the most outdated.
     pub(super) fn tick(&mut self, cx: &mut Context, offer: &Offer) {
         for (&peer, knowledge) in &self.peers {
@@ -149,6 +154,15 @@ impl Offers {
     pub(super) fn ahead(&self, now: Instant) -> impl Iterator<Item = NodeId> {
         let is_due = move |told: &Told| told.leads.first().is_some_and(|lead| lead.due <= now);
         self.answers().filter(move |(_, told)| is_due(told)).map(|(peer, _)| peer)
+    }
+
+    /// The coverage in a peer's last offer, which is empty once that offer is settled. `None` while the node awaits an offer.
+    pub(super) fn newest_lead(&self, peer: NodeId) -> Option<&[StreamDigest]> {
+        match self.peers.get(&peer) {
+            Some(Knowledge::Told(told)) => Some(told.leads.last().map_or(&[], |it| &it.coverage)),
+            Some(Knowledge::Asked(_)) => None,
+            Some(Knowledge::Unavailable) | None => Some(&[]),
+        }
     }
 
     /// Whether the node awaits a peer's answer.
