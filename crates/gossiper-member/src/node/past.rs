@@ -10,7 +10,7 @@ use super::predecessors::LAST_SHORT_LIVED;
 use crate::cluster::links::Links;
 use crate::cluster::members::{self, Absences, Cluster, Fingerprint, Identity, Member};
 use crate::log::Log;
-use crate::log::write::Writer;
+use crate::log::write::{MISSED_KEYS, Writer};
 use crate::model::time::{Clock, LogTime};
 
 /// The note with the number of the node's last stream.
@@ -18,8 +18,6 @@ pub(crate) const INCARNATION: &str = "incarnation";
 /// The notes in the log with the node's number, and the name that it belongs to.
 const NUMBER: &str = "number";
 const NAME: &str = "name";
-/// The note with the time at which the node last missed messages, whose idempotency keys it must fetch.
-pub(crate) const MISSED_KEYS: &str = "missed keys";
 /// The note with the member list.
 pub(crate) const MEMBERS: &str = "members";
 /// Nodes of all versions must use the same scale.

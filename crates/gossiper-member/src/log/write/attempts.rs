@@ -20,6 +20,17 @@ use crate::store::{self, Location, Store};
 pub(super) const BLOCK: u8 = 20;
 /// The most memory that keys take. That is an hour of 4,500 writes a second.
 const BYTES_MAX: u64 = 1 << 30;
+/// The note with the time at which the node last missed idempotency keys, or couldn't store them. A node that starts within
+/// an hour of that time fetches the keys from its peers.
+pub(crate) const MISSED_KEYS: &str = "missed keys";
+/// That time is rounded up to this, so that the note rarely changes.
+const NOTED_EVERY_MS: i64 = 60_000;
+
+/// The value of the note [`MISSED_KEYS`].
+pub(crate) fn missed_keys_note(time: LogTime) -> Bytes {
+    let rounded = (time.0 / NOTED_EVERY_MS + 1) * NOTED_EVERY_MS;
+    Bytes::copy_from_slice(&rounded.to_le_bytes())
+}
 
 /// Reads the stored blocks at a start, and frees those that are no longer needed.
 pub(super) fn load(store: &mut Store, blocks: Vec<Location>, now: LogTime) -> io::Result<Attempts> {
@@ -89,6 +100,15 @@ impl Writer {
             }
         }
         appended.and(synced).map(|()| stored).inspect_err(|_| attempts.has_unstored = true)
+    }
+
+    /// A segment is about to be deleted, although a full volume has no room for its keys. A restart would lose those keys.
+    pub(super) fn note_unstored_attempts(&mut self) {
+        let has_unstored = !self.log.lock().attempts.seal().is_empty();
+        if has_unstored {
+            let now = self.log.sources().log_time();
+            self.set_note(MISSED_KEYS, missed_keys_note(now));
+        }
     }
 
     /// Stores the keys that are only in memory. After a failure, the next call tries again.

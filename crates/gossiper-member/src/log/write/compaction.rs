@@ -38,8 +38,11 @@ impl Writer {
             return Ok(true);
         }
         let blocks_max = if is_step { BLOCKS_PER_STEP } else { usize::MAX };
-        if is_synced && unless_full(self.store_attempts(blocks_max))? == Some(Stored::Some) {
-            return Ok(true);
+        let stored = if is_synced { unless_full(self.store_attempts(blocks_max))? } else { None };
+        match stored {
+            Some(Stored::Some) => return Ok(true),
+            Some(Stored::All) => {}
+            None => self.note_unstored_attempts(),
         }
         self.write_notes();
         self.follow_moves(file, |store, file, is_needed, moved| {

@@ -32,6 +32,7 @@ pub mod reorder;
 mod repair;
 mod space;
 
+pub(crate) use attempts::{MISSED_KEYS, missed_keys_note};
 use missed::Outlook;
 
 /// The only one that writes to a log. It stages entries, until [`commit`](Self::commit) writes them together.

@@ -7,23 +7,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use gossiper_core::{NodeId, StreamDigest};
 
 use crate::format::attempts::{Aged, Rest};
 use crate::format::meaning::HOUR_MS;
 use crate::format::packet::Packet;
+use crate::log::write::{MISSED_KEYS, missed_keys_note};
 use crate::model::ranges::{Ranges, StreamId};
 use crate::model::time::LogTime;
 use crate::node::context::Context;
-use crate::node::past::MISSED_KEYS;
 use crate::node::peers::Peer;
 
 /// After this time, a peer is asked for a part again. After so many times, the next peer is asked.
 const REPEATS_AFTER: Duration = Duration::from_secs(5);
 const TRIES_MAX: u32 = 4;
-/// The note with the time of the last miss is rounded up to this, so that it rarely changes.
-const NOTED_EVERY_MS: i64 = 60_000;
 /// Beyond this many ranges in a stream, a query also covers the messages between them.
 const RANGES_MAX: usize = 1_024;
 
@@ -96,8 +93,7 @@ impl Recall {
         }
         if is_new {
             (self.missed_at, self.teller) = (cx.clock.at(cx.now.at), Some(from));
-            let noted = (self.missed_at.0 / NOTED_EVERY_MS + 1) * NOTED_EVERY_MS;
-            cx.batch.notes.push((MISSED_KEYS, Bytes::copy_from_slice(&noted.to_le_bytes())));
+            cx.batch.notes.push((MISSED_KEYS, missed_keys_note(self.missed_at)));
             self.resume(cx);
         }
     }
