@@ -27,8 +27,28 @@ const DELAY_MIN: Duration = Duration::from_millis(100);
 const UNNAMED_WITHIN_MS: i64 = 1_000;
 /// How often the node looks for missing predecessors while history arrives, or while it fetches them.
 const POLL: Duration = Duration::from_millis(10);
-/// How many messages it asks for at a time. Each takes a place in the peer's queue.
+/// How many messages it asks for at first, and at most. Each takes a place in the peer's queue, in front of the history.
+const FETCHED_FIRST: usize = 16;
 const FETCHED_MAX: usize = 256;
+/// The longest wait before it repeats a request.
+const PATIENCE_MAX: Duration = Duration::from_secs(8);
+
+/// The last request for the predecessors of one publisher.
+///
+/// The requests grow only while each one's predecessors lead right to the next one. On a narrow link, an answer can take many
+/// seconds. So a repeated request names a single message, and the wait for the next repetition doubles.
+#[derive(Clone, Copy)]
+struct Request {
+    /// The peer, and when its connection began.
+    peer: NodeId,
+    connected: Instant,
+    count: usize,
+    lowest: RumorId,
+    /// The predecessor that is missing, and since when.
+    awaited: RumorId,
+    since: Instant,
+    patience: Duration,
+}
 
 /// See the [module](self).
 pub(super) struct Predecessors {
@@ -38,8 +58,8 @@ pub(super) struct Predecessors {
     has_published: bool,
     /// The peer that history last came from.
     source: Option<NodeId>,
-    /// For each publisher, the lowest id of the open request, and when that went out.
-    asked: BTreeMap<NodeId, (RumorId, Instant)>,
+    /// By publisher.
+    asked: BTreeMap<NodeId, Request>,
     due: Option<Instant>,
 }
 
@@ -117,17 +137,35 @@ impl Predecessors {
     /// Asks for each missing predecessor, and for the messages before it, which are likely to be its predecessors.
     pub(super) fn fetch(&mut self, cx: &mut Context) {
         let (now, mut awaited) = (cx.now.at, cx.log.awaited_predecessors());
-        self.asked.retain(|_, (_, at)| now - *at < TICK);
         awaited.truncate(FETCHED_MAX);
-        let each = FETCHED_MAX / awaited.len().max(1);
+        let count_max = FETCHED_MAX / awaited.len().max(1);
+        self.asked.retain(|&origin, request| {
+            cx.peers.get(request.peer).is_some_and(|peer| peer.since == request.connected)
+                && awaited.iter().any(|&it| it.origin == origin && it <= request.awaited)
+        });
         for last in awaited {
-            let can_answer =
-                |&peer: &NodeId| cx.peers.get(peer).is_some_and(|it| it.answers_queries());
-            let is_asked = self.asked.get(&last.origin).is_some_and(|&(lowest, _)| lowest <= last);
-            let peer = self.source.into_iter().chain([last.origin]).find(can_answer);
-            let Some(peer) = peer.filter(|_| !is_asked) else { continue };
-            let (RumorId { origin, incarnation, sequence }, each) = (last, each as u64);
-            let lowest = sequence.saturating_sub(each) + 1;
+            let (count, patience) = match self.asked.get_mut(&last.origin) {
+                None => (FETCHED_FIRST, TICK),
+                Some(&mut Request { count, lowest, patience, .. }) if last < lowest => {
+                    let is_near = last.sequence.abs_diff(lowest.sequence) <= count as u64;
+                    (if is_near { 4 * count } else { FETCHED_FIRST }, patience)
+                }
+                Some(request) if last < request.awaited => {
+                    (request.awaited, request.since) = (last, now);
+                    continue;
+                }
+                Some(request) if now - request.since < request.patience => continue,
+                Some(request) => (1, PATIENCE_MAX.min(2 * request.patience)),
+            };
+            let able =
+                |peer| Some((peer, cx.peers.get(peer).filter(|it| it.answers_queries())?.since));
+            let Some((peer, connected)) =
+                self.source.into_iter().chain([last.origin]).find_map(able)
+            else {
+                continue;
+            };
+            let (RumorId { origin, incarnation, sequence }, count) = (last, count.min(count_max));
+            let lowest = sequence.saturating_sub(count as u64) + 1;
             let only = |sequence| StreamDigest {
                 origin,
                 incarnation,
@@ -138,7 +176,10 @@ impl Predecessors {
                 (lowest..=sequence).rev().filter_map(|it| cx.core.missing(&only(it))),
             );
             if !missing.is_empty() {
-                self.asked.insert(origin, (RumorId { sequence: lowest, ..last }, now));
+                let lowest = RumorId { sequence: lowest, ..last };
+                let request =
+                    Request { peer, connected, count, lowest, awaited: last, since: now, patience };
+                self.asked.insert(origin, request);
                 cx.send(peer, Packet::Repeat(missing));
             }
         }
