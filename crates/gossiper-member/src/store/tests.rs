@@ -409,8 +409,8 @@ fn the_last_room_takes_the_last_entries_of_a_file() {
         }
     }
     assert!(compact(&mut store, &mut locations).unwrap());
-    assert!(locations.values().all(|location| location.file != file));
-    append(&mut store, 0).unwrap();
+    assert!(!store.sealed.contains_key(&file));
+    assert!(locations.values().all(|location| read(&*store.disk, *location).is_ok()));
 }
 
 #[test]
