@@ -15,7 +15,7 @@ pub enum Effect {
     RepeatedEnd,
     /// A node can't leave a healed cluster in which limits have removed messages.
     RefusedLeave,
-    /// A restart would move the end of a TTL by more than three seconds, or drop a notice about short-lived messages.
+    /// A restart would move the end of a TTL by more than three seconds, or change a notice about short-lived messages.
     Redated,
     /// A cost exceeds its budget, but by less than the factor that fails a seed.
     OverBudget,

@@ -26,12 +26,12 @@ impl Judge<'_> {
         let node = &self.nodes[machine];
         let is_idle = node.stored_at.max(node.stalled_until()) + LIMITS_APPLY_MS < self.now;
         for ((name, number, before), (_, _, after)) in before.topics.iter().zip(&after.topics) {
-            let drops_notice = self.is_stable(machine, *number, is_idle)
-                && before.history.truncated.is_some()
-                && after.history.truncated.is_none();
-            self.count(Guarantee::Unchanged, Effect::Redated, !drops_notice && !moves_an_end(before, after), || {
-format!("if machine {machine} restarts, a TTL in {name} ends at another time, or a notice vanishes")
-});
+            let changes_notice = self.is_stable(machine, *number, is_idle)
+                && before.history.truncated.is_some() != after.history.truncated.is_some();
+            let is_same = !changes_notice && !moves_an_end(before, after);
+            self.count(Guarantee::Unchanged, Effect::Redated, is_same, || {
+                format!("a restart of machine {machine} changes a TTL or a notice in {name}")
+            });
         }
         let mut topics = before.topics.iter().zip(&after.topics);
         let in_topics = topics.find_map(|((name, number, before), (_, _, after))| {
@@ -88,7 +88,8 @@ format!("if machine {machine} restarts, a TTL in {name} ends at another time, or
         self.has_requests() && self.tolerance_ms(0) > DRIFT_MAX_MS
     }
 
-    /// A start forgets a short-lived message whose life has ended, and so the notice of its loss.
+    /// A start forgets a short-lived message whose life has ended, and so the notice of its loss. But if compaction has
+    /// stored that notice, a start brings the notice back after the running node has forgotten it.
     fn has_chat(&self, topic: usize) -> bool {
         let is_chat = |act: &Acted| matches!(act.does, Does::Chat(it, _) if it == topic);
         self.acts.iter().any(is_chat)
@@ -147,7 +148,8 @@ format!("if machine {machine} restarts, a TTL in {name} ends at another time, or
             return Some(format!("the history of a key changes from {before:?} to {after:?}"));
         }
         let may_forget = |topic| {
-            self.has_chat(topic) && (after.history.truncated.is_none() || self.was_removed(topic))
+            let may_be_lost = self.was_removed(topic) || self.may_have_cut_chat(topic);
+            self.has_chat(topic) && (after.history.truncated.is_none() || may_be_lost)
         };
         let has_other_notice =
             before.history.truncated.is_some() != after.history.truncated.is_some();
