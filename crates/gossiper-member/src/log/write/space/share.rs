@@ -77,7 +77,7 @@ impl Share {
     }
 
     pub(super) fn measure(&mut self, reading: Reading) {
-        let (Reading { used, free, segment }, share) = (reading, reading.share());
+        let (Reading { used, segment, .. }, share) = (reading, reading.share());
         self.largest = self.largest.map(|largest| largest.max(share));
         // The store makes do with a shorter file on a nearly full volume.
         let steps = used.saturating_sub(self.used) / (segment - segment / 8).max(1);
@@ -86,9 +86,9 @@ impl Share {
         if steps > 0 {
             self.largest = [share, if steps > 1 { share } else { self.largest[0] }];
             self.used = used;
-        } else if free > ROOMY_SEGMENTS * segment + if is_contested { used / 2 } else { 0 } {
-            // Eviction and a restart free fewer segments, and compaction during an incident frees less than a third of
-            // the log. Regaining such space is no growth.
+        } else if reading.has_room() && !is_contested {
+            // Eviction and a restart free fewer segments. Regaining those is no growth, and neither is regaining the
+            // space that the log frees during an incident.
             self.used = self.used.min(used);
         }
     }
@@ -150,6 +150,13 @@ mod tests {
             share.measure(full);
             assert!(!share.is_taken(full), "{grown} segments");
         }
+    }
+
+    #[test]
+    fn a_log_that_shrinks_and_grows_again_during_an_incident_is_not_to_blame() {
+        let mut share = Share::new(reading(100, 10));
+        [100, 10].into_iter().chain(11..=100).for_each(|it| share.measure(reading(it, 100 - it)));
+        assert!(share.is_taken(reading(100, 0)));
     }
 
     #[test]
