@@ -300,6 +300,10 @@ impl Process {
         self.submit();
         self.storage.finish(self.now);
         self.on_written();
+        // The last write can bring the node's first values, and its next start then serves reads at once.
+        if self.status.is_some_and(|it| it.is_new) && !self.node.status().is_new {
+            self.reports.push(Report::Status { status: self.node.status(), joins: self.joins });
+        }
         if leaves && !self.setup.breaks(Guarantee::Listed) {
             self.links.leave(self.now.at);
             // The real node waits until its peers have everything.
