@@ -69,9 +69,14 @@ fn upto(id: RumorId) -> RangeInclusive<RumorId> {
 
 impl Overtaking {
     /// A message is hidden. Beyond the limit on memory, the tails get it when it becomes visible.
+    ///
+    /// That also holds for a message below one that the tails have passed. A restored publisher begins a stream without the
+    /// messages that it has forgotten, so that stream doesn't say whether their predecessors have arrived.
     pub(super) fn wait(&mut self, id: RumorId, record: Record, published: LogTime) {
-        let is_skipped = self.publishers.get(&id.origin).is_some_and(|it| Some(id) <= it.skipped);
-        if is_skipped || self.waiting_bytes > QUEUED_BYTES_MAX || self.waiting.contains_key(&id) {
+        let is_passed = self.publishers.get(&id.origin).is_some_and(|it| {
+            Some(id) <= it.skipped.max(it.ahead).max(it.shown.map(|(shown, _)| shown))
+        });
+        if is_passed || self.waiting_bytes > QUEUED_BYTES_MAX || self.waiting.contains_key(&id) {
             return;
         }
         let named = record.predecessor(id);
@@ -104,7 +109,8 @@ impl Overtaking {
     }
 
     fn forget_upto(&mut self, id: RumorId) {
-        while let Some(&first) = self.gone.range(upto(id)).next() {
+        // A stream that its publisher has forgotten can become visible after a later one.
+        while let Some(&first) = self.gone.range(RumorId { sequence: 0, ..id }..=id).next() {
             self.gone.remove(&first);
         }
         while let Some((&first, _)) = self.waiting.range(upto(id)).next() {
