@@ -209,7 +209,7 @@ fn a_node_that_exits_at_once_ends_the_run_whatever_it_leaves_behind() {
         "setsid yes '{' & setsid yes log >&2 & sleep 0.1;",
     ] {
         let scratch = Scratch::new();
-        // After the floods have begun, the shell could wait for its turn at a full pipe until `init` times out.
+        // Once the floods have started, the shell could wait for its turn at a full pipe until `init` times out.
         let script = format!("echo 'no, not today' >&2; {behind} exit 3");
         let results = finish(play(&script, "", &scratch, main_phase));
         assert!(results.is_crash, "{behind}");
