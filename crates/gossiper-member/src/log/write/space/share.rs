@@ -60,7 +60,13 @@ impl Share {
 
     /// For a note from before a start. A crash may have lost later notes, and the node doesn't know how much space the log had while it
     /// grew after this one. So growth of more than a segment doesn't count, because it would make the share forget its past.
+    ///
+    /// A start also gives back the log's spare segments, and the rest of its active one. If other files have filled the
+    /// volume, the free space may consist of just those, so using it is no growth either.
     pub(super) fn resumed(self, reading: Reading) -> Self {
+        if self.is_taken(reading) {
+            return Self { used: self.used.max(reading.share()), ..self };
+        }
         let is_stale = reading.used > self.used.saturating_add(reading.step());
         Self { used: if is_stale { reading.used } else { self.used }, ..self }
     }
@@ -140,11 +146,12 @@ mod tests {
             let mut share = noted.resumed(full);
             share.measure(full);
             assert!(share.is_taken(full), "{grown} segments");
-            // A start deletes the spare segment, and the first write makes a new one.
-            let (started, again) = (reading(102 + grown, 1), reading(103 + grown, 0));
-            let mut share = noted.resumed(started);
-            [started, again].into_iter().for_each(|it| share.measure(it));
-            assert!(share.is_taken(again), "{grown} segments");
+            // A start frees up to three segments, which the next writes take again.
+            for freed in 1..=3 {
+                let mut share = noted.resumed(reading(100 + grown, freed));
+                (0..=freed).for_each(|it| share.measure(reading(100 + grown + it, freed - it)));
+                assert!(share.is_taken(reading(100 + grown + freed, 0)), "{grown}, {freed}");
+            }
             // These segments are all that the volume had left.
             let mut share = Share::new(reading(100, grown)).resumed(full);
             share.measure(full);
