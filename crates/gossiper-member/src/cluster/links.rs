@@ -117,6 +117,8 @@ pub struct Links {
     outputs: Vec<Output>,
     /// The state that [`events`](Self::events) has reported: all members, and when their connections began.
     told: BTreeMap<NodeId, Option<(usize, Instant)>>,
+    /// The members from before the start, until the first events. The node knows those without an event.
+    untold: BTreeSet<NodeId>,
     told_shape: Shape,
     told_zones: ToldZones,
     random: Random,
@@ -145,10 +147,12 @@ impl Links {
             compare_after: COMPARE_MIN,
             outputs: Vec::new(),
             told: BTreeMap::new(),
+            untold: BTreeSet::new(),
             told_shape: Shape::Mesh,
             told_zones: ToldZones::default(),
             random: Random(seed),
         };
+        links.untold = links.members.others().map(|member| member.number).collect();
         links.reshape(now);
         links.dial_members(now);
         links

@@ -83,6 +83,11 @@ impl Links {
             events.push(Event::Shape(shape));
         }
         self.told_zones.update(&self.members, &mut events);
+        let mut gone = mem::take(&mut self.untold);
+        if !gone.is_empty() {
+            self.members.others().for_each(|member| _ = gone.remove(&member.number));
+            events.extend(gone.into_iter().map(Event::Left));
+        }
         for (&number, was_up) in &self.told {
             let is_up = now.get(&number);
             if was_up.is_some() && is_up != Some(was_up) {

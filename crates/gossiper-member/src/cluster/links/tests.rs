@@ -266,6 +266,18 @@ fn a_successor_replaces_a_connected_member_at_once() {
 }
 
 #[test]
+fn the_first_events_name_a_stored_member_that_was_replaced_since_the_start() {
+    let now = Instant::now();
+    let mut node = Links::new(member("n0", 0), 1, vec![member("n1", 1), member("n2", 2)], 0, now);
+    node.members.learn_first_hand(member("n1", 7), now);
+    let left = |node: &mut Links| {
+        Vec::from_iter(node.events().into_iter().filter(|it| matches!(it, Event::Left(_))))
+    };
+    assert!(matches!(left(&mut node)[..], [Event::Left(NodeId(1))]));
+    assert!(left(&mut node).is_empty());
+}
+
+#[test]
 fn nobody_dials_a_member_that_has_left() {
     let mut cluster = Cluster::new();
     let (a, b) = (cluster.start("a", 1, 1, &[]), cluster.start("b", 2, 1, &["a"]));
