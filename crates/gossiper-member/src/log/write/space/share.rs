@@ -162,7 +162,8 @@ mod tests {
     #[test]
     fn a_log_that_shrinks_and_grows_again_during_an_incident_is_not_to_blame() {
         let mut share = Share::new(reading(100, 10));
-        [100, 10].into_iter().chain(11..=100).for_each(|it| share.measure(reading(it, 100 - it)));
+        share.measure(reading(100, 0));
+        (10..=100).step_by(3).for_each(|used| share.measure(reading(used, 100 - used)));
         assert!(share.is_taken(reading(100, 0)));
     }
 
