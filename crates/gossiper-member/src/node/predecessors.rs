@@ -35,8 +35,8 @@ const PATIENCE_MAX: Duration = Duration::from_secs(8);
 
 /// The last request for the predecessors of one publisher.
 ///
-/// The requests grow only while each one's predecessors lead right to the next one. On a narrow link, an answer can take many
-/// seconds. So a repeated request names a single message, and the wait for the next repetition doubles.
+/// A request is larger than the previous one only if the missing predecessor lies just below the previous range. On a narrow
+/// link, an answer can take many seconds. So a repeated request names a single message, and the wait for the next repetition doubles.
 #[derive(Clone, Copy)]
 struct Request {
     /// The peer, and when its connection began.

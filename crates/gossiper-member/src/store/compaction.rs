@@ -201,7 +201,7 @@ impl Store {
             return self.sync();
         };
         self.listing = None;
-        // A move that can't run out of room ends with the deletion that the last room is kept for.
+        // The reserve exists so that a segment can be deleted. If all entries fit, that deletion follows at once, so they may use it.
         let kept = if self.takes_all(&entries) { 0 } else { self.room_for_notes() };
         for (old, new) in self.copy(entries, kept, |store| store.unlist(file, sealed))? {
             moved(old, Some(new));
@@ -251,7 +251,7 @@ impl Store {
     }
 
     /// Copies entries to the active segment, where `sync` makes them last. Returns their old and their new
-    /// locations. After an error, the copies don't count. Without a spare file, they leave `kept` bytes of the segment.
+    /// locations. After an error, the copies don't count. Without a spare segment, the copies leave a reserve of `kept` bytes.
     fn copy(
         &mut self,
         entries: Vec<Whole>,

@@ -240,6 +240,7 @@ impl Wire {
             self.queue_bytes -= packet.held_bytes();
             complete(&mut packet, &mut self.encoder, &mut out);
             let start = self.encoder.len(&out);
+            // Before a packet, `complete` encodes nothing but readings of clocks.
             has_reading |= Some(&start) > ends.last() || matches!(packet, Packet::Source(_));
             if self.encoder.encode(&packet, &mut out) {
                 // The encoder leaves out huge messages that the stream has carried before.

@@ -11,7 +11,7 @@ use crate::node::context::Context;
 struct Baseline {
     peer: NodeId,
     since: Instant,
-    /// The peer's offer. `None` if the node was still waiting for an offer.
+    /// The peer's offer. It is `None` if the node was still waiting for an offer, and empty once a fetch has replaced it.
     coverage: Option<Vec<StreamDigest>>,
     /// How many batches the log must show. A fetched batch ends the peer's offers before it takes effect.
     batches: u64,
@@ -40,7 +40,8 @@ impl Baselines {
         is_open
     }
 
-    /// A peer has sent a whole batch, which is the last of so many `batches`.
+    /// A peer has sent a whole batch, which is the last of so many `batches`. That peer's baselines now wait only until the
+    /// log shows this batch. Later batches don't extend the wait, or constant writes would keep a baseline open.
     pub(super) fn on_fetched(&mut self, peer: NodeId, batches: u64) {
         for baseline in self.0.iter_mut().filter(|it| it.peer == peer) {
             if baseline.coverage.replace(Vec::new()).is_none_or(|earlier| !earlier.is_empty()) {
