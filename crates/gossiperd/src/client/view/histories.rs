@@ -82,12 +82,15 @@ impl Key {
 struct Node {
     state: &'static str,
     keys: BTreeMap<char, Key>,
+    /// The versions of all its changes.
+    known: BTreeSet<u64>,
     now: u64,
 }
 
 impl Node {
     /// Takes each change with its version and its time.
     fn apply(&mut self, (version, time, change): (u64, u64, Change)) {
+        self.known.insert(version);
         let (name, ends) = match change {
             Change::Set(name) => (name, None),
             Change::Hold(name, ttl) => (name, Some(time + ttl)),
@@ -95,6 +98,15 @@ impl Node {
             Change::RemoveTopic => return self.keys.clear(),
         };
         self.keys.insert(name, Key { version, ends });
+    }
+
+    /// Whether it has a tombstone that the removal of the topic has hidden from the views at the `last` node. Their
+    /// position covers that tombstone, so only a view that loads everything gets it, and then knows more than the other.
+    fn reveals_a_tombstone(&self, last: &Self, sent: &BTreeSet<u64>) -> bool {
+        self.keys.iter().any(|(name, key)| {
+            let was_hidden = last.known.contains(&key.version) && !last.keys.contains_key(name);
+            !key.has_value(self.now) && was_hidden && !sent.contains(&key.version)
+        })
     }
 
     /// Sends the keys. A view that resumes doesn't get the versions that it has `seen`.
@@ -137,27 +149,31 @@ proptest! {
     #[test]
     fn a_resumed_view_equals_a_freshly_loaded_one(visits in visits()) {
         let (mut resuming, mut loading) = (Consumer::default(), Consumer::default());
-        let (mut log, mut versions, mut seen) = (Vec::new(), 1.., None);
+        let (mut log, mut versions, mut last) = (Vec::new(), 1.., None::<Node>);
+        let (mut sent, mut know_the_same) = (BTreeSet::new(), true);
         for (now, visit) in (0..).map(|it| it * VISIT).zip(visits) {
             log.truncate(log.len().saturating_sub(visit.restored));
             log.extend(visit.changes.iter().map(|&it| (versions.next().unwrap(), now, it)));
             let is_missed = |at: usize| log.len() - at <= 8 && (visit.missed >> (log.len() - at - 1)) & 1 == 1;
-            let known = Vec::from_iter((0..log.len()).filter(|&at| !is_missed(at)).map(|at| log[at]));
-            let mut node = Node { state: visit.state, keys: BTreeMap::new(), now };
-            known.iter().for_each(|&it| node.apply(it));
+            let mut node = Node { state: visit.state, keys: BTreeMap::new(), known: BTreeSet::new(), now };
+            (0..log.len()).filter(|&at| !is_missed(at)).for_each(|at| node.apply(log[at]));
+            know_the_same &= !last.as_ref().is_some_and(|last| node.reveals_a_tombstone(last, &sent));
 
             let mut fresh = Consumer::default();
-            node.connect(&mut resuming, seen.as_ref());
+            node.connect(&mut resuming, last.as_ref().map(|it| &it.known));
             node.connect(&mut loading, None);
             node.connect(&mut fresh, None);
             let [resumed, loaded, fresh] = [&mut resuming, &mut loading, &mut fresh].map(|it| node.stay(it));
-            prop_assert_eq!(&resumed, &loaded);
+            if know_the_same {
+                prop_assert_eq!(&resumed, &loaded);
+            }
             if visit.state == "caught_up" {
                 let (values, is_current, lost) = resumed;
                 let differing = BTreeSet::from_iter(values.symmetric_difference(&fresh.0).map(|it| it.0.clone()));
                 prop_assert_eq!((is_current, lost), (differing.is_empty(), differing));
             }
-            seen = Some(BTreeSet::from_iter(known.iter().map(|it| it.0)));
+            sent.extend(node.keys.values().map(|key| key.version));
+            last = Some(node);
         }
     }
 }
