@@ -101,11 +101,11 @@ impl Node {
     }
 
     /// Whether it has a tombstone that the removal of the topic has hidden from the views at the `last` node. Their
-    /// position covers that tombstone, so only a view that loads everything gets it, and then knows more than the other.
-    fn reveals_a_tombstone(&self, last: &Self, sent: &BTreeSet<u64>) -> bool {
+    /// position covers that tombstone, so only a view that loads everything gets it, and may then know more.
+    fn reveals_a_tombstone(&self, last: &Self) -> bool {
         self.keys.iter().any(|(name, key)| {
             let was_hidden = last.known.contains(&key.version) && !last.keys.contains_key(name);
-            !key.has_value(self.now) && was_hidden && !sent.contains(&key.version)
+            !key.has_value(self.now) && was_hidden
         })
     }
 
@@ -150,14 +150,14 @@ proptest! {
     fn a_resumed_view_equals_a_freshly_loaded_one(visits in visits()) {
         let (mut resuming, mut loading) = (Consumer::default(), Consumer::default());
         let (mut log, mut versions, mut last) = (Vec::new(), 1.., None::<Node>);
-        let (mut sent, mut know_the_same) = (BTreeSet::new(), true);
+        let mut know_the_same = true;
         for (now, visit) in (0..).map(|it| it * VISIT).zip(visits) {
             log.truncate(log.len().saturating_sub(visit.restored));
             log.extend(visit.changes.iter().map(|&it| (versions.next().unwrap(), now, it)));
             let is_missed = |at: usize| log.len() - at <= 8 && (visit.missed >> (log.len() - at - 1)) & 1 == 1;
             let mut node = Node { state: visit.state, keys: BTreeMap::new(), known: BTreeSet::new(), now };
             (0..log.len()).filter(|&at| !is_missed(at)).for_each(|at| node.apply(log[at]));
-            know_the_same &= !last.as_ref().is_some_and(|last| node.reveals_a_tombstone(last, &sent));
+            know_the_same &= !last.as_ref().is_some_and(|last| node.reveals_a_tombstone(last));
 
             let mut fresh = Consumer::default();
             node.connect(&mut resuming, last.as_ref().map(|it| &it.known));
@@ -165,14 +165,15 @@ proptest! {
             node.connect(&mut fresh, None);
             let [resumed, loaded, fresh] = [&mut resuming, &mut loading, &mut fresh].map(|it| node.stay(it));
             if know_the_same {
-                prop_assert_eq!(&resumed, &loaded);
+                // Only a caught-up node decides which keys are lost. Until then, a repeated tombstone can clear one early.
+                prop_assert_eq!((&resumed.0, resumed.1), (&loaded.0, loaded.1));
             }
             if visit.state == "caught_up" {
-                let (values, is_current, lost) = resumed;
-                let differing = BTreeSet::from_iter(values.symmetric_difference(&fresh.0).map(|it| it.0.clone()));
-                prop_assert_eq!((is_current, lost), (differing.is_empty(), differing));
+                for (values, is_current, lost) in [resumed, loaded] {
+                    let differing = BTreeSet::from_iter(values.symmetric_difference(&fresh.0).map(|it| it.0.clone()));
+                    prop_assert_eq!((is_current, lost), (differing.is_empty(), differing));
+                }
             }
-            sent.extend(node.keys.values().map(|key| key.version));
             last = Some(node);
         }
     }
