@@ -296,7 +296,7 @@ impl Log {
         (keys, None)
     }
 
-    /// Takes in keys from a peer. The writer stores them within a tick.
+    /// Takes in keys from a peer. The writer stores them with its next write.
     pub fn learn_attempts(&self, keys: &[Aged]) {
         let now = self.sources().log_time();
         let attempts = &mut self.lock().attempts;
