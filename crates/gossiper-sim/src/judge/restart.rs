@@ -99,12 +99,12 @@ impl Judge<'_> {
     /// held up.
     fn ttl_error_ms(&self) -> u64 {
         let held_up = (0..self.nodes.len()).map(|by| self.held_up_ms(by, self.now));
-        TOLERANCE_MS + held_up.max().unwrap_or(0).min(HELD_UP_MAX_MS)
+        TOLERANCE_MS + held_up.max().unwrap_or(0)
     }
 
     /// Whether the TTL of a value ends about now, or may do so by a wrong clock.
     fn is_any_ttl_ending(&self) -> bool {
-        let error = self.ttl_error_ms();
+        let error = self.ttl_error_ms().min(TOLERANCE_MS + HELD_UP_MAX_MS);
         self.acts.iter().any(|act| {
             let ttl_ms = match act.does {
                 Does::SetFor(_, ms) | Does::Sessions(_, ms) => ms,
@@ -122,10 +122,12 @@ impl Judge<'_> {
         after: &TopicAnswers,
         is_stable: bool,
     ) -> Option<String> {
+        let error = Duration::from_millis(self.ttl_error_ms());
+        let may_end = |ttl: Duration| ttl <= error || self.scenario.has_wrong_clock();
         let mut values = [(before, after), (after, before)].into_iter().flat_map(|(one, other)| {
             one.values.iter().filter(move |&(key, &(id, ttl))| match other.values.get(key) {
                 Some(&(other_id, _)) => id != other_id,
-                None => ttl.is_none(),
+                None => !ttl.is_some_and(may_end),
             })
         });
         if let Some((key, _)) = values.next() {
