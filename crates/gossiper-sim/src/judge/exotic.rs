@@ -26,13 +26,13 @@ impl Exotic {
             Self::WrongClock => &[Latest],
             // Values, tombstones, and idempotency keys end too early.
             Self::ClockSetForward => &[
-                Current, Wins, Agreed, Follows, Informed, Ordered, Idempotent, Remembered, Retried,
+                Current, Wins, Agreed, Follows, Informed, Idempotent, Remembered, Retried,
                 Unchanged,
             ],
-            // The node goes on with an old status, and can have two copies of a message.
-            Self::Snapshot => &[Informed, Prompt, Frugal],
+            // The node can have two copies of a message.
+            Self::Snapshot => &[Frugal],
             // Ids no longer say in which order the publisher's messages came.
-            Self::LowerId => &[InOrder, Noticed, Continues, Unrepeated, Complete, Forward],
+            Self::LowerId => &[InOrder, Continues, Unrepeated],
         }
     }
 }
