@@ -94,6 +94,18 @@ impl Judge<'_> {
         self.streams(|_| true) > spent_max
     }
 
+    /// Whether digests may leave out a message's stream: its publisher is no longer a member, and enough later streams exist.
+    pub(super) fn may_have_retired(&self, number: usize) -> bool {
+        let message = &self.published[number];
+        let is_member = self.running().any(|(at, it)| (at, it.era) == (message.by, message.era));
+        let Some((own, _)) = self.ids.iter().find(|(_, numbers)| numbers.contains(&number)) else {
+            return false;
+        };
+        let streams = self.ids.keys().chain(&self.act_ids).map(|id| (id.incarnation, id.origin));
+        let later = BTreeSet::from_iter(streams.filter(|&it| it > (own.incarnation, own.origin)));
+        !is_member && later.len() >= self.scenario.limits().spent_streams
+    }
+
     /// Whether a node has stopped waiting for a message. A peer may offer that one much later.
     pub(crate) fn has_overtaken(&self) -> bool {
         self.running().any(|(_, node)| !node.folder.overtaken.is_empty())

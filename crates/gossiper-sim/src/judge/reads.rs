@@ -188,10 +188,10 @@ impl Judge<'_> {
                         "the subscriber on machine {machine} skipped message {number}"
                     ));
                 }
-                // If all traces of a message are lost, no node can report it.
+                // If all traces of a message are lost, no node can report it. Nor do nodes tell each other about retired streams.
                 let is_known =
                     || self.running().any(|(_, it)| it.folder.removed.contains_key(&number));
-                if !is_told && is_known() {
+                if !is_told && is_known() && (was_removed || !self.may_have_retired(number)) {
                     return Some(format!(
                         "machine {machine} missed message {number} without a notice"
                     ));
