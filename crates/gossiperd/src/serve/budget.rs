@@ -109,6 +109,16 @@ mod tests {
     }
 
     #[test]
+    fn the_default_lets_a_full_node_start_within_its_limit() {
+        assert_eq!(default_for(1 << 30) / 1_000_000, 630);
+        for limit in (28..42).map(|bits| 1_u64 << bits) {
+            let start = default_for(limit) as f64 * 1.1 * 1.3;
+            assert!(start as u64 + FIXED_BYTES <= limit, "with {limit} bytes");
+        }
+        assert_eq!(default_for(FIXED_BYTES), FIXED_BYTES / 8);
+    }
+
+    #[test]
     fn the_stacks_of_many_cores_lower_the_limit_on_data() {
         assert_eq!([2, 8, 72].map(|cores| without_stacks(512 << 20, cores) >> 20), [512, 512, 384]);
     }

@@ -1,6 +1,6 @@
 //! The client that fills the space gets the error, and other topics keep their messages.
 
-use crate::support::{Cluster, wait_until};
+use crate::support::{Cluster, GOSSIPERD, wait_until};
 
 fn pinned(kind: &str) -> String {
     format!("gossiper_pinned_bytes{{kind=\"{kind}\"}}")
@@ -66,6 +66,18 @@ fn the_patterns_of_a_new_reader_are_limited() {
     let error = node.api.expect(413, &format!("GET /v1/events?reader=r{patterns}"), "");
     assert!(error["error"].as_str().unwrap().contains("4096 bytes"), "{error}");
     assert_eq!(node.api.get("/v1/readers")["readers"], serde_json::json!([]));
+}
+
+#[test]
+fn the_default_budget_follows_a_limit_on_data() {
+    let cluster = Cluster::new();
+    let limited = ["sh", "-c", "ulimit -d 1000000; exec \"$0\" \"$@\"", GOSSIPERD];
+    let free = ["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
+    let node = cluster.node_with(&limited, "a", &free);
+    node.api.wait_until_ready();
+    // On a machine with many cores, their stacks lower it further.
+    let budget = node.api.metric("gossiper_memory_budget_bytes");
+    assert!((100e6..598e6).contains(&budget), "{budget}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Nodes that leave at once, under load, or beside the latest release.
 
-use std::thread;
+use std::{fs, thread};
 
 use crate::support::{Cluster, GOSSIPERD, Node, stdout, wait_until};
 use crate::upgrade::{LATEST, daemon_of};
@@ -50,6 +50,21 @@ fn a_node_stays_beside_one_without_a_disk_and_accepts_writes_again() {
     node.api.expect(409, "POST /v1/leave", "");
     node.api.publish("orders", "second");
     leave(&volatile);
+}
+
+#[test]
+fn a_node_that_has_left_gets_the_history_back_in_an_empty_folder() {
+    let cluster = Cluster::new();
+    let other = cluster.node("a", &[]);
+    let mut node = cluster.node("b", &["--join", &other.address]);
+    node.api.wait_for_members(2);
+    node.api.publish("orders", "first");
+    leave(&node);
+    node.stop();
+    fs::remove_dir_all(&node.data).unwrap();
+    node.start();
+    wait_until("the history is back", || node.api.payloads("orders") == ["first"]);
+    node.api.expect(201, "POST /v1/topics/orders/messages?reach=2&timeout=100s", "second");
 }
 
 #[test]
