@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 PAGES = ("*.md", "cases/README.md", "clients/*/README.md")
-FOLDERS = ("docs", "deploy")
+FOLDERS = ("docs", "deploy", "examples", "plans")
 
 
 def left_out(folder: str, names: list[str]) -> set[str]:

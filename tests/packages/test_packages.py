@@ -96,8 +96,9 @@ def test_the_packages_have_the_manual_and_the_files_that_it_names(prefix):
     for root in [prefix, Path("deb/usr"), Path("wheel"), Path("bundle/rootfs/usr")]:
         manual = root / "share/doc/gossiper"
         text = "".join(page.read_text() for page in manual.rglob("*.md"))
-        named = set(re.findall(r"[ `(](docs/[\w/-]+\.md|deploy/[\w@.-]*\w)", text))
-        assert {"docs/install.md", "deploy/reload-nginx"} <= named
+        paths = r"docs/[\w/-]+\.md|deploy/[\w@.-]*\w|plans/[\w-]+\.toml|examples/\w+\.py"
+        named = set(re.findall(rf"[ `(](?:\.\./)*({paths})", text))
+        assert {"docs/install.md", "deploy/reload-nginx", "plans/faults.toml"} <= named
         # The data folders of earlier releases have a notice that names this page.
         named.add("docs/upgrading.md")
         assert [path for path in named if not (manual / path).exists()] == []
