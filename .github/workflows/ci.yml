@@ -43,7 +43,10 @@ jobs:
           "$CONDA/bin/conda" create --yes --quiet --prefix "$RUNNER_TEMP/conda" --override-channels --channel conda-forge micromamba
           sudo ln -s "$RUNNER_TEMP/conda/bin/micromamba" /usr/local/bin
       - name: Run the checks as root, which namespaces and containers need
-        run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
+        # In a user namespace, root has no privileges over the runner's files.
+        run: |
+          chmod o+x "$HOME"
+          sudo --preserve-env env "PATH=$PATH" bash .ci/run
 
   wheel:
     name: The workbench, for ${{ matrix.target }}
@@ -106,7 +109,7 @@ jobs:
           cargo test --locked --package gossiper-lab --test testbed
           PATH=$PWD/target/$TARGET/release:$PATH python crates/gossiper/tests/windows/first_hour.py
       - name: Attach the wheel to this run
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: wheel-${{ matrix.target }}
           path: target/wheel/*.whl
