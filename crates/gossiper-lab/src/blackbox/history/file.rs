@@ -1,25 +1,4 @@
-//! `history.jsonl`: the record as JSON lines.
-//!
-//! The first line names the format and the nodes, every other line is one event, in order:
-//!
-//! ```text
-//! {"history":1,"nodes":["n0","n1"]}
-//! {"index":0,"time_ns":0,"type":"invoke","f":"broadcast","worker":0,"node":"n0","value":0}
-//! {"index":1,"time_ns":51000,"type":"ok","f":"broadcast","worker":0,"node":"n0","value":0}
-//! {"index":2,"time_ns":60000,"type":"invoke","f":"read","worker":1,"node":"n1"}
-//! {"index":3,"time_ns":72000,"type":"ok","f":"read","worker":1,"node":"n1","added":[0]}
-//! ```
-//!
-//! | field | meaning |
-//! | --- | --- |
-//! | `index` | the number of the event, from 0 |
-//! | `time_ns` | nanoseconds since the run's start |
-//! | `type` | `invoke`, or how the worker's operation ended: `ok`, `fail`, `info` (unknown) |
-//! | `f` | `broadcast`, `read`, `echo`, or `generate` |
-//! | `worker`, `node` | the client, and the node that it asked |
-//! | `value` | of a broadcast: what is broadcast |
-//! | `id` | of an ok generate: the id |
-//! | `added`, `removed` | of an ok read: what it returned that the last ok read of the same worker (the empty one, if there is none) had not, and the other way; a value stands as often as its count changes; left out when empty |
+//! `history.jsonl`: the record as JSON lines. `docs/learn/workbench.md` describes the format.
 
 use std::fmt;
 use std::io::{self, BufRead, Write};
