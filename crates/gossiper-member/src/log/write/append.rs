@@ -76,7 +76,7 @@ impl Writer {
 
     /// Like [`commit`](Self::commit), but without `must_sync`, it usually doesn't wait for the disk.
     pub fn write_all(&mut self, must_sync: bool) -> io::Result<()> {
-        // A peer's idempotency key can make one of these messages a duplicate, and a start must find the same.
+        // A peer's idempotency key can make one of these messages a duplicate. Until that key is stored, a start delivers the message.
         let must_sync = must_sync || self.log.lock().attempts.has_unstored;
         if mem::take(&mut self.has_new_gaps) {
             self.note_gaps();
