@@ -394,9 +394,13 @@ fn parent_leaves_a_child_that_holds_its_stdout() {
 
 #[test]
 fn echo_storm_writes_to_the_next_node_of_the_ring() {
-    let node = Node::ready(&["echo-storm", "--peers-rate", "100"], "n3");
-    for _ in 0..10 {
-        assert_eq!(node.next_about("n0"), json!({"type": "storm"}));
+    // The storm begins with `init`, so it can overtake any reply.
+    let mut node = Node::start(&["echo-storm", "--peers-rate", "100"]);
+    let ids = ["n0", "n1", "n2", "n3"];
+    node.tell("c0", json!({"type": "init", "msg_id": 1, "node_id": "n3", "node_ids": ids}));
+    let messages = std::iter::repeat_with(|| node.next()).filter(|it| it["dest"] != "c0");
+    for message in messages.take(10) {
+        assert_eq!((&message["dest"], &message["body"]), (&json!("n0"), &json!({"type": "storm"})));
     }
 }
 
