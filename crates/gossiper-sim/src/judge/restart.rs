@@ -102,7 +102,8 @@ impl Judge<'_> {
         TOLERANCE_MS + held_up.max().unwrap_or(0)
     }
 
-    /// Whether the TTL of a value ends about now, or may do so by a wrong clock.
+    /// Whether the TTL of a value ends about now, or may do so by a wrong clock. This relaxes the comparison of whole
+    /// histories, so it allows only for the usual delay of a reading.
     fn is_any_ttl_ending(&self) -> bool {
         let error = self.ttl_error_ms().min(TOLERANCE_MS + HELD_UP_MAX_MS);
         self.acts.iter().any(|act| {
