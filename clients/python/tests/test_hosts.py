@@ -177,6 +177,38 @@ def test_a_child_inherits_no_import_lock_from_the_threads_of_a_client(cluster, c
     assert run(cluster.node().url, program) == ""
 
 
+def test_gevent_patches_only_after_the_import_of_a_view(cluster):
+    (cluster.folder / "slow.py").write_text(
+        "import __main__, time; __main__.importing.put(None); time.sleep(0.5)"
+    )
+    program = f"""
+        import logging, os, signal, sys
+        from _queue import SimpleQueue
+        from gevent import monkey, sleep
+        from gossiper import _forks
+        from gossiper.sync import Gossiper
+
+        sys.path.append({str(cluster.folder)!r})
+        importing, _forks.WAIT_MAX = SimpleQueue(), 60
+        view = Gossiper(URL, timeout=60).topic("t").view()
+        parent, log = os.getpid(), logging.getLogger("httpx")
+        log.setLevel("INFO")
+        log.addFilter(lambda _: os.getpid() != parent and not __import__("slow"))
+        # A worker of gunicorn patches while its view connects again.
+        if os.fork() == 0:
+            signal.alarm(30)
+            importing.get()
+            monkey.patch_all()
+            import slow
+            Gossiper(URL, timeout=60).topic("t").set("k", "v")
+            while view.get("k") != "v":
+                sleep(0.01)
+            os._exit(0)
+        assert os.wait()[1] == 0
+    """
+    assert run(cluster.node().url, QUIET, program) == ""
+
+
 def test_an_async_client_works_on_both_sides_of_a_fork(cluster):
     program = """
         import asyncio, os, sys

@@ -1,7 +1,8 @@
-"""Lets the process fork only while the client's threads are between two steps.
+"""Lets the process fork, or gevent patch it, only while the client's threads are between two steps.
 
 In mid-step, a thread may hold a lock, such as that of a module which it is importing. The child of
-a fork has the lock, but not the thread, so it would wait forever.
+a fork has the lock, but not the thread, so it would wait forever. gevent's patch is as dangerous:
+it changes the ids of threads, so that a lock's owner can no longer release it.
 """
 
 import encodings.idna  # noqa: F401  A name lookup, which a fork doesn't wait for, would import it.
@@ -11,14 +12,15 @@ import time
 from _queue import Empty, SimpleQueue  # gevent replaces the one in `queue`.
 from collections.abc import Callable
 from contextlib import suppress
+from importlib import import_module
 
 # A fork waits at most this many seconds for the threads, and a thread for the fork.
 WAIT_MAX = 2.0
 POLL_PAUSE = 0.001
 
 _steps: set["Step"] = set()
-_forks: list[None] = []
-"""It has an entry for each thread that is about to fork."""
+_pauses: list[float] = []
+"""The deadline of each fork or patch that is under way. A patch that fails never ends its pause."""
 
 
 def sleep(seconds: float) -> None:
@@ -37,6 +39,10 @@ def _wait_while(condition: Callable[[], object]) -> None:
         sleep(POLL_PAUSE)
 
 
+def _is_paused() -> bool:
+    return any(time.monotonic() < deadline for deadline in _pauses)
+
+
 class Step:
     """Work of one thread during which the process must not fork.
 
@@ -48,9 +54,9 @@ class Step:
 
     def begin(self) -> None:
         _steps.add(self)
-        if _forks:
+        if _is_paused():
             self.end()
-            _wait_while(lambda: _forks)
+            _wait_while(_is_paused)
             _steps.add(self)
 
     def end(self) -> None:
@@ -76,16 +82,27 @@ class StepSelector(selectors.BaseSelector):
         super().close()
 
 
-def _before_fork() -> None:
-    _forks.append(None)
+def _pause_steps() -> None:
+    _pauses.append(time.monotonic() + 2 * WAIT_MAX)
     # Servers that fork in C, such as uWSGI, may not run the hooks, and then inherit steps.
     _wait_while(lambda: any(step.pid == os.getpid() for step in _steps.copy()))
 
 
+def _on_event(event: object) -> None:
+    """A worker of `gunicorn --preload` patches just when its views connect again."""
+    if type(event).__name__ == "GeventWillPatchAllEvent":
+        _pause_steps()
+    elif type(event).__name__ == "GeventDidPatchAllEvent" and _pauses:
+        _pauses.pop()
+
+
 def _in_child() -> None:
-    _forks.clear()
+    _pauses.clear()
     _steps.clear()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(before=_before_fork, after_in_parent=_forks.pop, after_in_child=_in_child)
+    os.register_at_fork(before=_pause_steps, after_in_parent=_pauses.pop, after_in_child=_in_child)
+# gevent announces its patch through this package. The program may import gevent itself only later.
+with suppress(ImportError):
+    import_module("zope.event").subscribers.append(_on_event)
