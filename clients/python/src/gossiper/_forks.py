@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 
-# A fork waits at most this many seconds for the threads, and a thread for the fork.
+# A fork waits at most this many seconds for the threads, and they wait twice as long for the fork.
 WAIT_MAX = 2.0
 POLL_PAUSE = 0.001
 
@@ -54,7 +54,7 @@ class Step:
 
     def begin(self) -> None:
         _steps.add(self)
-        if _is_paused():
+        while _is_paused():
             self.end()
             _wait_while(_is_paused)
             _steps.add(self)
@@ -64,11 +64,12 @@ class Step:
 
 
 class StepSelector(selectors.BaseSelector):
-    """A mixin that makes a step of all that an event loop does between two waits."""
+    """A mixin that makes a step of all that an event loop does outside of its waits."""
 
     def __init__(self) -> None:
         super().__init__()
         self._step = Step()
+        self._step.begin()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._step.end()

@@ -10,14 +10,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from ._forks import StepSelector
+from ._forks import Step, StepSelector
 
 T = TypeVar("T")
 
 
 def is_gevent() -> bool:
-    monkey = sys.modules.get("gevent.monkey")
-    return monkey is not None and any(map(monkey.is_module_patched, ["socket", "threading"]))
+    # Another thread may still be importing the module.
+    is_patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
+    return is_patched is not None and any(map(is_patched, ["socket", "threading"]))
 
 
 def expects_gevent() -> bool:
@@ -35,11 +36,15 @@ def start_thread(work: Callable[[], None]) -> None:
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:
-    if expects_gevent():
+    if not expects_gevent():
+        return EventLoop()
+    step = Step()
+    step.begin()
+    try:
         from . import _gevent
-
-        return _gevent.EventLoop()
-    return EventLoop()
+    finally:
+        step.end()
+    return _gevent.EventLoop()
 
 
 class _Selector(StepSelector, selectors.DefaultSelector):
