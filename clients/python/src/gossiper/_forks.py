@@ -64,12 +64,11 @@ class Step:
 
 
 class StepSelector(selectors.BaseSelector):
-    """A mixin that makes a step of all that an event loop does outside of its waits."""
+    """A mixin that makes a step of all that an event loop does between two waits."""
 
     def __init__(self) -> None:
         super().__init__()
         self._step = Step()
-        self._step.begin()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._step.end()

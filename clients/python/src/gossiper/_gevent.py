@@ -90,6 +90,7 @@ class Selector(StepSelector, selectors.PollSelector):
 
 class EventLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
+        gevent.get_hub()  # The first hub imports modules, which mustn't happen between two steps.
         super().__init__(Selector())
 
     async def getaddrinfo(

@@ -42,9 +42,10 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     step.begin()
     try:
         from . import _gevent
+
+        return _gevent.EventLoop()
     finally:
         step.end()
-    return _gevent.EventLoop()
 
 
 class _Selector(StepSelector, selectors.DefaultSelector):
