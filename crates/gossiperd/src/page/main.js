@@ -47,14 +47,16 @@ function showProblem(problem) {
 
 async function watchCluster() {
   let problem = "";
+  const sent = token;
   const late = setTimeout(showProblem, LATE_MS, "The node doesn't answer.");
   try {
     await refreshCluster();
     const linked = new URLSearchParams(location.search).get("message");
     if (linked && !traced) action("way-error", () => trace(linked))();
   } catch (error) {
-    if (error.status === 401) askForToken();
-    else problem = sentence(error);
+    if (error.status !== 401) problem = sentence(error);
+    // A late refusal of an earlier token says nothing about the present one.
+    else if (token === sent) askForToken();
   }
   clearTimeout(late);
   showProblem(problem);

@@ -109,6 +109,9 @@ fn the_page_shows_only_the_buttons_that_its_token_may_use() {
     let Some(mut page) = open(&cluster, &node) else { return };
     page.submit("#token", "wrong");
     page.wait_for("#token-error", "token");
+    // At a slow node, the sign-in's request and a regular one are both under way.
+    page.eval("token = 'wrong', Promise.all([watchCluster(), watchCluster()]).then(() => true)");
+    page.wait_for("#token-error", "token");
     page.submit("#token", "guest");
     page.wait_for("#values", "dark_mode = on");
     page.wait_for("#topic-list li:only-child", "flags");
