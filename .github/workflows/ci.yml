@@ -46,7 +46,7 @@ jobs:
         # In a user namespace, root has no privileges over the runner's files.
         run: |
           chmod o+x "$HOME"
-          sudo --preserve-env env "PATH=$PATH" bash .ci/run
+          sudo --preserve-env env "PATH=$PATH" bash .ci/run --all
 
   wheel:
     name: The workbench, for ${{ matrix.target }}
