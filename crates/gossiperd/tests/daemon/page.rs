@@ -109,8 +109,16 @@ fn the_page_shows_only_the_buttons_that_its_token_may_use() {
     let Some(mut page) = open(&cluster, &node) else { return };
     page.submit("#token", "wrong");
     page.wait_for("#token-error", "token");
-    // At a slow node, the sign-in's request and a regular one are both under way.
-    page.eval("token = 'wrong', Promise.all([watchCluster(), watchCluster()]).then(() => true)");
+    // At a slow node, two requests can be under way with the same token.
+    page.eval(
+        "performance.clearResourceTimings();
+        for (const _ of [1, 2]) {
+            document.querySelector('#token').value = 'wrong';
+            document.querySelector('#sign-in').requestSubmit();
+        }",
+    );
+    let refusals = "performance.getEntriesByType('resource').length >= 2";
+    wait_until("both requests are refused", || page.eval(refusals) == true);
     page.wait_for("#token-error", "token");
     page.submit("#token", "guest");
     page.wait_for("#values", "dark_mode = on");
