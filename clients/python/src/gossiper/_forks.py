@@ -44,7 +44,7 @@ def _is_paused() -> bool:
 
 
 class Step:
-    """Work of one thread during which the process must not fork.
+    """Work of one thread during which the process must not fork, and gevent must not patch it.
 
     A step and a fork each announce themselves before they look for the other, so one of them waits.
     """
@@ -89,7 +89,7 @@ def _pause_steps() -> None:
 
 
 def _on_event(event: object) -> None:
-    """A worker of `gunicorn --preload` patches just when its views connect again."""
+    """Pauses the steps during gevent's patch, such as that in a worker of `gunicorn --preload`."""
     if type(event).__name__ == "GeventWillPatchAllEvent":
         _pause_steps()
     elif type(event).__name__ == "GeventDidPatchAllEvent" and _pauses:
