@@ -35,19 +35,21 @@ fn flags_in(text: &str) -> impl Iterator<Item = String> {
 
 #[test]
 fn the_manual_has_every_command_and_flag() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/daemon/commands.md");
-    let page = fs::read_to_string(path).unwrap();
-    let documented = |heading: &str| {
+    let documented = |page: &str, heading: &str| {
+        let path = format!("{}/../../docs/daemon/{page}", env!("CARGO_MANIFEST_DIR"));
+        let page = fs::read_to_string(path).unwrap();
         let section = page.split("\n#").find(|it| it.lines().next().unwrap().contains(heading));
         BTreeSet::from_iter(flags_in(section.unwrap_or_else(|| panic!("no section on {heading}"))))
     };
-    let common = documented("Common flags");
+    let common = documented("commands.md", "Common flags");
     for command in commands(GOSSIPERD) {
-        let own = documented(&format!("`{command}`"));
-        // Their flags have a page of their own.
-        if ["serve", "dev"].contains(&&*command) {
-            continue;
-        }
+        let section = documented("commands.md", &format!("`{command}`"));
+        let own = match &*command {
+            // Their flags have a page of their own.
+            "serve" | "dev" => continue,
+            "sync" => documented("agents.md", "Flags"),
+            _ => section,
+        };
         for flag in flags(GOSSIPERD, &command) {
             assert!(own.contains(&flag) || common.contains(&flag), "{command} {flag} is missing");
         }
