@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGES = ("*.md", "cases/README.md", "clients/*/README.md")
+PAGES = ("*.md", "cases/README.md", "clients/*/README.md", "crates/gossiper-net/README.md")
 FOLDERS = ("docs", "deploy", "examples", "plans")
 
 

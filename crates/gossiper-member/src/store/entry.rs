@@ -121,7 +121,7 @@ impl Shape {
 
     /// Notes a sync: everything in front of this entry was on disk before it was written. So what isn't
     /// whole there is damaged, and wasn't interrupted. It is a note without a name, which readers of
-    /// commit 3154ccd ignore.
+    /// data format 2 ignore.
     pub(super) const SYNCED: Self = Self { len: 0, head: 0, kind: NOTE };
 
     /// How many bytes the entry takes.
