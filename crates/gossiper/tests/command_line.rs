@@ -92,6 +92,31 @@ fn no_help_names_a_file_of_the_repository() {
 }
 
 #[test]
+fn the_pages_for_learners_have_every_flag() {
+    // The clocks have a page of their own, and `--bin` only repeats the first argument.
+    let common = ["--virtual", "--real-time", "--races", "--bin", "--help"];
+    let flags_in = |text: &str| {
+        let words = text.split(|char: char| !char.is_ascii_alphanumeric() && char != '-');
+        Vec::from_iter(words.filter(|word| word.starts_with("--")).map(str::to_owned))
+    };
+    for (command, page) in [
+        ("check", include_str!("../../../docs/learn/check.md")),
+        ("compare", include_str!("../../../docs/learn/compare.md")),
+        ("grade", include_str!("../../../docs/learn/grade.md")),
+        ("play", include_str!("../../../docs/learn/play.md")),
+        ("test", include_str!("../../../docs/learn/workbench.md")),
+    ] {
+        let (help, documented) = (text(&gossiper(&[command, "--help"]).stdout), flags_in(page));
+        let lines = help.lines().filter(|it| it.starts_with("      --") || it.starts_with("  -"));
+        let flags = Vec::from_iter(lines.map(|line| flags_in(line).remove(0)));
+        assert!(flags.len() > common.len(), "{help}");
+        for flag in flags.iter().filter(|flag| !common.contains(&flag.as_str())) {
+            assert!(documented.contains(flag), "{command} {flag} is missing");
+        }
+    }
+}
+
+#[test]
 fn the_plan_in_the_help_of_the_simulator_runs() {
     let help = text(&gossiper(&["sim", "--help"]).stdout);
     let plan = help.lines().filter(|line| line.contains(" = ") || line.contains("[["));
