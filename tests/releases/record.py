@@ -34,6 +34,13 @@ wait 42
 n3 read
 save session.play
 """
+# One mistake in each task's example. Each shows in the search, and not in a sample.
+MISTAKES = {
+    "fanout": (" if peer != source]", "]"),
+    "rounds": ("threading.Thread(target=timer, daemon=True).start()", ""),
+    "failure": ('pending.pop(body["in_reply_to"], None)', "pass"),
+    "hybrid": ('body.get("hops", 0) + 1', "1"),
+}
 
 
 def write_messages_and_keys(old: Programs, turn: int) -> None:
@@ -123,9 +130,22 @@ def record_daemon(old: Programs) -> None:
     shutil.rmtree(old.folder / "b", ignore_errors=True)
 
 
+def write_failures(old: Programs) -> None:
+    """Keeps each saved failure beside the program that has failed."""
+    (old.folder / "failures").mkdir()
+    for task, (right, wrong) in MISTAKES.items():
+        program = f"failures/{task}.py"
+        source = (old.folder / f"examples/{task}.py").read_text()
+        (old.folder / program).write_text(source.replace(right, wrong))
+        old.run("gossiper", "check", program, f"--task={task}", "--fail-fast", code=1)
+        [saved] = old.folder.glob("store/check/*.play")
+        saved.rename(old.folder / f"failures/{task}.play")
+
+
 def record_workbench(old: Programs) -> None:
     old.run("gossiper", "play", "--latency=20", stdin=SESSION)
     old.run("gossiper", "examples")
+    write_failures(old)
     old.run("gossiper", "check", "examples/node.py", "--task=fanout", code=1)
     assert list(old.folder.glob("store/check/*.play"))
     faults = ["--nemesis=partition,one-way,loss,duplicate,reorder,slow,pause", "--seed=1"]

@@ -143,6 +143,16 @@ def test_a_saved_session_and_a_saved_failure_run_again(new):
     assert "broadcast_ok" in printed and "●" in printed
 
 
+@pytest.mark.parametrize("task", ["fanout", "rounds", "failure", "hybrid"])
+# Version 0.5.0 has saved no scenarios.
+@pytest.mark.parametrize("new", [it for it in VERSIONS if it != "0.5.0"], indirect=True)
+def test_a_saved_failure_still_fails_its_program(new, task):
+    saved = f"failures/{task}.play"
+    rule = lines(new.read(saved), "#: ")[0]["mark"]["rule"]
+    printed = new.run("gossiper", "check", "--rerun", saved, f"failures/{task}.py", code=1)
+    assert f"FAIL  {task}: {rule}" in printed
+
+
 @pytest.mark.parametrize("pattern", ["session.play", "store/check/*.play"])
 def test_the_page_gets_the_whole_trace_of_a_recording(new, pattern):
     [file] = new.folder.glob(pattern)

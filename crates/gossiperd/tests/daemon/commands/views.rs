@@ -132,8 +132,14 @@ fn watch_resumes_and_can_do_without_renewals() {
 
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
-fn watch_gets_everything_from_released_nodes() {
-    assert!(watch_without_renewals(&daemon_of(LATEST)).iter().all(|&count| count > 0));
+fn watch_resumes_at_released_nodes() {
+    assert_eq!(watch_without_renewals(&daemon_of(LATEST)), [1, 0]);
+}
+
+#[test]
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn watch_gets_everything_from_nodes_of_an_older_release() {
+    assert!(watch_without_renewals(&daemon_of("0.5.0")).iter().all(|&count| count > 0));
 }
 
 const CERTIFICATES: &str = "

@@ -57,10 +57,10 @@ fn an_author_does_not_lock_out_an_older_release() {
 }
 
 #[test]
-#[ignore = "needs the latest release; .ci/run builds it"]
-fn repeating_a_value_of_the_released_daemon_keeps_the_last_different_one() {
+#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+fn repeating_a_value_of_an_older_release_keeps_the_last_different_one() {
     let cluster = Cluster::new();
-    let mut node = cluster.node_of(&daemon_of(super::LATEST), "a", &["--retain-count=10"]);
+    let mut node = cluster.node_of(&daemon_of("0.5.0"), "a", &["--retain-count=10"]);
     let fill = |node: &crate::support::Node, count| {
         (0..count).for_each(|_| _ = node.api.publish("t", "-"))
     };
