@@ -76,7 +76,13 @@ impl Topic {
     /// # }
     /// ```
     pub fn edit(&self, key: &str) -> Edit {
-        Edit { topic: self.clone(), key: key.into(), condition: None, request: None }
+        Edit {
+            topic: self.clone(),
+            key: key.into(),
+            condition: None,
+            request: None,
+            hold_ttl: None,
+        }
     }
 }
 
@@ -86,12 +92,14 @@ impl Topic {
 /// same value, one of them fails. But if they go to two nodes, both can succeed, and then the last writer
 /// wins. The key's history shows such a conflict.
 #[derive(Clone, Debug)]
-#[must_use = "nothing is written before `set`, `set_for`, or `remove`"]
+#[must_use = "nothing is written before `set`, `set_for`, `remove`, or `release`"]
 pub struct Edit {
     topic: Topic,
     key: String,
     condition: Option<Condition>,
     request: Option<String>,
+    /// The TTL of the hold that this write ends.
+    hold_ttl: Option<Duration>,
 }
 
 impl Edit {
@@ -158,8 +166,7 @@ impl Edit {
         value: impl Into<Bytes>,
         lifetime: Duration,
     ) -> Result<Sent, PublishError> {
-        let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX).max(1);
-        self.write(Some(lifetime_ms), value.into()).await
+        self.write(Some(ttl_ms(lifetime)), value.into()).await
     }
 
     /// Like [`Topic::remove`].
@@ -171,8 +178,22 @@ impl Edit {
         self.write(Some(0), Bytes::new()).await
     }
 
+    /// Removes a key that its holder has renewed with this `ttl`, as the end of a [`Hold`](crate::Hold) does.
+    ///
+    /// Subscribers and watchers get an ordinary removal. But nodes remember the key only for as long as an expired one:
+    /// for `ttl` and another hour, or until the topic's retention has passed the removal. If this node knows a value of the key
+    /// that lasts longer, the removal lasts as long as that value. Use [`remove`](Self::remove) for a key that may have a
+    /// value without a TTL at another node.
+    ///
+    /// # Errors
+    ///
+    /// Like [`set`](Self::set).
+    pub async fn release(self, ttl: Duration) -> Result<Sent, PublishError> {
+        Self { hold_ttl: Some(ttl), ..self }.remove().await
+    }
+
     async fn write(self, lifetime_ms: Option<u64>, payload: Bytes) -> Result<Sent, PublishError> {
-        let Self { topic, key, condition, request } = self;
+        let Self { topic, key, condition, request, hold_ttl } = self;
         let key = check_key(&key)?;
         let meaning = match &request {
             Some(name) => {
@@ -180,7 +201,10 @@ impl Edit {
             }
             None => Draft::value(key, lifetime_ms),
         };
-        let meaning = topic.with_checksum(meaning, key, &payload);
+        let meaning = match hold_ttl {
+            Some(ttl) => meaning.ending_hold(ttl_ms(ttl)),
+            None => topic.with_checksum(meaning, key, &payload),
+        };
         if condition.is_some() {
             topic.gossiper.wait_for_values().await?;
         }
@@ -201,6 +225,11 @@ impl Edit {
         }
         Ok(sent)
     }
+}
+
+/// A TTL of 0 would remove the key.
+fn ttl_ms(ttl: Duration) -> u64 {
+    u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1)
 }
 
 fn values(ids: impl IntoIterator<Item = MessageId>) -> OneOf {

@@ -69,7 +69,8 @@ impl Hold {
         self.error.borrow().clone()
     }
 
-    /// Stops the renewals, and removes the key, unless someone else has set it since the last renewal.
+    /// Stops the renewals, and removes the key, unless someone else has set it since the last renewal. Nodes
+    /// [forget](crate::Edit::release) the key as soon as they would if it had expired.
     ///
     /// # Errors
     ///
@@ -136,6 +137,6 @@ impl Renewer {
         {
             return Ok(());
         }
-        self.topic.remove(&self.key).await.map(drop)
+        self.topic.edit(&self.key).release(self.ttl).await.map(drop)
     }
 }

@@ -57,7 +57,8 @@ pub enum Meaning<V = Version> {
         version: V,
         /// The TTL. With 0, the key is removed.
         lifetime_ms: Option<u64>,
-        /// For how long older values could come back if nodes forgot this one.
+        /// For how long older values could come back if nodes forgot this one. In a [`Draft`], it is 0 unless the
+        /// change [ends a hold](Draft::ending_hold).
         guards_ms: u64,
         /// More facts about the change.
         extras: Extras,
@@ -224,6 +225,16 @@ impl Draft {
             guards_ms: 0,
             extras,
         }
+    }
+
+    /// Makes a removal the end of a hold with this TTL. Nodes remember such a removal for as long as they would
+    /// remember a renewal in its place, instead of a year.
+    #[must_use]
+    pub fn ending_hold(mut self, ttl_ms: u64) -> Self {
+        if let Self::Value { lifetime_ms: Some(0), guards_ms, .. } = &mut self {
+            *guards_ms = ttl_ms.saturating_add(HOUR_MS as u64);
+        }
+        self
     }
 
     /// Adds the [checksum](Extras::checksum) of its payload, if it is a value without a TTL.

@@ -186,7 +186,11 @@ impl Changes {
         }
         self.time = Some(time);
         *version = lowest_winner(cx, &seen).max(*version);
-        *guards_ms = if is_removal { YEAR_MS as u64 } else { seen.needed_ms };
+        // The holder has named the TTL of the renewals that haven't arrived here. Other removals may meet any value.
+        *guards_ms = match *guards_ms {
+            0 if is_removal => YEAR_MS as u64,
+            hold_ms => hold_ms.max(seen.needed_ms),
+        };
         let gains = *version > time.max(seen.version);
         let until = if gains { cx.now.at + VERSION_STEP } else { cx.now.at };
         let target = Digest::of(&[topic, key]);

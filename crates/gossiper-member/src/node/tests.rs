@@ -17,6 +17,7 @@ mod bare;
 mod channels;
 pub(super) mod cluster;
 mod hearsay;
+mod holds;
 mod leaving;
 mod order;
 mod recall;

@@ -145,11 +145,18 @@ impl Cluster {
         match packet {
             Packet::Values(Exchange::Part(part)) => log.read_part(part),
             Packet::Frame { frame, records } => {
-                for (rumor, record) in frame.rumors.iter().zip(records).filter(|it| it.1.is_none())
+                for (rumor, record) in
+                    frame.rumors.iter().zip(&mut *records).filter(|it| it.1.is_none())
                 {
-                    let found = log.find(&[rumor.payload.place().unwrap()]).remove(0).unwrap();
+                    let Some(found) = log.find(&[rumor.payload.place().unwrap()]).remove(0) else {
+                        continue;
+                    };
                     *record = log.load(found).unwrap().map(|stored| stored.record);
                 }
+                // As the codec does, this leaves out the messages that have just been removed.
+                let mut are_kept = records.iter().map(Option::is_some);
+                frame.rumors.retain(|_| are_kept.next() != Some(false));
+                records.retain(Option::is_some);
                 for rumor in &mut frame.rumors {
                     rumor.payload = gossiper_core::Payload::kept(rumor.payload.size());
                 }
