@@ -16,6 +16,7 @@ mod samples;
 mod skip;
 mod solutions;
 mod starter;
+mod timers;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

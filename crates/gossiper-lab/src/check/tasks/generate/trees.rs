@@ -33,6 +33,7 @@ impl Generator {
         self.chaotic((5, 9));
 
         // Several neighbors of one node are dead. Nobody asks for a while, and many forwards are in flight.
+        // A broadcast ends each silence, and shows whether the node leaves its timeouts to `check_acks`.
         let (mut cluster, nodes) = self.tree(7, Growth::Star);
         cluster
             .tree
@@ -46,9 +47,11 @@ impl Generator {
         let steps = vec![
             self.broadcast(&nodes[..2], 2, Pace::AtOnce),
             Step::Wait { ticks: 12, rounds: 0, traffic: Traffic::Nothing },
+            zero(nodes[1]),
             pause(2),
             self.broadcast(&nodes[1..2], 2, Pace::AtOnce),
             Step::Wait { ticks: 8, rounds: 0, traffic: Traffic::Nothing },
+            zero(nodes[1]),
             pause(2),
             self.broadcast(&nodes[..2], count, Pace::AtOnce),
             Step::Repeat { count: 1 },

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::ledger::{Awaited, Ledger, SLACK, ledgers};
+use super::poll::Poll;
 use super::{Findings, Judged, Rule, Strikes, Violation, between, count, tree};
 use crate::check::tasks::message::{Message, Moment, Value};
 use crate::check::tasks::trace::Trace;
@@ -48,8 +49,6 @@ pub(super) const CONVENTIONAL: Rule =
 
 /// A count must be wrong in this many answers.
 const WRONG_ANSWERS: usize = 3;
-/// After this many beats without a request, a forward is overdue, and a timer has had its chance.
-const UNASKED_BEATS: u32 = 7;
 
 /// The unit in which a node counts timeouts.
 #[derive(Clone, Copy, PartialEq)]
@@ -164,38 +163,20 @@ fn claims<'a>(
     answers.iter().map(claim).collect()
 }
 
-/// A timer may find any timeout first, so [`Span::ThisRequest`] has no lower bound in general. But if a
-/// node leaves overdue forwards alone until it is asked, that `check_acks` has found them. So has a
-/// `check_acks` during which no time passes, as in virtual time, because no timer fires meanwhile.
-/// `due` is the count that such forwards call for.
+/// A timer may find any timeout first, so [`Span::ThisRequest`] has no lower bound in general. `due` is
+/// the part of the count that certainly belongs to a request.
 fn own_finds<'a>(
-    trace: &Trace,
+    trace: &'a Trace,
     ledger: &'a Ledger<'a>,
     field: &str,
-    due: impl Fn(&[&'a Awaited<'a>]) -> usize,
+    due: impl Fn(&Poll<'a>) -> usize,
 ) -> Judged {
     // A slow timer may fire together with one of the requests.
     let mut strikes = Strikes::out_at(2);
-    let mut previous = Moment::default();
-    for &(request, answer) in &ledger.checks {
-        let unasked = request.sent.beat - std::mem::replace(&mut previous, request.sent).beat;
-        let Some(end) = trace.barrier_after(request.sent, 1) else { continue };
-        if unasked < UNASKED_BEATS && end.at > request.sent.at {
-            continue;
-        }
-        let is_found = |it: &&Awaited<'_>| {
-            it.is_forward
-                && it.bypass(trace).is_some_and(|it| (request.sent..end).contains(&it.sent))
-        };
-        let found: Vec<_> =
-            ledger.pushes.iter().filter(|it| it.overdue.is_some()).filter(is_found).collect();
-        if count(answer, field)? < due(&found) {
-            strikes.add(|| {
-                Violation::new(
-                    format!("`{field}` leaves out what `check_acks` has found"),
-                    [answer],
-                )
-            })?;
+    for poll in Poll::all(trace, ledger) {
+        if count(poll.answer, field)? < due(&poll) {
+            let text = format!("`{field}` leaves out what `check_acks` has found");
+            strikes.add(|| Violation::new(text, [poll.answer]))?;
         }
     }
     Ok(())
@@ -219,8 +200,9 @@ fn timeouts(
             let claims = claims(&ledger.checks, "timed_out", span)?;
             any(readings.units, |unit| {
                 if span == Span::ThisRequest {
-                    own_finds(trace, ledger, "timed_out", |found| {
-                        unit.certain(found.iter().copied()).count()
+                    own_finds(trace, ledger, "timed_out", |poll| {
+                        let found = unit.certain(poll.own_finds().into_iter()).count();
+                        found.max(usize::from(poll.admits_a_bypass()))
                     })?;
                 }
                 timeouts_in(trace, ledger, unit, &claims)
@@ -256,9 +238,7 @@ fn timeouts_in(trace: &Trace, ledger: &Ledger<'_>, unit: Unit, claims: &[Claim<'
                 );
                 let late =
                     pushes().rev().filter(|it| it.overdue.is_some_and(|it| it.sent <= answered));
-                claim
-                    .wrong(truth, late.map(|it| it.push).take(3))
-                    .advise("count each forward once its 500 ms are over")
+                claim.wrong(truth, late.map(|it| it.push).take(3))
             })?;
         } else if claim.count > high {
             strikes.add(|| {
@@ -270,9 +250,7 @@ fn timeouts_in(trace: &Trace, ledger: &Ledger<'_>, unit: Unit, claims: &[Claim<'
                     pushes().rev().filter(|it| it.is_forward && it.push.sent < answered).take(2);
                 let shown =
                     recent.flat_map(|it| [Some(it.push), it.push.answer.map(|ack| &trace[ack])]);
-                claim
-                    .wrong(truth, shown.flatten())
-                    .advise("count each overdue forward once, and no other")
+                claim.wrong(truth, shown.flatten())
             })?;
         }
     }
@@ -320,14 +298,8 @@ fn direct(
         )?)?;
         any(readings.spans, |span| {
             if span == Span::ThisRequest {
-                own_finds(trace, ledger, "direct_sent", |found| {
-                    let firsts = || found.iter().filter_map(|it| it.bypass(trace));
-                    let is_along = |it: &&Awaited<'_>| {
-                        firsts().any(|first| {
-                            first.has(it.value) && first.sent.beat == it.push.sent.beat
-                        })
-                    };
-                    pushes().filter(is_along).filter(is_direct).count()
+                own_finds(trace, ledger, "direct_sent", |poll| {
+                    poll.own_pushes().filter(is_direct).count()
                 })?;
             }
             judge(claims(&ledger.checks, "direct_sent", span)?)

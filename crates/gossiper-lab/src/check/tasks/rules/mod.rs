@@ -12,6 +12,7 @@ mod frequency;
 mod hybrid;
 mod ledger;
 mod lists;
+mod poll;
 mod repeats;
 pub(super) mod rounds;
 mod spread;

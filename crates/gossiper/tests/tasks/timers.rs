@@ -1,0 +1,35 @@
+//! A request is credited only with what certainly belongs to it, whenever a node's timer acts.
+
+use super::{check, each, python};
+
+const FILE: &str = "crates/gossiper/tests/tasks/timers.py";
+
+#[test]
+fn a_timer_may_act_during_a_request() {
+    let Some(python) = python() else { return };
+    let nodes = [
+        ("failure", "deadline"),
+        ("failure", "condition"),
+        ("failure", "asyncio"),
+        ("failure", "at-each-line"),
+        ("rounds", "at-each-line"),
+        ("hybrid", "at-each-line"),
+    ];
+    each(&nodes, |&(task, style)| {
+        let args = [task, style, "--task", task, "--virtual", "--no-shrink"];
+        let (code, text) = check(&python, FILE, &[], &args);
+        assert_eq!(code, Some(0), "{task}, {style}: {text}");
+    });
+}
+
+#[test]
+fn a_node_that_leaves_its_timeouts_to_check_acks_must_report_them() {
+    let Some(python) = python() else { return };
+    let changes = [
+        ("        bypass()\n", "        pass\n"),
+        ("{**bypass(),", "{**dict.fromkeys(bypass(), 0),"),
+    ];
+    let args = ["failure", "at-each-line", "--task", "failure", "--no-shrink", "--fail-fast"];
+    let (code, text) = check(&python, FILE, &changes, &args);
+    assert!(code == Some(1) && text.contains("add up to 0"), "{text}");
+}
