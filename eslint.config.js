@@ -34,14 +34,14 @@ const OLD_SCRIPTS = [
   "crates/gossiper-lab/assets/uplot/uPlot.iife.min.js",
   "crates/gossiper-lab/tests/support/exercise.js",
   "crates/gossiper-lab/tests/support/simulation_exercise.js",
-  "crates/gossiperd/src/page/api.js",
-  "crates/gossiperd/src/page/base.js",
-  "crates/gossiperd/src/page/cluster.js",
-  "crates/gossiperd/src/page/main.js",
-  "crates/gossiperd/src/page/payload.js",
-  "crates/gossiperd/src/page/topics.js",
-  "crates/gossiperd/src/page/tree.js",
-  "crates/gossiperd/src/page/way.js",
+  "crates/gossiperd-server/src/page/api.js",
+  "crates/gossiperd-server/src/page/base.js",
+  "crates/gossiperd-server/src/page/cluster.js",
+  "crates/gossiperd-server/src/page/main.js",
+  "crates/gossiperd-server/src/page/payload.js",
+  "crates/gossiperd-server/src/page/topics.js",
+  "crates/gossiperd-server/src/page/tree.js",
+  "crates/gossiperd-server/src/page/way.js",
 ];
 
 export default [

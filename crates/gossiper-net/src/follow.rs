@@ -12,7 +12,6 @@ use futures_core::Stream;
 use gossiper_member::format::bookmark;
 use gossiper_member::format::meaning::MEANINGS;
 use gossiper_member::log::{self, Known, MergeKey, Watch, Yield};
-use gossiper_member::model::numbers::Version;
 use gossiper_member::model::selection::{self, Selection};
 
 use crate::links::Links;
@@ -158,15 +157,6 @@ pub enum Update {
     /// The digest of the values that a follower has [left out](Begin::leaving_out).
     #[doc(hidden)]
     Resumed(u64),
-}
-
-impl MessageId {
-    /// The part that the value with this id and version has in [`Update::Resumed`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn digest(self, version: u64) -> u64 {
-        log::digest_of(self.0, Version(version))
-    }
 }
 
 /// Why a key has no value any more. See [`Follower::ending`].

@@ -10,18 +10,14 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use gossiper_core::{NodeId, RumorId};
 use gossiper_member::format::meaning::Meaning;
 use gossiper_member::log::{Log, Stored, Yield};
+pub use gossiper_member::model::message_id::{MessageId, ParseError};
 use gossiper_member::model::numbers;
 use gossiper_member::model::selection::Selection;
 
 use crate::follow::{Begin, Bookmark};
 use crate::reading::{Names, Reading};
-
-/// Identifies a message in the whole cluster.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct MessageId(pub(crate) RumorId);
 
 /// A position in one node's log. It is only valid on that node; a [`Bookmark`] is valid on all.
 ///
@@ -32,32 +28,6 @@ pub struct Position {
     /// The epoch in which the position came into use.
     pub(crate) epoch: u32,
     pub(crate) position: numbers::Position,
-}
-
-/// The text isn't a message id or position.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("this is not in the form that gossiper writes")]
-pub struct ParseError;
-
-impl fmt::Display for MessageId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RumorId { origin, incarnation, sequence } = self.0;
-        write!(f, "{:x}-{incarnation:x}-{sequence}", origin.0)
-    }
-}
-
-impl FromStr for MessageId {
-    type Err = ParseError;
-
-    fn from_str(text: &str) -> Result<Self, ParseError> {
-        let mut parts = text.splitn(3, '-');
-        let mut part = |radix| {
-            let part = parts.next().ok_or(ParseError)?;
-            u64::from_str_radix(part, radix).map_err(|_| ParseError)
-        };
-        let (origin, incarnation, sequence) = (NodeId(part(16)?), part(16)?, part(10)?);
-        Ok(Self(RumorId { origin, incarnation, sequence }))
-    }
 }
 
 impl fmt::Display for Position {

@@ -1,7 +1,9 @@
 //! `gossiperd backup`.
 
+use gossiperd_process::output::print;
+
+use crate::Failure;
 use crate::cli::BackupArgs;
-use crate::{Failure, print};
 
 pub(crate) fn backup(args: BackupArgs) -> Result<(), Failure> {
     let BackupArgs { data, target } = args;

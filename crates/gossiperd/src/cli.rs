@@ -3,24 +3,21 @@
 pub(crate) mod help;
 mod keys;
 mod reach;
-mod redis;
-mod serve;
 mod sync;
-pub(crate) mod values;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Parser, Subcommand};
+use gossiperd_client::Target;
+use gossiperd_server::cli::{DevArgs, ServeArgs, values};
 
 pub(crate) use self::keys::{
     ChangeArgs, ExportArgs, GetArgs, HistoryArgs, ImportArgs, KeyArgs, KeysArgs, RemoveArgs,
     RepublishArgs, RestoreArgs, SetArgs,
 };
 pub(crate) use self::reach::ReachArgs;
-pub(crate) use self::redis::RedisArgs;
-pub(crate) use self::serve::{DevArgs, LogFormat, ServeArgs};
 pub(crate) use self::sync::{
     OverrideArgs, RollbackArgs, RolloutArgs, SyncArgs, UploadArgs, WaitApplied,
 };
@@ -188,6 +185,13 @@ pub(crate) struct Client {
     /// How long to wait for the node's answer or heartbeat
     #[arg(long, value_name = "TIME", default_value = "20s", value_parser = timeout)]
     pub(crate) timeout: Duration,
+}
+
+impl Client {
+    pub(crate) fn target(&self) -> Target {
+        let Self { urls, token_file, ca_file, timeout } = self.clone();
+        Target { urls, token_file, ca_file, timeout }
+    }
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {

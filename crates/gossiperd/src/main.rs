@@ -1,52 +1,29 @@
 //! `gossiperd`: broadcast between machines, without a broker.
 //!
-//! `cli.rs` has the arguments, `serve.rs` starts nodes, `api.rs` is their HTTP API, and `client.rs`
-//! uses it from a terminal. Until a node is ready, `starting.rs` answers for it. `page.rs` serves
-//! the page for browsers, and `redis.rs` the backplane.
+//! `cli.rs` has the arguments, and `commands.rs` the commands that use a node's HTTP API. The node is in
+//! gossiperd-server, and `gossiperd sync` in gossiperd-agent.
 
-mod api;
 mod backup;
 mod cli;
-mod client;
-mod connections;
+mod commands;
 mod environment;
-mod escape;
-mod guard;
-mod lifecycle;
-mod memory;
-mod metrics;
-mod origins;
-mod output;
-mod page;
-mod patterns;
-mod redis;
-mod reload;
-mod remote;
-mod retention;
-mod rollout;
-mod secret;
-mod serve;
-mod signals;
-mod starting;
-mod system;
-mod tls;
-mod tokens;
-mod turns;
 
 use std::{env, io, process, thread};
 
 use clap::CommandFactory as _;
+use gossiperd_api::Failure;
+use gossiperd_client::note;
+use gossiperd_process::output::print;
+use gossiperd_process::{output, signals};
+use gossiperd_server::cli::LogFormat;
+use gossiperd_server::{secret, serve};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::cli::{Cli, Command, LogFormat, SubscribeArgs};
-use crate::output::{note, print};
+use crate::cli::{Cli, Command, SubscribeArgs};
 
 /// Much memory is freed by another thread than the one that allocated it, which is slow with glibc.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// An error, in words for the user.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The command has failed. For `get`, the key has no value. clap exits with 2 for invalid arguments.
 const EXIT_FAILED: i32 = 1;
@@ -74,28 +51,28 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Dev(args) => serve::dev(args).await,
         Command::Backup(args) => backup::backup(args),
         Command::Secret { file } => secret::create(file.as_deref()),
-        Command::Publish(args) => client::publish(args).await,
-        Command::Subscribe(args) => client::subscribe(args).await,
-        Command::Set(args) => client::set(args).await,
-        Command::Get(args) => client::get(args).await,
-        Command::Keys(args) => client::keys(args).await,
-        Command::Remove(args) => client::remove(args).await,
-        Command::History(args) => client::history(args).await,
-        Command::Restore(args) => client::restore(args).await,
-        Command::Export(args) => client::export(args).await,
-        Command::Import(args) => client::import(args).await,
-        Command::Republish(args) => client::republish(args).await,
-        Command::Topics(args) => client::topics(args).await,
-        Command::RemoveTopic(args) => client::remove_topic(args).await,
-        Command::Watch(args) => client::watch(args).await,
-        Command::Sync(args) => client::sync(*args).await,
-        Command::Upload(args) => client::upload(args).await,
-        Command::Override(args) => client::override_stages(args).await,
-        Command::Rollout(args) => client::rollout(args).await,
-        Command::Rollback(args) => client::rollback(args).await,
-        Command::Members(args) => client::members(args).await,
-        Command::Leave(args) => client::leave(args).await,
-        Command::Forget(args) => client::forget(args).await,
+        Command::Publish(args) => commands::publish(args).await,
+        Command::Subscribe(args) => commands::subscribe(args).await,
+        Command::Set(args) => commands::set(args).await,
+        Command::Get(args) => commands::get(args).await,
+        Command::Keys(args) => commands::keys(args).await,
+        Command::Remove(args) => commands::remove(args).await,
+        Command::History(args) => commands::history(args).await,
+        Command::Restore(args) => commands::restore(args).await,
+        Command::Export(args) => commands::export(args).await,
+        Command::Import(args) => commands::import(args).await,
+        Command::Republish(args) => commands::republish(args).await,
+        Command::Topics(args) => commands::topics(args).await,
+        Command::RemoveTopic(args) => commands::remove_topic(args).await,
+        Command::Watch(args) => commands::watch(args).await,
+        Command::Sync(args) => commands::sync(*args).await,
+        Command::Upload(args) => commands::upload(args).await,
+        Command::Override(args) => commands::override_stages(args).await,
+        Command::Rollout(args) => commands::rollout(args).await,
+        Command::Rollback(args) => commands::rollback(args).await,
+        Command::Members(args) => commands::members(args).await,
+        Command::Leave(args) => commands::leave(args).await,
+        Command::Forget(args) => commands::forget(args).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "gossiperd", &mut script);
@@ -133,11 +110,11 @@ fn main() {
                 // A consumer that closes stdout, as `head` does, has seen enough.
                 note(&format!("error: {error}"));
             }
-            if is_get && !client::is_no_value(&error) {
+            if is_get && !commands::is_no_value(&error) {
                 EXIT_UNKNOWN
-            } else if client::is_condition_false(&error) {
+            } else if commands::is_condition_false(&error) {
                 EXIT_CONDITION
-            } else if client::has_earlier_files(&error) {
+            } else if gossiperd_agent::has_earlier_files(&error) {
                 EXIT_EARLIER_FILES
             } else {
                 EXIT_FAILED

@@ -2,6 +2,7 @@
 
 pub mod bugs;
 pub mod id_set;
+pub mod message_id;
 pub mod numbers;
 pub mod progress;
 pub mod random;

@@ -3,8 +3,8 @@
 use std::num::NonZeroUsize;
 
 use clap::Args;
-
-use super::values;
+use gossiperd_api::Reach;
+use gossiperd_server::cli::values;
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct ReachArgs {
@@ -22,9 +22,10 @@ impl ReachArgs {
     pub(crate) fn waits(self) -> bool {
         self.nodes.is_some() || self.zones.is_some()
     }
+}
 
-    /// The parameters of a write's request.
-    pub(crate) fn query(self) -> [(&'static str, Option<usize>); 2] {
-        [("reach", self.nodes), ("zones", self.zones.map(NonZeroUsize::get))]
+impl From<ReachArgs> for Reach {
+    fn from(ReachArgs { nodes, zones }: ReachArgs) -> Self {
+        Self { nodes, zones }
     }
 }

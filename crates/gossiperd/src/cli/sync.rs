@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use gossiperd_server::cli::values;
 
-use super::{Client, ReachArgs, timeout, values};
+use super::{Client, ReachArgs, timeout};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -55,7 +56,7 @@ pub(crate) struct SyncArgs {
     pub(crate) mode: Option<u32>,
 
     /// This agent's name, unique among those of the topic; the default is the host's name
-    #[arg(long, default_value_t = crate::system::host_name(), hide_default_value = true)]
+    #[arg(long, default_value_t = gossiperd_process::service::host_name(), hide_default_value = true)]
     pub(crate) name: String,
 
     /// Keep the journal in DIR/.gossiper-sync, on the folder's file system; an existing journal moves there
@@ -107,6 +108,35 @@ pub(crate) struct SyncArgs {
 
     #[command(flatten)]
     pub(crate) client: Client,
+}
+
+impl From<SyncArgs> for gossiperd_agent::Config {
+    fn from(args: SyncArgs) -> Self {
+        Self {
+            topic: args.topic,
+            folder: args.folder,
+            check: args.check,
+            reload: args.reload,
+            check_retries: args.check_retries,
+            hook_timeout: args.hook_timeout,
+            gather: args.gather,
+            take_over: args.take_over,
+            mode: args.mode,
+            name: args.name,
+            state_dir: args.state_dir,
+            dead_after: args.dead_after,
+            deregister: args.deregister,
+            once: args.once,
+            ready_when_filled: args.ready_when_filled,
+            stage: args.stage,
+            after: args.after,
+            soak: args.soak,
+            health: args.health,
+            health_every: args.health_every,
+            start_grace: args.start_grace,
+            client: args.client.target(),
+        }
+    }
 }
 
 fn retries(text: &str) -> Result<u32, String> {

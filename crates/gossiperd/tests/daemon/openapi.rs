@@ -100,7 +100,7 @@ fn the_description_matches_the_routes_and_their_answers() {
     api.wait_until_ready();
     let paths = description.0["paths"].as_object().unwrap();
     // axum can't list the routes of a router.
-    let routes = include_str!("../../src/api.rs").split(" .route(").skip(1);
+    let routes = include_str!("../../../gossiperd-server/src/api.rs").split(" .route(").skip(1);
     let routes = routes.map(|route| route.split('"').nth(1).unwrap().replace('*', ""));
     assert_eq!(BTreeSet::from_iter(routes), paths.keys().cloned().collect());
     for (path, operations) in paths {

@@ -17,6 +17,7 @@ use crate::log::Yield;
 use crate::log::index::Index;
 use crate::log::index::age::Second;
 use crate::log::index::keys::{EndReason, Key, Keys, Tombstone, Value};
+use crate::model::message_id::MessageId;
 use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
 use crate::model::selection::Selection;
@@ -161,4 +162,13 @@ fn by_name<'a>(
         let value = values.next_if(|it| tombstones.peek().is_none_or(|other| it.0 < other.0));
         value.or_else(|| tombstones.next())
     })
+}
+
+impl MessageId {
+    /// The part that the value with this id and version has in `Update::Resumed`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn digest(self, version: u64) -> u64 {
+        digest_of(self.0, Version(version))
+    }
 }

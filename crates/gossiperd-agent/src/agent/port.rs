@@ -1,0 +1,172 @@
+//! The agent's one way in and one way out.
+//!
+//! A round is a long sequence with many pauses: it writes files, waits for the check, bisects, and waits again. So
+//! the rounds are `async` functions, which the compiler turns into a state machine. No runtime is involved: the only
+//! thing that they can wait for is the [`Reply`] to a [`Request`].
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::mem;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use gossiperd_api::rollout::change::{Change, Changes};
+use gossiperd_api::rollout::stage::{Departure, Peers, SetId};
+
+use super::{News, Output, Rounds, Settings, Source, Status};
+use crate::folder::Folder;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Hook {
+    Check,
+    Reload,
+    Health,
+}
+
+/// An operation whose result the agent waits for. The [`Reply`] has the same name.
+pub(crate) enum Request {
+    /// A step is over. The next one begins after a change, or after the output's pause.
+    Step(Box<Output>),
+    Peers,
+    Run(Hook),
+    /// The retained changes of a key, newest first.
+    History(String),
+    Record,
+    /// The files of a revision that the cluster keeps.
+    Files(SetId),
+}
+
+pub(crate) enum Reply {
+    Step(News, Source),
+    Peers(Arc<Peers>),
+    /// With the time that the hook has taken.
+    Run(Result<(), String>, Duration),
+    History(Vec<Change>),
+    Record(StageRecord),
+    Files(Changes),
+    /// No node has answered a question.
+    Unanswered(String),
+    /// This answers any request. The agent undoes unchecked changes, and ends.
+    Stop,
+}
+
+/// The cluster's record of the agent's stage.
+#[derive(Default)]
+pub(crate) struct StageRecord {
+    /// Its good revisions with their versions, newest first.
+    pub(crate) good: Vec<(SetId, u64)>,
+    pub(crate) departures: Vec<Departure>,
+}
+
+/// An output that needs no reply. It takes effect before the request that comes with it.
+pub(crate) enum Notice {
+    Log(String),
+    /// The folder has only checked files, so services that read it can start.
+    Ready,
+    /// The agent ends with this status.
+    Last(Box<Status>),
+}
+
+#[derive(Default)]
+struct Mailbox {
+    now: Duration,
+    request: Option<Request>,
+    reply: Option<Reply>,
+    notices: Vec<Notice>,
+    is_stopping: bool,
+}
+
+/// Keeps a folder as close to a topic as the check, the gate, and the trial allow.
+///
+/// It has no clock, processes, or network, and reaches files only through the [`Disk`](crate::disk::Disk)
+/// of its folder. A host begins with [`Reply::Step`], and then answers each request. Dropping the agent is a crash.
+pub(crate) struct Agent {
+    port: Port,
+    rounds: Pin<Box<dyn Future<Output = ()>>>,
+}
+
+impl Agent {
+    pub(crate) fn new(folder: Folder, settings: Settings) -> Self {
+        let port = Port::default();
+        Self { rounds: Box::pin(Rounds::new(folder, settings, port.clone()).run()), port }
+    }
+
+    /// `now` counts from the agent's creation. There is no request once the agent has ended.
+    pub(crate) fn handle(&mut self, now: Duration, reply: Reply) -> (Vec<Notice>, Option<Request>) {
+        let mut mailbox = self.port.0.borrow_mut();
+        mailbox.is_stopping |= matches!(reply, Reply::Stop);
+        (mailbox.now, mailbox.reply) = (now, Some(reply));
+        drop(mailbox);
+        _ = self.rounds.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let mut mailbox = self.port.0.borrow_mut();
+        (mem::take(&mut mailbox.notices), mailbox.request.take())
+    }
+}
+
+/// The rounds' side of the mailbox.
+#[derive(Clone, Default)]
+pub(super) struct Port(Rc<RefCell<Mailbox>>);
+
+impl Port {
+    pub(super) fn now(&self) -> Duration {
+        self.0.borrow().now
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.0.borrow().is_stopping
+    }
+
+    pub(super) fn tell(&self, notice: Notice) {
+        self.0.borrow_mut().notices.push(notice);
+    }
+
+    pub(super) fn note(&self, text: impl Into<String>) {
+        self.tell(Notice::Log(text.into()));
+    }
+
+    pub(super) async fn reply(&self) -> Reply {
+        poll_fn(|_| self.0.borrow_mut().reply.take().map_or(Poll::Pending, Poll::Ready)).await
+    }
+
+    pub(super) async fn ask(&self, request: Request) -> Reply {
+        if self.is_stopping() {
+            return Reply::Stop;
+        }
+        self.0.borrow_mut().request = Some(request);
+        self.reply().await
+    }
+
+    pub(super) async fn history(&self, key: &str) -> Result<Vec<Change>, String> {
+        match self.ask(Request::History(key.into())).await {
+            Reply::History(changes) => Ok(changes),
+            other => Err(other.excuse(&format!("the history of {key}"))),
+        }
+    }
+
+    pub(super) async fn record(&self) -> Result<StageRecord, String> {
+        match self.ask(Request::Record).await {
+            Reply::Record(record) => Ok(record),
+            other => Err(other.excuse("the good revisions")),
+        }
+    }
+
+    pub(super) async fn files(&self, revision: &SetId) -> Result<Changes, String> {
+        match self.ask(Request::Files(revision.clone())).await {
+            Reply::Files(files) => Ok(files),
+            other => Err(other.excuse(&format!("the revision {}", revision.short()))),
+        }
+    }
+}
+
+impl Reply {
+    fn excuse(self, wanted: &str) -> String {
+        match self {
+            Self::Unanswered(error) => format!("can't read {wanted}: {error}"),
+            Self::Stop => "the agent is stopping".into(),
+            _ => unreachable!("the host has answered another request"),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The status that an agent reports to the cluster after a step.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use gossiperd_api::rollout::change::Change;
+use gossiperd_api::rollout::report::{
+    Differences, EARLIER_BYTES, REJECTIONS_BYTES, Report, json_len,
+};
+use gossiperd_api::rollout::stage::{Departure, Heartbeat, Rejection, SOAK, SetId, millis};
+use gossiperd_api::rollout::{Claim, report};
+
+use super::Hook;
+use super::rollout::Rollout;
+use super::service::Service;
+use super::topic::Topic;
+use crate::folder::{Folder, Records};
+use crate::stage::{Gate, Trial, TrialState};
+
+/// [`Differences`] have this many digits of each hash. The id of the whole revision confirms them.
+const HASH_DIGITS: usize = 12;
+
+#[derive(Clone, Default)]
+pub(crate) struct Status {
+    pub(crate) report: Report,
+    pub(crate) heartbeat: Heartbeat,
+    /// The revisions that the cluster should keep.
+    pub(crate) claim: Option<Claim>,
+    /// The milliseconds that later stages wait for.
+    soaks: BTreeSet<u64>,
+}
+
+/// The parts of the status that only a round changes.
+#[derive(Default)]
+pub(super) struct Summary {
+    earlier: BTreeMap<SetId, Differences>,
+    rejections: Vec<Rejection>,
+    has_fallen_back: bool,
+}
+
+impl Summary {
+    pub(super) fn new(trial: &Trial, folder: &Folder, topic: &Topic) -> Self {
+        let (mut summary, meta, none) = (Self::default(), folder.meta(), Records::new());
+        let previous = trial.previous_proof().and_then(|it| meta.earlier.get_key_value(&it.set));
+        for (set, files) in
+            [(trial.set(), &none)].into_iter().chain(previous).filter(|it| !it.0.is_empty())
+        {
+            let differences = differences(files, folder, topic);
+            if json_len(&(&summary.earlier, set, &differences)) <= EARLIER_BYTES {
+                summary.earlier.entry(set.clone()).or_insert(differences);
+            }
+        }
+        let since = trial.state().good.as_ref().map_or(0, |it| it.version);
+        let is_wanted = |it: &Rejection| Some(&it.revision) == trial.wanted();
+        let mut recent = Vec::from_iter(
+            meta.rejections.iter().rev().filter(|it| is_wanted(it) || it.version >= since),
+        );
+        recent.sort_by_key(|it| !is_wanted(it));
+        for rejection in recent {
+            // To a folder without files, all files are new. The newest one is the most likely cause.
+            let rejection = rejection.abridged(if rejection.was_empty { 1 } else { usize::MAX });
+            if json_len(&(&summary.rejections, &rejection)) <= REJECTIONS_BYTES {
+                summary.rejections.push(rejection);
+            }
+        }
+        summary.has_fallen_back =
+            topic.open.iter().any(|key| folder.records().get(key).is_some_and(|it| it.is_fallback));
+        summary
+    }
+}
+
+/// How the folder would differ from the topic if it had these files.
+fn differences(files: &Records, folder: &Folder, topic: &Topic) -> Differences {
+    let all = files
+        .keys()
+        .chain(&topic.open)
+        .map(|key| (key, files.get(key).map_or(folder.content(key), |it| it.content())));
+    let different =
+        all.filter(|(key, hash)| *hash != topic.changes.get(*key).and_then(Change::hash));
+    different
+        .map(|(key, hash)| (key.clone(), hash.map(|it| it.chars().take(HASH_DIGITS).collect())))
+        .collect()
+}
+
+impl Status {
+    pub(super) fn new(
+        mut report: Report,
+        rollout: Option<&Rollout>,
+        service: &Service,
+        topic: &Topic,
+    ) -> Self {
+        let Some(rollout @ Rollout { trial, peers, .. }) = rollout else {
+            return Self { report, ..Self::default() };
+        };
+        report.rollout = rollout.report(service, topic);
+        let heartbeat = service.settings.stage.as_ref().map(|_| Heartbeat {
+            runs: Some(trial.proof()),
+            previous: trial.previous_proof(),
+            failure: report.failure().or(trial.failure().map(String::as_str)).map(Into::into),
+            deregisters: service.settings.deregister,
+            folder: String::new(),
+        });
+        let claim = (peers.is_known && !topic.source.is_foreign).then(|| rollout.claim(service));
+        let (heartbeat, soaks) =
+            (heartbeat.unwrap_or_default(), peers.soaks.clone().unwrap_or_default());
+        Self { report, heartbeat, claim, soaks }
+    }
+
+    /// The healthy time grows all the time. That is only worth a write when it opens or closes a gate.
+    pub(crate) fn differs_from(&self, sent: &Heartbeat) -> bool {
+        let rounded = |heartbeat: &Heartbeat| {
+            let mut heartbeat = heartbeat.clone();
+            if let Some(proof) = &mut heartbeat.runs {
+                proof.healthy_ms = self.soaks.range(..=proof.healthy_ms).last().map_or(0, |it| *it);
+            }
+            heartbeat
+        };
+        let time = |heartbeat: &Heartbeat| heartbeat.runs.as_ref().map(|it| it.healthy_ms);
+        rounded(&self.heartbeat) != rounded(sent) || time(&self.heartbeat) < time(sent)
+    }
+
+    /// The records of its rejections that the agent must store before it deregisters.
+    pub(crate) fn departures(&self, agent: &str) -> Vec<Departure> {
+        let report::Rollout { stage: Some(stage), rejections, .. } = &self.report.rollout else {
+            return Vec::new();
+        };
+        let departure =
+            |rejection| Departure { agent: agent.into(), stage: stage.clone(), rejection };
+        rejections.iter().cloned().map(departure).collect()
+    }
+}
+
+impl Rollout {
+    fn report(&self, service: &Service, topic: &Topic) -> report::Rollout {
+        let (settings, state) = (&service.settings, self.trial.state());
+        let fallback = if self.summary.has_fallen_back {
+            " (it has fallen back to earlier files)"
+        } else {
+            ""
+        };
+        // The last stage is usually the largest, and no other one needs its differences.
+        let is_followed =
+            settings.after.is_none() || self.peers.soaks.as_ref().is_some_and(|it| !it.is_empty());
+        let failing = self.trial.failure().map(|error| Rejection {
+            revision: state.runs.set.clone(),
+            error: error.clone(),
+            version: topic.written,
+            has_run: true,
+            ..Rejection::default()
+        });
+        let trial_time =
+            settings.has(Hook::Health).then(|| self.trial_time(service).unwrap_or(SOAK));
+        report::Rollout {
+            stage: settings.stage.clone(),
+            after: settings.after.clone(),
+            soak_ms: settings.after.as_ref().map_or(0, |_| millis(settings.soak.unwrap_or(SOAK))),
+            trial_ms: trial_time.map_or(0, millis),
+            soaking: self.trial.is_soaking(),
+            unhealthy: state.unhealthy.clone(),
+            held: self.held.as_ref().map(|reason| format!("{reason}{fallback}")),
+            restarts: self.gate.as_ref().map_or(0, Gate::restarts),
+            earlier: if settings.stage.is_some() && is_followed {
+                self.summary.earlier.clone()
+            } else {
+                BTreeMap::new()
+            },
+            revision: Some(state.runs.set.clone()),
+            good: state.good.as_ref().filter(|it| it.is_proven).map(|it| it.set.clone()),
+            rejections: failing.into_iter().chain(self.summary.rejections.clone()).collect(),
+            undone: state.undone.clone(),
+            returns: state.returns.clone(),
+            unkept: None,
+        }
+    }
+
+    /// A revision is good for the stage if more of its machines have proven it than fail with it. To ask for all of
+    /// them would let one broken machine leave a large fleet without any good revision.
+    fn claim(&self, service: &Service) -> Claim {
+        let TrialState { runs, good, undone, .. } = self.trial.state();
+        let has_majority = |set| self.peers.votes.get(set).is_none_or(|others| *others >= 0);
+        let good = good.as_ref().filter(|it| it.is_proven && has_majority(&it.set));
+        let [runs, good] = [Some(runs), good].map(|it| {
+            it.filter(|it| it.version > 0 && !it.set.is_empty())
+                .map(|it| (it.set.clone(), it.version))
+        });
+        Claim {
+            stage: service.settings.stage.clone().unwrap_or_default(),
+            runs,
+            good,
+            undone: undone.clone(),
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! Changes several files as one transaction, and remembers which files the agent has written.
+
+mod copies;
+mod manifest;
+mod patrol;
+mod state;
+mod store;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use gossiperd_api::rollout::report::Stamp;
+use gossiperd_api::rollout::stage::SetId;
+
+pub(super) use self::manifest::Diff;
+use self::manifest::Manifest;
+use self::patrol::Patrol;
+pub(super) use self::state::{Bar, Meta, Record, Records, RejectedBatch};
+use self::state::{Edit, State, Undo};
+use self::store::Store;
+use super::access::Access;
+use super::disk::Disk;
+use super::tree::{Found, Origin, ancestors};
+
+const START_OVER: &str =
+    "To start over, delete .gossiper-sync in it or in --state-dir, and use --take-over";
+/// The names of private files, before the number of their step.
+const NEW: &str = "new-";
+const OLD: &str = "old-";
+
+/// One file to write or delete.
+pub(super) struct Step<'a> {
+    pub(super) key: &'a str,
+    /// A file, a link, or nothing. The transaction fails if it finds something else at the key's path.
+    pub(super) old: Found,
+    /// `None` deletes the file.
+    pub(super) bytes: Option<&'a [u8]>,
+    pub(super) record: Record,
+}
+
+/// A folder with an undo journal.
+///
+/// A transaction stages its new files and backups, writes the journal, changes the files, and runs the
+/// check. One atomic write of the state then commits it: that empties the journal, and records the new
+/// files and the reload that they need. Whatever ends a transaction earlier, [`Self::recover`] brings the
+/// previous files back. It can itself be interrupted and repeated.
+///
+/// Except for opening it, each operation costs what it changes, however many files there are.
+pub(super) struct Folder {
+    tree: Box<dyn Disk>,
+    /// Equal to what the store has on disk.
+    state: State,
+    store: Store,
+    /// The files of the records.
+    manifest: Manifest,
+    patrol: Patrol,
+}
+
+impl Folder {
+    pub(super) fn open(tree: Box<dyn Disk>, topic: &str) -> io::Result<Self> {
+        let (store, mut state) = (Store::default(), Store::load(&*tree)?);
+        if state.meta.topic != topic {
+            if state.records.values().any(|it| it.hash.is_some()) || !state.meta.journal.is_empty()
+            {
+                let other = state.meta.topic;
+                return Err(io::Error::other(format!(
+                    "it has the files of the topic {other:?}. {START_OVER}"
+                )));
+            }
+            state = State::default();
+            state.meta.topic = topic.into();
+        }
+        state.meta.is_unfilled |= state.records.is_empty();
+        let manifest = Manifest::of(&state.records);
+        let mut folder = Self { tree, state, store, manifest, patrol: Patrol::default() };
+        folder.recover()?;
+        let folders = folder.vanished(folder.state.folders.iter().map(String::as_str));
+        folder.edit(Edit { folders, ..Edit::default() })?;
+        Ok(folder)
+    }
+
+    /// Follows the path if someone has replaced the folder, and returns whether that has happened.
+    pub(super) fn follow_path(&mut self) -> io::Result<bool> {
+        let is_replaced = !self.tree.is_in_place();
+        if is_replaced {
+            *self = Self::open(self.tree.reopen()?, &self.state.meta.topic)?;
+        }
+        self.tree.lock().map(|()| is_replaced)
+    }
+
+    /// Finishes a rollback that has failed.
+    pub(super) fn prepare(&mut self) -> io::Result<()> {
+        if self.state.meta.journal.is_empty() { Ok(()) } else { self.recover() }
+    }
+
+    pub(super) fn look(&self, key: &str) -> io::Result<Found> {
+        self.tree.look(key)
+    }
+
+    pub(super) fn records(&self) -> &Records {
+        &self.state.records
+    }
+
+    /// The recorded hash of a key's file.
+    pub(super) fn content(&self, key: &str) -> Option<&str> {
+        self.state.records.get(key)?.content()
+    }
+
+    pub(super) fn has_created(&self, folder: &str) -> bool {
+        self.state.folders.contains(folder)
+    }
+
+    pub(super) fn meta(&self) -> &Meta {
+        &self.state.meta
+    }
+
+    pub(super) fn file_count(&self) -> usize {
+        self.manifest.len()
+    }
+
+    /// The revision that the recorded files form.
+    pub(super) fn revision(&mut self) -> SetId {
+        self.manifest.id()
+    }
+
+    /// The revision that they would form after a change.
+    pub(super) fn revision_with(&mut self, diff: &Diff) -> SetId {
+        self.manifest.id_with(diff)
+    }
+
+    /// Changes the state without touching a file.
+    pub(super) fn save(&mut self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
+        self.edit(self.edit_of(change))
+    }
+
+    /// Replaces records without touching their files. `None` forgets a key.
+    pub(super) fn record(
+        &mut self,
+        records: impl IntoIterator<Item = (String, Option<Record>)>,
+    ) -> io::Result<()> {
+        self.edit(Edit { records: records.into_iter().collect(), ..Edit::default() })
+    }
+
+    /// Forgets all that another cluster has said, but still owns the files.
+    pub(super) fn disown_cluster(&mut self) -> io::Result<()> {
+        let records = BTreeMap::from_iter(self.state.records.iter().map(|(key, it)| {
+            (
+                key.clone(),
+                it.hash.is_some().then(|| Record { stamp: Stamp::default(), ..it.clone() }),
+            )
+        }));
+        let edit = self.edit_of(|meta| {
+            meta.strays =
+                records.iter().filter(|it| it.1.is_some()).map(|it| it.0.clone()).collect();
+            meta.is_unfilled = true;
+            meta.forget_revisions();
+        });
+        self.edit(Edit { records, ..edit })
+    }
+
+    fn edit_of(&self, change: impl FnOnce(&mut Meta)) -> Edit {
+        let mut meta = self.state.meta.clone();
+        change(&mut meta);
+        Edit { meta: Some(meta), ..Edit::default() }
+    }
+
+    fn edit(&mut self, mut edit: Edit) -> io::Result<()> {
+        self.state.reduce(&mut edit);
+        if edit == Edit::default() {
+            return Ok(());
+        }
+        let contents =
+            edit.records.iter().map(|(key, it)| (key, it.as_ref().and_then(Record::content)));
+        let diff = self.diff(contents);
+        self.store.save(&*self.tree, &mut self.state, edit)?;
+        self.manifest.apply(&diff, &self.state.records);
+        Ok(())
+    }
+
+    /// Those of these keys and hashes that differ from the records.
+    pub(super) fn diff<'a>(
+        &self,
+        files: impl Iterator<Item = (&'a String, Option<&'a str>)>,
+    ) -> Diff {
+        let different = files.filter(|(key, hash)| self.content(key) != *hash);
+        different.map(|(key, hash)| (key.clone(), hash.map(Into::into))).collect()
+    }
+
+    /// Takes all steps. Whatever the result, the caller must then call [`Self::end`].
+    pub(super) fn begin(&mut self, steps: &[Step<'_>]) -> io::Result<()> {
+        self.recover()?;
+        let (mut journal, mut folders) = (Vec::new(), BTreeMap::new());
+        for (number, step) in steps.iter().enumerate() {
+            journal.push(self.stage(number, step).map_err(about(step.key))?);
+            for folder in ancestors(step.key) {
+                if self.tree.look(folder)? != Found::Folder {
+                    folders.insert(folder.to_owned(), true);
+                }
+            }
+        }
+        self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal = journal) })?;
+        // Deletions come first, so that `a` can replace `a/b`, and the other way round.
+        for step in steps.iter().filter(|step| step.bytes.is_none()) {
+            self.expect(step).and_then(|()| self.tree.delete(step.key)).map_err(about(step.key))?;
+        }
+        self.delete_empty_folders();
+        for (number, step) in steps.iter().enumerate().filter(|(_, step)| step.bytes.is_some()) {
+            let place = |()| self.place(&format!("{NEW}{number}"), step.key);
+            self.expect(step).and_then(place).map_err(about(step.key))?;
+        }
+        Ok(())
+    }
+
+    fn stage(&self, number: usize, step: &Step<'_>) -> io::Result<Undo> {
+        let has_backup = step.old != Found::Nothing;
+        if has_backup {
+            self.tree.back_up(step.key, &format!("{OLD}{number}"))?;
+        }
+        if let Some(bytes) = step.bytes {
+            let present = has_backup.then(|| self.tree.access(step.key)).flatten();
+            if present.is_none() && matches!(step.old, Found::File(_)) {
+                return Err(io::Error::other("can't read its permissions"));
+            }
+            let access = present.as_ref().or(self.state.access.get(step.key));
+            let access = access.filter(|it| !it.is_of_folder());
+            let origin = match access {
+                Some(access) => Origin::File(access),
+                None => self.deleted_folder(step.key)?.map_or(Origin::Beside, Origin::Folder),
+            };
+            self.tree.stage(&format!("{NEW}{number}"), step.key, bytes, origin)?;
+        }
+        Ok(Undo { key: step.key.into(), has_backup, new_hash: step.record.hash.clone() })
+    }
+
+    /// The access of the innermost folder that [`Self::place`] will create again for a key.
+    fn deleted_folder(&self, key: &str) -> io::Result<Option<&Access>> {
+        let mut innermost = None;
+        for folder in ancestors(key) {
+            if let Some(access) = self.state.access.get(folder).filter(|it| it.is_of_folder())
+                && self.tree.look(folder)? != Found::Folder
+            {
+                innermost = Some(access);
+            }
+        }
+        Ok(innermost)
+    }
+
+    fn place(&self, private: &str, key: &str) -> io::Result<()> {
+        for folder in ancestors(key) {
+            if let Some(access) = self.state.access.get(folder).filter(|it| it.is_of_folder()) {
+                self.tree.restore_folder(folder, access)?;
+            }
+        }
+        self.tree.place(private, key)
+    }
+
+    fn expect(&self, step: &Step<'_>) -> io::Result<()> {
+        if self.tree.look(step.key)? != step.old {
+            return Err(io::Error::other("another file or folder is in the way"));
+        }
+        Ok(())
+    }
+
+    /// The keys whose changes someone has made by hand. No check has seen those changes, and the service may still run
+    /// the recorded files.
+    pub(super) fn changed_by_hand<'a>(
+        &self,
+        settled: &'a Records,
+    ) -> impl Iterator<Item = &'a String> {
+        let differs = |(key, it): &(&String, &Record)| {
+            self.content(key).is_some_and(|old| Some(old) != it.content())
+        };
+        settled.iter().filter(differs).map(|it| it.0)
+    }
+
+    /// Keeps the steps. `settled` has further records of the same change, whose files needed no step.
+    pub(super) fn commit(&mut self, steps: &[Step<'_>], settled: &Records) -> io::Result<()> {
+        let records = steps.iter().map(|it| (it.key.to_owned(), it.record.clone()));
+        let records = records.chain(settled.clone()).map(|(key, it)| (key, Some(it))).collect();
+        let edit = self.edit_of(|meta| {
+            meta.journal.clear();
+            meta.unloaded.extend(steps.iter().map(|it| it.key.into()));
+            meta.unloaded.extend(self.changed_by_hand(settled).cloned());
+        });
+        self.edit(Edit { records, folders: self.vanished(self.affected_folders()), ..edit })
+    }
+
+    /// Ends a transaction, and rolls it back unless it is committed.
+    pub(super) fn end(&mut self) -> io::Result<()> {
+        match self.recover() {
+            Err(error) if !self.state.meta.journal.is_empty() => {
+                Err(io::Error::other(format!("the previous files can't be restored: {error}")))
+            }
+            // The next transaction deletes the temporary files.
+            _ => Ok(()),
+        }
+    }
+
+    /// Rolls back what isn't committed, and deletes the temporary files. A file that someone has edited
+    /// since the transaction stays.
+    fn recover(&mut self) -> io::Result<()> {
+        if !self.state.meta.journal.is_empty() {
+            for undo in self.state.meta.journal.iter().filter(|undo| !undo.has_backup) {
+                if self.is_as_written(undo)? {
+                    self.tree.delete(&undo.key).map_err(about(&undo.key))?;
+                }
+            }
+            self.delete_empty_folders();
+            for (number, undo) in self.state.meta.journal.iter().enumerate() {
+                let backup = format!("{OLD}{number}");
+                if self.tree.has_private(&backup)? && self.is_as_written(undo)? {
+                    self.tree.touch_private(&backup);
+                    self.place(&backup, &undo.key).map_err(about(&undo.key))?;
+                }
+            }
+            let folders = self.vanished(self.affected_folders());
+            self.edit(Edit { folders, ..self.edit_of(|meta| meta.journal.clear()) })?;
+        }
+        self.tree.clear_private(&|name| name.starts_with(NEW) || name.starts_with(OLD))
+    }
+
+    /// The agent's own subfolders that contain a file of the journal.
+    fn affected_folders(&self) -> BTreeSet<&str> {
+        let all = self.state.meta.journal.iter().flat_map(|undo| ancestors(&undo.key));
+        all.filter(|folder| self.has_created(folder)).collect()
+    }
+
+    /// The edit that forgets those of these subfolders that no longer exist.
+    fn vanished<'a>(&self, folders: impl IntoIterator<Item = &'a str>) -> BTreeMap<String, bool> {
+        let is_gone = |folder: &&str| !self.tree.look(folder).is_ok_and(|it| it == Found::Folder);
+        folders.into_iter().filter(is_gone).map(|folder| (folder.into(), false)).collect()
+    }
+
+    /// Whether a path has what its step has put there.
+    fn is_as_written(&self, undo: &Undo) -> io::Result<bool> {
+        let written = undo.new_hash.clone().map_or(Found::Nothing, Found::File);
+        Ok(self.tree.look(&undo.key).map_err(about(&undo.key))? == written)
+    }
+
+    fn delete_empty_folders(&self) {
+        // A folder sorts before its subfolders. Those that aren't empty refuse.
+        for folder in self.affected_folders().into_iter().rev() {
+            _ = self.tree.delete_folder(folder);
+        }
+    }
+}
+
+fn about(key: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{key}: {error}"))
+}

@@ -1,0 +1,284 @@
+//! Whole agents in three stages go through generated changes, slow failures, flapping probes, hanging reloads,
+//! reboots, scaling, partitions, failed requests, and files that someone deletes or edits. The same seed gives the same run.
+//!
+//! | what | file |
+//! | --- | --- |
+//! | the replicated keys, and the writer | `cluster.rs` |
+//! | a machine with its agent and its service | `machine.rs`, `disk.rs` |
+//! | the rules, judged by the files that each service runs | `checker.rs`, `facts.rs` |
+//!
+//! `SEEDS=0..10000 cargo test -p gossiperd-agent seeds_keep` runs more seeds. A single seed prints its trace.
+
+mod checker;
+mod cluster;
+pub(super) mod disk;
+mod facts;
+mod machine;
+
+use std::collections::BTreeMap;
+use std::env;
+
+use gossiper_member::model::random::{Random, hash};
+use gossiperd_api::rollout::stage::{Rule, TAKEN_OUT};
+
+use self::cluster::Cluster;
+use self::machine::Machine;
+
+const STAGES: [&str; 3] = ["canary", "early", "fleet"];
+const KEYS: [&str; 3] = ["a", "b", "c"];
+/// The flags of all agents. All times are in seconds.
+const SOAK: u64 = 4;
+const START_GRACE: u64 = 8;
+const DEAD_AFTER: u64 = 15;
+const HOOK_TIMEOUT: u64 = 20;
+
+/// Keys with their values. The first word of a value says how a service takes it.
+type Files = BTreeMap<String, String>;
+/// The error names the broken rule.
+type Judged = Result<(), String>;
+
+struct World {
+    random: Random,
+    cluster: Cluster,
+    machines: Vec<Machine>,
+    /// Numbers values and machines.
+    count: u32,
+}
+
+impl World {
+    fn pick(&mut self, count: usize) -> usize {
+        self.random.below(count as u32) as usize
+    }
+
+    fn add_machine(&mut self, stage: usize) {
+        self.count += 1;
+        let (name, random) =
+            (format!("{}{}", STAGES[stage], self.count), Random(self.random.bits().into()));
+        self.machines.push(Machine::new(name, stage, random));
+    }
+
+    fn wait(&mut self, seconds: u64) -> Judged {
+        for _ in 0..seconds {
+            self.cluster.tick();
+            let first = self.pick(self.machines.len());
+            self.machines.rotate_left(first);
+            self.machines.iter_mut().try_for_each(|it| it.tick(&mut self.cluster))?;
+        }
+        Ok(())
+    }
+
+    /// Changes one or two files, and usually corrects the bad ones.
+    fn change(&mut self, kind: &str) {
+        let mut files = self.cluster.shared.files.clone();
+        if !self.random.chance(5) {
+            files.retain(|_, it| it.starts_with("fine"));
+        }
+        for kind in ["fine", kind].into_iter().skip(self.pick(2)) {
+            self.count += 1;
+            files.insert(KEYS[self.pick(KEYS.len())].into(), format!("{kind} {}", self.count));
+        }
+        self.cluster.upload(files, false);
+    }
+
+    fn event(&mut self) -> Judged {
+        let (at, until) =
+            (self.pick(self.machines.len()), self.cluster.now + 1 + self.pick(25) as u64);
+        let back = 1 + usize::from(self.random.chance(4));
+        let earlier = self.cluster.shared.revisions.iter().rev().nth(back).cloned();
+        match self.pick(31) {
+            0..5 => self.change("fine"),
+            5..9 => {
+                let kind = self.pick(6);
+                self.change(["rejected", "sick", "leaks", "drips", "hangs", "refused"][kind]);
+            }
+            choice @ 9..13 => {
+                let Some(files) = earlier else { return Ok(()) };
+                if choice == 9 {
+                    // The backend that the old files name is gone.
+                    self.machines.iter_mut().for_each(|it| it.fails_with.push(files.clone()));
+                }
+                self.cluster.upload(files, false);
+            }
+            13 => self.cluster.upload(self.cluster.shared.files.clone(), true),
+            14 => self.cluster.override_gates(),
+            15 | 16 => {
+                self.machines[at].outage_until =
+                    until.min(self.cluster.now + 1 + self.pick(8) as u64)
+            }
+            17 | 18 => self.machines[at].crash(&self.cluster, until, true),
+            19 => self.machines[at].crash(&self.cluster, until, false),
+            20 | 21 => self.machines[at].partition(&self.cluster, until + 10),
+            22 | 23 => self.add_machine(self.machines[at].stage),
+            choice @ 26..29 => self.tamper_with_change(at, (choice == 26).then_some(until))?,
+            29 => self.return_and_fail()?,
+            30 => self.return_over_two_revisions()?,
+            _ if self.machines.len() == 1 => {}
+            choice => {
+                let name = self.machines[at].name.clone();
+                if choice == 24 {
+                    // An autoscaler ends the one machine that fails with a change.
+                    self.change("fine");
+                    self.machines[at].fails_with.push(self.cluster.shared.files.clone());
+                    self.wait(5)?;
+                }
+                let at =
+                    self.machines.iter().position(|it| it.name == name).expect("it is still there");
+                self.machines.remove(at).shut_down(&mut self.cluster);
+            }
+        }
+        Ok(())
+    }
+
+    /// Someone deletes or edits a file, shortly before or after a change of its key.
+    fn tamper_with_change(&mut self, at: usize, edited_until: Option<u64>) -> Judged {
+        // The checker couldn't see an agent remove a file that is gone already.
+        let revisions = &self.cluster.shared.revisions;
+        let is_lasting = |key: &&str| revisions.iter().all(|it| it.contains_key(*key));
+        let Some(key) = KEYS.into_iter().find(is_lasting) else { return Ok(()) };
+        let (mut files, name) = (self.cluster.shared.files.clone(), self.machines[at].name.clone());
+        for key in [key, KEYS[self.pick(KEYS.len())]] {
+            self.count += 1;
+            files.insert(key.into(), format!("{} {}", ["fine", "leaks"][self.pick(2)], self.count));
+        }
+        self.cluster.upload(files, false);
+        let pause = [0, 0, 2, 3, 9][self.pick(5)];
+        self.wait(pause)?;
+        let machine = self.machines.iter_mut().find(|it| it.name == name);
+        machine.expect("it is still there").tamper(&self.cluster, key, edited_until);
+        Ok(())
+    }
+
+    /// A bad change comes during the soak of a return.
+    fn return_and_fail(&mut self) -> Judged {
+        let files = self.cluster.shared.files.clone();
+        self.change("fine");
+        self.wait(2 * SOAK)?;
+        self.cluster.upload(files, false);
+        self.wait(2)?;
+        self.change("sick");
+        Ok(())
+    }
+
+    /// The last stage misses two changes. The topic returns to its revision, and then gets the first change again.
+    fn return_over_two_revisions(&mut self) -> Judged {
+        let (files, pause) = (self.cluster.shared.files.clone(), 4 * SOAK);
+        let until = self.cluster.now + 2 * pause + 1;
+        let last = self.machines.iter_mut().filter(|it| it.stage == STAGES.len() - 1);
+        last.for_each(|it| it.crash(&self.cluster, until, false));
+        self.change("fine");
+        let first = self.cluster.shared.files.clone();
+        self.wait(pause)?;
+        self.change("fine");
+        self.wait(pause)?;
+        self.cluster.upload(files, false);
+        self.wait(SOAK)?;
+        self.cluster.upload(first, false);
+        Ok(())
+    }
+
+    /// No history leaves a rollout stuck: once all is well, repeating the upload reaches every machine.
+    fn recover(&mut self) -> Judged {
+        for stage in 0..STAGES.len() {
+            if self.machines.iter().all(|it| it.stage != stage) {
+                self.add_machine(stage);
+            }
+        }
+        self.machines.iter_mut().for_each(Machine::heal);
+        self.cluster.remove_agents_except(&self.machines);
+        self.wait(3)?;
+        let mut files = self.cluster.shared.files.clone();
+        files
+            .values_mut()
+            .filter(|it| !it.starts_with("fine"))
+            .for_each(|it| it.insert_str(0, "fine "));
+        self.cluster.upload(files.clone(), true);
+        for _ in 0..150 {
+            self.wait(1)?;
+            if self.machines.iter().all(|it| it.runs() == Some(&files)) {
+                return Ok(());
+            }
+        }
+        Err("rule 5: a repeated upload hasn't reached all machines".into())
+    }
+}
+
+fn simulate(seed: u64, is_traced: bool) -> Judged {
+    let mut world = World {
+        random: Random(hash(seed, 1)),
+        cluster: Cluster::new(is_traced),
+        machines: Vec::new(),
+        count: 0,
+    };
+    for stage in [0, 1, 2, world.pick(2)] {
+        world.add_machine(stage);
+    }
+    world.change("fine");
+    let start = if world.random.chance(8) { 3 } else { 28 };
+    world.wait(start)?;
+    for _ in 0..12 {
+        world.event()?;
+        let pause = [0, 1, 2, 4, 7, 10, 16, 28][world.pick(8)];
+        world.wait(pause)?;
+    }
+    world.recover()
+}
+
+#[test]
+fn seeds_keep_the_rules() {
+    let seeds = env::var("SEEDS").unwrap_or("100..120".into());
+    let number =
+        |text: &str| text.parse::<u64>().expect("SEEDS is a number, or a range such as 0..100");
+    let seeds = seeds.split_once("..").map_or_else(
+        || number(&seeds)..number(&seeds) + 1,
+        |(first, end)| number(first)..number(end),
+    );
+    let failures = seeds.clone().filter_map(|seed| {
+        let error = simulate(seed, seeds.end - seeds.start == 1).err()?;
+        Some(format!("{error}\n  SEEDS={seed} cargo test -p gossiperd-agent seeds_keep\n"))
+    });
+    let failures = String::from_iter(failures.take(8));
+    assert!(failures.is_empty(), "{failures}");
+}
+
+#[test]
+fn seeds_that_have_found_faults_keep_the_rules() {
+    for seed in [301_908, 302_174, 307_235, 308_533, 745_367, 745_731] {
+        assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
+    }
+}
+
+#[test]
+fn the_simulation_notices_each_rule_that_is_taken_out() {
+    let mut unnoticed = Vec::new();
+    // The search begins at a seed that is known to work, which only saves time.
+    for (part, rule, first_seed) in [
+        (Rule::AllEarlierStages, "rule 1", 17),
+        (Rule::ReturnSkipsGate, "rule 2", 119),
+        (Rule::FailureHoldsReturn, "rule 2", 215),
+        (Rule::ReturnSoaks, "rule 2", 15),
+        (Rule::UndoErasesProofs, "rule 2", 91),
+        (Rule::ReturnUndoesAll, "rule 2", 15),
+        (Rule::ReturnBecomesBase, "rule 3", 1),
+        (Rule::MissingFileStaysGood, "rule 3", 2),
+        (Rule::RollbackIsWhole, "rule 3", 4),
+        (Rule::NewMachineAwaitsRecord, "rule 4", 8),
+        (Rule::FailedProbeRollsBack, "rule 3", 1),
+        (Rule::FailingReloadRollsBack, "rule 3", 78),
+        (Rule::ServiceMayStart, "rule 3", 5),
+        (Rule::NewMachineInherits, "rule 4", 8),
+        (Rule::FailureOutlastsAgent, "rule 4", 46),
+        (Rule::FailureBarsRevision, "rule 5", 0),
+        (Rule::RepeatLiftsBar, "rule 5", 8),
+    ] {
+        TAKEN_OUT.set(Some(part));
+        let found = (first_seed..first_seed + 500).find_map(|seed| {
+            Some((seed, simulate(seed, false).err().filter(|it| it.starts_with(rule))?))
+        });
+        TAKEN_OUT.set(None);
+        println!("{part:?}: {found:?}");
+        if found.is_none_or(|(seed, _)| simulate(seed, false).is_err()) {
+            unnoticed.push(part);
+        }
+    }
+    assert_eq!(unnoticed, []);
+}

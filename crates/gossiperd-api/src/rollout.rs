@@ -1,0 +1,30 @@
+//! What agents, nodes, and commands tell each other about rollouts, and the rules by which they read it.
+//!
+//! | job | file |
+//! | --- | --- |
+//! | name the changes of a topic | `change.rs` |
+//! | say what an agent has applied | `report.rs` |
+//! | name revisions, their proofs, and their failures | `stage.rs` |
+//! | decide which revisions are good, and which to keep | `ledger.rs` |
+//! | describe a rollout for the person on call | `overview.rs`, `rejected.rs` |
+
+pub mod change;
+mod ledger;
+mod overview;
+mod rejected;
+pub mod report;
+pub mod stage;
+
+pub use self::ledger::{Claim, Fact, Ledger, Revision};
+pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage};
+pub use self::rejected::{RejectedValue, rejected_values};
+
+/// A command that can be pasted into a shell.
+pub fn command(name: &str, arguments: &[&str], flags: &[String]) -> String {
+    let flags = Vec::from_iter(flags.iter().map(String::as_str));
+    let words = match arguments.iter().any(|it| it.starts_with('-')) {
+        true => [&["gossiperd", name], &flags[..], &["--"], arguments].concat(),
+        false => [&["gossiperd", name], arguments, &flags].concat(),
+    };
+    shlex::try_join(words.iter().copied()).unwrap_or_else(|_| words.join(" "))
+}

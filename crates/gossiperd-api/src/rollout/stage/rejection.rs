@@ -1,0 +1,92 @@
+//! The failure of a revision, and for how long it bars that revision.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Rule, SetId};
+use crate::rollout::change::Changes;
+use crate::rollout::report::{Stamp, json_len};
+
+/// Others learn of the newest files that fit into this many bytes, which are about 60.
+const FILES_BYTES: usize = 16 << 10;
+
+/// A revision has failed on a machine.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rejection {
+    pub revision: SetId,
+    pub error: String,
+    /// The topic's version at that time.
+    pub version: u64,
+    /// It has passed the check, and failed afterwards.
+    pub has_run: bool,
+    /// The machine had no files, so it knows nothing better than these.
+    pub was_empty: bool,
+    /// Where it differs from what the machine runs instead. There are none if the machine keeps it.
+    pub files: BTreeMap<String, RejectedFile>,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RejectedFile {
+    pub stamp: Stamp,
+    /// The hashes of the rejected file, and of the one that the machine has instead.
+    pub hash: Option<String>,
+    pub instead: Option<String>,
+}
+
+impl Rejection {
+    /// Whether it still bars the topic's revision. A writer lifts the bar by writing one of its files again, and the
+    /// renewal of a TTL doesn't count as that. `written` is the version of the topic's last such write.
+    pub fn bars(&self, revision: &SetId, changes: &Changes, written: u64) -> bool {
+        let is_rewritten = |(key, file): (&String, &RejectedFile)| {
+            changes.get(key).is_some_and(|it| {
+                !it.has_ttl() && !it.stamp.is_same(&file.stamp) && !it.stamp.is_before(&file.stamp)
+            })
+        };
+        let is_lifted = || match self.files.is_empty() {
+            true => written > self.version,
+            false => self.files.iter().any(is_rewritten),
+        };
+        self.revision == *revision && !(is_lifted() && Rule::RepeatLiftsBar.holds())
+    }
+
+    /// The form for a report, with at most `count` files.
+    pub fn abridged(&self, count: usize) -> Self {
+        let (mut files, mut bytes) = (Vec::from_iter(&self.files), 0);
+        files.sort_by_key(|(_, it)| Reverse(it.stamp.version));
+        let files = files.into_iter().take(count).take_while(|file| {
+            bytes += json_len(file);
+            bytes <= FILES_BYTES
+        });
+        let files = files.map(|(key, it)| (key.clone(), it.clone())).collect();
+        Self { files, revision: self.revision.clone(), error: self.error.clone(), ..*self }
+    }
+}
+
+/// The failure of an agent that has deregistered. It stays among the heartbeats of its stage, so the later stages
+/// get it before the end of the agent's heartbeat.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Departure {
+    pub agent: String,
+    pub stage: String,
+    pub rejection: Rejection,
+}
+
+impl Departure {
+    /// With only one slash, no release takes it for the key of a heartbeat.
+    pub fn key(&self) -> String {
+        format!(
+            "{}{}.{}",
+            Self::prefix(&self.stage),
+            self.rejection.revision,
+            self.rejection.version
+        )
+    }
+
+    pub fn prefix(stage: &str) -> String {
+        format!("{stage}/failed.")
+    }
+}

@@ -1,0 +1,109 @@
+//! The requests about revisions and earlier values, which the agent and the commands share.
+
+use gossiperd_api::rollout::change::{self, Change, Changes};
+use gossiperd_api::rollout::report::Stamp;
+use gossiperd_api::rollout::stage::SetId;
+use gossiperd_api::rollout::{Overview, RejectedValue, Revision};
+use reqwest::{Method, StatusCode};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use crate::remote::{Remote, refusal};
+use crate::{Failure, agents, note, payload, text};
+
+/// A new machine looks at this many changes of a key.
+const HISTORY_MAX: usize = 100;
+
+pub async fn fetch_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
+    match request_overview(node, topic).await {
+        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => {
+            Err(format!("{} knows no revisions: upgrade it, or check --url", node.origin()).into())
+        }
+        answer => answer,
+    }
+}
+
+async fn request_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
+    let request = node.request(Method::GET, &["v1", "topics", topic, "rollout"])?;
+    Ok(Overview::deserialize(node.call(request, "stages").await?)?)
+}
+
+pub async fn fetch_revisions(node: &Remote, topic: &str) -> Result<Vec<Revision>, Failure> {
+    let request = node.request(Method::GET, &["v1", "topics", topic, "revisions"])?;
+    Ok(Vec::deserialize(&node.call(request, "revisions").await?["revisions"])?)
+}
+
+/// Visits the key, the bytes, and the JSON of each file of a kept revision.
+pub async fn each_file(
+    node: &Remote,
+    topic: &str,
+    revision: &SetId,
+    mut visit: impl FnMut(&str, Vec<u8>, &Value),
+) -> Result<(), Failure> {
+    let (revision, mut after) = (revision.to_string(), String::new());
+    loop {
+        let request =
+            node.request(Method::GET, &["v1", "topics", topic, "revisions", &revision])?;
+        let page =
+            node.call(request.query(&[("after", &*after), ("limit", "1000")]), "keys").await?;
+        for file in page["keys"].as_array().into_iter().flatten() {
+            visit(text(&file["key"]), payload(file)?, file);
+        }
+        if page["more"] != true {
+            return Ok(());
+        }
+        after = text(&page["next"]).into();
+    }
+}
+
+/// The node names these even to a token that can't read the reports. With an older node, the command reads what it may.
+pub async fn rejected_values(
+    node: &Remote,
+    topic: &str,
+    changes: &Changes,
+) -> Result<Vec<RejectedValue>, Failure> {
+    match request_overview(node, topic).await {
+        // The node is older, or the topic is too large for an overview.
+        Err(error) if refusal(&error).is_some_and(|it| matches!(it.as_u16(), 404 | 507)) => {}
+        overview => return Ok(overview?.rejected),
+    }
+    let (reports, departures) =
+        (agents::reports(node, topic).await?, agents::departures(node, topic, None).await?);
+    if reports.is_empty() {
+        note(
+            "warning: this token sees no reports at this node, so values that an agent has rejected are released, too",
+        );
+    }
+    Ok(gossiperd_api::rollout::rejected_values(changes, &reports, &departures, |_, _| false))
+}
+
+/// `json` is the change as the API shows it.
+pub fn change(json: &Value, bytes: Option<Vec<u8>>) -> Change {
+    let stamp =
+        Stamp { id: json["id"].as_str().map(Into::into), version: json["version"].as_u64() };
+    let mut value = bytes.map(change::Value::new);
+    value.iter_mut().for_each(|it| it.has_ttl = json["lifetime_ms"].is_u64());
+    Change { stamp, value }
+}
+
+pub async fn fetch_history(node: &Remote, topic: &str, key: &str) -> Result<Vec<Change>, Failure> {
+    let (mut changes, mut after) = (Vec::new(), None);
+    loop {
+        let request = node.request(Method::GET, &["v1", "topics", topic, "history", key])?;
+        let page = match node.call(request.query(&[("after", &after)]), "changes").await {
+            // Version 0.4.0 keeps no history.
+            Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(changes),
+            page => page?,
+        };
+        for json in
+            page["changes"].as_array().into_iter().flatten().take(HISTORY_MAX - changes.len())
+        {
+            let bytes = (json["removed"] != true).then(|| payload(json)).transpose()?;
+            changes.push(change(json, bytes));
+        }
+        if page["more"] != true || changes.len() >= HISTORY_MAX {
+            return Ok(changes);
+        }
+        after = page["next"].as_str().map(str::to_owned);
+    }
+}

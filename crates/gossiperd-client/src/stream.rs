@@ -1,0 +1,150 @@
+//! One connection of an event stream. It notices when its node is frozen, or another one is more current.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use humantime::format_duration;
+use reqwest::header::CONTENT_TYPE;
+use reqwest::{RequestBuilder, Response};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::RETRY_PAUSE;
+use super::events::{Event, Parser};
+use super::view::ClusterIds;
+use crate::Failure;
+use crate::remote::{Remote, Status, has_features, not_a_node};
+
+/// A node sends something at least this often, unless the request asks for more.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+/// The parameters of a vigilant stream, and the silence that ends it.
+const VIGILANT: [(&str, &str); 2] = [("heartbeat", "1s"), ("status", "true")];
+const VIGILANT_SILENCE: Duration = Duration::from_secs(3);
+
+pub enum Item {
+    Event(Event),
+    Status(Status, ClusterIds),
+    /// The node has sent bytes that complete no event.
+    Heartbeat,
+    /// The connection is over, for this reason.
+    Lost(String),
+}
+
+/// How closely a stream observes its node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Care {
+    /// Wait for a slow node, because there is no other.
+    Patient,
+    /// Ask for frequent heartbeats and for the status. Version 0.4 sends neither.
+    Vigilant,
+}
+
+pub struct Stream<'a> {
+    remote: &'a Remote,
+    response: Response,
+    parser: Parser,
+    opened_at: Instant,
+    silence_max: Duration,
+    /// Time that is spent on a slow consumer isn't the node's silence.
+    waiting_since: Option<Instant>,
+    /// Ends when another node is better than this one.
+    lookout: BoxFuture<'a, String>,
+}
+
+impl<'a> Stream<'a> {
+    pub async fn open(
+        remote: &'a Remote,
+        request: RequestBuilder,
+        care: Care,
+    ) -> Result<Response, Failure> {
+        let request = if care == Care::Vigilant { request.query(&VIGILANT) } else { request };
+        remote.send(request).await
+    }
+
+    /// Like [`Self::open`], for a caller that tries again after a failure.
+    pub async fn open_again(
+        remote: &'a Remote,
+        request: RequestBuilder,
+        care: Care,
+    ) -> Result<Response, Failure> {
+        let (opening, limit) = (Self::open(remote, request, care), remote.round_time());
+        if !remote.has_several_nodes() {
+            return opening.await;
+        }
+        let silent = |_| format!("no node has answered for {}", format_duration(limit));
+        timeout(limit, opening).await.map_err(silent)?
+    }
+
+    /// Takes the response of [`Self::open`], and fails if it isn't a stream.
+    pub fn new(remote: &'a Remote, response: Response, care: Care) -> Result<Self, Failure> {
+        let kind = response.headers().get(CONTENT_TYPE);
+        if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+            remote.abandon();
+            return Err(not_a_node(response.url()));
+        }
+        let is_vigilant = care == Care::Vigilant && has_features(response.headers());
+        Ok(Self {
+            remote,
+            response,
+            parser: Parser::default(),
+            opened_at: Instant::now(),
+            silence_max: if is_vigilant { VIGILANT_SILENCE } else { HEARTBEAT + remote.timeout() },
+            waiting_since: None,
+            lookout: pending().boxed(),
+        })
+    }
+
+    /// Whether the node runs version 0.4 or earlier.
+    pub fn is_old(&self) -> bool {
+        !has_features(self.response.headers())
+    }
+
+    /// When to connect again. Streams that end at once must not make a busy loop.
+    pub fn retry_at(&self) -> Instant {
+        self.opened_at + RETRY_PAUSE
+    }
+
+    /// This method is cancel safe.
+    pub async fn next(&mut self) -> Result<Item, Failure> {
+        if let Some(event) = self.parser.next()? {
+            return self.item(event);
+        }
+        let silent_at = *self.waiting_since.get_or_insert_with(Instant::now) + self.silence_max;
+        let reason = tokio::select! {
+            biased;
+            reason = &mut self.lookout => return Ok(Item::Lost(reason)),
+            chunk = self.response.chunk() => {
+                if let Ok(Some(chunk)) = chunk {
+                    self.parser.feed(chunk);
+                    self.waiting_since = None;
+                    return self.parser.next()?.map_or(Ok(Item::Heartbeat), |it| self.item(it));
+                }
+                "the connection is lost".into()
+            }
+            () = sleep_until(silent_at) => {
+                let silence = format_duration(self.silence_max);
+                format!("the node has sent no heartbeat for {silence}")
+            }
+        };
+        self.remote.abandon();
+        Ok(Item::Lost(reason))
+    }
+
+    fn item(&mut self, event: Event) -> Result<Item, Failure> {
+        let (Some("status"), Some(data)) = (event.kind.as_deref(), &event.data) else {
+            return Ok(Item::Event(event));
+        };
+        let data = serde_json::from_str(data)?;
+        let status = Status::of_event(&data);
+        let status = status.ok_or_else(|| not_a_node(self.response.url()))?;
+        let remote = self.remote;
+        self.lookout = if remote.has_several_nodes() && !status.is_caught_up() {
+            let reason = format!("{} is {status}, and another node is current", remote.origin());
+            remote.find_current().map(|()| reason).boxed()
+        } else {
+            pending().boxed()
+        };
+        Ok(Item::Status(status, ClusterIds::of_event(&data)))
+    }
+}

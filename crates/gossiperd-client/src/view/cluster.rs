@@ -1,0 +1,37 @@
+//! Tells one cluster from another.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The ids by which a node names its cluster: one for each secret that the cluster has used.
+///
+/// The list is empty if the cluster is unknown: the node has never had a message, or runs version 0.4.1 or
+/// earlier.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ClusterIds(BTreeSet<String>);
+
+impl ClusterIds {
+    /// Reads the data of a `status` event.
+    pub fn of_event(data: &Value) -> Self {
+        Self::deserialize(&data["cluster"]).unwrap_or_default()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether both clusters are known, and have no id in common.
+    pub fn is_foreign_to(&self, other: &Self) -> bool {
+        !self.is_empty() && !other.is_empty() && self.0.is_disjoint(&other.0)
+    }
+}
+
+impl fmt::Display for ClusterIds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Vec::from_iter(self.0.iter().map(String::as_str)).join(", ").fmt(f)
+    }
+}

@@ -1,0 +1,296 @@
+//! Keeps a stream of values open at the best node, and says when that node has caught up.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::mem;
+use std::pin::pin;
+
+use reqwest::{Method, Response, StatusCode};
+use serde_json::Value;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Options;
+use super::entry::{Entry, Removal};
+use super::input::Input;
+use super::trust::Claim;
+use crate::events::Event;
+use crate::remote::{NodeState, Remote, refusal};
+use crate::stream::{Care, Item, Stream};
+use crate::{Failure, RETRY_PAUSE, is_hopeless, note, notes, text};
+
+/// No node can place this position, so a stream that resumes there has every tombstone.
+const NOWHERE: &str = "none";
+
+/// Why a connection has ended.
+enum End {
+    Lost(String),
+    /// The view keeps a key that the node hasn't mentioned. Its tombstone may be before the position.
+    Doubted,
+    /// A node of version 0.4 has caught up. Only a new stream surely has the values that it means.
+    Vouched {
+        members: u64,
+    },
+}
+
+pub(super) struct Link<'a> {
+    remote: &'a Remote,
+    patterns: Vec<String>,
+    options: Options,
+    inputs: &'a mpsc::Sender<Result<Input, Failure>>,
+    doubt: &'a Notify,
+    position: Option<String>,
+    /// When the last stream ended that had sent all values.
+    left_at: Option<Instant>,
+    /// The present stream has sent `live`.
+    is_live: bool,
+    /// The present stream has started at [`NOWHERE`].
+    has_all_tombstones: bool,
+    /// The last change only takes effect with the next one, so the view doesn't have the node's position yet.
+    is_in_run: bool,
+    /// A node has refused to leave anything out. That lasts until a stream opens, because a load balancer may fail
+    /// every second request.
+    refuses_savings: bool,
+    /// The last problem that stderr has got.
+    problem: Option<String>,
+}
+
+impl<'a> Link<'a> {
+    pub(super) fn new(
+        remote: &'a Remote,
+        patterns: Vec<String>,
+        options: Options,
+        inputs: &'a mpsc::Sender<Result<Input, Failure>>,
+        doubt: &'a Notify,
+    ) -> Self {
+        Self {
+            remote,
+            patterns,
+            options,
+            inputs,
+            doubt,
+            position: None,
+            left_at: None,
+            is_live: false,
+            has_all_tombstones: false,
+            is_in_run: false,
+            refuses_savings: false,
+            problem: None,
+        }
+    }
+
+    pub(super) async fn run(mut self) -> Result<Infallible, Failure> {
+        let mut deadline = self.options.first_answer_within.map(|time| Instant::now() + time);
+        let mut vouched_node = None;
+        loop {
+            let mut stream = match self.connect(deadline.take()).await? {
+                Ok(stream) => stream,
+                Err(error) => {
+                    self.report(format!("still trying: {error}"));
+                    vouched_node = None;
+                    sleep(RETRY_PAUSE).await;
+                    continue;
+                }
+            };
+            if self.problem.take().is_some() {
+                notes::status(&format!("connected to {}", self.remote.origin()));
+            }
+            let vouched = vouched_node.take().filter(|&(node, _)| node == self.remote.chosen());
+            let end = self.read(&mut stream, vouched.map(|(_, members)| members)).await?;
+            if mem::take(&mut self.is_live) {
+                self.left_at = Some(Instant::now());
+            }
+            self.send(Input::Reset).await?;
+            match end {
+                End::Vouched { members } => vouched_node = Some((self.remote.chosen(), members)),
+                End::Doubted => self.position = Some(NOWHERE.into()),
+                End::Lost(reason) => {
+                    self.report(format!("{reason}; trying again"));
+                    sleep_until(stream.retry_at()).await;
+                }
+            }
+        }
+    }
+
+    /// Tries once, or until the `deadline`. The outer error ends the view, and the inner one may pass.
+    async fn connect(
+        &mut self,
+        deadline: Option<Instant>,
+    ) -> Result<Result<Stream<'a>, Failure>, Failure> {
+        loop {
+            let error = match self.open().await {
+                Ok(response) => {
+                    let stream = Stream::new(self.remote, response, Care::Vigilant);
+                    return if deadline.is_some() { stream.map(Ok) } else { Ok(stream) };
+                }
+                Err(error) => error,
+            };
+            let status = refusal(&error);
+            if is_hopeless(&error) {
+                return Err(error);
+            }
+            let Some(deadline) = deadline else { return Ok(Err(error)) };
+            if status.is_some_and(|it| !it.is_server_error()) || Instant::now() >= deadline {
+                return Err(error);
+            }
+            self.report(format!("waiting for a node: {error}"));
+            sleep_until(deadline.min(Instant::now() + RETRY_PAUSE)).await;
+        }
+    }
+
+    /// Opens a stream that leaves out what the view doesn't need, or else a full one.
+    async fn open(&mut self) -> Result<Response, Failure> {
+        let mut savings = Vec::new();
+        if self.options.skips_renewals {
+            savings.push(("renewals", "false".to_owned()));
+        }
+        let left_at = self.left_at.filter(|_| self.position.as_deref() != Some(NOWHERE));
+        if let Some(left_at) = left_at {
+            savings.push(("resume", format!("{}s", left_at.elapsed().as_secs() + 1)));
+        }
+        if !savings.is_empty() && !self.refuses_savings {
+            match self.request(&savings, left_at.is_some()).await {
+                // Version 0.5 doesn't know the parameters.
+                Err(error) if refusal(&error) == Some(StatusCode::BAD_REQUEST) => {
+                    self.refuses_savings = true;
+                }
+                result => return result,
+            }
+        }
+        let response = self.request(&[], false).await?;
+        self.refuses_savings = false;
+        Ok(response)
+    }
+
+    async fn request(
+        &mut self,
+        savings: &[(&str, String)],
+        resumes: bool,
+    ) -> Result<Response, Failure> {
+        let mut query = Vec::from_iter(self.patterns.iter().map(|it| ("topic", it.as_str())));
+        query.push(("from", "latest"));
+        if !self.options.prefix.is_empty() {
+            query.push(("prefix", &self.options.prefix));
+        }
+        query.extend(savings.iter().map(|(name, value)| (*name, value.as_str())));
+        let mut request = self.remote.request(Method::GET, &["v1", "events"])?.query(&query);
+        let needs_all = self.options.has_tombstones && !resumes;
+        let position = if needs_all { Some(NOWHERE) } else { self.position.as_deref() };
+        if let Some(position) = position {
+            request = request.header("last-event-id", position);
+        }
+        self.has_all_tombstones = position == Some(NOWHERE);
+        Stream::open_again(self.remote, request, Care::Vigilant).await
+    }
+
+    /// Passes on the events of one connection. `vouched` has the members of an old node that has caught up.
+    async fn read(
+        &mut self,
+        stream: &mut Stream<'a>,
+        vouched: Option<u64>,
+    ) -> Result<End, Failure> {
+        let (remote, needs_vouching) = (self.remote, stream.is_old() && vouched.is_none());
+        let mut vouching =
+            pin!(async move { if needs_vouching { vouch(remote).await } else { pending().await } });
+        if stream.is_old() {
+            let (state, members) = (vouched.map(|_| NodeState::CaughtUp), vouched.unwrap_or(0));
+            self.send(Input::Status(Claim { state, members, ..Claim::default() })).await?;
+        }
+        // The consumer needn't know of the stream that only follows a vouch.
+        let mut hides_restart = vouched.is_some();
+        self.is_in_run = false;
+        loop {
+            let item = tokio::select! {
+                item = stream.next() => item?,
+                members = &mut vouching, if self.is_live => return Ok(End::Vouched { members }),
+                () = self.doubt.notified(), if !self.has_all_tombstones => return Ok(End::Doubted),
+            };
+            match item {
+                Item::Lost(reason) => return Ok(End::Lost(reason)),
+                Item::Heartbeat if self.options.skips_renewals => {
+                    self.send(Input::Heartbeat).await?
+                }
+                Item::Heartbeat => {}
+                Item::Status(status, cluster) => {
+                    if status.is_caught_up() {
+                        self.problem = None;
+                    } else {
+                        let origin = self.remote.origin();
+                        self.report(format!("values may be stale: {origin} is {status}"));
+                    }
+                    let (state, members) = (Some(status.state), status.members);
+                    self.send(Input::Status(Claim { state, members, cluster })).await?;
+                }
+                Item::Event(event) => match self.input(event)? {
+                    Some(Input::Restarted) if hides_restart => hides_restart = false,
+                    Some(input) => {
+                        self.is_live |= matches!(input, Input::Live);
+                        self.send(input).await?;
+                    }
+                    None => {}
+                },
+            }
+        }
+    }
+
+    fn input(&mut self, event: Event) -> Result<Option<Input>, Failure> {
+        let mut data: Value =
+            event.data.as_deref().map_or(Ok(Value::Null), serde_json::from_str)?;
+        // The view leaves out some changes, so the field would mislead those who read its output.
+        let together = data.as_object_mut().and_then(|fields| fields.remove("together"));
+        let is_together = together == Some(Value::Bool(true));
+        if data["key"].is_string() || event.kind.as_deref() == Some("restarted") {
+            self.is_in_run = is_together;
+        }
+        // Every node accepts a position with a dot.
+        if let Some(id) = event.id.filter(|_| !self.is_in_run)
+            && (id.contains('.') || self.position.as_ref().is_none_or(|it| !it.contains('.')))
+        {
+            self.position = Some(id);
+        }
+        let is_wanted = data["key"].as_str().is_some_and(|it| it.starts_with(&self.options.prefix));
+        let input = match event.kind.as_deref() {
+            None if is_wanted => Some(Input::Value(Entry::parse(data)?)),
+            Some("removed") if is_wanted => Some(Input::Removed(Removal::parse(data))),
+            Some("truncated") if is_wanted => {
+                let (topic, key) = (text(&data["topic"]).into(), text(&data["key"]).into());
+                Some(Input::Damaged { topic, key })
+            }
+            Some("restarted") => Some(Input::Restarted),
+            Some("resumed") => {
+                Some(Input::Resumed(u64::from_str_radix(text(&data["digest"]), 16)?))
+            }
+            Some("live") => Some(Input::Live),
+            _ => None,
+        };
+        Ok(input.map(|input| if is_together { Input::Together(Box::new(input)) } else { input }))
+    }
+
+    async fn send(&self, input: Input) -> Result<(), Failure> {
+        Ok(self.inputs.send(Ok(input)).await.map_err(|_| "the view is closed")?)
+    }
+
+    fn report(&mut self, problem: String) {
+        if self.problem.as_ref() != Some(&problem) {
+            note(&problem);
+            self.problem = Some(problem);
+        }
+    }
+}
+
+/// Waits until a node of version 0.4 has caught up, and returns how many members it knows.
+async fn vouch(remote: &Remote) -> u64 {
+    let count = |route: &'static str, field: &'static str| async move {
+        let request = remote.request(Method::GET, &["v1", route]).ok()?;
+        Some(remote.call_same_node(request, field).await.ok()?[field].as_array()?.len())
+    };
+    loop {
+        if let Some(others) = count("caught-up", "with").await
+            && let Some(members) = count("members", "members").await
+            && (others > 0 || members == 1)
+        {
+            return members as u64;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}

@@ -1,0 +1,67 @@
+//! Sets or removes a key.
+
+use std::time::Duration;
+
+use gossiperd_api::{MessageId, Reach};
+use reqwest::Method;
+use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
+use serde_json::Value;
+
+use crate::Failure;
+use crate::remote::{CONDITIONS, Remote, idempotency_key};
+
+/// A write to a key.
+pub struct Write<'a> {
+    pub topic: &'a str,
+    pub key: &'a str,
+    /// Without one, the key is removed.
+    pub value: Option<Vec<u8>>,
+    pub lifetime: Option<Duration>,
+    pub condition: Option<Condition>,
+    pub idempotency_key: Option<&'a str>,
+    pub reach: Reach,
+}
+
+#[derive(Clone, Copy)]
+pub enum Condition {
+    /// The key's value is that of this change.
+    Matches(MessageId),
+    Absent,
+}
+
+impl<'a> Write<'a> {
+    pub fn new(topic: &'a str, key: &'a str, reach: impl Into<Reach>) -> Self {
+        let (value, lifetime, condition, idempotency_key) = (None, None, None, None);
+        Self { topic, key, value, lifetime, condition, idempotency_key, reach: reach.into() }
+    }
+
+    /// Returns the node's answer, which has the `id`.
+    pub async fn send(self, node: &Remote) -> Result<Value, Failure> {
+        let method = if self.value.is_some() { Method::PUT } else { Method::DELETE };
+        let lifetime = self.lifetime.map(|time| humantime::format_duration(time).to_string());
+        let mut request = node
+            .request(method, &["v1", "topics", self.topic, "keys", self.key])?
+            .query(&self.reach.query())
+            .query(&[("lifetime", lifetime)]);
+        if let Some(value) = self.value {
+            request = request.body(value);
+        }
+        if let Some(condition) = self.condition {
+            // Behind a load balancer, the node may be an old one after all, which refuses this.
+            request = request.query(&[("conditional", true)]);
+            request = match condition {
+                Condition::Matches(id) => request.header(IF_MATCH, format!("\"{id}\"")),
+                Condition::Absent => request.header(IF_NONE_MATCH, "*"),
+            };
+        }
+        if let Some(key) = self.idempotency_key {
+            let key = HeaderValue::try_from(key);
+            let key = key.map_err(|_| "--idempotency-key has a control character")?;
+            request = request.header("idempotency-key", key);
+        } else if node.has_several_nodes() {
+            request = request.header("idempotency-key", idempotency_key()?);
+        }
+        let feature = self.idempotency_key.map(|_| CONDITIONS);
+        node.json(node.send_needing(request, feature).await?, "id").await
+    }
+}

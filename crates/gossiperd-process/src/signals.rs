@@ -1,0 +1,98 @@
+//! Ends the process on SIGTERM and SIGINT.
+
+use std::pin::pin;
+use std::time::Duration;
+use std::{io, process, thread};
+
+use tokio::runtime;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::{oneshot, watch};
+
+/// How long a node may take to stop. This leaves the system a second of the five that we promise.
+const STOP_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// Calls `then` at the first signal. It has its own thread, because a disk or a log that hangs can
+/// block all others.
+fn on_signal(then: impl FnOnce(SignalKind) + Send + 'static) -> io::Result<()> {
+    let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
+    let (mut interrupt, mut terminate) = {
+        let _context = runtime.enter();
+        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?)
+    };
+    let first = async move {
+        tokio::select! {
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = terminate.recv() => SignalKind::terminate(),
+        }
+    };
+    thread::Builder::new().name("signals".into()).spawn(move || then(runtime.block_on(first)))?;
+    Ok(())
+}
+
+/// The kernel drops the signals of process 1 unless it handles them; see pid_namespaces(7).
+pub fn exit_as_usual() -> io::Result<()> {
+    if process::id() != 1 {
+        return Ok(());
+    }
+    on_signal(|signal| process::exit(exit_code(signal)))
+}
+
+/// The code that a shell reports for a process that this signal has ended.
+fn exit_code(signal: SignalKind) -> i32 {
+    128 + signal.as_raw_value()
+}
+
+/// Gives a command a moment to finish after a signal. The future yields the code to exit with. If the
+/// command hangs, as in a write to a full pipe, the process exits without it.
+pub fn delay_exit() -> io::Result<impl Future<Output = i32>> {
+    let (sender, receiver) = oneshot::channel();
+    on_signal(move |signal| {
+        _ = sender.send(exit_code(signal));
+        thread::sleep(STOP_TIME_MAX);
+        process::exit(exit_code(signal));
+    })?;
+    Ok(async { receiver.await.expect("the thread only ends with the process") })
+}
+
+/// Ends the process if stopping takes too long. Everything that it has acknowledged is already on disk.
+fn exit_soon() {
+    thread::sleep(STOP_TIME_MAX);
+    process::exit(0);
+}
+
+/// Whether the user or the system wants the process to stop.
+pub struct Stop(watch::Receiver<()>);
+
+impl Stop {
+    /// Only signals that come later count, so this comes before the first node.
+    pub fn listen() -> io::Result<Self> {
+        let (running, stopped) = watch::channel(());
+        on_signal(move |_| {
+            // Logging may block, so the timer gets its own thread if the system allows one.
+            let timer = thread::Builder::new().spawn(exit_soon);
+            crate::service::notify("STOPPING=1");
+            tracing::info!(target: "gossiperd::signals", "stopping");
+            drop(running);
+            if timer.is_err() {
+                exit_soon();
+            }
+        })?;
+        Ok(Self(stopped))
+    }
+
+    /// Ends at the first signal, or immediately if that has come already.
+    pub fn signal(&self) -> impl Future<Output = ()> + use<> {
+        let mut stopped = self.0.clone();
+        async move { _ = stopped.changed().await }
+    }
+
+    /// Waits for nodes to start. A signal ends the process at once, because loading messages can
+    /// take long. As after a crash, what a node has acknowledged is on its disk.
+    pub async fn or_exit<T>(&self, started: impl Future<Output = T>) -> T {
+        let started = pin!(started);
+        tokio::select! {
+            started = started => started,
+            () = self.signal() => process::exit(0),
+        }
+    }
+}

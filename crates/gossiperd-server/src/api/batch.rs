@@ -1,0 +1,147 @@
+//! Publishes one message per line.
+
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use futures_util::{StreamExt as _, stream};
+use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
+use gossiperd_api::PAYLOAD_MAX;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
+use super::headers::check_lines;
+use super::publish::{Publishing, Wait, add_reach};
+use super::refusal::{Refusal, bad, too_large, unavailable};
+use super::upload::{BODY_MAX, Payload};
+
+/// This keeps the answer below 500 kB.
+const LINES_MAX: usize = 10_000;
+/// The memory of a line besides its payload: a receipt, and its id in the response.
+const LINE_BYTES: usize = 400;
+/// The internal topic with the hash of each batch that has an idempotency key.
+const BATCHES: &str = "\0batches";
+/// How many messages the node asks other members about at a time. It is a guess.
+const QUESTIONS_MAX: usize = 256;
+/// The memory of one such question. It is a guess.
+const QUESTION_BYTES: usize = 512;
+/// How long to wait for room in the node's queue, and at least for its answer. It is a guess.
+const PAUSE: Duration = Duration::from_millis(10);
+
+pub(super) async fn publish(
+    State(gossiper): State<Gossiper>,
+    Topics(One { name, topic }): Topics<One>,
+    Params(params): Params<Publishing>,
+    IdempotencyKey(key): IdempotencyKey,
+    exchange: Metered,
+    headers: HeaderMap,
+    Payload(body): Payload<BODY_MAX>,
+) -> Result<(StatusCode, Json<Value>), Refusal> {
+    check_lines(&headers)?;
+    let (wait, offset) = (params.wait()?, offset(&headers)?);
+    let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
+    // With `reach` or `zones`, the response also names the members.
+    let members = wait.map_or(0, |_| gossiper.members().len());
+    exchange.reserve_response((count + members) * LINE_BYTES).await?;
+    if wait.is_some() {
+        // This is all that the batch holds while it waits.
+        exchange
+            .try_grow(count * size_of::<MessageId>() + count.min(QUESTIONS_MAX) * QUESTION_BYTES)?;
+    }
+    let lines = lines(&body)?;
+    if let (Some(key), None) = (&key, offset) {
+        // Another batch under the same key fails here, before any of its lines is published.
+        let request = blake3::hash(format!("{key}\n{name}").as_bytes()).to_hex();
+        let hash = blake3::hash(&body).as_bytes().to_vec();
+        gossiper.topic(BATCHES).publish_once(&request, hash).await?;
+    }
+    // Waiting for other nodes must not keep the body in memory.
+    drop(body);
+    let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
+    let reached = match wait {
+        Some(wait) => exchange.lend_response(reach(&gossiper, &ids, wait)).await,
+        None => None,
+    };
+    let mut answer = json!({ "ids": Vec::from_iter(ids.iter().map(ToString::to_string)) });
+    let mut status = StatusCode::CREATED;
+    if let Some((wait, reach)) = wait.zip(reached) {
+        if !wait.is_met_by(&reach) {
+            status = StatusCode::ACCEPTED;
+        }
+        add_reach(&mut answer, reach);
+    }
+    Ok((status, Json(answer)))
+}
+
+/// If the key names a longer input, this many of its lines come before the batch.
+fn offset(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
+    let Some(text) = headers.get("idempotency-offset") else { return Ok(None) };
+    let offset = text.to_str().ok().and_then(|text| text.parse().ok());
+    offset.map(Some).ok_or_else(|| bad("an Idempotency-Offset is a number of lines"))
+}
+
+fn lines(body: &Bytes) -> Result<Vec<Bytes>, Refusal> {
+    let lines = body.split_inclusive(|&byte| byte == b'\n').zip(1..).map(|(line, number)| {
+        let line = line.strip_suffix(b"\n").unwrap_or(line);
+        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let len = line.len();
+        if number > LINES_MAX {
+            Err(too_large(format!("the batch has more than {LINES_MAX} lines")))
+        } else if len > PAYLOAD_MAX {
+            Err(too_large(format!("line {number} has {len} bytes, and {PAYLOAD_MAX} is the most")))
+        } else {
+            Ok(body.slice_ref(line))
+        }
+    });
+    lines.collect()
+}
+
+async fn store(
+    topic: &Topic,
+    key: Option<&str>,
+    offset: u64,
+    lines: Vec<Bytes>,
+) -> Result<Vec<MessageId>, Refusal> {
+    let mut receipts = Vec::with_capacity(lines.len());
+    while let Some(line) = lines.get(receipts.len()) {
+        let number = u128::from(offset) + receipts.len() as u128 + 1;
+        let sent = match key {
+            // No header has a line break, so this can't be the key of another request.
+            Some(key) => topic.send_once(&format!("{key}\n{number}"), line.clone()),
+            None => topic.send(line.clone()),
+        };
+        match sent {
+            Ok(receipt) => receipts.push(receipt),
+            Err(PublishError::Busy) => sleep(PAUSE).await,
+            Err(error) if receipts.is_empty() => return Err(error.into()),
+            // A status below 500 would promise that nothing was published.
+            Err(error) => return Err(unavailable(format!("line {number}: {error}"))),
+        }
+    }
+    let mut ids = Vec::with_capacity(receipts.len());
+    for receipt in receipts {
+        ids.push(receipt.await?.id());
+    }
+    Ok(ids)
+}
+
+/// Returns the reach of the first message that too few nodes or zones have, or else of the last one. Messages
+/// can overtake each other on the way, so it asks about each.
+async fn reach(gossiper: &Gossiper, ids: &[MessageId], wait: Wait) -> Option<ZoneReach> {
+    let start = Instant::now();
+    let ask = |id| {
+        let time = wait.time.saturating_sub(start.elapsed()).max(PAUSE);
+        gossiper.reach_zones(id, wait.count, wait.zones, time)
+    };
+    let (mut answers, mut last) =
+        (stream::iter(ids.iter().copied()).map(ask).buffered(QUESTIONS_MAX), None);
+    while let Some(reach) = answers.next().await {
+        if !wait.is_met_by(last.insert(reach)) {
+            break;
+        }
+    }
+    last
+}

@@ -1,0 +1,236 @@
+//! The newest value of each key.
+
+use std::num::NonZeroUsize;
+use std::time::{Duration, Instant};
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use gossiper_net::{Damaged, Edit, Gossiper, PublishError};
+use gossiperd_api::PAYLOAD_MAX;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::building;
+use super::conditions::{instead_of_value, restrict, tagged, unmet};
+use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
+use super::json::{PAGE_MEMORY, Page};
+use super::publish::{Publishing, answer};
+use super::refusal::{Refusal, bad, not_found};
+use super::search::Search;
+use super::upload::Payload;
+
+/// How long a read waits for the repair of a damaged value, and how often it looks. Clients give up after
+/// ten seconds.
+const REPAIR_MAX: Duration = Duration::from_secs(8);
+const REPAIR_POLL: Duration = Duration::from_millis(200);
+
+#[derive(Deserialize)]
+pub(super) struct Key {
+    key: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Setting {
+    lifetime: Option<String>,
+    reach: Option<NonZeroUsize>,
+    zones: Option<NonZeroUsize>,
+    timeout: Option<String>,
+    /// Older nodes ignore conditions, but refuse this parameter.
+    #[serde(default)]
+    conditional: bool,
+}
+
+/// Like [`Setting`].
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Removing {
+    reach: Option<NonZeroUsize>,
+    zones: Option<NonZeroUsize>,
+    timeout: Option<String>,
+    #[serde(default)]
+    conditional: bool,
+}
+
+pub(super) async fn set(
+    State(gossiper): State<Gossiper>,
+    Topics(One { topic, .. }): Topics<One>,
+    Segments(Key { key }): Segments<Key>,
+    Params(Setting { lifetime, reach, zones, timeout, conditional }): Params<Setting>,
+    request: IdempotencyKey,
+    headers: HeaderMap,
+    Payload(value): Payload,
+) -> Result<Response, Refusal> {
+    let wait = Publishing { reach, zones, timeout }.wait()?;
+    let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
+    let written = match duration("lifetime", lifetime.as_deref())? {
+        Some(Duration::ZERO) => {
+            return Err(bad("lifetime: it can't be 0; leave it out to keep the value"));
+        }
+        Some(lifetime) => edit.set_for(value, lifetime).await,
+        None => edit.set(value).await,
+    };
+    match written.map(|sent| sent.id()) {
+        Ok(id) => Ok(tagged(answer(&gossiper, id, wait, StatusCode::OK).await, id)),
+        Err(error) => refuse(error),
+    }
+}
+
+/// This also works for a key without a value, because another node may have one.
+pub(super) async fn remove(
+    State(gossiper): State<Gossiper>,
+    Topics(One { topic, .. }): Topics<One>,
+    Segments(Key { key }): Segments<Key>,
+    Params(Removing { reach, zones, timeout, conditional }): Params<Removing>,
+    request: IdempotencyKey,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let wait = Publishing { reach, zones, timeout }.wait()?;
+    match restrict(once(topic.edit(&key), request), &headers, conditional)?.remove().await {
+        Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
+        Err(error) => refuse(error),
+    }
+}
+
+fn once(edit: Edit, IdempotencyKey(request): IdempotencyKey) -> Edit {
+    match request {
+        Some(request) => edit.once(&request),
+        None => edit,
+    }
+}
+
+fn refuse(error: PublishError) -> Result<Response, Refusal> {
+    match error {
+        PublishError::Unmet { current, .. } => Ok(unmet(current)),
+        error => Err(error.into()),
+    }
+}
+
+pub(super) async fn get(
+    Topics(One { topic, .. }): Topics<One>,
+    Segments(Key { key }): Segments<Key>,
+    _: Params<Nothing>,
+    conditions: HeaderMap,
+    exchange: Metered,
+) -> Result<Response, Refusal> {
+    exchange.reserve_response(PAYLOAD_MAX).await?;
+    let at_once = topic.value_at_once(&key);
+    let read = move || {
+        let entry = topic.entry(&key);
+        let is_repairing =
+            entry.as_ref().err().and_then(Damaged::of).is_some_and(|it| it.is_repairing);
+        (entry, is_repairing)
+    };
+    let value = match at_once {
+        Some(value) => value,
+        None => repaired(exchange, 0, read).await??.map(|entry| (entry.id, entry.payload)),
+    };
+    let (id, payload) = value.ok_or_else(|| not_found("the key has no value"))?;
+    if let Some(response) = instead_of_value(&conditions, id) {
+        return Ok(response);
+    }
+    let headers = [
+        // A browser must never take a value for a page or a script.
+        ("content-type", "application/octet-stream"),
+        ("gossiper-id", &id.to_string()),
+    ];
+    Ok(tagged((headers, payload).into_response(), id))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Prefix {
+    #[serde(default)]
+    prefix: String,
+}
+
+pub(super) async fn remove_prefix(
+    Topics(One { topic, .. }): Topics<One>,
+    Params(Prefix { prefix }): Params<Prefix>,
+    IdempotencyKey(request): IdempotencyKey,
+) -> Result<Json<Value>, Refusal> {
+    // A retry would also remove the keys that were set since the first attempt.
+    if request.is_some() {
+        return Err(bad(
+            "Idempotency-Key doesn't work for a prefix, and nothing was changed: list the keys, \
+             and remove each with one",
+        ));
+    }
+    // This is a mistake, such as a shell variable that isn't set.
+    if prefix.is_empty() {
+        return Err(bad(
+            "prefix: name the keys to remove, as in ?prefix=old/, or remove the whole topic",
+        ));
+    }
+    Ok(Json(json!({ "removed": topic.remove_prefix(&prefix).await? })))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Listing {
+    #[serde(default)]
+    after: String,
+    limit: Option<usize>,
+    #[serde(default)]
+    contains: String,
+    #[serde(default)]
+    prefix: String,
+}
+
+pub(super) async fn list(
+    Topics(One { topic, .. }): Topics<One>,
+    Params(Listing { after, limit, contains, prefix }): Params<Listing>,
+    exchange: Metered,
+) -> Result<Json<Value>, Refusal> {
+    let read = move || {
+        let (mut page, mut entries) =
+            (Page::new(limit), topic.entries_with_prefix(&prefix, &after));
+        let (mut search, mut last, mut is_repairing) = (Search::new(&contains), None, false);
+        while !page.is_full()
+            && !search.is_over()
+            && let Some(entry) = entries.next()
+        {
+            last = match entry {
+                Ok(entry) => {
+                    if search.matches(&entry) {
+                        page.push(&entry);
+                    }
+                    entry.key
+                }
+                Err(error) => {
+                    let Some(damaged) = Damaged::of(&error) else { return (Err(error), false) };
+                    // Left out, the key would look absent. Clients of version 0.4 fail on this payload.
+                    let (key, error) = (&*damaged.key, damaged.to_string());
+                    page.items.push(json!({ "key": key, "damaged": true, "error": error, "payload_base64": "damaged!" }));
+                    is_repairing |= damaged.is_repairing;
+                    Some(damaged.key.clone())
+                }
+            };
+        }
+        let next = last.as_deref().unwrap_or(&after);
+        let mut answer = json!({ "next": next, "more": entries.next().is_some() });
+        answer["keys"] = page.items.into();
+        (Ok(Json(answer)), is_repairing)
+    };
+    Ok(repaired(exchange, PAGE_MEMORY, read).await??)
+}
+
+/// Repeats `read` for as long as it says that the node expects the copy of a damaged value.
+async fn repaired<T: Send + 'static>(
+    exchange: Metered,
+    bytes: usize,
+    read: impl Fn() -> (T, bool) + Clone + Send + 'static,
+) -> Result<T, Refusal> {
+    let start = Instant::now();
+    let (mut answer, mut is_repairing) = building(exchange.0.clone(), bytes, read.clone()).await?;
+    while is_repairing && start.elapsed() < REPAIR_MAX {
+        drop(answer);
+        sleep(REPAIR_POLL).await;
+        // The memory is reserved already.
+        (answer, is_repairing) = building(exchange.0.clone(), 0, read.clone()).await?;
+    }
+    Ok(answer)
+}

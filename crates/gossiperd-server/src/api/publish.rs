@@ -1,0 +1,127 @@
+//! Publishes a message, and waits for other nodes to store it.
+
+use std::fmt::Write as _;
+use std::num::NonZeroUsize;
+use std::time::Duration;
+
+use axum::Json;
+use axum::body::{Body, Bytes};
+use axum::extract::{FromRequest as _, Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use gossiper_net::{Gossiper, MessageId, Topic, ZoneReach};
+use gossiperd_api::PAYLOAD_MAX;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::extract::{IdempotencyKey, One, Params, Topics, duration};
+use super::headers::IDEMPOTENCY_OFFSET;
+use super::refusal::{Refusal, bad};
+use super::upload::Payload;
+
+/// How long a request waits for other nodes, unless it says something else.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Publishing {
+    pub(super) reach: Option<NonZeroUsize>,
+    pub(super) zones: Option<NonZeroUsize>,
+    pub(super) timeout: Option<String>,
+}
+
+/// For how many nodes and zones a request waits, and how long.
+#[derive(Clone, Copy)]
+pub(super) struct Wait {
+    pub(super) count: usize,
+    pub(super) zones: usize,
+    pub(super) time: Duration,
+}
+
+impl Wait {
+    pub(super) fn is_met_by(self, reach: &ZoneReach) -> bool {
+        reach.at.len() >= self.count && reach.zones.len() >= self.zones
+    }
+}
+
+impl Publishing {
+    pub(super) fn wait(&self) -> Result<Option<Wait>, Refusal> {
+        let time = duration("timeout", self.timeout.as_deref())?.unwrap_or(TIMEOUT);
+        let [count, zones] = [self.reach, self.zones].map(|it| it.map_or(0, NonZeroUsize::get));
+        Ok((count > 0 || zones > 0).then_some(Wait { count, zones, time }))
+    }
+}
+
+pub(super) async fn publish(
+    State(gossiper): State<Gossiper>,
+    Topics(One { topic, .. }): Topics<One>,
+    Params(params): Params<Publishing>,
+    key: IdempotencyKey,
+    request: Request,
+) -> Result<Response, Refusal> {
+    let has_offset = key.0.is_some() && request.headers().contains_key(IDEMPOTENCY_OFFSET);
+    let Payload::<PAYLOAD_MAX>(payload) = Payload::from_request(request, &gossiper).await?;
+    if has_offset {
+        // Equal lines of the input would be taken for repetitions of one request.
+        return Err(bad("only a batch takes an Idempotency-Offset"));
+    }
+    let wait = params.wait()?;
+    let id = publish_to(&topic, key, payload).await?;
+    Ok(answer(&gossiper, id, wait, StatusCode::CREATED).await)
+}
+
+pub(super) async fn publish_to(
+    topic: &Topic,
+    key: IdempotencyKey,
+    payload: Bytes,
+) -> Result<MessageId, Refusal> {
+    let sent = match key.0 {
+        Some(key) => Box::pin(topic.publish_once(&key, payload)).await?,
+        None => topic.publish(payload).await?,
+    };
+    Ok(sent.id())
+}
+
+pub(super) fn id_json(id: MessageId) -> Bytes {
+    let mut json = String::with_capacity(64);
+    _ = write!(json, r#"{{"id":"{id}"}}"#);
+    json.into()
+}
+
+pub(super) fn json_response(status: StatusCode, mut headers: HeaderMap, json: Bytes) -> Response {
+    headers.insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    let mut response = Response::new(Body::from(json));
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
+    response
+}
+
+/// Answers for a message that this node has stored.
+pub(super) async fn answer(
+    gossiper: &Gossiper,
+    id: MessageId,
+    wait: Option<Wait>,
+    success: StatusCode,
+) -> Response {
+    let Some(wait) = wait else {
+        return json_response(success, HeaderMap::new(), id_json(id));
+    };
+    // Requests that don't wait shouldn't pay for the size of this future.
+    let reach = Box::pin(gossiper.reach_zones(id, wait.count, wait.zones, wait.time)).await;
+    // The message is stored either way, and reaches the others later.
+    let status = if wait.is_met_by(&reach) { success } else { StatusCode::ACCEPTED };
+    (status, Json(reach_json(id, reach))).into_response()
+}
+
+pub(super) fn reach_json(id: MessageId, reach: ZoneReach) -> Value {
+    let mut answer = json!({ "id": id.to_string() });
+    add_reach(&mut answer, reach);
+    answer
+}
+
+/// Adds the members that have a message and those that lack it, and the zones that have it, if any.
+pub(super) fn add_reach(answer: &mut Value, reach: ZoneReach) {
+    (answer["at"], answer["lacking"]) = (reach.at.into(), reach.lacking.into());
+    if !reach.zones.is_empty() {
+        answer["zones"] = reach.zones.into();
+    }
+}

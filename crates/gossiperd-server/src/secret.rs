@@ -1,0 +1,59 @@
+//! The cluster's secret in a file.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::Path;
+
+use gossiper_net::Secret;
+use gossiperd_process::output::print;
+
+use crate::Failure;
+
+/// `gossiperd secret`.
+pub fn create(file: Option<&Path>) -> Result<(), Failure> {
+    let text = Secret::generate().to_text();
+    let Some(path) = file else { return print(text) };
+    // Only the owner may read it, and no other process can see it with other permissions before.
+    let created = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = created.map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => {
+            format!("{} exists already. Nodes may need it, so choose another name", path.display())
+        }
+        _ => format!("can't create {}: {error}", path.display()),
+    })?;
+    writeln!(file, "{text}").and_then(|()| file.sync_all()).map_err(|error| {
+        // Without a secret, the file would only be in the way.
+        _ = fs::remove_file(path);
+        format!("can't write to {}: {error}", path.display()).into()
+    })
+}
+
+/// Reads a secret. If there is no file yet, it gets a new one.
+pub(crate) fn read_or_create(path: &Path) -> Result<Secret, Failure> {
+    if !path.exists() {
+        create(Some(path))?;
+    }
+    Ok(read(path)?.swap_remove(0))
+}
+
+/// Reads one or more secrets, and warns if others can read them, too.
+pub(crate) fn read(path: &Path) -> Result<Vec<Secret>, Failure> {
+    let secrets = Secret::all_from_file(path)?;
+    warn_if_public(path);
+    Ok(secrets)
+}
+
+/// Everyone can read what a shell writes to a file, unless the umask forbids it. If the file can't be
+/// changed, as in a container with mounted secrets, its rights are someone else's decision.
+pub(crate) fn warn_if_public(path: &Path) {
+    let mode = fs::metadata(path).map_or(0, |file| file.permissions().mode());
+    // Under systemd, only the service itself can't change it.
+    let is_service = std::env::var_os("NOTIFY_SOCKET").is_some();
+    if mode & 0o004 != 0 && (is_service || File::options().append(true).open(path).is_ok()) {
+        let path = path.display();
+        tracing::warn!(
+            "other users of this machine may be able to read {path}; `chmod o-r {path}` changes that"
+        );
+    }
+}

@@ -1,0 +1,108 @@
+//! The commands that use a node's HTTP API.
+
+mod applied;
+mod change;
+mod diff;
+mod edits;
+mod follow;
+mod format;
+mod history;
+mod lines;
+mod members;
+mod publish;
+mod reader;
+mod release;
+mod republish;
+mod rollback;
+mod rollout;
+mod state;
+mod subscribe;
+mod transfer;
+mod upload;
+mod watch;
+
+use std::time::Duration;
+
+use gossiperd_client::remote::{NodeState, Remote};
+use gossiperd_client::{note, text};
+use gossiperd_process::output::print;
+use serde_json::Value;
+
+pub(crate) use self::change::{is_condition_false, remove, set};
+pub(crate) use self::history::{history, restore};
+pub(crate) use self::members::{forget, leave, members};
+pub(crate) use self::publish::publish;
+pub(crate) use self::release::override_stages;
+pub(crate) use self::republish::republish;
+pub(crate) use self::rollback::rollback;
+pub(crate) use self::rollout::rollout;
+pub(crate) use self::state::{get, is_no_value, keys, remove_topic, topics};
+pub(crate) use self::subscribe::subscribe;
+pub(crate) use self::transfer::{export, import};
+pub(crate) use self::upload::upload;
+pub(crate) use self::watch::watch;
+use crate::Failure;
+use crate::cli::{Client, ReachArgs, SyncArgs};
+
+/// How long a node waits for others to store a message.
+const REACH_TIME: Duration = Duration::from_secs(5);
+
+/// `gossiperd sync`.
+pub(crate) async fn sync(args: SyncArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    gossiperd_agent::sync(args.into()).await
+}
+
+/// A node for commands that take `--reach` and `--zones`.
+fn writer(args: &Client, reach: ReachArgs) -> Result<Remote, Failure> {
+    Ok(Remote::for_writes(&args.target())?.allow(if reach.waits() {
+        REACH_TIME
+    } else {
+        Duration::ZERO
+    }))
+}
+
+/// Prints the ids of messages that were stored. It is an error if too few nodes or zones have them.
+fn confirm(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
+    match answer["ids"].as_array() {
+        Some(ids) => print(Vec::from_iter(ids.iter().map(text)).join("\n"))?,
+        None => print(text(&answer["id"]))?,
+    }
+    check_reach(reach, answer)
+}
+
+fn check_reach(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
+    let list = |field| Vec::from_iter(answer[field].as_array().into_iter().flatten().map(text));
+    let (at, zones) = (list("at"), list("zones"));
+    if let Some(wanted) = reach.nodes.filter(|&wanted| at.len() < wanted) {
+        let at = at.join(", ");
+        return Err(format!("stored, but not on {wanted} nodes yet, only on {at}").into());
+    }
+    if let Some(wanted) = reach.zones.filter(|wanted| zones.len() < wanted.get()) {
+        let found = if zones.is_empty() {
+            "on nodes without a zone: start them with --zone".to_owned()
+        } else {
+            format!("in {}", zones.join(", "))
+        };
+        return Err(format!("stored, but not in {wanted} zones yet, only {found}").into());
+    }
+    Ok(())
+}
+
+/// Warns if the node that has taken a write can't pass it on to most members.
+fn warn_if_isolated(node: &Remote) {
+    if let Some(status) = node.status().filter(|status| status.state == NodeState::Isolated) {
+        note(&format!(
+            "warning: {} is {status}, so the change is stored, but hasn't reached the members that \
+             are down. Make it at one of those, too, if they still serve clients",
+            node.origin()
+        ));
+    }
+}
+
+/// `orders.*` is a valid name, so the command goes on. But it is rarely what was meant.
+fn warn_if_pattern(topic: &str) {
+    if topic.split('.').any(|part| matches!(part, "*" | ">")) {
+        note(&format!("{topic:?} is taken as the name of one topic: only `watch` takes patterns"));
+    }
+}

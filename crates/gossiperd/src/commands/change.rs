@@ -1,0 +1,142 @@
+//! `gossiperd set` and `gossiperd remove`.
+
+use std::io::{self, IsTerminal as _, Read as _};
+
+use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_client::pages::each_key;
+use gossiperd_client::remote::{Remote, refusal};
+use gossiperd_client::write::{Condition, Write};
+use gossiperd_client::{note, text, warn_if_stale};
+use gossiperd_process::output::print;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use super::applied::{self, Waiter, Written};
+use super::edits::Outdated;
+use super::lines::{byte_order_mark, unreadable};
+use super::rollback::Overtaken;
+use super::{confirm, warn_if_isolated, warn_if_pattern, writer};
+use crate::Failure;
+use crate::cli::{ChangeArgs, RemoveArgs, SetArgs};
+
+fn with_flags<'a>(topic: &'a str, key: &'a str, flags: &'a ChangeArgs) -> Write<'a> {
+    Write {
+        condition: flags.if_match.map(Condition::Matches),
+        idempotency_key: flags.idempotency_key.as_deref(),
+        ..Write::new(topic, key, flags.reach)
+    }
+}
+
+/// Whether a write was refused, because its condition doesn't hold.
+pub(crate) fn is_condition_false(error: &Failure) -> bool {
+    refusal(error) == Some(StatusCode::PRECONDITION_FAILED)
+        || error.is::<Outdated>()
+        || error.is::<Overtaken>()
+}
+
+/// `gossiperd set`.
+pub(crate) async fn set(args: SetArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let node = writer(&args.key.client, args.change.reach)?;
+    let mut write = with_flags(&args.key.topic, &args.key.key, &args.change);
+    // An invalid name fails before anyone types the value.
+    _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
+    write.value = Some(args.value.map_or_else(read_value, |value| Ok(value.into()))?);
+    write.lifetime = args.lifetime.map(Into::into);
+    if args.if_absent {
+        write.condition = Some(Condition::Absent);
+    }
+    let waiter = Waiter::open(&args.change.wait, &args.key.client, write.topic).await?;
+    let answer = write.send(&node).await?;
+    warn_if_isolated(&node);
+    confirm(args.change.reach, &answer)?;
+    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
+}
+
+/// A value can be any file, so it keeps its exact bytes.
+fn read_value() -> Result<Vec<u8>, Failure> {
+    if io::stdin().is_terminal() {
+        note("type the value; Ctrl+D ends it");
+    }
+    let mut value = Vec::new();
+    io::stdin().take(PAYLOAD_MAX as u64 + 1).read_to_end(&mut value).map_err(unreadable)?;
+    if value.len() > PAYLOAD_MAX {
+        return Err(format!("the value has more than {PAYLOAD_MAX} bytes").into());
+    }
+    if value.is_empty() {
+        note(
+            "warning: stdin is empty, so the key gets an empty value. `gossiperd restore` undoes that. \
+             If you mean it, pass '' as the value",
+        );
+    }
+    if is_word_with_line_break(&value) {
+        note(
+            "warning: the value ends with a line break, so it differs from the word alone. To leave \
+             that out, pass the value as an argument",
+        );
+    }
+    if byte_order_mark(&value).is_some() {
+        note(
+            "the value begins with a byte order mark, and is stored as it is. If clients expect \
+             plain text, save it as UTF-8 without one",
+        );
+    }
+    Ok(value)
+}
+
+/// Whether this looks like the output of `echo off`, and not like a file.
+fn is_word_with_line_break(value: &[u8]) -> bool {
+    let word = value.strip_suffix(b"\n").map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    word.is_some_and(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphanumeric))
+}
+
+/// `gossiperd remove`.
+pub(crate) async fn remove(args: RemoveArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = writer(&args.client, args.change.reach)?;
+    let waiter = Waiter::open(&args.change.wait, &args.client, &args.topic).await?;
+    let Some(key) = &args.key else { return remove_prefix(&node, &args, waiter).await };
+    let answer = with_flags(&args.topic, key, &args.change).send(&node).await?;
+    warn_if_isolated(&node);
+    confirm(args.change.reach, &answer)?;
+    applied::wait(waiter, vec![Written::removal(key, &answer)]).await
+}
+
+async fn remove_prefix(
+    node: &Remote,
+    args: &RemoveArgs,
+    waiter: Option<Waiter>,
+) -> Result<(), Failure> {
+    let (prefix, reach) = (args.prefix.as_deref().unwrap_or_default(), args.change.reach);
+    // Waiting needs the id of each tombstone.
+    if !reach.waits() && waiter.is_none() {
+        let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
+        match node.call(request.query(&[("prefix", prefix)]), "removed").await {
+            Ok(answer) => {
+                warn_if_stale(node);
+                return print(answer["removed"].to_string());
+            }
+            // Version 0.4 lacks the route.
+            Err(error) if refusal(&error) == Some(StatusCode::METHOD_NOT_ALLOWED) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let mut keys = Vec::new();
+    let collect = |entry: &Value| {
+        keys.push(text(&entry["key"]).to_owned());
+        Ok(())
+    };
+    each_key(node, &args.topic, prefix, collect).await?;
+    applied::check_count(waiter.as_ref(), keys.len())?;
+    let mut written = Vec::new();
+    for (done, key) in keys.iter().enumerate() {
+        let answer = Write::new(&args.topic, key, reach).send(node).await;
+        let reached = answer.and_then(|answer| {
+            written.push(Written::removal(key, &answer));
+            super::check_reach(reach, &answer)
+        });
+        reached.map_err(|error| format!("stopped at {key:?}, after {done} keys: {error}"))?;
+    }
+    print(keys.len().to_string())?;
+    applied::wait(waiter, written).await
+}

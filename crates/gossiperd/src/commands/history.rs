@@ -1,0 +1,205 @@
+//! `gossiperd history` and `gossiperd restore`.
+
+use std::ops::ControlFlow;
+use std::time::{Duration, UNIX_EPOCH};
+
+use gossiperd_api::rollout::stage::SetId;
+use gossiperd_client::remote::{Remote, refusal};
+use gossiperd_client::write::{Condition, Write};
+use gossiperd_client::{escape, note, payload, text, warn_if_stale};
+use gossiperd_process::output::print;
+use reqwest::{Method, StatusCode};
+use serde_json::Value;
+
+use super::applied::{self, Waiter, Written};
+use super::format::Format;
+use super::{confirm, diff, warn_if_pattern, writer};
+use crate::Failure;
+use crate::cli::{HistoryArgs, KeyArgs, RestoreArgs};
+
+/// The beginning of a value is shown in at most this many characters, including escapes.
+const PREVIEW_WIDTH: usize = 60;
+
+/// Visits the changes of a key, newest first.
+async fn each_change(
+    node: &Remote,
+    args: &KeyArgs,
+    mut visit: impl FnMut(Value) -> Result<ControlFlow<()>, Failure>,
+) -> Result<(), Failure> {
+    let mut after = None;
+    loop {
+        let request =
+            node.request(Method::GET, &["v1", "topics", &args.topic, "history", &args.key])?;
+        let mut page = match node.call(request.query(&[("after", &after)]), "changes").await {
+            Err(error)
+                if refusal(&error) == Some(StatusCode::NOT_FOUND) && node.status().is_none() =>
+            {
+                let origin = node.origin();
+                return Err(
+                    format!("{origin} has no history of keys: upgrade it, or check --url").into()
+                );
+            }
+            page => page?,
+        };
+        if after.is_none() {
+            warn_if_stale(node);
+        }
+        for change in page["changes"].as_array_mut().into_iter().flatten() {
+            if visit(change.take())?.is_break() {
+                return Ok(());
+            }
+        }
+        if page["more"] != true {
+            return Ok(());
+        }
+        after = Some(text(&page["next"]).to_owned());
+    }
+}
+
+/// `gossiperd history`.
+pub(crate) async fn history(args: HistoryArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let (node, format, mut count) =
+        (Remote::for_reads(&args.key.client.target())?, Format::of_stdout(), 0);
+    // A diff waits for the next change, which is the older one.
+    let mut newer: Option<Value> = None;
+    let show = |change: Value| {
+        let line = if args.diff {
+            let Some(shown) = newer.replace(change) else { return Ok(ControlFlow::Continue(())) };
+            describe(&shown, newer.as_ref())?
+        } else if args.json {
+            format.json(&change.to_string())
+        } else {
+            describe(&change, None)?
+        };
+        print(line)?;
+        count += 1;
+        Ok(if args.count == Some(count) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        })
+    };
+    each_change(&node, &args.key, show).await?;
+    if let Some(oldest) = newer.filter(|_| args.count != Some(count)) {
+        return print(describe(&oldest, None)?);
+    }
+    if count == 0 {
+        gossiperd_client::notes::status("the node has no changes of this key");
+    }
+    Ok(())
+}
+
+/// A heading, the beginning of the value, the conflicts, and the diff from an `older` change.
+fn describe(change: &Value, older: Option<&Value>) -> Result<String, Failure> {
+    let time = UNIX_EPOCH + Duration::from_millis(change["time_ms"].as_u64().unwrap_or_default());
+    let time = humantime::format_rfc3339_seconds(time);
+    let name = |field: &str| Format::Terminal.name(text(&change[field]));
+    let author = match change["author"].as_str() {
+        Some(_) => format!("by {} ", name("author")),
+        None => String::new(),
+    };
+    let mut lines = format!("{}  {time}  {author}at {}", name("id"), name("publisher"));
+    if change["current"] == true {
+        lines += "  (current)";
+    }
+    if let Some(revision) = change["kept_for"].as_str().and_then(SetId::parse) {
+        lines += &format!("  (kept for the revision {})", revision.short());
+    }
+    lines += "\n    ";
+    if change["removed"] == true {
+        lines += "(removed)";
+    } else {
+        lines += &preview(&payload(change)?);
+    }
+    if let Some(ms) = change["lifetime_ms"].as_u64() {
+        lines += &format!("  (TTL {})", humantime::format_duration(Duration::from_millis(ms)));
+    }
+    for other in change["conflict_with"].as_array().into_iter().flatten() {
+        lines += &format!("\n    (conflict with {})", Format::Terminal.name(text(other)));
+    }
+    if let Some(older) = older.filter(|_| change["removed"] != true) {
+        lines += &diff::indented(&payload(older).unwrap_or_default(), &payload(change)?);
+    }
+    Ok(lines)
+}
+
+/// The beginning of a value, in one line that is safe to show.
+pub(super) fn preview(value: &[u8]) -> String {
+    if value.is_empty() {
+        return r#""""#.into();
+    }
+    let shown = |end: usize| escape::field(&value[..end], &["(", "…"]);
+    let is_boundary = |end: usize| value.get(end).is_none_or(|byte| byte & 0xc0 != 0x80);
+    let fits = |end: &usize| is_boundary(*end) && shown(*end).chars().count() <= PREVIEW_WIDTH;
+    // A character has up to four bytes.
+    let end = (0..=value.len().min(4 * PREVIEW_WIDTH)).rev().find(fits).unwrap_or(0);
+    if end == value.len() {
+        shown(end)
+    } else {
+        format!("{}… ({} bytes)", shown(end), value.len())
+    }
+}
+
+/// `gossiperd restore`.
+pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.key.topic);
+    let node = writer(&args.key.client, args.reach)?;
+    let waiter = Waiter::open(&args.wait, &args.key.client, &args.key.topic).await?;
+    let wanted = args.id.map(|id| id.to_string());
+    let (mut current, mut earlier): (Option<Value>, _) = (None, None);
+    let find = |change: Value| {
+        let is_value = change["removed"] != true;
+        if change["current"] == true && is_value {
+            current = Some(change.clone());
+        }
+        let is_wanted = match (&wanted, &current) {
+            (Some(id), _) => change["id"] == **id,
+            // Renewals repeat the current value.
+            (None, Some(current)) => is_value && payload(&change)? != payload(current)?,
+            (None, None) => is_value,
+        };
+        if !is_wanted {
+            return Ok(ControlFlow::Continue(()));
+        }
+        earlier = Some(change);
+        Ok(ControlFlow::Break(()))
+    };
+    each_change(&node, &args.key, find).await?;
+    let earlier = earlier.ok_or_else(|| match &wanted {
+        Some(id) => {
+            format!("the key has no change {id}, or it has expired; see `gossiperd history`")
+        }
+        None => "the key has no earlier value, or it has expired".into(),
+    })?;
+    if earlier["removed"] == true {
+        return Err("that change has removed the key: use `gossiperd remove`".into());
+    }
+    let value = payload(&earlier)?;
+    let shown = preview(&value);
+    let write = Write {
+        value: Some(value),
+        lifetime: earlier["lifetime_ms"].as_u64().map(Duration::from_millis),
+        condition: Some(match current {
+            Some(current) => Condition::Matches(text(&current["id"]).parse()?),
+            None => Condition::Absent,
+        }),
+        ..Write::new(&args.key.topic, &args.key.key, args.reach)
+    };
+    let answer = write.send(&node).await?;
+    note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
+    confirm(args.reach, &answer)?;
+    applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_preview_is_cut_between_characters_and_counts_escapes() {
+        assert_eq!(preview("ä".repeat(60).as_bytes()), "ä".repeat(60));
+        assert_eq!(preview("ä".repeat(61).as_bytes()), "ä".repeat(60) + "… (122 bytes)");
+        assert_eq!(preview(&[b'\n'; 40]), format!(r#""{}"… (40 bytes)"#, r"\n".repeat(29)));
+    }
+}

@@ -1,0 +1,142 @@
+//! `gossiperd publish`. Lines that are ready together go in one request. Only one request is under
+//! way at a time, which keeps them in order.
+
+use std::io::{self, IsTerminal as _};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use gossiperd_api::Reach;
+use gossiperd_client::remote::{Remote, idempotency_key, refusal};
+use gossiperd_client::{RETRY_PAUSE, note};
+use reqwest::header::HeaderValue;
+use reqwest::{Method, RequestBuilder, StatusCode};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::lines::Lines;
+use super::{confirm, warn_if_pattern, writer};
+use crate::Failure;
+use crate::cli::PublishArgs;
+
+/// With this many lines, waiting for the disk takes a small part of the time. It is a guess.
+const BATCH_LINES: usize = 2_000;
+/// How long a request is repeated: enough for a node to restart.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+
+pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    if args.idempotency_key.as_ref().is_some_and(|key| HeaderValue::try_from(key).is_err()) {
+        return Err("--idempotency-key has a control character".into());
+    }
+    let (node, key) = (writer(&args.client, args.reach)?, args.idempotency_key.clone());
+    let mut publisher = Publisher { node, key, args: &args };
+    if publisher.key.is_some() && !publisher.has_batches().await? {
+        return Err("--idempotency-key needs a newer node: this one would ignore it".into());
+    }
+    if publisher.key.is_none()
+        && publisher.node.has_several_nodes()
+        && publisher.has_batches().await?
+    {
+        publisher.key = Some(idempotency_key()?);
+    }
+    if let Some(message) = &args.message {
+        let mut request = publisher.request("messages")?.body(message.clone());
+        if let Some(key) = &publisher.key {
+            request = request.header("idempotency-key", key);
+        }
+        return confirm(args.reach, &publisher.node.call(request, "id").await?);
+    }
+    if io::stdin().is_terminal() {
+        note("type one message per line; Ctrl+D ends");
+    }
+    let mut input = Lines::new(io::stdin(), args.raw)?;
+    let (mut done, mut has_batches) = (0, false);
+    loop {
+        let stopped_at = move |error: Failure| format!("stopped at line {}: {error}", done + 1);
+        // The first line goes alone, so a `--reach` that can't be met publishes no more than that.
+        let lines = input.batch(if has_batches { BATCH_LINES } else { 1 }).map_err(stopped_at)?;
+        if lines.is_empty() {
+            return Ok(());
+        }
+        if done == 0 {
+            has_batches = publisher.has_batches().await.map_err(stopped_at)?;
+        }
+        let answer = publisher.send(&lines, done).await.map_err(stopped_at)?;
+        done += lines.len();
+        confirm(args.reach, &answer)
+            .map_err(|error| format!("stopped after line {done}: {error}"))?;
+    }
+}
+
+struct Publisher<'a> {
+    node: Remote,
+    /// The idempotency key. With several nodes, the command makes one up, so that it can change nodes.
+    key: Option<String>,
+    args: &'a PublishArgs,
+}
+
+impl Publisher<'_> {
+    fn request(&self, route: &str) -> Result<RequestBuilder, Failure> {
+        let request =
+            self.node.request(Method::POST, &["v1", "topics", &self.args.topic, route])?;
+        Ok(request.query(&Reach::from(self.args.reach).query()))
+    }
+
+    /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that
+    /// was set up for it may also refuse the route.
+    async fn has_batches(&self) -> Result<bool, Failure> {
+        let error = match self.node.send(self.request("batch")?.header("content-length", "0")).await
+        {
+            Ok(response) => return Ok(self.node.json(response, "ids").await.is_ok()),
+            Err(error) => error,
+        };
+        match refusal(&error) {
+            // With a key, there is nothing to fall back on, and the reason matters.
+            Some(StatusCode::FORBIDDEN) if self.key.is_none() => Ok(false),
+            Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => Ok(false),
+            _ => Err(error),
+        }
+    }
+
+    /// Returns the node's answer once it has stored the lines.
+    async fn send(&self, lines: &[Vec<u8>], offset: usize) -> Result<Value, Failure> {
+        let key = self.key.as_ref();
+        let (route, field, body) = match lines {
+            [line] if key.is_none() => ("messages", "id", Bytes::from(line.clone())),
+            // The node removes one carriage return, and a line may end with another.
+            _ => (
+                "batch",
+                "ids",
+                lines.iter().flat_map(|line| line.iter().chain(b"\r\n")).copied().collect(),
+            ),
+        };
+        let request = self.request(route)?.body(body);
+        let Some(key) = key else { return self.node.call(request, field).await };
+        // Another run may divide the same input into other batches.
+        self.repeat(request.header("idempotency-key", key).header("idempotency-offset", offset))
+            .await
+    }
+
+    /// Repeats a batch with an idempotency key until it works.
+    async fn repeat(&self, request: RequestBuilder) -> Result<Value, Failure> {
+        let mut failing_since = None;
+        loop {
+            let attempt = request.try_clone().ok_or("the request is invalid")?;
+            let error = match self.node.call(attempt, "ids").await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => error,
+            };
+            let is_final = refusal(&error)
+                .is_some_and(|it| !it.is_server_error() || it == StatusCode::INSUFFICIENT_STORAGE);
+            if is_final || failing_since.is_some_and(|since: Instant| since.elapsed() > RETRY_TIME)
+            {
+                return Err(error);
+            }
+            if failing_since.is_none() {
+                note(&format!("trying again for {} seconds: {error}", RETRY_TIME.as_secs()));
+                failing_since = Some(Instant::now());
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}

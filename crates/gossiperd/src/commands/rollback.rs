@@ -1,0 +1,182 @@
+//! `gossiperd rollback`: returns a whole topic to a revision that all stages have proven.
+
+use std::collections::{BTreeMap, HashMap};
+use std::error::Error;
+use std::fmt;
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use gossiper_net::{ExportEntry, ImportStep};
+use gossiperd_api::rollout::change::hash;
+use gossiperd_api::rollout::command;
+use gossiperd_api::rollout::stage::{OVERRIDE_KEY, SetId};
+use gossiperd_client::remote::Remote;
+use gossiperd_client::revisions::{each_file, fetch_overview, fetch_revisions};
+use gossiperd_client::write::{Condition, Write};
+use gossiperd_client::{note, text};
+use gossiperd_process::output::print;
+use serde_json::Value;
+
+use super::applied::{self, Waiter, Written};
+use super::rollout::connection_flags;
+use super::transfer::{WRITES_AT_ONCE, describe, fetch};
+use super::{check_reach, warn_if_isolated, warn_if_pattern, writer};
+use crate::Failure;
+use crate::cli::RollbackArgs;
+
+/// Someone has written to the topic since the command has read it.
+#[derive(Debug)]
+pub(super) struct Overtaken;
+
+impl fmt::Display for Overtaken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("nothing is changed, because the topic has changed since the diff: run the command again")
+    }
+}
+
+impl Error for Overtaken {}
+
+type Files = BTreeMap<String, ExportEntry>;
+
+fn id_of(files: &Files) -> SetId {
+    SetId::of(files.iter().map(|(key, it)| (key, hash(&it.value))))
+}
+
+/// The topic's files, and the conditions under which they are unchanged. It fails unless they are this revision.
+async fn read(
+    node: &Remote,
+    topic: &str,
+    revision: &SetId,
+) -> Result<(Files, HashMap<String, Condition>), Failure> {
+    let mut conditions = HashMap::new();
+    let visit = |key: &str, it: &Value| {
+        conditions.extend(text(&it["id"]).parse().map(|id| (key.into(), Condition::Matches(id))))
+    };
+    let (export, _) = fetch(node, topic, "", visit).await?;
+    let mut files =
+        Files::from_iter(export.entries().iter().map(|it| (it.key.to_string(), it.clone())));
+    files.remove(OVERRIDE_KEY);
+    if id_of(&files) == *revision { Ok((files, conditions)) } else { Err(Overtaken.into()) }
+}
+
+pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let (node, topic) = (writer(&args.client, args.reach)?, &*args.topic);
+    let overview = fetch_overview(&node, topic).await?;
+    let chosen = match &args.to {
+        Some(digits) => Some(find_revision(&node, topic, digits).await?),
+        None => overview.rollback,
+    };
+    let target = chosen.ok_or(
+        "nothing is changed, because the cluster keeps no other revision that all stages have proven and nobody has \
+         undone. `gossiperd rollout` shows the stages, and `gossiperd restore` brings back single files",
+    )?;
+    let mut wanted = Files::new();
+    let collect = |key: &str, bytes: Vec<u8>, json: &Value| {
+        let lifetime = json["lifetime_ms"].as_u64().map(Duration::from_millis);
+        wanted.insert(key.into(), ExportEntry::new(key, bytes, lifetime));
+    };
+    each_file(&node, topic, &target, collect).await?;
+    if id_of(&wanted) != target {
+        return Err(format!(
+            "nothing is changed, because the node has sent other files than those of {target}"
+        )
+        .into());
+    }
+    let (present, _) = read(&node, topic, &overview.revision).await?;
+    let values = Vec::from_iter(wanted.iter().filter_map(|(key, it)| match present.get(key) {
+        None => Some(ImportStep::Add(it.clone())),
+        Some(old) => (old.value != it.value).then(|| ImportStep::Change(it.clone())),
+    }));
+    let removals = present.keys().filter(|key| !wanted.contains_key(*key));
+    let removals = Vec::from_iter(removals.map(|key| ImportStep::Remove(key.as_str().into())));
+    let before = HashMap::from_iter(present.iter().map(|(key, it)| (&**key, it)));
+    values.iter().chain(&removals).try_for_each(|step| print(describe(step, &before, true)))?;
+
+    let way =
+        format!("{topic:?} from the revision {} to {}", overview.revision.short(), target.short());
+    if args.dry_run {
+        note(&format!("dry run: this would return {way}"));
+        return Ok(());
+    }
+    if !args.yes {
+        ask(&format!("Return {way}? [y/N]"))?;
+    }
+    let waiter = Waiter::open(&args.wait, &args.client, topic).await?;
+    applied::check_count(waiter.as_ref(), values.len() + removals.len())?;
+    let (_, conditions) = read(&node, topic, &overview.revision).await?;
+    // Half a rollback is no revision, and from there, the newest good one is the one that is being undone.
+    let flags =
+        [vec!["--to".into(), target.short().into()], connection_flags(&args.client)].concat();
+    let finish = command("rollback", &[topic], &flags);
+    if values.len() + removals.len() > 1 {
+        note(&format!("if this is interrupted, finish it with: {finish}"));
+    }
+    let mut written = Vec::new();
+    // Nothing is removed before all values are stored.
+    for steps in [&values, &removals] {
+        let mut answers = stream::iter(steps)
+            .map(|step| write(&node, &args, step, &conditions))
+            .buffered(WRITES_AT_ONCE);
+        while let Some(answer) = answers.next().await {
+            written.push(answer.map_err(|error| {
+                format!(
+                    "stopped after at least {} of {} changes: {error}. To finish: {finish}",
+                    written.len(),
+                    values.len() + removals.len()
+                )
+            })?);
+        }
+    }
+    warn_if_isolated(&node);
+    note(&format!("returned {way}"));
+    applied::wait(waiter, written).await
+}
+
+async fn find_revision(node: &Remote, topic: &str, digits: &str) -> Result<SetId, Failure> {
+    let all = Vec::from_iter(fetch_revisions(node, topic).await?.into_iter().map(|it| it.revision));
+    match Vec::from_iter(all.iter().filter(|it| it.to_string().starts_with(digits)))[..] {
+        [revision] => Ok(revision.clone()),
+        _ => Err(format!(
+            "nothing is changed, because --to must name one of the good revisions that the cluster keeps: {:?}",
+            Vec::from_iter(all.iter().map(SetId::short))
+        )
+        .into()),
+    }
+}
+
+fn ask(question: &str) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() {
+        return Err("nothing is changed, because there is no terminal to ask: add --yes".into());
+    }
+    note(question);
+    let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();
+    if ["y", "yes"].contains(&&*answer.trim().to_lowercase()) {
+        Ok(())
+    } else {
+        Err("nothing is changed".into())
+    }
+}
+
+async fn write(
+    node: &Remote,
+    args: &RollbackArgs,
+    step: &ImportStep,
+    conditions: &HashMap<String, Condition>,
+) -> Result<Written, Failure> {
+    let (key, entry) = match step {
+        ImportStep::Add(entry) | ImportStep::Change(entry) => (&*entry.key, Some(entry)),
+        ImportStep::Remove(key) => (&**key, None),
+    };
+    let write = Write {
+        value: entry.map(|it| it.value.to_vec()),
+        lifetime: entry.and_then(|it| it.lifetime),
+        // The key may also change between the comparison and the write.
+        condition: Some(conditions.get(key).copied().unwrap_or(Condition::Absent)),
+        ..Write::new(&args.topic, key, args.reach)
+    };
+    let answer = write.send(node).await.map_err(|error| format!("{key:?}: {error}"))?;
+    check_reach(args.reach, &answer)?;
+    Ok(if entry.is_some() { Written::new(key, &answer) } else { Written::removal(key, &answer) })
+}

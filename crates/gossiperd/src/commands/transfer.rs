@@ -1,0 +1,289 @@
+//! `gossiperd export` and `gossiperd import`. The library defines the file.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
+use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_client::pages::each_key;
+use gossiperd_client::remote::Remote;
+use gossiperd_client::write::{Condition, Write};
+use gossiperd_client::{note, payload, text};
+use gossiperd_process::output::print;
+use reqwest::Method;
+use serde_json::Value;
+
+use super::applied::{self, Rejections, Waiter, Written};
+use super::edits::Base;
+use super::format::Format;
+use super::history::preview;
+use super::{check_reach, diff, warn_if_pattern, writer};
+use crate::Failure;
+use crate::cli::{ExportArgs, ImportArgs};
+
+/// An import holds its file in memory a few times.
+pub(super) const FILE_MAX: u64 = 1 << 30;
+/// Writes that are in flight together share a sync of the node's disk.
+pub(super) const WRITES_AT_ONCE: usize = 16;
+
+/// Returns the values, and the keys whose values are damaged. `visit` gets each value's JSON.
+pub(super) async fn fetch(
+    node: &Remote,
+    topic: &str,
+    prefix: &str,
+    mut visit: impl FnMut(&str, &Value),
+) -> Result<(Export, Vec<String>), Failure> {
+    let (mut entries, mut damaged) = (Vec::new(), Vec::new());
+    let collect = |entry: &Value| {
+        let key = text(&entry["key"]);
+        if entry["damaged"] == true {
+            damaged.push(key.to_owned());
+        } else {
+            let lifetime = entry["lifetime_ms"].as_u64().map(Duration::from_millis);
+            visit(key, entry);
+            entries.push(ExportEntry::new(key, payload(entry)?, lifetime));
+        }
+        Ok(())
+    };
+    each_key(node, topic, prefix, collect).await?;
+    Ok((entries.into_iter().collect(), damaged))
+}
+
+/// `gossiperd export`. It prints nothing until it has all, because a part would look like a whole file.
+pub(crate) async fn export(args: ExportArgs) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = Remote::for_reads(&args.client.target())?;
+    let (export, damaged) = fetch(&node, &args.topic, &args.prefix, |_, _| {}).await?;
+    if let Some(key) = damaged.first() {
+        let advice = "export at another node, or set the key again";
+        return Err(format!("nothing was exported, because {key:?} is damaged: {advice}").into());
+    }
+    if export.entries().is_empty() {
+        if node.status().is_some_and(|status| !status.is_caught_up()) {
+            let reason = "the node has no such keys, but it isn't current: export at another node";
+            return Err(format!("nothing was exported, because {reason}").into());
+        }
+        gossiperd_client::notes::status("there are no such keys, so the export is empty");
+    }
+    let format = Format::of_stdout();
+    export.entries().iter().try_for_each(|entry| print(format.json(&entry.to_string())))
+}
+
+/// `gossiperd import`.
+pub(crate) async fn import(args: ImportArgs) -> Result<(), Failure> {
+    let path = args.file.as_deref().unwrap_or("-".as_ref());
+    if path == "-" && args.base.as_deref() == Some(path) {
+        return Err(unchanged("the file and --base can't both be stdin".into()));
+    }
+    let (file, base) = (read(path)?, args.base.as_deref().map(read).transpose()?);
+    import_keys(args, file, base, |_| false).await
+}
+
+/// The part that `upload` shares. `--prune` leaves the keys that are `spared`.
+pub(super) async fn import_keys(
+    args: ImportArgs,
+    file: Export,
+    base: Option<Export>,
+    is_spared: impl Fn(&str) -> bool,
+) -> Result<(), Failure> {
+    warn_if_pattern(&args.topic);
+    let node = writer(&args.client, args.reach)?;
+    let base = base.as_ref().map(Base::new);
+    let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
+    // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
+    let (mut awaited, mut ids) = (HashMap::new(), HashMap::new());
+    let visit = |key: &str, entry: &Value| {
+        ids.extend(text(&entry["id"]).parse().map(|id| (key.to_owned(), Condition::Matches(id))));
+        awaited.insert(key.to_owned(), Written::new(key, entry));
+    };
+    let (present, damaged) = fetch(&node, &args.topic, &args.prefix, visit).await?;
+    let listed =
+        file.entries().iter().filter(|it| base.as_ref().is_none_or(|base| base.is_edited(it)));
+    let listed = HashSet::<&str>::from_iter(listed.map(|entry| &*entry.key));
+    awaited.retain(|key, _| listed.contains(key.as_str()));
+    let options = ImportOptions::default().prefix(&args.prefix).prune(args.prune);
+    let mut plan = file.plan(&present, &damaged, &options)?;
+    plan.steps.retain(|step| !matches!(step, ImportStep::Remove(key) if is_spared(key)));
+    let before = HashMap::from_iter(present.entries().iter().map(|entry| (&*entry.key, entry)));
+    let left = match &base {
+        Some(base) => base.limit(&mut plan, &before)?,
+        None => Vec::new(),
+    };
+    let removed = plan.steps.iter().filter(|step| matches!(step, ImportStep::Remove(_))).count();
+    applied::check_count(waiter.as_ref(), listed.len() + removed)?;
+    let mut writes = Vec::new();
+    for step in &plan.steps {
+        let write = write(&node, &args, step).map_err(unchanged)?;
+        // The key may also change between the comparison and the write.
+        let condition = ids.get(write.key).copied().unwrap_or(Condition::Absent);
+        writes.push(Write { condition: base.is_some().then_some(condition), ..write });
+    }
+    // An agent tries a rejected change again when its key is written again.
+    let may_remove = |key: &str| {
+        args.prune && base.is_none() && key.starts_with(&args.prefix) && !is_spared(key)
+    };
+    let retries =
+        Rejections::fetch(&node, &args.topic).await.retries(&file, &plan, &awaited, may_remove);
+    for step in &retries {
+        let write = write(&node, &args, step).map_err(unchanged)?;
+        let condition = Some(ids.get(write.key).copied().unwrap_or(Condition::Absent));
+        writes.push(Write { condition, ..write });
+    }
+    if !retries.is_empty() {
+        let verb = if args.dry_run { "would write" } else { "writing" };
+        note(&format!(
+            "{verb} {} of the unchanged keys again, which an agent has rejected",
+            retries.len()
+        ));
+    }
+    // Nothing is removed before all values are stored.
+    let steps = plan.steps.iter().map(|it| (it, false)).chain(retries.iter().map(|it| (it, true)));
+    let (sets, removals): (Vec<_>, Vec<_>) =
+        steps.zip(writes).partition(|(_, write)| write.value.is_some());
+    let (node, is_dry_run) = (&node, args.dry_run);
+    let mut answers = stream::iter([sets, removals])
+        .flat_map(|steps| {
+            let answers = stream::iter(steps).map(|(step, write)| async move {
+                let key = write.key;
+                (step, key, if is_dry_run { None } else { Some(write.send(node).await) })
+            });
+            answers.buffered(WRITES_AT_ONCE)
+        })
+        .enumerate();
+    while let Some((done, ((step, is_retry), key, answer))) = answers.next().await {
+        if let Some(answer) = answer {
+            let stopped = |error| {
+                format!(
+                    "stopped at {key:?}, after at least {done} of {} changes; another run makes the rest: {error}",
+                    plan.steps.len() + retries.len()
+                )
+            };
+            let answer = answer.map_err(stopped)?;
+            check_reach(args.reach, &answer).map_err(stopped)?;
+            let written = match step {
+                ImportStep::Remove(_) => Written::removal(key, &answer),
+                _ => Written::new(key, &answer),
+            };
+            awaited.insert(key.to_owned(), written);
+        }
+        // A consumer such as `head` must not end an import halfway.
+        if !is_retry
+            && let Err(error) = print(describe(step, &before, args.diff))
+            && is_dry_run
+        {
+            return Err(error);
+        }
+    }
+    if file.entries().is_empty() {
+        note("the file has no keys; has its export failed?");
+    } else if base.is_some() && listed.is_empty() && removed == 0 {
+        note(
+            "the file has no edits: --base names the export as it was before them, and removals need --prune",
+        );
+    }
+    if !left.is_empty() {
+        let keys = gossiperd_api::some_of(left.iter().map(|key| format!("{key:?}")));
+        note(&format!("these keys differ from the file, but weren't edited, so they stay: {keys}"));
+    }
+    note(&summary(&plan, args.dry_run));
+    applied::wait(waiter.filter(|_| !args.dry_run), awaited.into_values().collect()).await
+}
+
+fn unchanged(error: Failure) -> Failure {
+    format!("nothing was imported: {error}").into()
+}
+
+fn read(path: &Path) -> Result<Export, Failure> {
+    let path = Some(path).filter(|path| *path != "-");
+    let name = path.map_or("stdin".into(), |path| path.display().to_string());
+    let failed = |error: &dyn std::fmt::Display| unchanged(format!("{name}: {error}").into());
+    let input: Box<dyn Read> = match path {
+        Some(path) => Box::new(File::open(path).map_err(|error| failed(&error))?),
+        None => {
+            if io::stdin().is_terminal() {
+                note("type one JSON object per key; Ctrl+D ends");
+            }
+            Box::new(io::stdin())
+        }
+    };
+    let mut bytes = Vec::new();
+    input.take(FILE_MAX + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    if bytes.len() as u64 > FILE_MAX {
+        return Err(failed(&"it has more than 1 GiB: import its prefixes one by one"));
+    }
+    Export::parse(&bytes).map_err(|error| failed(&error))
+}
+
+/// Fails if the API can't take the step.
+fn write<'a>(
+    node: &Remote,
+    args: &'a ImportArgs,
+    step: &'a ImportStep,
+) -> Result<Write<'a>, Failure> {
+    let write = match step {
+        ImportStep::Add(entry) | ImportStep::Change(entry) => {
+            if entry.value.len() > PAYLOAD_MAX {
+                let key = &entry.key;
+                return Err(
+                    format!("the value of {key:?} has more than {PAYLOAD_MAX} bytes").into()
+                );
+            }
+            let (value, lifetime) = (Some(entry.value.to_vec()), entry.lifetime);
+            Write { value, lifetime, ..Write::new(&args.topic, &entry.key, args.reach) }
+        }
+        ImportStep::Remove(key) => Write::new(&args.topic, key, args.reach),
+    };
+    _ = node.request(Method::PUT, &["v1", "topics", write.topic, "keys", write.key])?;
+    Ok(write)
+}
+
+pub(super) fn describe(
+    step: &ImportStep,
+    before: &HashMap<&str, &ExportEntry>,
+    has_diff: bool,
+) -> String {
+    let name = |key| Format::Terminal.name(key);
+    let value = |entry: &ExportEntry| match entry.lifetime {
+        Some(ttl) => format!("{} (TTL {})", preview(&entry.value), humantime::format_duration(ttl)),
+        None => preview(&entry.value),
+    };
+    let old = |key: &str| before.get(key).map_or("(damaged)".into(), |entry| value(entry));
+    let heading = match step {
+        ImportStep::Add(entry) => format!("+ {}: {}", name(&entry.key), value(entry)),
+        ImportStep::Change(entry) => {
+            format!("~ {}: {} -> {}", name(&entry.key), old(&entry.key), value(entry))
+        }
+        ImportStep::Remove(key) => format!("- {}: {}", name(key), old(key)),
+    };
+    if !has_diff {
+        return heading;
+    }
+    let (key, new) = match step {
+        ImportStep::Add(entry) | ImportStep::Change(entry) => (&entry.key, &*entry.value),
+        ImportStep::Remove(key) => (key, &[][..]),
+    };
+    heading + &diff::indented(before.get(&**key).map_or(&[], |entry| &entry.value), new)
+}
+
+fn summary(plan: &ImportPlan, is_dry_run: bool) -> String {
+    let (mut added, mut changed, mut removed) = (0, 0, 0);
+    for step in &plan.steps {
+        match step {
+            ImportStep::Add(_) => added += 1,
+            ImportStep::Change(_) => changed += 1,
+            ImportStep::Remove(_) => removed += 1,
+        }
+    }
+    let unchanged = plan.unchanged;
+    if is_dry_run {
+        format!(
+            "dry run: {added} to add, {changed} to change, {removed} to remove, {unchanged} unchanged"
+        )
+    } else {
+        format!("{added} added, {changed} changed, {removed} removed, {unchanged} unchanged")
+    }
+}

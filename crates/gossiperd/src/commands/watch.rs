@@ -1,0 +1,170 @@
+//! `gossiperd watch`.
+
+use std::collections::HashSet;
+use std::ops::ControlFlow;
+
+use gossiper_net::MessageId;
+use gossiperd_api::some_of;
+use gossiperd_client::remote::Remote;
+use gossiperd_client::view::{Entry, Options, Update, View};
+use gossiperd_client::{note, text};
+use gossiperd_process::output;
+use gossiperd_process::output::print;
+use reqwest::Method;
+use serde_json::{Value, json};
+
+use super::follow::{Follower, explain};
+use super::format::Format;
+use crate::Failure;
+use crate::cli::WatchArgs;
+
+pub(crate) async fn watch(args: WatchArgs) -> Result<(), Failure> {
+    if args.from == "latest" {
+        return tokio::select! {
+            biased;
+            result = values(&args) => result,
+            closed = output::closed() => Err(closed),
+        };
+    }
+    if args.prefix.is_some() || args.changes || args.status {
+        return Err("--prefix, --changes, and --status only work with --from latest".into());
+    }
+    if args.no_renewals {
+        return Err("--no-renewals only works with --from latest".into());
+    }
+    messages(&args).await
+}
+
+/// Prints the newest values, and their changes.
+async fn values(args: &WatchArgs) -> Result<(), Failure> {
+    let options = Options {
+        prefix: args.prefix.clone().unwrap_or_default(),
+        first_answer_within: if args.wait { None } else { Some(args.client.timeout) },
+        skips_renewals: args.no_renewals,
+        ..Options::default()
+    };
+    let mut view = View::open(&args.client.target(), args.patterns.clone(), options)?;
+    let printer = Printer::new(args);
+    // The values that have come since `restarted`. Scripts take the others for gone, unless they follow.
+    let mut repeated: Option<HashSet<MessageId>> = None;
+    let mut is_complete = false;
+    loop {
+        match view.next().await? {
+            Update::Renewed(_) | Update::Restarted if args.changes => {}
+            Update::Set(entry) | Update::Renewed(entry) => {
+                if let Some(repeated) = &mut repeated {
+                    repeated.insert(entry.id);
+                }
+                printer.value(&entry)?;
+            }
+            Update::Removed(removal) => printer.event("removed", removal.json)?,
+            Update::Damaged { topic, key } => {
+                let (topic, key) = (Value::from(topic), Value::from(key));
+                note(&format!(
+                    "the key {key} of {topic} is damaged; waiting for a copy or a new value"
+                ));
+                printer.event("truncated", json!({ "topic": topic, "key": key }))?;
+            }
+            Update::Restarted => {
+                repeated = Some(HashSet::new());
+                printer.note("all current values follow again");
+                printer.event("restarted", json!({}))?;
+            }
+            Update::Live if args.changes && is_complete => {}
+            Update::Live => {
+                is_complete = true;
+                if let Some(repeated) = repeated.take() {
+                    let mut rest = view.entries().filter(|entry| !repeated.contains(&entry.id));
+                    rest.try_for_each(|entry| printer.value(entry))?;
+                }
+                printer.note("waiting for changes of keys; --from now shows other messages, too");
+                printer.event("live", json!({}))?;
+                if !view.is_current() {
+                    printer.currency(false)?;
+                }
+            }
+            Update::Currency { is_current } => printer.currency(is_current)?,
+            Update::Lost => warn_of_lost_keys(&view),
+            Update::Cluster => {}
+        }
+    }
+}
+
+fn warn_of_lost_keys(view: &View) {
+    let name = |(topic, key)| format!("{} of {}", Value::from(key), Value::from(topic));
+    if view.lost_keys().len() > 0 {
+        note(&format!(
+            "the cluster has lost changes that were printed here, for {}. \
+             If all members are up, `gossiperd republish` makes its values count again",
+            some_of(view.lost_keys().map(name))
+        ));
+    }
+}
+
+/// Prints all messages.
+async fn messages(args: &WatchArgs) -> Result<(), Failure> {
+    let node = Remote::for_reads(&args.client.target())?;
+    let mut query = Vec::from_iter(args.patterns.iter().map(|pattern| ("topic", pattern)));
+    query.push(("from", &args.from));
+    let open = |last: Option<&str>| {
+        let request = node.request(Method::GET, &["v1", "events"])?.query(&query);
+        Ok(match last {
+            Some(last) => request.header("last-event-id", last),
+            None => request,
+        })
+    };
+    let printer = Printer::new(args);
+    let mut show = |kind: &str, data: &str| {
+        if !args.json {
+            explain(kind);
+        }
+        printer.event(kind, Value::Object(serde_json::from_str(data)?))?;
+        Ok(ControlFlow::Continue(()))
+    };
+    let mut follower = Follower::new(&node, &open, &mut show);
+    follower.waits_for_node = args.wait;
+    follower.run(Some("messages")).await
+}
+
+struct Printer<'a> {
+    args: &'a WatchArgs,
+    format: Format,
+}
+
+impl<'a> Printer<'a> {
+    fn new(args: &'a WatchArgs) -> Self {
+        Self { args, format: Format::of_stdout() }
+    }
+
+    fn value(&self, entry: &Entry) -> Result<(), Failure> {
+        self.event("message", entry.json.clone())
+    }
+
+    fn event(&self, kind: &str, mut data: Value) -> Result<(), Failure> {
+        if self.args.json {
+            data["event"] = kind.into();
+            return print(self.format.json(&data.to_string()));
+        }
+        let name = |field| self.format.name(text(&data[field]));
+        match kind {
+            "message" => print(format!("{} {}", name("topic"), self.format.summary(&data)?)),
+            "removed" => print(format!("{} {} removed", name("topic"), name("key"))),
+            "live" | "current" | "stale" if self.args.status => print(kind),
+            _ => Ok(()),
+        }
+    }
+
+    fn currency(&self, is_current: bool) -> Result<(), Failure> {
+        if !self.args.status {
+            return Ok(());
+        }
+        self.event(if is_current { "current" } else { "stale" }, json!({}))
+    }
+
+    /// JSON has events for these.
+    fn note(&self, line: &str) {
+        if !self.args.json {
+            note(line);
+        }
+    }
+}
