@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use super::case::{Case, CaseFile};
 use super::report::{Conclusion, Outcome, Summary};
-use super::results::{Criterion, Results};
+use super::results::{Criterion, Results, Start};
 use super::{Options, Program, run};
 use crate::process::HostError;
 use crate::testbed::Clock;
@@ -89,6 +89,9 @@ impl<'a> Log<'a> {
 
     pub(super) fn on_played(&mut self, outcome: &Outcome, options: &Options) {
         self.needs_init |= options.quick && outcome.is_failure_of("init");
+        if self.results.start != Start::Answered {
+            self.results.start = outcome.start();
+        }
     }
 
     pub(super) fn on_searched(&mut self, clock: Clock) {

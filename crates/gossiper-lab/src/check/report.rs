@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::results::{Criterion, Ruling, Status};
+use super::results::{Criterion, Ruling, Start, Status};
 use crate::text;
 use crate::traceback::Traceback;
 
@@ -155,6 +155,16 @@ impl Outcome {
     /// Whether the case failed at the answer to a request of this type.
     pub(super) fn is_failure_of(&self, request: &str) -> bool {
         self.request().is_some_and(|failed| failed == request)
+    }
+
+    /// What the program has done with the `init` of this case.
+    pub(super) fn start(&self) -> Start {
+        let failure = self.error().filter(|_| self.is_failure_of("init"));
+        match failure.filter(|it| it.complaint.as_ref().is_some_and(|it| !it.is_addressed)) {
+            None => Start::Answered,
+            Some(Failure { ended: Some(_), traceback: None, .. }) => Start::Ended,
+            Some(_) => Start::Failed,
+        }
     }
 
     /// Identifies the cause if an answer to a request is wrong. Failures with the same cause are

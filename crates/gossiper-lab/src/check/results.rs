@@ -60,6 +60,20 @@ pub struct Ruling {
     pub saved: Option<PathBuf>,
 }
 
+/// What a program has done with `init`, which tells a node from a module or a test beside it.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
+pub enum Start {
+    /// The check has no result.
+    #[default]
+    Unknown,
+    /// The program has answered, rightly or not.
+    Answered,
+    /// The program has ended without an answer and without a traceback, as a module does.
+    Ended,
+    /// The program has crashed, or has kept running without an answer.
+    Failed,
+}
+
 /// All results of a check.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct Results {
@@ -70,6 +84,7 @@ pub struct Results {
     pub skipped: String,
     /// The clock of the last search. Samples always run in real time.
     pub clock: Clock,
+    pub start: Start,
 }
 
 impl Results {

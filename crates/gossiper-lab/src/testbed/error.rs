@@ -38,6 +38,9 @@ impl fmt::Display for HostError {
                 if let Some((saved, meant)) = as_text_file(program) {
                     return write!(f, ". Its editor has saved it as {saved}. Rename it to {meant}");
                 }
+                if let Some(remedy) = super::remedy(Path::new(program)) {
+                    return write!(f, ". {remedy}");
+                }
                 match error.kind() {
                     // The error of a flawed script has its own advice.
                     io::ErrorKind::Other => Ok(()),
@@ -45,7 +48,7 @@ impl fmt::Display for HostError {
                         f.write_str(". Check the path, and whether the program is built")
                     }
                     io::ErrorKind::PermissionDenied if Path::new(program).is_dir() => {
-                        f.write_str(". It is a folder")
+                        f.write_str(". It is a folder; name the program in it")
                     }
                     _ => super::os::start_advice(program, error)
                         .map_or(Ok(()), |advice| write!(f, ". {advice}")),

@@ -3,6 +3,7 @@
 //! Each submission gets a `gossiper check` in a process and a folder of its own, so whatever happens
 //! there costs only one row of the table.
 
+mod parts;
 mod row;
 mod submission;
 mod table;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use clap::Args;
 use gossiper_lab::check::Task;
 use gossiper_lab::testbed::os;
+use gossiper_lab::text::cut;
 
 use self::row::{Grade, Grader, Row};
 use self::submission::Submission;
@@ -42,8 +44,8 @@ use crate::exit::{self, Failure, bad, crash};
 pub(crate) struct GradeArgs {
     /// Programs, or folders with source files
     ///
-    /// A folder is searched with its subfolders. In a subfolder that has a file named main, such as
-    /// ann/main.py, only that file is a submission.
+    /// A folder is searched with its subfolders. A subfolder belongs to one student, whose program is
+    /// the file named main, such as ann/main.py, or else the file that answers `init`.
     #[arg(required = true, value_name = "FILE|FOLDER")]
     paths: Vec<PathBuf>,
 
@@ -103,7 +105,7 @@ pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
 
     let grader = Grader { args, criteria: &criteria, out: &out, is_interrupted: &is_interrupted };
     let jobs = args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
-    let rows = grade_all(&grader, &submissions, jobs);
+    let rows = parts::rows(submissions, |some| grade_all(&grader, some, jobs));
 
     // If one output fails, the others still keep the results.
     let mut written =
@@ -123,8 +125,16 @@ pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
     })
 }
 
+/// Prints a note that may contain the names of students' files.
+fn note(text: &str) {
+    crate::cli::note(&cut(text, usize::MAX));
+}
+
 /// Returns a row for each submission, in their order.
 fn grade_all(grader: &Grader<'_>, submissions: &[Submission], jobs: usize) -> Vec<Row> {
+    if submissions.is_empty() {
+        return Vec::new();
+    }
     let (progress, next) = (Progress::start(), &AtomicUsize::new(0));
     let (sender, finished) = mpsc::channel();
     let mut rows = Vec::new();

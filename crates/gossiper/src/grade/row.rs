@@ -8,24 +8,30 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use gossiper_lab::check::results::{Criterion, Results, Ruling, Status};
+use gossiper_lab::check::results::{Criterion, Results, Ruling, Start, Status};
 use gossiper_lab::check::{Task, Verdict};
-use gossiper_lab::testbed::Clock;
+use gossiper_lab::testbed::{Clock, os};
 use gossiper_lab::text::cut;
 use serde::Serialize;
 
 use super::GradeArgs;
-use super::submission::Submission;
+use super::submission::{Company, Submission};
 use crate::check::RESULTS;
+use crate::program::build::NO_MAIN;
+use crate::program::source::Language;
 
 /// The file with everything that `gossiper check` has printed.
 const REPORT: &str = "report.txt";
 /// A submission may write this much into its temporary folder. `gossiper check` limits stdout and stderr.
 const FOLDER_BYTES_MAX: u64 = 256 << 20;
+/// Each process of a Python submission may have this much memory, several times what a node needs.
+const PROCESS_BYTES: u64 = 64 << 20;
+/// Beyond that, all of its processes together may have this much.
+const EXTRA_BYTES_MAX: u64 = 512 << 20;
 /// The least space that a file takes.
 const BLOCK_BYTES: u64 = 4096;
 const POLL: Duration = Duration::from_millis(100);
-const REASON_CHARS_MAX: usize = 300;
+const REASON_CHARS_MAX: usize = 600;
 const INTERRUPTED: &str = "you interrupted the run";
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -52,6 +58,22 @@ pub(super) struct Row {
     pub(super) clock: Clock,
     /// One for each criterion of the task.
     pub(super) rules: Vec<Ruling>,
+    #[serde(skip)]
+    pub(super) start: Start,
+}
+
+impl Row {
+    /// Whether the file has run, and hasn't answered `init`.
+    pub(super) fn is_silent(&self) -> bool {
+        matches!(self.start, Start::Ended | Start::Failed)
+    }
+
+    /// Turns a failure into an error, because the file may not be the student's program.
+    pub(super) fn withdraw(&mut self, why: &str) {
+        self.verdict = Grade::Error;
+        self.reason = format!("{} ({})", cut(why, REASON_CHARS_MAX), self.reason);
+        self.rules.iter_mut().for_each(|it| it.status = Status::NotReached);
+    }
 }
 
 pub(super) struct Grader<'a> {
@@ -64,11 +86,20 @@ pub(super) struct Grader<'a> {
 
 impl Grader<'_> {
     pub(super) fn grade(&self, submission: &Submission) -> Row {
+        let row = self.row(submission, submission.company == Company::Own);
+        match submission.company {
+            Company::Unknown if row.is_silent() => self.row(submission, true),
+            _ => row,
+        }
+    }
+
+    fn row(&self, submission: &Submission, is_in_place: bool) -> Row {
         let folder = self.out.join(&submission.name);
-        let checked = self.check(submission, &folder);
+        let checked = self.check(submission, is_in_place, &folder);
         let is_error = checked.is_err();
         let results = checked.unwrap_or_else(|error| Results {
             skipped: cut(&error.to_string(), REASON_CHARS_MAX),
+            start: if error.to_string().ends_with(NO_MAIN) { Start::Ended } else { Start::Unknown },
             ..Results::default()
         });
         let first = |status| {
@@ -99,11 +130,17 @@ impl Grader<'_> {
             reason,
             report,
             clock: results.clock,
+            start: results.start,
             rules: self.criteria.iter().map(ruling).collect(),
         }
     }
 
-    fn check(&self, submission: &Submission, folder: &Path) -> io::Result<Results> {
+    fn check(
+        &self,
+        submission: &Submission,
+        is_in_place: bool,
+        folder: &Path,
+    ) -> io::Result<Results> {
         if self.is_interrupted.load(Ordering::Relaxed) {
             return Err(io::Error::other(INTERRUPTED));
         }
@@ -114,7 +151,7 @@ impl Grader<'_> {
                 fs::remove_file(path)?;
             }
         }
-        let result = self.run(submission, folder, File::create(folder.join(REPORT))?);
+        let result = self.run(submission, is_in_place, folder, File::create(folder.join(REPORT))?);
         if let Err(error) = &result {
             let mut report = File::options().append(true).open(folder.join(REPORT))?;
             io::Write::write_all(&mut report, format!("error: {error}\n").as_bytes())?;
@@ -122,15 +159,22 @@ impl Grader<'_> {
         result
     }
 
-    fn run(&self, submission: &Submission, folder: &Path, report: File) -> io::Result<Results> {
+    fn run(
+        &self,
+        submission: &Submission,
+        is_in_place: bool,
+        folder: &Path,
+        report: File,
+    ) -> io::Result<Results> {
+        if let Some(obstacle) = &submission.obstacle {
+            return Err(io::Error::other(obstacle.clone()));
+        }
         if !submission.file.is_file() {
-            return Err(io::Error::other(
-                "there is no file in Python, JavaScript, Ruby, Go, or Java",
-            ));
+            return Err(io::Error::other("there is no file by this name; it may be a broken link"));
         }
         let home = tempfile::Builder::new().prefix("gossiper-grade-").tempdir()?;
         let mut program = path::absolute(&submission.file)?;
-        if !submission.runs_in_place || program.to_str().is_none() {
+        if !is_in_place || program.to_str().is_none() {
             program = Path::new("./main").with_extension(program.extension().unwrap_or_default());
             fs::copy(&submission.file, home.path().join(&program))?;
         }
@@ -151,7 +195,9 @@ impl Grader<'_> {
             .stdout(report)
             .stderr(errors.try_clone()?)
             .spawn()?;
-        let supervised = self.supervise(&mut child, home.path());
+        // Other runtimes, such as the JVM, take memory by the size of the machine.
+        let limits_memory = Language::of(&program) == Some(Language::Python);
+        let supervised = self.supervise(&mut child, home.path(), limits_memory);
         // The nodes end with their host.
         let _ = child.kill();
         let status = child.wait()?;
@@ -168,7 +214,7 @@ impl Grader<'_> {
     }
 
     /// Waits for the check to end. The error names the limit that it has exceeded.
-    fn supervise(&self, child: &mut Child, home: &Path) -> io::Result<()> {
+    fn supervise(&self, child: &mut Child, home: &Path, limits_memory: bool) -> io::Result<()> {
         let started = Instant::now();
         let excess = loop {
             thread::sleep(POLL);
@@ -181,6 +227,11 @@ impl Grader<'_> {
                     "the check took longer than {:?}; --timeout raises this limit",
                     self.args.timeout
                 );
+            } else if limits_memory && extra_memory(child) > EXTRA_BYTES_MAX {
+                break format!(
+                    "the submission took more than {} MiB of memory",
+                    EXTRA_BYTES_MAX >> 20
+                );
             } else if size(home) > FOLDER_BYTES_MAX {
                 break format!(
                     "the submission wrote more than {} MiB of files",
@@ -190,6 +241,11 @@ impl Grader<'_> {
         };
         Err(io::Error::other(excess))
     }
+}
+
+/// The bytes that the nodes of a check have beyond [`PROCESS_BYTES`] each.
+fn extra_memory(check: &Child) -> u64 {
+    os::memory_below(check.id()).into_iter().map(|it| it.saturating_sub(PROCESS_BYTES)).sum()
 }
 
 /// The bytes of all files in a folder and below it.

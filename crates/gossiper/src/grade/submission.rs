@@ -1,16 +1,23 @@
 //! Finds the submissions among files and folders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 
-use gossiper_lab::text::cut;
+use gossiper_lab::testbed::{Script, is_executable, remedy};
 
+use super::note;
 use crate::program::source::Language;
 
 /// Folders that tools create, and that have source files of their own.
 const IGNORED: [&str; 5] = ["__MACOSX", "__pycache__", "node_modules", "store", "venv"];
+/// The extensions and the names of the files that a platform, a system, or a teacher adds to a class.
+const LISTS: [&str; 6] = ["csv", "json", "ods", "tsv", "xls", "xlsx"];
+const NOTICES: [&str; 6] =
+    ["desktop.ini", "index.html", "readme", "readme.md", "readme.txt", "thumbs.db"];
+const NO_SOURCE: &str = "no file in Python, JavaScript, Ruby, Go, or Java";
 /// A folder's name has at most this many characters of its submission's path. Each may take four bytes.
 const NAME_CHARS_MAX: usize = 60;
 
@@ -19,81 +26,144 @@ pub(super) struct Submission {
     /// The name of the folder for its results. It depends only on the path, so a later run for one
     /// student never replaces the report of another.
     pub(super) name: String,
-    /// Whether the file is named `main`, and is the only submission in its folder. Then it may import the
-    /// files beside it. Any other file runs from a copy, so that one student's `random.py` doesn't replace
-    /// that module for the whole class.
-    pub(super) runs_in_place: bool,
+    pub(super) company: Company,
+    /// The outermost folder that may belong to this student alone.
+    pub(super) home: Option<PathBuf>,
+    /// The source files and the folders beside a file named `main`.
+    pub(super) parts: Vec<PathBuf>,
+    /// Why the file can't be checked, and what to do about that.
+    pub(super) obstacle: Option<String>,
+}
+
+/// Whose files lie beside a submission.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Company {
+    /// The file runs in its place, and can import the others.
+    Own,
+    /// A copy runs alone, so that one student's `random.py` doesn't replace that module for the class.
+    Classmates,
+    /// A copy runs first. If that copy doesn't answer `init`, the file runs in its place.
+    Unknown,
+}
+
+impl Submission {
+    pub(super) fn new(file: &Path, company: Company, home: Option<&Path>) -> Self {
+        Self {
+            file: file.to_owned(),
+            name: folder_name(file),
+            company,
+            home: home.map(Path::to_owned),
+            parts: Vec::new(),
+            obstacle: (!is_source(file)).then(|| obstacle(file)),
+        }
+    }
+
+    /// A file that the user has named. Unlike a file in a folder, it may be any executable.
+    fn named(file: &Path) -> Self {
+        let mut submission = Self::new(file, Company::Unknown, None);
+        let is_script = Script::read(file).is_some_and(|it| !it.words().is_empty());
+        submission
+            .obstacle
+            .take_if(|_| is_executable(file) && (is_script || remedy(file).is_none()));
+        submission
+    }
+}
+
+fn obstacle(path: &Path) -> String {
+    remedy(path).unwrap_or_else(|| match path.is_dir() {
+        true => format!("there is {NO_SOURCE}; ask for the source file"),
+        false => format!(
+            "this is {NO_SOURCE}; ask for the source file, or name an executable on the command line"
+        ),
+    })
 }
 
 pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<Submission>, String> {
-    let mut files = Vec::new();
+    let mut found = Vec::new();
     for path in paths {
-        let before = files.len();
+        let before = found.len();
         match fs::symlink_metadata(path) {
-            Ok(_) if path.is_dir() => {
-                // In `gossiper grade class/*/`, the shell names the folders of the students.
-                let is_students = paths.len() > 1 && entries(path).iter().any(|it| is_main(it));
-                search(path, is_students, &mut files);
-            }
-            Ok(_) => files.push(path.clone()),
             Err(error) => return Err(format!("can't read {}: {error}", path.display())),
+            Ok(_) if !path.is_dir() => found.push(Submission::named(path)),
+            Ok(_) if paths.len() == 1 => search_class(path, None, &mut found),
+            // In `gossiper grade class/*/`, the shell names the folders of the students.
+            Ok(_) if entries(path).iter().any(|it| is_main(it)) => {
+                search_student(path, path, &mut found)
+            }
+            Ok(_) => search_class(path, Some(path), &mut found),
         }
-        if files.len() == before {
-            files.push(path.clone());
+        if found.len() == before {
+            found.push(Submission::new(path, Company::Own, None));
         }
     }
-    if files.iter().all(|it| it.is_dir()) {
+    if found.iter().all(|it| it.file.is_dir() && remedy(&it.file).is_none()) {
         return Err(format!(
-            "{} has no file in Python, JavaScript, Ruby, Go, or Java; name other programs one by one",
+            "{} has {NO_SOURCE}; name other programs one by one",
             paths[0].display()
         ));
     }
     let mut seen = BTreeSet::new();
-    files.retain(|file| seen.insert(file.clone()));
+    found.retain(|it| seen.insert(it.file.clone()));
     let mut per_folder = BTreeMap::new();
-    for file in &files {
-        *per_folder.entry(file.parent()).or_insert(0) += 1;
+    let folder = |it: &Submission| it.file.parent().map(Path::to_owned);
+    for program in found.iter().filter(|it| it.obstacle.is_none()) {
+        *per_folder.entry(folder(program)).or_insert(0) += 1;
     }
-    let submission = |file: &PathBuf| Submission {
-        file: file.clone(),
-        name: folder_name(file),
-        runs_in_place: is_main(file) && per_folder[&file.parent()] == 1,
-    };
-    Ok(files.iter().map(submission).collect())
+    for submission in found.iter_mut().filter(|it| it.home.is_none()) {
+        submission.company = match per_folder.get(&folder(submission)) {
+            Some(1) if is_main(&submission.file) => Company::Own,
+            Some(1) => Company::Unknown,
+            _ => Company::Classmates,
+        };
+    }
+    Ok(found)
 }
 
-/// Adds the submissions in a folder, which belongs to one student or to the class. A student's folder
-/// without any is added itself, so that the student gets a row. Links to folders aren't followed.
-fn search(folder: &Path, is_students: bool, files: &mut Vec<PathBuf>) {
-    let note = |text: String| crate::cli::note(&cut(&text, usize::MAX));
-    let is_source = |path: &PathBuf| Language::of(path).is_some() && !path.is_dir();
-    let mut paths = entries(folder);
-    if let Some(main) = paths.iter().find(|it| is_students && is_main(it)) {
-        for part in paths.iter().filter(|it| !is_main(it) && (is_source(it) || it.is_dir())) {
-            let (part, main) = (part.display(), main.display());
-            note(format!("{part} counts as a part of {main}, and gets no row"));
-        }
-        paths.retain(|it| is_main(it));
-    } else if is_students && paths.iter().filter(|it| is_source(it)).count() > 1 {
-        note(format!(
-            "each file in {} runs alone; if they are one program, name its first file main",
-            folder.display()
-        ));
-    }
-    for path in paths {
-        let before = files.len();
+/// Adds at least one submission for each file and each folder that may be a student's. `home` is the
+/// folder itself if it may also belong to a single student. Links to folders aren't followed.
+fn search_class(folder: &Path, home: Option<&Path>, found: &mut Vec<Submission>) {
+    for path in entries(folder) {
+        let before = found.len();
         if path.is_dir() && !path.is_symlink() {
-            search(&path, true, files);
+            search_student(&path, home.unwrap_or(&path), found);
         }
-        if is_source(&path) || path.is_dir() && !is_students && files.len() == before {
-            files.push(path);
-        } else if !is_students && !path.is_dir() {
-            note(format!(
-                "{} gets no row, because it isn't a source file in a known language; to judge it, name it",
-                path.display()
-            ));
+        if is_paperwork(&path) {
+            note(&format!("{} gets no row, because it isn't a program", path.display()));
+        } else if found.len() == before {
+            found.push(Submission::new(&path, Company::Unknown, home));
         }
     }
+}
+
+/// Adds the files of a student that may be the program, or may contain it.
+fn search_student(folder: &Path, home: &Path, found: &mut Vec<Submission>) {
+    let new = |path: &Path| Submission::new(path, Company::Own, Some(home));
+    let (mains, mut others): (Vec<_>, Vec<_>) =
+        entries(folder).into_iter().partition(|it| is_main(it));
+    if !mains.is_empty() {
+        others.retain(|it| is_source(it) || it.is_dir());
+        found.extend(
+            mains.iter().map(|it| Submission { parts: std::mem::take(&mut others), ..new(it) }),
+        );
+    } else if folder.join("Cargo.toml").is_file() && !others.iter().any(|it| is_source(it)) {
+        found.push(new(folder));
+    } else {
+        for path in others {
+            match path.is_dir() {
+                true if !path.is_symlink() => search_student(&path, home, found),
+                false if is_source(&path) || remedy(&path).is_some() => found.push(new(&path)),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn is_paperwork(file: &Path) -> bool {
+    let is_among =
+        |names: &[&str], part: &OsStr| names.iter().any(|it| part.eq_ignore_ascii_case(it));
+    file.is_file()
+        && (file.extension().is_some_and(|it| is_among(&LISTS, it))
+            || file.file_name().is_some_and(|it| is_among(&NOTICES, it)))
 }
 
 /// The sorted contents of a folder, without what tools have put there.
@@ -109,9 +179,12 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn is_main(file: &Path) -> bool {
-    Language::of(file).is_some()
-        && file.file_stem().is_some_and(|it| it.eq_ignore_ascii_case("main"))
+pub(super) fn is_source(file: &Path) -> bool {
+    Language::of(file).is_some() && !file.is_dir()
+}
+
+pub(super) fn is_main(file: &Path) -> bool {
+    is_source(file) && file.file_stem().is_some_and(|it| it.eq_ignore_ascii_case("main"))
 }
 
 /// The end of a path as one plain name, and a hash that tells similar paths apart. For example,

@@ -17,6 +17,8 @@ use memchr::memmem;
 use super::source::Language;
 use crate::exit::{Failure, crash};
 
+/// The error for a Java file that is only a part of a program.
+pub(crate) const NO_MAIN: &str = "no class has a method `main`";
 const BUILDS: &str = "store/build";
 /// The compiler's output is shown up to this many lines, and this many characters in each.
 const ERRORS_SHOWN: (usize, usize) = (30, 300);
@@ -95,8 +97,7 @@ fn build(file: &Path, language: Language, tool: &str, is_forced: bool) -> io::Re
     Ok(match language {
         Language::Go => Command::new(binary),
         Language::Java => {
-            let class = main_class(&out, &copy)?
-                .ok_or_else(|| io::Error::other("no class has a method `main`"))?;
+            let class = main_class(&out, &copy)?.ok_or_else(|| io::Error::other(NO_MAIN))?;
             let inherited = std::env::var_os("CLASSPATH").unwrap_or_default();
             let classes = [out].into_iter().chain(std::env::split_paths(&inherited));
             let mut java = Command::new("java");

@@ -6,12 +6,12 @@ use serde_json::Value;
 
 use super::{Folder, gossiper_in, root};
 
-fn example(name: &str) -> String {
+pub(super) fn example(name: &str) -> String {
     fs::read_to_string(root().join(format!("examples/{name}.py"))).unwrap()
 }
 
 /// Grades the folder `class` for the fanout task. Returns the exit code, the output, and the JSON's rows.
-fn grade(folder: &Folder, args: &[&str]) -> (Option<i32>, String, Vec<Value>) {
+pub(super) fn grade(folder: &Folder, args: &[&str]) -> (Option<i32>, String, Vec<Value>) {
     let args = [&["grade", "class", "--task", "fanout", "--json", "all.json"], args].concat();
     let (code, text) = gossiper_in(&folder.0, &args, "");
     let json: Value =
@@ -120,12 +120,12 @@ fn check_says_that_further_programs_became_arguments() {
 #[test]
 fn the_files_of_classmates_change_neither_a_verdict_nor_the_place_of_a_report() {
     let folder = Folder::new();
-    for name in ["json.py", "main.py", "x y.py", "x-y.py", "z.py.txt"] {
+    for name in ["json.py", "main.py", "x y.py", "x-y.py", "z.csv"] {
         folder.write(&format!("class/{name}"), &example("fanout"));
     }
     let (code, text, rows) = grade(&folder, &["--samples"]);
     assert_eq!((code, rows.len()), (Some(0), 4), "{text}");
-    assert!(text.contains("z.py.txt gets no row"), "{text}");
+    assert!(text.contains("z.csv gets no row"), "{text}");
 
     fs::remove_file(folder.0.join("class/x y.py")).unwrap();
     let (_, _, later) = grade(&folder, &["--samples"]);

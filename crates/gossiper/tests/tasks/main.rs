@@ -5,6 +5,7 @@
 
 mod clocks;
 mod examples;
+mod exports;
 mod files;
 mod grade;
 mod mistakes;

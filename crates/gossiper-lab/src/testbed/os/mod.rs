@@ -24,8 +24,8 @@ use std::time::Duration;
 pub(crate) use self::side::free_memory;
 pub use self::side::{
     BROWSER_OPENER, JAVA_FLAGS, PYTHON_NAMES, Strays, allow_files_for, arguments, create_script,
-    interrupts, is_executable, is_installed, join_program, link_folder, quote, replace_process,
-    split_program, stop_requests,
+    interrupts, is_executable, is_installed, join_program, link_folder, memory_below, quote,
+    replace_process, split_program, stop_requests,
 };
 pub(super) use self::side::{
     Child, ForkServer, Guard, IGNORES_CASE, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader,

@@ -26,4 +26,5 @@ pub use self::shell::{
     stop_requests,
 };
 pub use self::strays::Strays;
+pub use self::usage::memory_below;
 pub(crate) use self::usage::{free_memory, memory, usage};

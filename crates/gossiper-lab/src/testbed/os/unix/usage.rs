@@ -33,6 +33,18 @@ pub(crate) fn memory(process: u32) -> Option<u64> {
     Some(kibibytes.parse::<u64>().ok()? << 10)
 }
 
+/// The bytes that each descendant of a process has in memory.
+pub fn memory_below(process: u32) -> Vec<u64> {
+    let (mut sizes, mut open) = (Vec::new(), vec![process]);
+    while let Some(parent) = open.pop() {
+        for child in super::strays::children(&parent.to_string()) {
+            sizes.extend(memory(child));
+            open.push(child);
+        }
+    }
+    sizes
+}
+
 /// The bytes that the machine, and a container with cgroup v2, have left. Only Linux tells.
 pub(crate) fn free_memory() -> Option<u64> {
     let number = |path: &str, label: &str| {

@@ -47,6 +47,11 @@ pub(crate) fn memory(_: u32) -> Option<u64> {
     None
 }
 
+/// Returns no sizes, because only Linux tells the memory of a process's descendants.
+pub fn memory_below(_process: u32) -> Vec<u64> {
+    Vec::new()
+}
+
 pub(crate) fn free_memory() -> Option<u64> {
     None
 }

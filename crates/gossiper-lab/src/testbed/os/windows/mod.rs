@@ -7,8 +7,8 @@ mod programs;
 mod shell;
 mod strays;
 
-pub use self::absent::allow_files_for;
 pub(crate) use self::absent::{ForkServer, Guard, free_memory, memory, usage};
+pub use self::absent::{allow_files_for, memory_below};
 pub(crate) use self::child::{Child, PAUSE_REFUSAL, START_TIME_MAX};
 pub(crate) use self::poller::{Poller, Reader, Writer};
 pub(crate) use self::programs::{

@@ -1,0 +1,92 @@
+//! A class as a learning platform exports it: nobody vanishes, and nobody fails for a helper.
+
+use serde_json::Value;
+
+use super::grade::{example, grade};
+use super::{Folder, gossiper_in};
+
+/// A node that needs the file `helper.py` beside it.
+fn with_helper() -> String {
+    example("fanout").replace("K = 2", "from helper import K")
+}
+
+fn verdicts(rows: &[Value]) -> Vec<String> {
+    let line = |row: &Value| ["file", "verdict"].map(|it| row[it].as_str().unwrap()).join(" ");
+    rows.iter().map(|row| line(row).replace("class/", "")).collect()
+}
+
+#[test]
+fn a_file_that_cannot_run_gets_a_row_that_says_what_to_do() {
+    let class = [
+        ("ann.ZIP", "-m zipfile -e class/ann.ZIP class/ann"),
+        ("bob.ipynb", "jupyter nbconvert"),
+        ("cy/main.py.txt", "Rename it to class/cy/main.py"),
+        ("di.pdf", "ask for the source file"),
+        ("ed/Cargo.toml", "cargo build"),
+        ("fay.rs", "rustc"),
+        ("group/gil/work.tar.gz", "-m tarfile"),
+    ];
+    let folder = Folder::new();
+    for (name, _) in class {
+        folder.write(&format!("class/{name}"), "text");
+    }
+    folder.write("class/group/hal/main.py", &example("fanout"));
+    let (code, text, rows) = grade(&folder, &["--samples"]);
+    assert_eq!((code, rows.len()), (Some(1), class.len() + 1), "{text}");
+    for (row, (_, says)) in rows.iter().zip(class) {
+        assert!(
+            row["verdict"] == "error" && row["reason"].as_str().unwrap().contains(says),
+            "{text}"
+        );
+    }
+    for (path, says) in [class[0], class[5], ("ed", "cargo build"), ("group/hal", "hal/main.py")] {
+        for command in ["check", "play", "test"] {
+            let (_, text) = gossiper_in(&folder.0, &[command, &format!("class/{path}")], "");
+            assert!(text.contains(says) && !text.contains("chmod"), "{command}: {text}");
+        }
+    }
+}
+
+#[test]
+fn the_program_of_a_student_is_the_file_that_answers_init() {
+    let (folder, node) = (Folder::new(), with_helper());
+    for (name, text) in [
+        ("ann/main (1).py", &*node),
+        ("ann/helper.py", "K = 2"),
+        ("ann/old.zip", ""),
+        ("ann/tests/test_main.py", "import no_such_module"),
+        ("bob/fanout.py", &node),
+        ("bob/helper.py", "K = 2"),
+        ("bob/main.py", "print('Hi')"),
+        ("cy/fanout.py", &node),
+        ("group/di.py", &example("fanout")),
+        ("group/ed.py", "def broken("),
+    ] {
+        folder.write(&format!("class/{name}"), text);
+    }
+    let (_, text, rows) = grade(&folder, &["--samples"]);
+    let expected = [
+        "ann/main (1).py pass",
+        "bob/main.py error",
+        "bob/fanout.py pass",
+        "cy/fanout.py fail",
+        "group/di.py pass",
+        "group/ed.py error",
+    ];
+    assert_eq!(verdicts(&rows), expected, "{text}");
+
+    let args = ["grade", "class/ann", "class/bob/fanout.py", "--task", "fanout", "--samples"];
+    let (code, text) = gossiper_in(&folder.0, &args, "");
+    assert!(code == Some(0) && text.contains("2 of 2 submissions passed"), "{text}");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_submission_that_eats_memory_costs_only_its_own_row() {
+    let folder = Folder::new();
+    folder.write("class/ann.py", "import time\nheap = b'x' * (700 << 20)\ntime.sleep(999)");
+    folder.write("class/bob.py", &example("fanout"));
+    let (_, text, rows) = grade(&folder, &["--samples", "--time-limit", "2m"]);
+    assert_eq!(verdicts(&rows), ["ann.py error", "bob.py pass"], "{text}");
+    assert!(text.contains("MiB of memory"), "{text}");
+}
