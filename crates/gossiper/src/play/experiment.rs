@@ -63,8 +63,10 @@ pub(super) static EXPERIMENTS: [Experiment; 4] = [
         script: "own: strategy tree
             nodes 5 line
             kill n2
-            # Failure: the nodes form a line, and n2 is dead. After 500 ms without an acknowledgement, n1 should bypass it.
+            # Failure: the nodes form a line, and n2 is dead. After 500 ms without an acknowledgement, n1 should bypass it, at the latest on check_acks.
             n1 broadcast 42
+            sleep 1s
+            n1 check_acks
             wait 42
             n1 failure_stats
             # A bypass helps the nodes behind n2. Does n2 catch up when it is back?

@@ -5,6 +5,7 @@
 
 mod clocks;
 mod examples;
+mod experiments;
 mod exports;
 mod files;
 mod grade;

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{Changes, Folder, GOSSIPER, TASKS, check, each, gossiper, python, root};
+use super::{Changes, Folder, GOSSIPER, TASKS, check, each, experiments, gossiper, python, root};
 
 fn expect_pass(task: &str, (code, text): (Option<i32>, String)) {
     assert_eq!(code, Some(0), "{text}");
@@ -168,6 +168,7 @@ fn every_choice_that_a_task_leaves_passes() {
         ),
     ];
     each(&variants, |(task, changes)| {
+        experiments::expect_success(&python, task, &format!("examples/{task}.py"), changes, &[]);
         expect_pass(
             task,
             check(&python, &format!("examples/{task}.py"), changes, &["--task", task]),
@@ -220,6 +221,7 @@ fn other_readings_of_a_task_pass_with_a_note_and_fail_only_a_strict_check() {
         ),
     ];
     each(&readings, |(task, changes, notes)| {
+        experiments::expect_success(&python, task, &format!("examples/{task}.py"), changes, &[]);
         let (code, text) =
             check(&python, &format!("examples/{task}.py"), changes, &["--task", task]);
         for note in *notes {

@@ -1,6 +1,6 @@
 //! A request is credited only with what certainly belongs to it, whenever a node's timer acts.
 
-use super::{check, each, python};
+use super::{check, each, experiments, python};
 
 const FILE: &str = "crates/gossiper/tests/tasks/timers.py";
 
@@ -19,6 +19,7 @@ fn a_timer_may_act_during_a_request() {
         let args = [task, style, "--task", task, "--virtual", "--no-shrink"];
         let (code, text) = check(&python, FILE, &[], &args);
         assert_eq!(code, Some(0), "{task}, {style}: {text}");
+        experiments::expect_success(&python, task, FILE, &[], &[task, style]);
     });
 }
 

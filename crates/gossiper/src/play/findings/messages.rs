@@ -1,6 +1,5 @@
 //! Findings about what the nodes send, and what they don't.
 
-use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use gossiper_lab::dialect::Route;
@@ -13,7 +12,7 @@ use crate::play::shape::is_tree;
 /// A node may need this long to read a message that has been delivered. All times are in ms.
 const READING_TIME: f64 = 100.0;
 /// Messages that follow each other more closely belong to one round.
-const ROUND_TIME: f64 = 40.0;
+pub(super) const ROUND_TIME: f64 = 40.0;
 /// The interval that is assumed after a single round, and the shortest silence that ends the rounds.
 const INTERVAL_GUESS: f64 = 1500.0;
 const SILENCE_MIN: f64 = 3000.0;
@@ -22,7 +21,7 @@ const SETTLING_TIME: f64 = 300.0;
 const ROUNDS_CHECKED: usize = 200;
 
 /// The messages that pass on one value, as opposed to a list of all.
-fn pushes<'a>(it: &Moment<'a>) -> impl Iterator<Item = &'a Message> + use<'a> {
+pub(super) fn pushes<'a>(it: &Moment<'a>) -> impl Iterator<Item = &'a Message> + use<'a> {
     it.messages
         .iter()
         .filter(|one| one.route != Route::Client && one.values.len() == 1 && !one.is_list)
@@ -40,23 +39,6 @@ fn example<'a>(
         count => format!(" There are {count} more such messages."),
     };
     Some(Finding::new(Tone::Odd, describe(first) + &more).about(first))
-}
-
-pub(super) fn circling(it: &Moment<'_>) -> Vec<Finding> {
-    let again = pushes(it).filter(|push| push.is_duplicate && !push.is_lost);
-    // A paused node can't acknowledge, so its peers are right to try again.
-    let again = again.filter(|push| it.nodes[push.to].runs(push.at, push.at));
-    let groups = grouped(again, |push| (push.from, push.to, push.values[0]));
-    let most = groups.iter().filter(|all| all.len() >= 3).min_by_key(|all| Reverse(all.len()));
-    Vec::from_iter(most.map(|all| {
-        let (from, to, times) = (it.name(all[0].from), it.name(all[0].to), all.len());
-        let text = format!(
-            "{} keeps being sent: {from} has pushed it to {to} at least {times} times, although \
-             {to} has it.",
-            it.shown(all[0].values[0])
-        );
-        Finding::new(Tone::Bad, text).about(all[1])
-    }))
 }
 
 pub(super) fn detours(it: &Moment<'_>) -> Vec<Finding> {

@@ -3,6 +3,7 @@
 //! A finding states a fact, and doesn't judge: `play` doesn't know which task a program solves. A
 //! new kind of finding is a function in [`nodes`], [`messages`], or [`values`], and a line in [`RULES`].
 
+mod circles;
 mod history;
 mod messages;
 mod nodes;
@@ -31,7 +32,7 @@ const VALUE_CHARS_MAX: usize = 24;
 const RULES: [(&str, bool, Rule); 13] = [
     ("crashes", false, nodes::crashes),
     ("flood", true, nodes::flood),
-    ("circling", true, messages::circling),
+    ("circling", true, circles::circling),
     ("changed", true, values::changed),
     ("unanswered", true, messages::unanswered),
     ("bypasses", true, messages::bypasses),

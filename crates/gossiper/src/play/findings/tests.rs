@@ -144,3 +144,28 @@ fn silence_stands_out_unless_a_freeze_a_pause_or_a_gap_explains_it() {
         assert_eq!(blames(&trace.clone().add(5, event.clone())), [false; 2], "{event:?}");
     }
 }
+
+#[test]
+fn lists_that_trigger_each_other_circle_and_timed_rounds_do_not() {
+    // n1 sends from time 0 on, and n2 from `offset` on.
+    let circles = |latency: u64, interval: u64, offset: u64| {
+        let trace = (0..20).fold(Trace::new().gain(latency, "n2"), |trace, round| {
+            let [one, other] = [0, offset].map(|it| 1 + round * interval + it);
+            trace.send(one, one + latency, "n1 n2", ROUND).send(
+                other,
+                other + latency,
+                "n2 n1",
+                ROUND,
+            )
+        });
+        trace.findings(20 * interval).concat().contains("42 keeps being sent")
+    };
+    for latency in [0, 10, 100] {
+        assert!(circles(latency, 2 * latency + 2, latency + 1), "{latency}");
+        for interval in [5, 10, 50, 100, 1000] {
+            for offset in [latency + 1, latency + interval / 2] {
+                assert!(!circles(latency, interval, offset), "{latency}, {interval}, {offset}");
+            }
+        }
+    }
+}
