@@ -1,8 +1,10 @@
 //! Checks a program that grows task by task: first the samples of a task, then its rules.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
+use std::time::Duration;
 
 use super::case::{Case, CaseFile, Outgoing, Step};
 use super::files::{Log, is_chosen};
@@ -12,6 +14,7 @@ use super::report::{Failure, Outcome, Severity, Summary};
 use super::request::Request;
 use super::results::{Criterion, Results};
 use super::tasks::{self, Search, Task};
+use super::unknown::Optional;
 use super::{Options, Program, Timekeeper, pipe, run};
 use crate::process::HostError;
 use crate::testbed::Error;
@@ -92,7 +95,7 @@ pub fn search_tasks(
     out: &mut dyn Write,
 ) -> Result<Results, Error> {
     let nodes = &Timekeeper::new(&program.command, search.timing)?;
-    let check = Check { program, nodes, options, scope, search };
+    let check = Check { program, nodes, options, scope, search, deafness: &OnceCell::new() };
     let mut log = Log::new(out);
     log.progress = search.progress;
     let mut started = Vec::new();
@@ -135,6 +138,8 @@ struct Check<'a> {
     options: &'a Options,
     scope: Scope,
     search: Search<'a>,
+    /// See [`Optional::deafness`].
+    deafness: &'a OnceCell<Option<Duration>>,
 }
 
 /// Whether the results of a task's samples allow its search to run.
@@ -155,7 +160,8 @@ fn play_samples(
 ) -> Result<Option<Samples>, Error> {
     let Check { program, options, scope, search, .. } = check;
     let Some((_, Case { task, .. })) = cases.first() else { return Ok(None) };
-    let optional = own.iter().cloned().chain(SHARED.map(String::from)).collect();
+    let requests = &own.iter().cloned().chain(SHARED.map(String::from)).collect();
+    let optional = Optional { requests, deafness: check.deafness };
     let mut outcomes = Vec::new();
     for &(_, case) in cases {
         if log.needs_init() {
@@ -163,13 +169,13 @@ fn play_samples(
             continue;
         }
         (log.progress)(&format!("{}: waiting for the answers in \"{}\"", case.task, case.name));
-        let mut outcome = run::play(case, program, options, &optional, search.published.is_some())?;
+        let mut outcome = run::play(case, program, options, optional, search.published.is_some())?;
         // Maelstrom sends `topology` first, so these cases do too. A node that has no use for it plays them without.
         if own.is_empty()
             && outcome.unknown_request().is_some()
             && let Some(case) = without_topology(case)
         {
-            outcome = run::play(&case, program, options, &optional, search.published.is_some())?;
+            outcome = run::play(&case, program, options, optional, search.published.is_some())?;
         }
         log.on_played(&outcome, options);
         outcomes.push((case, outcome));
@@ -179,7 +185,7 @@ fn play_samples(
     unknown.dedup();
     let mut is_started = outcomes.iter().any(|(case, outcome)| shows_start(case, outcome, own));
     if !is_started && !unknown.is_empty() && task == Task::Failure.name() {
-        is_started = knows_check_acks(program, options)?;
+        is_started = knows_check_acks(check)?;
     }
     if !is_started && !own.is_empty() && !unknown.is_empty() && !log.needs_init() {
         let reason = format!("not started; {}", does_not_know(&unknown));
@@ -258,11 +264,12 @@ fn shows_start(case: &Case, outcome: &Outcome, own: &BTreeSet<String>) -> bool {
     }
 }
 
-fn knows_check_acks(program: &Program, options: &Options) -> Result<bool, HostError> {
+fn knows_check_acks(check: Check<'_>) -> Result<bool, HostError> {
+    let Check { program, options, deafness, .. } = check;
     let file = CaseFile::parse(Path::new(RULES), CHECK_ACKS).expect("the built-in case is valid");
     let (case, own) = (&file.cases[0], BTreeSet::from(["check_acks".to_owned()]));
     let options = Options { bytes: false, ..options.clone() };
-    let outcome = run::play(case, program, &options, &own, false)?;
+    let outcome = run::play(case, program, &options, Optional { requests: &own, deafness }, false)?;
     Ok(shows_start(case, &outcome, &own))
 }
 

@@ -1,5 +1,6 @@
 //! Plays cases.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use super::difference::Pairing;
 use super::pattern::Variables;
 use super::report::{Complaint, Failure, Outcome, Severity};
 use super::request::Request;
-use super::unknown::Inquiry;
+use super::unknown::{self, Inquiry, Optional};
 use super::{Options, Program, strict, twin};
 use crate::lines::flaw;
 use crate::process::HostError;
@@ -32,7 +33,8 @@ const READS_ALL: &str = "it answers only when its input ends: handle each line a
 /// Plays a case to a fresh process, which has ended when this returns. Fails if the program can't
 /// be started.
 pub fn run(case: &Case, program: &Program, options: &Options) -> Result<Outcome, HostError> {
-    play(case, program, options, &BTreeSet::new(), false)
+    let optional = Optional { requests: &BTreeSet::new(), deafness: &OnceCell::new() };
+    play(case, program, options, optional, false)
 }
 
 /// Plays a case. If it fails at one of the `optional` requests, this also finds out whether the node
@@ -41,7 +43,7 @@ pub(super) fn play(
     case: &Case,
     program: &Program,
     options: &Options,
-    optional: &BTreeSet<String>,
+    optional: Optional<'_>,
     is_built_in: bool,
 ) -> Result<Outcome, HostError> {
     if !case.args.is_empty() && !program.takes_flags {
@@ -57,9 +59,11 @@ pub(super) fn play(
         case,
         program,
         options,
+        optional,
         process,
         limit,
         deadline: started + limit,
+        withheld: Duration::ZERO,
         starved: Duration::ZERO,
         variables: Variables::new(),
         sent: Vec::new(),
@@ -72,7 +76,7 @@ pub(super) fn play(
     for (index, step) in case.steps.iter().enumerate() {
         if let Err(problem) = session.play(step) {
             let place = format!("step {} of {}, {}", index + 1, case.steps.len(), step.describe());
-            let is_unknown = session.has_failed_at_unknown(optional);
+            let is_unknown = session.has_failed_at_unknown();
             let failure = Failure { is_unknown, ..session.fail(place, problem) };
             return Ok(Outcome::Fail(Box::new(failure)));
         }
@@ -92,10 +96,13 @@ struct Session<'a> {
     case: &'a Case,
     program: &'a Program,
     options: &'a Options,
+    optional: Optional<'a>,
     process: Dialogue,
     limit: Duration,
     /// The time limit of the case.
     deadline: Instant,
+    /// The time by which the deadline is earlier for the last request.
+    withheld: Duration,
     /// The time that the node has waited for a CPU, and that has moved the deadline.
     starved: Duration,
     variables: Variables,
@@ -118,6 +125,7 @@ impl Session<'_> {
         match step {
             Step::Send(outgoing) => {
                 let line = self.outgoing(outgoing);
+                self.prepare_for(&line);
                 self.note("> ", &line);
                 self.sent.push(line.clone());
                 self.process.send(line);
@@ -146,6 +154,22 @@ impl Session<'_> {
                 false => Err(vec![format!("no line of stderr has {text:?} in it")]),
             },
         }
+    }
+
+    /// Shortens the wait for a request that may make the node deaf.
+    fn prepare_for(&mut self, line: &[u8]) {
+        self.deadline += std::mem::take(&mut self.withheld);
+        let is_optional =
+            || Request::parse(line).is_some_and(|it| self.optional.requests.contains(&it.kind));
+        let init =
+            self.sent.first().filter(|_| self.options.quick && self.has_printed && is_optional());
+        let Some(init) = init else { return };
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        let start = || Dialogue::start(&self.program.command, &self.case.args);
+        let patience =
+            self.optional.deafness.get_or_init(|| unknown::deafness(start, init, self.limit));
+        self.withheld = left.saturating_sub(patience.unwrap_or(left));
+        self.deadline = Instant::now() + (left - self.withheld);
     }
 
     /// Checks that an exact case ends without further output, and that the node ends properly.
@@ -264,7 +288,7 @@ impl Session<'_> {
             Ok(Printed::Nothing) | Err(_) if lacks_line_break => {
                 (format!("it {}", flaw::NO_LINE_BREAK), "the node doesn't end its answer to")
             }
-            Ok(Printed::Nothing) => (
+            Ok(Printed::Nothing) if self.withheld.is_zero() => (
                 format!("nothing came within the time limit of {:?}", self.limit),
                 "the node doesn't answer",
             ),
@@ -284,7 +308,7 @@ impl Session<'_> {
                     }
                 }
             }
-            Err(_) => ("nothing came".into(), "the node doesn't answer"),
+            Ok(Printed::Nothing) | Err(_) => ("nothing came".into(), "the node doesn't answer"),
         };
         if let Some(request) = request(&self.sent) {
             let text = format!("{complaint} `{}`", request.kind);
@@ -299,13 +323,16 @@ impl Session<'_> {
         Err(report)
     }
 
-    /// Whether the case has failed at one of the `optional` requests, which the node doesn't know.
-    fn has_failed_at_unknown(&mut self, optional: &BTreeSet<String>) -> bool {
-        let complaint = self.complaint.as_ref().filter(|it| optional.contains(&it.request));
+    /// Whether the case has failed at one of the optional requests, which the node doesn't know.
+    fn has_failed_at_unknown(&mut self) -> bool {
+        let complaint =
+            self.complaint.as_ref().filter(|it| self.optional.requests.contains(&it.request));
         let Some(complaint) = complaint else { return false };
         let start = || Dialogue::start(&self.program.command, &self.case.args);
         let (process, sent) = (&mut self.process, &mut self.sent);
-        let mut inquiry = Inquiry { process, sent, start, limit: self.limit };
+        let deafness = self.optional.deafness.get().copied().flatten();
+        let (limit, goes_deaf) = (deafness.unwrap_or(self.limit), deafness.is_some());
+        let mut inquiry = Inquiry { process, sent, start, limit, goes_deaf };
         inquiry.is_unknown(complaint.answer.as_ref())
     }
 

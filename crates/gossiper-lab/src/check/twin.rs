@@ -71,7 +71,7 @@ pub(super) fn await_reply(
             printed => return Ok(printed),
         }
     }
-    let patience = PATIENCE_MIN.max(grace).max(started.elapsed() * PATIENCE_FACTOR);
+    let patience = patience(started.elapsed(), grace);
     let end = Instant::now() + patience;
     match process.next_line(deadline.min(end)) {
         Printed::Nothing if end < deadline => {
@@ -79,6 +79,11 @@ pub(super) fn await_reply(
         }
         printed => Ok(printed),
     }
+}
+
+/// The time that a node gets for the work that another of its processes has done in `took`.
+pub(super) fn patience(took: Duration, grace: Duration) -> Duration {
+    PATIENCE_MIN.max(grace).max(took * PATIENCE_FACTOR)
 }
 
 impl Twin {

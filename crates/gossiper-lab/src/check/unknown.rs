@@ -1,5 +1,7 @@
 //! Finds out whether a node doesn't know a request.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::dialogue::{Dialogue, Printed};
@@ -15,6 +17,42 @@ const UNHEARD_OF: &str = "unheard_of";
 /// Maelstrom's error code for requests that a node doesn't support.
 const NOT_SUPPORTED: i64 = 10;
 
+/// The requests that a node needn't know.
+#[derive(Clone, Copy)]
+pub(super) struct Optional<'a> {
+    pub(super) requests: &'a BTreeSet<String>,
+    /// The program's [`deafness`], once a case has needed it.
+    pub(super) deafness: &'a OnceCell<Option<Duration>>,
+}
+
+/// Finds out whether a request that doesn't exist makes a node deaf: its process keeps running, but
+/// answers nothing more, as when the thread that reads stdin has ended. The [`twin`] of such a node
+/// never finishes, so this returns the time that the node gets for an answer instead.
+pub(super) fn deafness(
+    start: impl Fn() -> Result<Dialogue, HostError>,
+    init: &[u8],
+    limit: Duration,
+) -> Option<Duration> {
+    let node = Parsed::of(init).ok()?.dest.into_owned();
+    // A node may need its `topology` before it can answer a `read`.
+    let tried = ["read", "topology"].into_iter().find_map(|known| {
+        let (began, mut process) = (Instant::now(), start().ok()?);
+        process.send(init.to_vec());
+        let Printed::Line(_) = process.next_line(began + limit) else { return None };
+        let patience = twin::patience(began.elapsed(), limit / 10).min(limit);
+        let answers = |process: &mut Dialogue, id| {
+            process.send(request(&node, known, id));
+            let deadline = Instant::now() + patience;
+            answer(id, deadline, || Some(process.next_line(deadline))).is_some()
+        };
+        answers(&mut process, 1).then(|| {
+            process.send(request(&node, UNHEARD_OF, 2));
+            (!answers(&mut process, 3) && process.ended().is_none()).then_some(patience)
+        })
+    });
+    tried.flatten()
+}
+
 /// Asks a node further questions after it has failed at a request.
 pub(super) struct Inquiry<'a, S> {
     pub(super) process: &'a mut Dialogue,
@@ -24,12 +62,18 @@ pub(super) struct Inquiry<'a, S> {
     pub(super) start: S,
     /// How long an answer may take.
     pub(super) limit: Duration,
+    /// Whether a request that doesn't exist makes the node [deaf](deafness).
+    pub(super) goes_deaf: bool,
 }
 
 impl<S: Fn() -> Result<Dialogue, HostError>> Inquiry<'_, S> {
     /// Whether the node treated the request like one that doesn't exist: it ignored or refused it
-    /// and goes on working, or it ends at any such request.
+    /// and goes on working, or it ends or goes deaf at any such request.
     pub(super) fn is_unknown(&mut self, answer: Option<&Answer>) -> bool {
+        if self.goes_deaf {
+            return answer.is_none() && self.process.ended().is_none()
+                || answer.is_some_and(|it| it.kind == "error") && self.ask("read").is_none();
+        }
         let is_unknown = match answer {
             None | Some(Answer { code: Some(NOT_SUPPORTED), .. }) => true,
             Some(answer) => self.ask(UNHEARD_OF).is_some_and(|other| match &*answer.kind {
@@ -55,7 +99,8 @@ impl<S: Fn() -> Result<Dialogue, HostError>> Inquiry<'_, S> {
         };
         process.send(init.clone());
         let (process, sent) = (&mut process, &mut vec![init.clone()]);
-        let mut fresh = Inquiry { process, sent, start: &self.start, limit: self.limit };
+        let mut fresh =
+            Inquiry { process, sent, start: &self.start, limit: self.limit, goes_deaf: false };
         let deadline = Instant::now() + self.limit;
         matches!(fresh.process.next_line(deadline), Printed::Line(_))
             && fresh.ask(UNHEARD_OF).is_none()
@@ -66,26 +111,29 @@ impl<S: Fn() -> Result<Dialogue, HostError>> Inquiry<'_, S> {
     fn ask(&mut self, kind: &str) -> Option<Answer> {
         let node = Parsed::of(self.sent.first()?).ok()?.dest.into_owned();
         let id = self.sent.len() as u64;
-        let fields = if kind == "topology" {
-            format!(r#""topology":{{"{node}":[]}}"#)
-        } else {
-            String::new()
-        };
-        let line = lines::request(CLIENT, &node, kind, &fields, id).0.to_vec();
+        let line = request(&node, kind, id);
         self.sent.push(line.clone());
         self.process.send(line);
         let deadline = Instant::now() + self.limit;
-        while Instant::now() < deadline {
-            let printed =
-                twin::await_reply(self.process, self.sent, &self.start, deadline, Duration::ZERO);
-            let Ok(Printed::Line(line)) = printed else { return None };
-            if let Ok(answer) = Parsed::of(&line)
-                && answer.dest == CLIENT
-                && answer.answers() == Ok(id)
-            {
-                return Some(strict::answer(&line));
-            }
-        }
-        None
+        answer(id, deadline, || {
+            twin::await_reply(self.process, self.sent, &self.start, deadline, Duration::ZERO).ok()
+        })
     }
+}
+
+fn request(node: &str, kind: &str, id: u64) -> Vec<u8> {
+    let fields =
+        if kind == "topology" { format!(r#""topology":{{"{node}":[]}}"#) } else { String::new() };
+    lines::request(CLIENT, node, kind, &fields, id).0.to_vec()
+}
+
+/// Finds the answer to a request among the node's next lines.
+fn answer(id: u64, deadline: Instant, mut next: impl FnMut() -> Option<Printed>) -> Option<Answer> {
+    while Instant::now() < deadline {
+        let Printed::Line(line) = next()? else { return None };
+        if Parsed::of(&line).is_ok_and(|it| it.dest == CLIENT && it.answers() == Ok(id)) {
+            return Some(strict::answer(&line));
+        }
+    }
+    None
 }
