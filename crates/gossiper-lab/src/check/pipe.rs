@@ -23,13 +23,12 @@ const EXTENSIONS_MAX: usize = 5;
 /// How often to look whether the node has exited.
 const POLL: Duration = Duration::from_millis(5);
 
-const LOST: &str = "the node exits at the end of stdin before it has printed all replies; wait for the \
-                    threads that still work, and flush stdout, before it exits";
+const LOST: &str = "the node exits at the end of stdin before it has printed all replies, although it \
+                    prints them while stdin stays open";
 const CRASHED: &str = "the node writes a traceback instead of all replies";
-const STALLED: &str = "the node stops answering when its input comes at once and stdin ends; handle every \
-                       line that it has read, or raise --time-limit if it is only slow";
-const OUT_OF_ORDER: &str = "another line comes in the place of the expected reply; handle requests in \
-                            the order of their arrival, and reply before you send anything else";
+const STALLED: &str = "the node stops answering, although it answers the same requests one by one";
+const OUT_OF_ORDER: &str = "another line comes in the place of the expected reply; the replies must come \
+                            first, and in the order of their requests";
 const UNCERTAIN: &str =
     "The course's judge isn't public, and may refuse this. Only --strict makes it a failure.";
 
@@ -108,7 +107,7 @@ pub(super) fn run(
     let mut stderr = Vec::new();
     match status {
         None => deviations.push(format!(
-            "the node doesn't exit within {limit:?} of the end of stdin (make its timer a daemon thread, or raise --time-limit)"
+            "the node doesn't exit within {limit:?} of the end of stdin (a quarter of --time-limit)"
         )),
         Some(status) if !status.success() => {
             deviations.push(format!("the node exits with an error at the end of stdin ({status})"));
@@ -159,7 +158,7 @@ fn tolerate(expected: &Expected, line: &[u8]) -> Result<Vec<&'static str>, &'sta
     adopt(
         &mut printed,
         "msg_id",
-        "`msg_id` differs from the course's sample (number all messages from 0)",
+        "`msg_id` differs from the course's sample (the sample numbers all messages from 0)",
     );
     let sorted = |message: &Value| {
         let mut values: Vec<String> =
@@ -171,7 +170,7 @@ fn tolerate(expected: &Expected, line: &[u8]) -> Result<Vec<&'static str>, &'sta
         adopt(
             &mut printed,
             "messages",
-            "`messages` has another order than in the course's sample (sort it)",
+            "`messages` has another order than in the course's sample (there, it is ascending)",
         );
     }
     let whole = printed.clone();
@@ -187,7 +186,7 @@ fn tolerate(expected: &Expected, line: &[u8]) -> Result<Vec<&'static str>, &'sta
     }
     let rest = expected.check(printed.to_string().as_bytes(), false, &mut Variables::new());
     rest.map(|()| deviations)
-        .map_err(|_| "a reply differs; finish each request before you begin the next")
+        .map_err(|_| "a reply differs, although it passes when the requests come one by one")
 }
 
 #[cfg(test)]

@@ -297,7 +297,7 @@ impl Session<'_> {
                 "the node ends instead of answering",
             ),
             Ok(Printed::TooLong) => {
-                ("the node printed a line without end".into(), "the node doesn't answer")
+                ("the node printed a line without end".into(), "the node doesn't end its answer to")
             }
             // The process only waits for the end of its input.
             Err(silence) if silence.has_twin_printed && !self.has_printed => {
@@ -317,7 +317,10 @@ impl Session<'_> {
         let mut report: Problem =
             expected.iter().map(|e| format!("expected  {}", cut(&e.shown()))).collect();
         report.push(problem);
-        if self.is_built_in && complaint == "the node doesn't answer" {
+        // Only a node that is still running, and hasn't crashed, may be slow.
+        let may_be_slow =
+            complaint == "the node doesn't answer" && self.process.stderr().traceback().is_none();
+        if self.is_built_in && may_be_slow {
             report.push("if your node needs longer, raise --time-limit".into());
         }
         Err(report)
