@@ -3,14 +3,16 @@
 pub(crate) mod progress;
 
 use std::fs;
-use std::io::{self, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
-use gossiper_lab::check::{self, CaseFile, Options, Program, Rerun, Scope, Search, Task, Verdict};
+use gossiper_lab::check::{
+    self, CaseFile, Layout, Options, Program, Rerun, Scope, Search, Task, Verdict,
+};
 use gossiper_lab::testbed::{Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
 
@@ -81,6 +83,10 @@ pub(crate) struct CheckArgs {
     /// End the check of a task at its first failure, instead of judging the other rules too
     #[arg(long)]
     fail_fast: bool,
+
+    /// List the samples and rules that pass, which a terminal otherwise only counts
+    #[arg(long)]
+    list_passed: bool,
 
     /// Play a saved failure to your program again, and judge it by the rule that it broke
     ///
@@ -264,6 +270,10 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             shrinks: !args.search.no_shrink,
             is_strict: args.search.strict,
             fails_fast: args.fail_fast,
+            layout: Layout {
+                ends_with_failure: out.is_terminal(),
+                hides_passes: out.is_terminal() && !args.list_passed,
+            },
             timing: args.search.clock.timing(),
             published: Some(&published.cases),
             rerun: None,

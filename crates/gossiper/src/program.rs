@@ -21,7 +21,7 @@ const COMMANDS: [&str; 3] = ["test", "check", "play"];
 /// pass similar ones, such as `--speed`, to the node.
 fn is_exact(command: &str, flag: &str) -> bool {
     match flag {
-        "races" | "real-time" | "web-origin" => true,
+        "list-passed" | "races" | "real-time" | "web-origin" => true,
         "virtual" => command != "test",
         "seed" | "seeds" | "no-shrink" | "strict" | "fail-fast" | "rerun" | "grade-into" => {
             command == "check"

@@ -161,7 +161,7 @@ fn a_task_that_is_not_started_is_skipped() {
         "failure: not started; the node doesn't know `failure_stats`\n",
         "hybrid: not started; the node doesn't know `delivery_info` and `hybrid_stats`\n",
         "fanout: not started; the node doesn't choose peers",
-        "8 passed, 0 failed, 7 skipped",
+        "9 passed, 0 failed, 7 skipped",
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }
@@ -187,7 +187,7 @@ fn a_node_without_a_topology_handler_fails_nothing() {
     for says in [
         "A topology is acknowledged: the node doesn't know `topology`\n",
         "failure: not started; the node doesn't know `topology` and `failure_stats`\n",
-        "7 passed, 0 failed, 8 skipped",
+        "8 passed, 0 failed, 8 skipped",
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }

@@ -12,8 +12,9 @@ use super::json::Json;
 use super::pattern::Pattern;
 use super::report::{Failure, Outcome, Severity, Summary};
 use super::request::Request;
-use super::results::{Criterion, Results};
-use super::tasks::{self, Search, Task};
+use super::results::{Criterion, Results, Source};
+use super::standing::{Standing, Standings};
+use super::tasks::{self, Search, Task, basic};
 use super::unknown::Optional;
 use super::{Options, Program, Timekeeper, pipe, run};
 use crate::process::HostError;
@@ -34,6 +35,9 @@ const CHECK_ACKS: &str = r#"[{
         {"expect": {"src": "n1", "dest": "c1", "body": {"type": "check_acks_ok", "timed_out": 0, "in_reply_to": 2, "<more>": "<any>"}, "<more>": "<any>"}}
     ]
 }]"#;
+
+/// The `task` of the built-in cases that every broadcast node must pass.
+const ANY_NODE: &str = "any node";
 
 /// The heading of the rules.
 pub(super) const RULES: &str = "The rules of the tasks";
@@ -97,7 +101,9 @@ pub fn search_tasks(
     let nodes = &Timekeeper::new(&program.command, search.timing)?;
     let check = Check { program, nodes, options, scope, search, deafness: &OnceCell::new() };
     let mut log = Log::new(out);
-    log.progress = search.progress;
+    (log.progress, log.layout) = (search.progress, search.layout);
+    let is_overview = search.published.is_some() && scope.task.is_none() && !scope.samples_only;
+    log.standings = is_overview.then(Standings::default);
     let mut started = Vec::new();
     for file in files {
         for cases in file.cases.chunk_by(|one, next| one.task == next.task) {
@@ -108,6 +114,15 @@ pub fn search_tasks(
             let chosen = log.choose(cases, options);
             let own = own_requests(files, name);
             let samples = play_samples(&file.path, &chosen, &own, check, &mut log)?;
+            if is_overview && name == ANY_NODE && is_chosen(&[name], options) {
+                spread(&file.path, check, &mut log)?;
+            }
+            if is_chosen(&[name], options) {
+                log.rate(
+                    name,
+                    if log.needs_init() { Standing::NotSolved } else { Standing::NotStarted },
+                );
+            }
             let task = Task::ALL.into_iter().find(|task| task.name() == name);
             started.extend(task.filter(|_| is_chosen(&[name], options)).zip(samples));
         }
@@ -170,6 +185,7 @@ fn play_samples(
         }
         (log.progress)(&format!("{}: waiting for the answers in \"{}\"", case.task, case.name));
         let mut outcome = run::play(case, program, options, optional, search.published.is_some())?;
+        log.lacks_topology |= outcome.unknown_request().is_some_and(|it| it == "topology");
         // Maelstrom sends `topology` first, so these cases do too. A node that has no use for it plays them without.
         if own.is_empty()
             && outcome.unknown_request().is_some()
@@ -279,6 +295,21 @@ fn is_guess(task: &str, scope: Scope) -> bool {
     task == Task::Fanout.name() && scope.task.is_none()
 }
 
+/// Gives three copies of the program a value, if a single copy works.
+fn spread(path: &Path, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
+    if log.has_failed() {
+        log.skip(1);
+        return Ok(());
+    }
+    (log.progress)("any node: waiting for three nodes to spread a value");
+    let has_topology = !log.lacks_topology;
+    let say = |line: &str| Ok(log.remark(path, line)?);
+    let (outcome, traceback) =
+        check.nodes.play(say, |program| basic::judge(program, check.options, has_topology))?;
+    traceback.iter().try_for_each(|line| log.remark(path, line))?;
+    Ok(log.add(path, ANY_NODE, basic::criterion(), &outcome)?)
+}
+
 fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     let Check { options, scope, mut search, .. } = check;
     let heading = Path::new(RULES);
@@ -295,6 +326,7 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     log.on_searched(check.nodes.clock());
     let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
     if is_guess && failures.peek().is_some() {
+        log.rate(task.name(), Standing::NotSolved);
         return skip_fanout(heading, NOT_SOLVED, &verdicts.traceback, 1, log);
     }
     // A failure begins with the traceback of its own run.
@@ -302,6 +334,8 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
         verdicts.traceback.iter().try_for_each(|line| log.remark(heading, line))?;
     }
     for (rule, outcome) in task.rules().zip(verdicts.rules) {
+        let is_open = matches!(outcome, Outcome::Skip(_)) && rule.source == Source::Task;
+        log.rate(task.name(), if is_open { Standing::Undecided } else { Standing::Solved });
         log.add(heading, task.name(), rule, &outcome)?;
     }
     Ok(log.remark(heading, &verdicts.remark)?)

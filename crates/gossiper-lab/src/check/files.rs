@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::case::{Case, CaseFile};
-use super::report::{Conclusion, Outcome, Summary};
+use super::report::{Conclusion, Detail, Outcome, Summary};
 use super::results::{Criterion, Results, Start};
+use super::standing::{Standing, Standings};
 use super::{Options, Program, run};
 use crate::process::HostError;
 use crate::testbed::Clock;
@@ -41,11 +42,26 @@ pub(super) fn is_chosen(labels: &[&String], options: &Options) -> bool {
     })
 }
 
+/// The arrangement of a report. The default lists every outcome in its order, for files and scripts.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Layout {
+    /// Whether the first failure is described last, where a terminal leaves it in view.
+    pub ends_with_failure: bool,
+    /// Whether the cases and rules that pass are only counted.
+    pub hides_passes: bool,
+}
+
 /// The output of a run.
 pub(super) struct Log<'a> {
     out: &'a mut dyn Write,
     /// A callback that reports what the check is waiting for.
     pub(super) progress: &'a dyn Fn(&str),
+    pub(super) layout: Layout,
+    /// `None` unless the report ends with the standing of each task.
+    pub(super) standings: Option<Standings>,
+    /// The failure that is described at the end, with its task and its name.
+    first_failure: Option<(Outcome, String, String)>,
     results: Results,
     started: Instant,
     /// The file that the last outcome belongs to.
@@ -54,6 +70,8 @@ pub(super) struct Log<'a> {
     causes: BTreeSet<[String; 3]>,
     /// Whether the node has failed at `init`, so that no further case is played.
     needs_init: bool,
+    /// Whether the node has treated `topology` like a request that it doesn't know.
+    pub(super) lacks_topology: bool,
     /// A sentence for the end.
     note: Option<&'static str>,
 }
@@ -63,11 +81,15 @@ impl<'a> Log<'a> {
         Self {
             out,
             progress: &|_| {},
+            layout: Layout::default(),
+            standings: None,
+            first_failure: None,
             results: Results::default(),
             started: Instant::now(),
             heading: None,
             causes: BTreeSet::new(),
             needs_init: false,
+            lacks_topology: false,
             note: None,
         }
     }
@@ -98,6 +120,14 @@ impl<'a> Log<'a> {
         self.results.clock = clock;
     }
 
+    pub(super) fn rate(&mut self, task: &str, standing: Standing) {
+        self.standings.iter_mut().for_each(|it| it.raise(task, standing));
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.results.summary.failed > 0
+    }
+
     pub(super) fn needs_init(&self) -> bool {
         self.needs_init
     }
@@ -122,8 +152,24 @@ impl<'a> Log<'a> {
         let name = &criterion.name;
         self.results.rulings.push(outcome.ruling(criterion.clone()));
         self.results.summary.add(path, name, outcome);
+        if outcome.error().is_some() {
+            self.rate(task, Standing::NotSolved);
+        }
+        if self.layout.hides_passes && matches!(outcome, Outcome::Pass { .. }) {
+            return Ok(());
+        }
         let is_known = outcome.cause().is_some_and(|cause| !self.causes.insert(cause));
-        self.write(path, |out| outcome.write(task, name, is_known, out))
+        let mut detail = if is_known { Detail::Above } else { Detail::Here };
+        if self.layout.ends_with_failure && outcome.error().is_some() {
+            let is_first = self.first_failure.is_none();
+            let (first, ..) = self
+                .first_failure
+                .get_or_insert_with(|| (outcome.clone(), task.to_owned(), name.clone()));
+            if is_first || is_known && first.cause() == outcome.cause() {
+                detail = Detail::Below;
+            }
+        }
+        self.write(path, |out| outcome.write(task, name, detail, out))
     }
 
     pub(super) fn remark(&mut self, path: &Path, remark: &str) -> Result<(), HostError> {
@@ -166,7 +212,15 @@ impl<'a> Log<'a> {
             note.clone_into(&mut self.results.skipped);
             writeln!(self.out, "\n{note}").map_err(cannot_write)?;
         }
-        write!(self.out, "\n{}", Conclusion(&self.results.summary, &self.results.rulings))
+        let mut summary = self.results.summary.clone();
+        if let Some((outcome, task, name)) = &self.first_failure {
+            writeln!(self.out, "\nThe first failure")
+                .and_then(|()| outcome.write(task, name, Detail::Here, self.out))
+                .map_err(cannot_write)?;
+            summary.failures.clear();
+        }
+        let standings = self.standings.unwrap_or_default();
+        write!(self.out, "\n{}{standings}", Conclusion(&summary, &self.results.rulings))
             .and_then(|()| self.out.flush())
             .map_err(cannot_write)?;
         Ok(self.results)

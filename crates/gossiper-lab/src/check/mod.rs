@@ -27,6 +27,7 @@ mod request;
 #[doc(hidden)]
 pub mod results;
 mod run;
+mod standing;
 mod stderr;
 mod strict;
 mod tasks;
@@ -41,6 +42,8 @@ pub use clock::{Timekeeper, Timing};
 #[doc(hidden)]
 pub use course::search_tasks;
 pub use course::{Scope, run_course, run_tasks};
+#[doc(hidden)]
+pub use files::Layout;
 pub use files::run_files;
 pub use report::{Failure, Outcome, Summary, Verdict};
 pub use run::run;

@@ -84,6 +84,16 @@ pub struct Failure {
     pub(super) notes: Vec<String>,
 }
 
+/// Where a report describes a failure.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Detail {
+    Here,
+    /// An earlier failure has the same cause.
+    Above,
+    /// At the end of the report.
+    Below,
+}
+
 /// The result of a run.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Verdict {
@@ -176,12 +186,12 @@ impl Outcome {
         Some([complaint, last(&failure.problem), last(&failure.stderr)])
     }
 
-    /// Writes the outcome. A failure is described below it, briefly if its cause `is_known`.
+    /// Writes the outcome.
     pub(super) fn write(
         &self,
         task: &str,
         name: &str,
-        is_known: bool,
+        detail: Detail,
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let separator = if task.is_empty() { "" } else { ": " };
@@ -195,8 +205,13 @@ impl Outcome {
                     Severity::Warning => "WARN",
                     Severity::Advice => "note",
                 };
+                if detail == Detail::Below {
+                    return writeln!(out, "  {label}  {title} (see below)");
+                }
                 writeln!(out, "  {label}  {title}")?;
-                if let Some(complaint) = failure.complaint.as_ref().filter(|_| is_known) {
+                if let Some(complaint) =
+                    failure.complaint.as_ref().filter(|_| detail == Detail::Above)
+                {
                     return writeln!(out, "        {}, as above", complaint.text);
                 }
                 for line in failure.lines() {

@@ -11,6 +11,7 @@ mod files;
 mod grade;
 mod mistakes;
 mod mutants;
+mod overview;
 mod page;
 mod rerun;
 mod samples;

@@ -211,7 +211,7 @@ fn a_node_that_needs_its_topology_and_ends_at_unknown_requests_fails_nothing() {
         (r#"print(f"unknown type: {kind}", file=sys.stderr)"#, "sys.exit(1)"),
     ];
     let (code, text) = check(&python, "examples/node.py", &changes, &[]);
-    assert_eq!((code, text.matches("not started").count()), (Some(0), 4), "{text}");
+    assert_eq!((code, text.matches("not started  (").count()), (Some(0), 4), "{text}");
 }
 
 #[test]

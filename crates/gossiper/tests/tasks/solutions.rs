@@ -265,7 +265,7 @@ fn a_traceback_comes_before_the_line_that_skips_fanout() {
 fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
     let Some(python) = python() else { return };
     let (code, text) = check(&python, "examples/starter.py", &[], &[]);
-    assert_eq!((code, text.matches("not started").count()), (Some(0), 4), "{text}");
+    assert_eq!((code, text.matches("not started  (").count()), (Some(0), 4), "{text}");
     let (code, text) = check(
         &python,
         "examples/starter.py",

@@ -22,6 +22,7 @@
 
 #[cfg(test)]
 mod agreement;
+pub(super) mod basic;
 mod capacity;
 mod dialect;
 mod flood;
@@ -56,7 +57,7 @@ use self::search::Evidence;
 use self::trace::Trace;
 use self::verdicts::{Verdicts, describe};
 use super::results::{Criterion, Source};
-use super::{Case, Options, Timing};
+use super::{Case, Layout, Options, Timing};
 use crate::testbed::{Clock, Error, Program};
 
 /// A task of the course on gossip protocols.
@@ -86,6 +87,8 @@ pub struct Search<'a> {
     pub is_strict: bool,
     /// Whether the first failure ends the check of its task.
     pub fails_fast: bool,
+    /// How the report is arranged.
+    pub layout: Layout,
     /// The clock of the scenarios.
     pub timing: Timing,
     /// The samples as the course has published them, if the cases are the built-in ones. Those of a
@@ -108,6 +111,7 @@ impl Default for Search<'_> {
             shrinks: true,
             is_strict: false,
             fails_fast: false,
+            layout: Layout::default(),
             timing: Timing::Real,
             published: None,
             rerun: None,

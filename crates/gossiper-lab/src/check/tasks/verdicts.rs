@@ -122,7 +122,7 @@ pub(super) fn describe(traceback: Option<(Node, Traceback)>) -> Vec<String> {
 }
 
 /// Describes the rule that a run breaks, and saves the run.
-fn failure(
+pub(super) fn failure(
     subject: &Subject<'_>,
     place: usize,
     run: &Run,

@@ -1,0 +1,117 @@
+//! `gossiper check` without `--task`, and the arrangement of a report on a terminal.
+
+use super::{Changes, check, each, python};
+
+const NODE: &str = "examples/node.py";
+const THREE_NODES: &str = "any node: Three nodes";
+const ONLY_BASICS: [&str; 2] = ["--filter", "any node"];
+
+#[test]
+fn a_crash_or_endless_messages_among_three_nodes_fail() {
+    let Some(python) = python() else { return };
+    let merge = r#"reply(message, new_count=merge(body["messages"]))"#;
+    let echo = format!("{merge}; gossip_round()");
+    let forward = r#"send(neighbor, {**push, "msg_id": msg_id})"#;
+    let ack = r#"pending.pop(body["in_reply_to"], None)"#;
+    let answered_ack = format!("{ack}; reply(message, type='broadcast_ack')");
+    let every_copy = [
+        (
+            r#"if body["message"] not in values:
+                values.append(body["message"])"#,
+            r#"if True:
+                values[:] = {*values, body["message"]}"#,
+        ),
+        ("if neighbor != source:", "if True:"),
+    ];
+    let mistakes: [(&str, Changes<'_>, &str); 6] = [
+        ("failure", &[(forward, "oops")], "NameError"),
+        (
+            "failure",
+            &[(forward, "threading.Thread(target=lambda: oops).start(); pending.clear()")],
+            "never reaches n2",
+        ),
+        (
+            "fanout",
+            &[
+                ("    candidates =", "    assert not hops\n    candidates ="),
+                (r#""topology""#, "None"),
+            ],
+            "no topology",
+        ),
+        ("failure", &every_copy, "without end"),
+        ("failure", &[(ack, &answered_ack)], "without end"),
+        ("rounds", &[(merge, &echo)], "without end"),
+    ];
+    each(&mistakes, |(task, changes, says)| {
+        let (code, text) = check(&python, &format!("examples/{task}.py"), changes, &ONLY_BASICS);
+        assert!(
+            code == Some(1) && text.contains(&format!("FAIL  {THREE_NODES}")),
+            "{changes:?}: {text}"
+        );
+        assert!(text.contains(says), "{says}: {text}");
+    });
+}
+
+#[test]
+fn the_repeats_of_a_timer_pass_under_both_clocks() {
+    let Some(python) = python() else { return };
+    each(&["else 0.005", "else 0.05"], |interval| {
+        for clock in ["--virtual", "--real-time"] {
+            let args = [&ONLY_BASICS[..], &[clock]].concat();
+            let (_, text) = check(&python, "examples/rounds.py", &[("else 1.0", interval)], &args);
+            assert!(text.contains(&format!("pass  {THREE_NODES}")), "{interval}, {clock}: {text}");
+        }
+    });
+}
+
+#[test]
+fn the_last_lines_give_the_standing_of_each_task() {
+    let Some(python) = python() else { return };
+    let nodes: [(Changes<'_>, &str); 2] =
+        [(&[], "solved"), (&[(" if peer != source]", "]")], "not solved")];
+    each(&nodes, |(changes, standing)| {
+        let (_, text) = check(&python, "examples/fanout.py", changes, &[]);
+        let last: Vec<_> = text.lines().rev().take(4).collect();
+        assert!(last[3].starts_with(&format!("  fanout:  {standing}")), "{text}");
+        assert!(
+            last[..3].iter().all(|it| it.contains("not started") && it.contains("--task")),
+            "{text}"
+        );
+    });
+}
+
+#[test]
+fn a_node_that_stops_reading_at_any_unknown_request_has_started_no_task() {
+    let Some(python) = python() else { return };
+    let deaf =
+        (r#"print(f"unknown type: {kind}", file=sys.stderr)"#, "import time; time.sleep(9999)");
+    let (code, text) = check(&python, NODE, &[deaf], &[]);
+    assert_eq!((code, text.matches("not started;").count()), (Some(0), 4), "{text}");
+}
+
+#[test]
+#[cfg(unix)]
+fn a_terminal_gets_the_first_failure_last_and_passes_only_on_request() {
+    let Some(python) = python() else { return };
+    let folder = super::Folder::new();
+    let node = super::grade::example("fanout").replace(" if peer != source]", "]");
+    folder.write("main.py", &node.replace("if value not in", "if value and value not in"));
+    for flags in [&[][..], &["--list-passed"]] {
+        let output = std::process::Command::new(&python)
+            .args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])", super::GOSSIPER])
+            .args(["check", "main.py", "--task", "fanout", "--no-shrink"])
+            .args(flags)
+            .current_dir(&folder.0)
+            .output()
+            .unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let (before, last) = text.rsplit_once("  FAIL  ").expect(&text);
+        assert!(before.contains("FAIL  fanout: A value never goes back"), "{text}");
+        assert!(
+            last.starts_with("fanout: `read` lists") && last.contains("Run it again"),
+            "{text}"
+        );
+        assert!(last.lines().last().unwrap().contains(" passed, "), "{text}");
+        assert_eq!(text.contains("  pass  "), !flags.is_empty(), "{text}");
+    }
+}
