@@ -321,6 +321,8 @@ export class RefusedError extends GossiperError {
   constructor(reason: string, status: number);
   reason: string;
   status: number;
+  /** Tells refusals with the same status apart, such as "no_space" and "no_memory". */
+  code?: string;
 }
 
 /** The condition of a write doesn't hold: the key has changed since it was read. */

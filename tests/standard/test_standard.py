@@ -47,7 +47,8 @@ def test_requests_writes_and_reads(url):
         session.put(f"{topic}/keys/ü", json={"on": True}, params={"lifetime": "1h"})
         assert session.get(f"{topic}/keys/ü").json() == {"on": True}
         session.delete(f"{topic}/keys/ü")
-        assert session.get(f"{topic}/keys/ü").json() == {"error": "the key has no value"}
+        missing = session.get(f"{topic}/keys/ü").json()
+        assert missing == {"error": "the key has no value", "code": "no_value"}
 
         with session.get(f"{topic}/events", params={"from": "start"}, stream=True) as stream:
             data = (it[6:] for it in stream.iter_lines(decode_unicode=True) if it[:6] == "data: ")

@@ -4,6 +4,8 @@ export class GossiperError extends Error {
 
 export class RefusedError extends GossiperError {
   name = "RefusedError";
+  /** @type {string | undefined} */
+  code;
 
   /** @param {string} reason @param {number} status */
   constructor(reason, status) {

@@ -39,7 +39,7 @@ const MEMBERS = { path: "/v1/members", field: "members" };
  * @property {Record<string, string>} [headers]
  * @property {string} [expects] The content type of the answer, or "" for no content.
  * @property {string} [field] A field that a node's JSON answer always has.
- * @property {string} [tolerates] A node's error that counts as an answer without a body.
+ * @property {string} [tolerates] The code of an error that counts as an answer without a body.
  * @property {number} [wait] How long the node may hold its answer back on purpose.
  * @property {(body: any) => void} [check] Throws if another node may have a better JSON answer.
  * @property {AbortSignal} [signal]
@@ -258,10 +258,12 @@ export class Nodes {
       const head = { status, headers: response.headers };
       const features = featuresOf(response.headers);
       if (!ok) {
-        const reason = (await response.json().catch(() => null))?.error;
+        const refusal = await response.json().catch(() => null);
+        const [reason, code] = [refusal?.error, codeOf(refusal)];
         if (reason) this.features.set(url, features);
-        if (reason && reason === request.tolerates) return { ...head, body: undefined };
+        if (code && code === request.tolerates) return { ...head, body: undefined };
         const error = errorOf(url, response, reason);
+        if (error instanceof RefusedError) error.code = code;
         if (reason && features.length === 0) fromOldNodes.add(error);
         throw error;
       }
@@ -373,6 +375,16 @@ function baseOf(url) {
     );
   }
   return new URL(url, page).href.replace(/\/+$/, "");
+}
+
+/**
+ * Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
+ * @param {any} body @returns {string | undefined}
+ */
+function codeOf(body) {
+  if (typeof body?.code === "string") return body.code;
+  if (body?.error === "the key has no value") return "no_value";
+  return body?.error === "the node hasn't caught up yet" ? "not_caught_up" : undefined;
 }
 
 /** Node gives the cause of a failed `fetch`. Browsers hide it. @param {any} error */

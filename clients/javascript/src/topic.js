@@ -266,7 +266,7 @@ export class Topic {
   async #get(key, { signal }) {
     const request = { path: this.#pathOf(key), expects: BYTES, signal };
     // The status isn't enough: a wrong URL also gets 404.
-    return (await this.#nodes.request({ ...request, tolerates: "the key has no value" })).body;
+    return (await this.#nodes.request({ ...request, tolerates: "no_value" })).body;
   }
 
   /** @param {Request} request @param {api.SetOptions} options */

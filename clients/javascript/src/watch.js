@@ -29,7 +29,7 @@ const WAIT_UNTIL_CAUGHT_UP = {
   path: "/v1/caught-up",
   query: { timeout: "2s" },
   wait: 2000,
-  tolerates: "the node hasn't caught up yet",
+  tolerates: "not_caught_up",
 };
 
 /** @param {string} kind @param {unknown} [data] @returns {Event} */

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use gossiperd_api::answer::Claimed;
 use gossiperd_api::rollout::Claim;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::{RETRY_PAUSE, note};
@@ -77,6 +78,6 @@ impl<'a> Claims<'a> {
             self.node.request(Method::POST, &["v1", "topics", &self.args.topic, "revisions"])?;
         let request =
             request.header(CONTENT_TYPE, "application/json").body(serde_json::to_vec(claim)?);
-        Ok(self.node.call(request, "complete").await?["complete"] == true)
+        Ok(self.node.call::<Claimed>(request).await?.complete)
     }
 }

@@ -67,7 +67,7 @@ impl Inbox {
                 Update::Set(entry) | Update::Renewed(entry) => {
                     held.insert(
                         entry.key.clone(),
-                        Some(change(&entry.json, Some(entry.value.clone()))),
+                        Some(change(&entry.message, Some(entry.value.clone()))),
                     );
                 }
                 // A lone node that has lost its data lacks every key, and has caught up.

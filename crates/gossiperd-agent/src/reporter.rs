@@ -8,6 +8,7 @@ use gossiperd_api::rollout::report::{
     Report, key_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
 use gossiperd_api::rollout::stage::Heartbeat;
+use gossiperd_client::agents::has_permission;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::write::Write;
 use gossiperd_client::{RETRY_PAUSE, Target, note};
@@ -150,10 +151,7 @@ impl<'a> Reporter<'a> {
 
     /// Denied requests count toward an alert, and tokens from before heartbeats are usual. So it asks first.
     async fn lacks_permission(&self) -> bool {
-        let Ok(request) = self.node.request(Method::GET, &["v1", "token"]) else { return false };
-        let token = self.node.call(request.query(&[("topic", &self.heartbeats)]), "permissions");
-        let Ok(token) = token.await else { return false };
-        !token["permissions"].as_array().into_iter().flatten().any(|it| it == "write")
+        matches!(has_permission(&self.node, "write", &self.heartbeats).await, Ok(false))
     }
 
     fn is_hopeless(&self, error: &Failure) -> bool {

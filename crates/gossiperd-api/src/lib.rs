@@ -1,16 +1,29 @@
 //! The types of the HTTP API, which are all that the server and the client have in common.
 //!
+//! - A node refuses a request with an unknown parameter. A reader skips the unknown fields of an answer.
+//! - A field of an answer is optional only if some release omits it.
+//! - The fields of an answer stand in the order in which releases have sent them, which is mostly alphabetical.
+//! - Programs tell errors apart by their status and their [`Code`], and never by their sentence.
+//!
 //! This crate is internal to `gossiperd`. Its interface can change in any version.
 
 #![allow(missing_docs, reason = "only the other crates of the daemon use these items")]
 
 pub mod access;
+pub mod answer;
+pub mod cluster;
+mod error;
+pub mod event;
+mod message;
 mod reach;
+pub mod request;
 pub mod rollout;
 
 pub use gossiper_member::model::message_id::MessageId;
 pub use gossiper_member::model::selection::escape as literal;
 
+pub use self::error::{Code, ErrorBody};
+pub use self::message::{DamagedKey, KeyEntry, Message};
 pub use self::reach::Reach;
 
 /// The largest message.
@@ -27,4 +40,8 @@ pub fn some_of(items: impl ExactSizeIterator<Item = String>) -> String {
     let more = items.len().saturating_sub(SHOWN);
     let list = Vec::from_iter(items.take(SHOWN)).join(", ");
     if more == 0 { list } else { format!("{list}, and {more} more") }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

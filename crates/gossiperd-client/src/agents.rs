@@ -2,17 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use gossiperd_api::KeyEntry;
+use gossiperd_api::answer::Token;
+use gossiperd_api::request::Permissions;
 use gossiperd_api::rollout::report::{
     Report, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
 use gossiperd_api::rollout::stage::{Departure, Heartbeat};
 use reqwest::{Method, StatusCode};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
+use crate::Failure;
 use crate::pages::each_key;
 use crate::remote::{Remote, refusal};
-use crate::{Failure, payload, text};
+
+/// Asks whether the token has a permission, such as `read`, for a topic.
+pub async fn has_permission(node: &Remote, permission: &str, topic: &str) -> Result<bool, Failure> {
+    let request = node.request(Method::GET, &["v1", "token"])?;
+    let token: Token = node.call(request.query(&Permissions { topic: Some(topic.into()) })).await?;
+    Ok(token.permissions.iter().any(|it| it == permission))
+}
 
 /// The values of a topic that can be parsed, if the token may read them. It asks for the token's permissions first, because a denied
 /// request counts toward an alert.
@@ -21,19 +30,17 @@ async fn read<T: DeserializeOwned>(
     topic: &str,
     prefix: &str,
 ) -> Result<Option<Vec<(String, T)>>, Failure> {
-    let request = node.request(Method::GET, &["v1", "token"])?.query(&[("topic", topic)]);
-    let token = match node.call(request, "permissions").await {
+    match has_permission(node, "read", topic).await {
+        Ok(true) => {}
         // Version 0.4.0 lacks the route.
         Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(None),
-        token => token?,
-    };
-    if !token["permissions"].as_array().into_iter().flatten().any(|it| it == "read") {
-        return Ok(None);
+        answer => return answer.map(|_| None),
     }
     let mut values = Vec::new();
-    let collect = |entry: &Value| {
-        let value = payload(entry).ok().and_then(|it| serde_json::from_slice(&it).ok());
-        values.extend(value.map(|value| (text(&entry["key"]).to_owned(), value)));
+    let collect = |entry: &KeyEntry| {
+        let KeyEntry::Value(entry) = entry else { return Ok(()) };
+        let value = entry.bytes().ok().and_then(|it| serde_json::from_slice(&it).ok());
+        values.extend(value.map(|value| (entry.key().to_owned(), value)));
         Ok(())
     };
     each_key(node, topic, prefix, collect).await?;

@@ -3,18 +3,27 @@
 use std::mem;
 
 use bytes::{Buf as _, Bytes};
+use gossiperd_api::event::Event;
 
 use crate::Failure;
 
 /// The largest payload is six times as long in JSON, and this leaves room for the other fields.
 const LINE_MAX: usize = 7 * gossiperd_api::CHANNEL_PAYLOAD_MAX;
 
+/// The lines of an event.
 #[derive(Default, PartialEq, Eq, Debug)]
-pub struct Event {
+pub struct Block {
     pub id: Option<String>,
     pub kind: Option<String>,
     /// A node puts its JSON in one line.
     pub data: Option<String>,
+}
+
+impl Block {
+    /// Returns `None` if the block has no data, or is from a later release.
+    pub fn event(&self) -> serde_json::Result<Option<Event>> {
+        self.data.as_ref().map_or(Ok(None), |data| Event::parse(self.kind.as_deref(), data))
+    }
 }
 
 /// Call `next` until it has no event, and only then `feed`.
@@ -23,7 +32,7 @@ pub(crate) struct Parser {
     /// The part of the last chunk that is still to be parsed.
     rest: Bytes,
     line: Vec<u8>,
-    event: Event,
+    event: Block,
 }
 
 impl Parser {
@@ -32,13 +41,13 @@ impl Parser {
         self.rest = chunk;
     }
 
-    pub(crate) fn next(&mut self) -> Result<Option<Event>, Failure> {
+    pub(crate) fn next(&mut self) -> Result<Option<Block>, Failure> {
         while let Some(end) = self.rest.iter().position(|byte| *byte == b'\n') {
             self.line.extend_from_slice(&self.rest[..end]);
             self.rest.advance(end + 1);
             let line = String::from_utf8(mem::take(&mut self.line))?;
             let line = line.strip_suffix('\r').unwrap_or(&line);
-            if line.is_empty() && self.event != Event::default() {
+            if line.is_empty() && self.event != Block::default() {
                 return Ok(Some(mem::take(&mut self.event)));
             }
             let (name, value) = line.split_once(':').unwrap_or((line, ""));
@@ -65,7 +74,7 @@ mod tests {
     #[test]
     fn events_are_the_same_however_the_stream_is_cut() {
         let stream = "id: 1\n\n:\n\n:\nid: 2\ndata: \"ä\"\n\nevent:live\r\ndata:{}\r\n\r\nid: 3\n";
-        let event = |id: Option<&str>, kind: Option<&str>, data: Option<&str>| Event {
+        let event = |id: Option<&str>, kind: Option<&str>, data: Option<&str>| Block {
             id: id.map(Into::into),
             kind: kind.map(Into::into),
             data: data.map(Into::into),

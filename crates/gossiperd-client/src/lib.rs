@@ -21,11 +21,8 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use gossiperd_api::Failure;
 use reqwest::StatusCode;
-use serde_json::Value;
 
 pub use self::notes::note;
 use self::remote::{Remote, may_be_rotating, refusal};
@@ -64,17 +61,6 @@ pub fn warn_if_stale(node: &Remote) -> bool {
     let Some(status) = node.status().filter(|status| !status.is_caught_up()) else { return false };
     note(&format!("warning: this may be stale, because {} is {status}", node.origin()));
     true
-}
-
-pub fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
-}
-
-pub fn payload(message: &Value) -> Result<Vec<u8>, Failure> {
-    match message["payload"].as_str() {
-        Some(payload) => Ok(payload.into()),
-        None => Ok(BASE64_STANDARD.decode(text(&message["payload_base64"]))?),
-    }
 }
 
 /// No code panics while it holds one of these locks.

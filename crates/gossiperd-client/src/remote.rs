@@ -11,17 +11,19 @@ use std::pin::pin;
 use std::sync::Mutex;
 use std::time::Duration;
 
+pub use gossiperd_api::event::NodeState;
+use gossiperd_api::{Code, ErrorBody};
 use humantime::format_duration;
 use reqwest::header::{AUTHORIZATION, IF_MATCH, IF_NONE_MATCH, LOCATION};
 use reqwest::redirect::{Action, Attempt, Policy};
 use reqwest::{Body, Method, Request, RequestBuilder, Response, StatusCode, Url};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use self::credentials::Token;
 use self::failover::Choice;
 use self::node::Node;
-pub use self::status::{State as NodeState, Status, has_features};
+pub use self::status::{Status, has_features};
 use crate::{Failure, Target, notes};
 
 /// When a person learns what the command waits for.
@@ -52,6 +54,7 @@ pub struct Remote {
 struct Refused {
     status: StatusCode,
     reason: String,
+    code: Option<Code>,
     /// See [`may_be_rotating`].
     may_be_rotating: bool,
 }
@@ -81,6 +84,16 @@ pub fn idempotency_key() -> Result<String, Failure> {
 /// The status of the answer, if the error is one.
 pub fn refusal(error: &Failure) -> Option<StatusCode> {
     error.downcast_ref::<Refused>().map(|refused| refused.status)
+}
+
+/// The code of the answer, if the error is an answer that has one.
+pub fn code(error: &Failure) -> Option<Code> {
+    error.downcast_ref::<Refused>()?.code
+}
+
+/// Releases up to 0.6.0 send no codes. This is the only function that knows their sentences.
+fn code_of(body: &ErrorBody) -> Option<Code> {
+    body.code.or_else(|| (body.error == "the key has no value").then_some(Code::NoValue))
 }
 
 /// Whether the error is the refusal of a token file that has just worked, so that the next attempt may succeed.
@@ -136,9 +149,9 @@ impl Remote {
         Ok(request.header(AUTHORIZATION, token.header()?))
     }
 
-    /// Returns the JSON of a successful answer, which must have this key.
-    pub async fn call(&self, request: RequestBuilder, key: &str) -> Result<Value, Failure> {
-        self.json(self.send(request).await?, key).await
+    /// Returns a successful answer.
+    pub async fn call<T: DeserializeOwned>(&self, request: RequestBuilder) -> Result<T, Failure> {
+        self.json(self.send(request).await?).await
     }
 
     /// Returns a successful answer as soon as its headers are here. A write is repeated at another node
@@ -166,14 +179,13 @@ impl Remote {
     }
 
     /// Like [`Self::call`], but only at the node that has answered last.
-    pub async fn call_same_node(
+    pub async fn call_same_node<T: DeserializeOwned>(
         &self,
         request: RequestBuilder,
-        key: &str,
-    ) -> Result<Value, Failure> {
+    ) -> Result<T, Failure> {
         let (node, request) = (self.chosen(), request.build()?);
         let response = self.attempt(node, &request).await.map_err(|miss| miss.error)?;
-        self.json(self.success(node, response).await?, key).await
+        self.json(self.success(node, response).await?).await
     }
 
     async fn success(&self, node: usize, response: Response) -> Result<Response, Failure> {
@@ -253,13 +265,13 @@ impl Remote {
         if let Some(target) = response.headers().get(LOCATION) {
             let target = String::from_utf8_lossy(target.as_bytes());
             let reason = format!("{url} redirects to {target}: change --url to match");
-            return Refused { status, reason, may_be_rotating: false };
+            return Refused { status, reason, code: None, may_be_rotating: false };
         }
         let body = self.body(response).await.unwrap_or_default();
-        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let mut reason =
-            answer["error"].as_str().map_or_else(|| format!("{url} answered {status}"), Into::into);
-        if status == StatusCode::NOT_FOUND && answer.is_null() {
+        let answer = serde_json::from_slice::<ErrorBody>(&body).ok();
+        let (code, is_from_node) = (answer.as_ref().and_then(code_of), answer.is_some());
+        let mut reason = answer.map_or_else(|| format!("{url} answered {status}"), |it| it.error);
+        if status == StatusCode::NOT_FOUND && !is_from_node {
             reason += ". Is --url right, and is the node as new as this command?";
         }
         // Another server doesn't get the token.
@@ -267,7 +279,7 @@ impl Remote {
         if url.origin().ascii_serialization() != origin {
             reason += &format!(". {origin} redirects to {url}: change --url to match");
         }
-        Refused { status, reason, may_be_rotating: false }
+        Refused { status, reason, code, may_be_rotating: false }
     }
 
     /// Reads a whole body. That can take any time, as long as it makes progress.
@@ -288,11 +300,10 @@ impl Remote {
         Err(not_a_node(&url))
     }
 
-    /// Reads an answer. If it doesn't have this key, it isn't from a node.
-    pub async fn json(&self, response: Response, key: &str) -> Result<Value, Failure> {
+    /// Reads an answer. If it isn't of this type, it isn't from a node.
+    pub async fn json<T: DeserializeOwned>(&self, response: Response) -> Result<T, Failure> {
         let url = response.url().clone();
-        let answer: Option<Value> = serde_json::from_slice(&self.body(response).await?).ok();
-        answer.filter(|answer| answer.get(key).is_some()).ok_or_else(|| not_a_node(&url))
+        serde_json::from_slice(&self.body(response).await?).map_err(|_| not_a_node(&url))
     }
 }
 

@@ -1,15 +1,17 @@
 //! The requests about revisions and earlier values, which the agent and the commands share.
 
+use gossiperd_api::Message;
+use gossiperd_api::answer::{Keys, Revisions};
+use gossiperd_api::request::Paging;
 use gossiperd_api::rollout::change::{self, Change, Changes};
 use gossiperd_api::rollout::report::Stamp;
 use gossiperd_api::rollout::stage::SetId;
 use gossiperd_api::rollout::{Overview, RejectedValue, Revision};
 use reqwest::{Method, StatusCode};
-use serde::Deserialize as _;
-use serde_json::Value;
 
+use crate::pages::{LIMIT, key_history};
 use crate::remote::{Remote, refusal};
-use crate::{Failure, agents, note, payload, text};
+use crate::{Failure, agents, note};
 
 /// A new machine looks at this many changes of a key.
 const HISTORY_MAX: usize = 100;
@@ -25,34 +27,33 @@ pub async fn fetch_overview(node: &Remote, topic: &str) -> Result<Overview, Fail
 
 async fn request_overview(node: &Remote, topic: &str) -> Result<Overview, Failure> {
     let request = node.request(Method::GET, &["v1", "topics", topic, "rollout"])?;
-    Ok(Overview::deserialize(node.call(request, "stages").await?)?)
+    node.call(request).await
 }
 
 pub async fn fetch_revisions(node: &Remote, topic: &str) -> Result<Vec<Revision>, Failure> {
     let request = node.request(Method::GET, &["v1", "topics", topic, "revisions"])?;
-    Ok(Vec::deserialize(&node.call(request, "revisions").await?["revisions"])?)
+    Ok(node.call::<Revisions>(request).await?.revisions)
 }
 
-/// Visits the key, the bytes, and the JSON of each file of a kept revision.
+/// Visits the key, the bytes, and the message of each file of a kept revision.
 pub async fn each_file(
     node: &Remote,
     topic: &str,
     revision: &SetId,
-    mut visit: impl FnMut(&str, Vec<u8>, &Value),
+    mut visit: impl FnMut(&str, Vec<u8>, &Message),
 ) -> Result<(), Failure> {
     let (revision, mut after) = (revision.to_string(), String::new());
     loop {
         let request =
             node.request(Method::GET, &["v1", "topics", topic, "revisions", &revision])?;
-        let page =
-            node.call(request.query(&[("after", &*after), ("limit", "1000")]), "keys").await?;
-        for file in page["keys"].as_array().into_iter().flatten() {
-            visit(text(&file["key"]), payload(file)?, file);
+        let page: Keys<Message> = node.call(request.query(&Paging { after, limit: LIMIT })).await?;
+        for file in &page.keys {
+            visit(file.key(), file.bytes()?, file);
         }
-        if page["more"] != true {
+        if !page.more {
             return Ok(());
         }
-        after = text(&page["next"]).into();
+        after = page.next;
     }
 }
 
@@ -77,33 +78,29 @@ pub async fn rejected_values(
     Ok(gossiperd_api::rollout::rejected_values(changes, &reports, &departures, |_, _| false))
 }
 
-/// `json` is the change as the API shows it.
-pub fn change(json: &Value, bytes: Option<Vec<u8>>) -> Change {
-    let stamp =
-        Stamp { id: json["id"].as_str().map(Into::into), version: json["version"].as_u64() };
+/// `message` is the change as the API shows it.
+pub fn change(message: &Message, bytes: Option<Vec<u8>>) -> Change {
+    let stamp = Stamp { id: Some(message.id.clone()), version: message.version };
     let mut value = bytes.map(change::Value::new);
-    value.iter_mut().for_each(|it| it.has_ttl = json["lifetime_ms"].is_u64());
+    value.iter_mut().for_each(|it| it.has_ttl = message.lifetime_ms.is_some());
     Change { stamp, value }
 }
 
 pub async fn fetch_history(node: &Remote, topic: &str, key: &str) -> Result<Vec<Change>, Failure> {
-    let (mut changes, mut after) = (Vec::new(), None);
+    let (mut changes, mut after) = (Vec::new(), String::new());
     loop {
-        let request = node.request(Method::GET, &["v1", "topics", topic, "history", key])?;
-        let page = match node.call(request.query(&[("after", &after)]), "changes").await {
+        let page = match key_history(node, topic, key, &after).await {
             // Version 0.4.0 keeps no history.
             Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => return Ok(changes),
             page => page?,
         };
-        for json in
-            page["changes"].as_array().into_iter().flatten().take(HISTORY_MAX - changes.len())
-        {
-            let bytes = (json["removed"] != true).then(|| payload(json)).transpose()?;
-            changes.push(change(json, bytes));
+        for message in page.changes.iter().take(HISTORY_MAX - changes.len()) {
+            let bytes = (!message.removed).then(|| message.bytes()).transpose()?;
+            changes.push(change(message, bytes));
         }
-        if page["more"] != true || changes.len() >= HISTORY_MAX {
+        if !page.more || changes.len() >= HISTORY_MAX {
             return Ok(changes);
         }
-        after = page["next"].as_str().map(str::to_owned);
+        after = page.next;
     }
 }

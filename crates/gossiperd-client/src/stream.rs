@@ -5,25 +5,27 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use gossiperd_api::event;
+use gossiperd_api::request::Beginning;
 use humantime::format_duration;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{RequestBuilder, Response};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::RETRY_PAUSE;
-use super::events::{Event, Parser};
+use super::events::{Block, Parser};
 use super::view::ClusterIds;
 use crate::Failure;
 use crate::remote::{Remote, Status, has_features, not_a_node};
 
 /// A node sends something at least this often, unless the request asks for more.
 const HEARTBEAT: Duration = Duration::from_secs(15);
-/// The parameters of a vigilant stream, and the silence that ends it.
-const VIGILANT: [(&str, &str); 2] = [("heartbeat", "1s"), ("status", "true")];
+/// The heartbeat of a vigilant stream, and the silence that ends such a stream.
+const VIGILANT_HEARTBEAT: &str = "1s";
 const VIGILANT_SILENCE: Duration = Duration::from_secs(3);
 
 pub enum Item {
-    Event(Event),
+    Event(Block),
     Status(Status, ClusterIds),
     /// The node has sent bytes that complete no event.
     Heartbeat,
@@ -58,7 +60,9 @@ impl<'a> Stream<'a> {
         request: RequestBuilder,
         care: Care,
     ) -> Result<Response, Failure> {
-        let request = if care == Care::Vigilant { request.query(&VIGILANT) } else { request };
+        let heartbeat = Some(VIGILANT_HEARTBEAT.into());
+        let vigilant = Beginning { heartbeat, status: Some(true), ..Beginning::default() };
+        let request = if care == Care::Vigilant { request.query(&vigilant) } else { request };
         remote.send(request).await
     }
 
@@ -131,13 +135,13 @@ impl<'a> Stream<'a> {
         Ok(Item::Lost(reason))
     }
 
-    fn item(&mut self, event: Event) -> Result<Item, Failure> {
+    fn item(&mut self, event: Block) -> Result<Item, Failure> {
         let (Some("status"), Some(data)) = (event.kind.as_deref(), &event.data) else {
             return Ok(Item::Event(event));
         };
-        let data = serde_json::from_str(data)?;
+        let data: event::Status =
+            serde_json::from_str(data).map_err(|_| not_a_node(self.response.url()))?;
         let status = Status::of_event(&data);
-        let status = status.ok_or_else(|| not_a_node(self.response.url()))?;
         let remote = self.remote;
         self.lookout = if remote.has_several_nodes() && !status.is_caught_up() {
             let reason = format!("{} is {status}, and another node is current", remote.origin());
@@ -145,6 +149,6 @@ impl<'a> Stream<'a> {
         } else {
             pending().boxed()
         };
-        Ok(Item::Status(status, ClusterIds::of_event(&data)))
+        Ok(Item::Status(status, ClusterIds::from_iter(data.cluster)))
     }
 }

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use gossiperd_api::answer::Sent;
+use gossiperd_api::request::{Publishing, Removing, Setting};
 use gossiperd_api::{MessageId, Reach};
 use reqwest::Method;
 use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
-use serde_json::Value;
 
 use crate::Failure;
 use crate::remote::{CONDITIONS, Remote, idempotency_key};
@@ -35,20 +36,20 @@ impl<'a> Write<'a> {
         Self { topic, key, value, lifetime, condition, idempotency_key, reach: reach.into() }
     }
 
-    /// Returns the node's answer, which has the `id`.
-    pub async fn send(self, node: &Remote) -> Result<Value, Failure> {
+    pub async fn send(self, node: &Remote) -> Result<Sent, Failure> {
         let method = if self.value.is_some() { Method::PUT } else { Method::DELETE };
         let lifetime = self.lifetime.map(|time| humantime::format_duration(time).to_string());
-        let mut request = node
-            .request(method, &["v1", "topics", self.topic, "keys", self.key])?
-            .query(&self.reach.query())
-            .query(&[("lifetime", lifetime)]);
-        if let Some(value) = self.value {
-            request = request.body(value);
-        }
+        let Publishing { reach, zones, timeout } = self.reach.query()?;
+        // Behind a load balancer, the node may be an old one after all, which refuses this.
+        let conditional = self.condition.is_some();
+        let request = node.request(method, &["v1", "topics", self.topic, "keys", self.key])?;
+        let mut request = match self.value {
+            Some(value) => {
+                request.query(&Setting { lifetime, reach, zones, timeout, conditional }).body(value)
+            }
+            None => request.query(&Removing { reach, zones, timeout, conditional }),
+        };
         if let Some(condition) = self.condition {
-            // Behind a load balancer, the node may be an old one after all, which refuses this.
-            request = request.query(&[("conditional", true)]);
             request = match condition {
                 Condition::Matches(id) => request.header(IF_MATCH, format!("\"{id}\"")),
                 Condition::Absent => request.header(IF_NONE_MATCH, "*"),
@@ -62,6 +63,6 @@ impl<'a> Write<'a> {
             request = request.header("idempotency-key", idempotency_key()?);
         }
         let feature = self.idempotency_key.map(|_| CONDITIONS);
-        node.json(node.send_needing(request, feature).await?, "id").await
+        node.json(node.send_needing(request, feature).await?).await
     }
 }

@@ -251,12 +251,12 @@ pub(crate) fn interrupted(is_removed: bool, is_undone: bool) -> Response {
             "the token's permissions changed during this request, which may have taken effect"
         }
     };
-    Refusal(StatusCode::SERVICE_UNAVAILABLE, reason.into()).into_response()
+    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason.into()).into_response()
 }
 
 fn unauthorized(reason: &str) -> Response {
     let challenge = [(WWW_AUTHENTICATE, r#"Bearer realm="gossiperd""#)];
-    (challenge, Refusal(StatusCode::UNAUTHORIZED, reason.into())).into_response()
+    (challenge, Refusal::new(StatusCode::UNAUTHORIZED, reason.into())).into_response()
 }
 
 /// The scheme is case-insensitive, and one or more spaces follow it (RFC 9110, section 11).
@@ -292,7 +292,7 @@ pub(crate) async fn check(
         request.headers_mut().remove(FETCH_SITE);
     }
     if has_several_hosts(request.headers()) {
-        return Refusal(StatusCode::BAD_REQUEST, "send only one Host header".into())
+        return Refusal::new(StatusCode::BAD_REQUEST, "send only one Host header".into())
             .into_response();
     }
     if let Some(caller) = guard.caller(request.headers()) {
@@ -306,7 +306,7 @@ pub(crate) async fn check(
         let reason = "without a token, only programs on this machine may use the API, and no web pages \
                       except its own and those that --allow-origin names";
         // No credentials would help.
-        return Refusal(StatusCode::FORBIDDEN, reason.into()).into_response();
+        return Refusal::new(StatusCode::FORBIDDEN, reason.into()).into_response();
     }
     if !request.headers().contains_key(AUTHORIZATION) {
         return unauthorized(

@@ -95,5 +95,5 @@ pub(crate) fn idle(data: Option<&Path>) -> Router {
     service::notify(&format!("READY=1\nSTATUS={REASON}"));
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
-        .fallback(|| async { Refusal(StatusCode::SERVICE_UNAVAILABLE, REASON.into()) })
+        .fallback(|| async { Refusal::new(StatusCode::SERVICE_UNAVAILABLE, REASON.into()) })
 }

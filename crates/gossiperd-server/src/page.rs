@@ -30,7 +30,7 @@ const SCRIPT: &str = concat!(
 pub(crate) async fn page() -> Result<Response, Refusal> {
     let mut nonce = [0; 16];
     getrandom::fill(&mut nonce)
-        .map_err(|error| Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+        .map_err(|error| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
     let nonce = format!("{:032x}", u128::from_le_bytes(nonce));
     // With trusted types, the browser refuses to turn any text into elements or scripts.
     let policy = format!(

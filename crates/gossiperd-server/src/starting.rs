@@ -43,7 +43,7 @@ impl Starting {
             .fallback(|State(status): State<Status>| async move {
                 (
                     Report::STARTING.headers(),
-                    Refusal(StatusCode::SERVICE_UNAVAILABLE, status.text()),
+                    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, status.text()),
                 )
             })
             .with_state(self.status.clone())

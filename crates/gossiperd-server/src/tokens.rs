@@ -88,9 +88,9 @@ impl Rights {
         if self.allow(right, pattern) {
             return Ok(());
         }
-        parts(pattern).map_err(|why| Refusal(StatusCode::BAD_REQUEST, why))?;
+        parts(pattern).map_err(|why| Refusal::new(StatusCode::BAD_REQUEST, why))?;
         let reason = format!("this token lacks the right `{} {pattern}`", right.word());
-        Err(Refusal(StatusCode::FORBIDDEN, reason))
+        Err(Refusal::new(StatusCode::FORBIDDEN, reason))
     }
 }
 

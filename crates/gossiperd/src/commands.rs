@@ -23,10 +23,10 @@ mod watch;
 
 use std::time::Duration;
 
+use gossiperd_api::answer::Batch;
+use gossiperd_client::note;
 use gossiperd_client::remote::{NodeState, Remote};
-use gossiperd_client::{note, text};
 use gossiperd_process::output::print;
-use serde_json::Value;
 
 pub(crate) use self::change::{is_condition_false, remove, set};
 pub(crate) use self::history::{history, restore};
@@ -63,17 +63,15 @@ fn writer(args: &Client, reach: ReachArgs) -> Result<Remote, Failure> {
 }
 
 /// Prints the ids of messages that were stored. It is an error if too few nodes or zones have them.
-fn confirm(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
-    match answer["ids"].as_array() {
-        Some(ids) => print(Vec::from_iter(ids.iter().map(text)).join("\n"))?,
-        None => print(text(&answer["id"]))?,
-    }
+fn confirm(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure> {
+    let answer = answer.into();
+    print(answer.ids.join("\n"))?;
     check_reach(reach, answer)
 }
 
-fn check_reach(reach: ReachArgs, answer: &Value) -> Result<(), Failure> {
-    let list = |field| Vec::from_iter(answer[field].as_array().into_iter().flatten().map(text));
-    let (at, zones) = (list("at"), list("zones"));
+fn check_reach(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure> {
+    let Batch { at, zones, .. } = answer.into();
+    let at = at.unwrap_or_default();
     if let Some(wanted) = reach.nodes.filter(|&wanted| at.len() < wanted) {
         let at = at.join(", ");
         return Err(format!("stored, but not on {wanted} nodes yet, only on {at}").into());

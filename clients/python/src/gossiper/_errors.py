@@ -12,6 +12,8 @@ class GossiperError(Exception):
 class RefusedError(GossiperError):
     """A request was refused with the HTTP status `status`. Repeating it won't help."""
 
+    code: str | None = None
+    """Tells refusals with the same status apart, such as "no_space" and "no_memory"."""
     _is_from_old_node = False
 
     def __init__(self, reason: str, status: int) -> None:

@@ -247,15 +247,18 @@ class Nodes:
                 request.check(response)
                 return response
             await response.aread()
-            reason = _reason_of(response)
+            reason, code = _reason_and_code(response)
             if reason is None:
                 # This isn't a node, so the next request should go elsewhere.
                 self.avoid(url)
             else:
                 self.features[url] = features_of(response)
-            if reason == "the node hasn't caught up yet":
+            if code == "not_caught_up":
                 raise NotCaughtUpError(reason)
-            raise _error_of(self._routes.describe(url), response, reason)
+            error = _error_of(self._routes.describe(url), response, reason)
+            if isinstance(error, RefusedError):
+                error.code = code
+            raise error
 
         return await self.attempt(url, min(self.timeout, request.timeout) + request.wait, exchange)
 
@@ -318,11 +321,15 @@ def _describe(error: Exception, seconds: float) -> str:
     return reason
 
 
-def _reason_of(response: httpx.Response) -> str | None:
+def _reason_and_code(response: httpx.Response) -> tuple[str | None, str | None]:
+    """Releases up to 0.6.0 send no codes. This is the only function that knows their sentences."""
+    old = {"the key has no value": "no_value", "the node hasn't caught up yet": "not_caught_up"}
     try:
-        return str(response.json()["error"])
+        body = response.json()
+        reason = str(body["error"])
     except (ValueError, LookupError, TypeError):
-        return None
+        return None, None
+    return reason, code if isinstance(code := body.get("code"), str) else old.get(reason)
 
 
 def _error_of(url: str, response: httpx.Response, reason: str | None) -> GossiperError:

@@ -167,7 +167,7 @@ class Topic:
             return (await self._nodes.request(request)).content
         except RefusedError as error:
             # The status isn't enough: a wrong URL also gets 404.
-            if error.reason == "the key has no value":
+            if error.code == "no_value":
                 return None
             raise
 

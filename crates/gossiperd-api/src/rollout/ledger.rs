@@ -84,11 +84,10 @@ impl Fact {
 
 /// A kept revision that is good for some stage.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Revision {
-    pub revision: SetId,
     /// The stages that have proven it, each with the topic's version at that time.
     pub good: BTreeMap<String, u64>,
+    pub revision: SetId,
 }
 
 impl Revision {

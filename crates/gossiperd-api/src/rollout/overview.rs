@@ -19,7 +19,6 @@ const REMOVALS_MAX: usize = 10;
 pub type Hashes = BTreeMap<String, String>;
 
 #[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Overview {
     /// The topic's revision, and how many files it has.
     pub revision: SetId,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::tally::Tally;
 use super::stage::{Rejection, Returns, SetId, Undone};
-use crate::{MessageId, PAYLOAD_MAX};
+use crate::{MessageId, PAYLOAD_MAX, is_default};
 
 /// A report has room for at least this many changes, and an agent remembers as many removals.
 pub const CHANGES_MAX: usize = 25_000;
@@ -209,10 +209,6 @@ pub struct Rollout {
     /// Why the cluster refuses to keep the agent's revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unkept: Option<String>,
-}
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// The fate of one change at one agent.

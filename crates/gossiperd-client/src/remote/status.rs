@@ -2,24 +2,16 @@
 
 use std::fmt;
 
+use gossiperd_api::event::{self, NodeState};
 use reqwest::header::HeaderMap;
-use serde_json::Value;
 
 /// A node's report about itself. Version 0.4 gives none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Status {
-    pub state: State,
+    pub state: NodeState,
     /// Including the node itself.
     pub members_up: u64,
     pub members: u64,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum State {
-    CaughtUp,
-    /// Also any state that a later version adds.
-    CatchingUp,
-    Isolated,
 }
 
 impl Status {
@@ -27,35 +19,25 @@ impl Status {
         let text = |name| headers.get(name)?.to_str().ok();
         let count = |name| text(name)?.parse().ok();
         let (up, all) = (count("gossiper-members-up"), count("gossiper-members"));
-        Some(Self::new(text("gossiper-status")?, up, all))
+        let state = NodeState::of_word(text("gossiper-status")?);
+        Some(Self { state, members_up: up.unwrap_or(1), members: all.unwrap_or(1) })
     }
 
-    /// Reads the data of a `status` event.
-    pub fn of_event(data: &Value) -> Option<Self> {
-        let (up, all) = (data["members_up"].as_u64(), data["members"].as_u64());
-        Some(Self::new(data["status"].as_str()?, up, all))
-    }
-
-    fn new(state: &str, members_up: Option<u64>, members: Option<u64>) -> Self {
-        let state = match state {
-            "caught_up" => State::CaughtUp,
-            "isolated" => State::Isolated,
-            _ => State::CatchingUp,
-        };
-        Self { state, members_up: members_up.unwrap_or(1), members: members.unwrap_or(1) }
+    pub fn of_event(event: &event::Status) -> Self {
+        Self { state: event.status, members_up: event.members_up, members: event.members }
     }
 
     pub fn is_caught_up(self) -> bool {
-        self.state == State::CaughtUp
+        self.state == NodeState::CaughtUp
     }
 }
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.state {
-            State::CaughtUp => "caught up",
-            State::CatchingUp => "catching up",
-            State::Isolated => "isolated",
+            NodeState::CaughtUp => "caught up",
+            NodeState::CatchingUp => "catching up",
+            NodeState::Isolated => "isolated",
         };
         write!(f, "{state}, with {} of {} members up", self.members_up, self.members)
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use gossiperd_api::MessageId;
-use serde_json::{Value, json};
+use serde_json::{Value, from_value, json};
 
 use super::tests::{Bench, TIME_MS};
 use super::trust::Claim;
@@ -39,13 +39,13 @@ fn claim(words: &[&str]) -> Claim {
         "unknown" if up == "1" && members != "1" => None,
         _ => Some(NodeState::CaughtUp),
     };
-    let cluster = ClusterIds::of_event(&json!({ "cluster": cluster }));
+    let cluster = cluster.into_iter().flatten().map(String::from).collect();
     Claim { state, members: number(members), cluster }
 }
 
 impl Consumer {
     fn data(&self, words: &[&str]) -> Value {
-        let mut data = json!({ "topic": "t", "key": words[0] });
+        let mut data = json!({ "topic": "t", "publisher": "a", "key": words[0] });
         let Some(&version) = words.get(1) else { return data };
         data["id"] = format!("{}-1-{version}", option(words, "by").unwrap_or("1")).into();
         data["payload"] = option(words, "value").unwrap_or(version).into();
@@ -73,14 +73,14 @@ impl Consumer {
             "lost" => Input::Reset,
             "restarted" => Input::Restarted,
             "damaged" => Input::Damaged { topic: "t".into(), key: words[0].into() },
-            "set" => Input::Value(Entry::parse(self.data(words)).unwrap()),
+            "set" => Input::Value(Entry::parse(from_value(self.data(words)).unwrap()).unwrap()),
             "removed" | "expired" | "dropped" => {
                 let mut data = self.data(words);
                 data["reason"] = kind.into();
                 if kind == "dropped" {
                     data["id"].take();
                 }
-                Input::Removed(Removal::parse(data))
+                Input::Removed(Removal::parse(from_value(data).unwrap()))
             }
             _ => panic!("there is no step {kind:?}"),
         }

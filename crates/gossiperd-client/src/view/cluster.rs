@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 /// The ids by which a node names its cluster: one for each secret that the cluster has used.
 ///
@@ -15,11 +14,6 @@ use serde_json::Value;
 pub struct ClusterIds(BTreeSet<String>);
 
 impl ClusterIds {
-    /// Reads the data of a `status` event.
-    pub fn of_event(data: &Value) -> Self {
-        Self::deserialize(&data["cluster"]).unwrap_or_default()
-    }
-
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -27,6 +21,12 @@ impl ClusterIds {
     /// Whether both clusters are known, and have no id in common.
     pub fn is_foreign_to(&self, other: &Self) -> bool {
         !self.is_empty() && !other.is_empty() && self.0.is_disjoint(&other.0)
+    }
+}
+
+impl FromIterator<String> for ClusterIds {
+    fn from_iter<I: IntoIterator<Item = String>>(ids: I) -> Self {
+        Self(ids.into_iter().collect())
     }
 }
 

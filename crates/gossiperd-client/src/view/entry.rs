@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use gossiperd_api::MessageId;
-use serde_json::{Value, json};
+use gossiperd_api::event::{EndReason, Removed};
+use gossiperd_api::{Message, MessageId};
 
 use super::record::Name;
-use crate::{Failure, payload, text};
+use crate::Failure;
 
 /// The value of a key.
 #[derive(Debug)]
@@ -18,24 +18,24 @@ pub struct Entry {
     /// Version 0.4 doesn't say.
     pub version: Option<u64>,
     /// The event's data, with all its fields.
-    pub json: Value,
+    pub message: Box<Message>,
 }
 
 impl Entry {
-    pub(super) fn parse(json: Value) -> Result<Self, Failure> {
+    pub(super) fn parse(message: Box<Message>) -> Result<Self, Failure> {
         Ok(Self {
-            topic: text(&json["topic"]).into(),
-            key: text(&json["key"]).into(),
-            value: payload(&json)?,
-            id: text(&json["id"]).parse()?,
-            version: json["version"].as_u64(),
-            json,
+            topic: message.topic.clone().unwrap_or_default(),
+            key: message.key().into(),
+            value: message.bytes()?,
+            id: message.id.parse()?,
+            version: message.version,
+            message,
         })
     }
 
     /// How long the value had left when the node sent it. Version 0.4 only gives an upper bound.
     pub fn time_left(&self) -> Option<Duration> {
-        let left = self.json["expires_in_ms"].as_u64().or(self.json["lifetime_ms"].as_u64());
+        let left = self.message.expires_in_ms.or(self.message.lifetime_ms);
         left.map(Duration::from_millis)
     }
 }
@@ -51,36 +51,38 @@ pub struct Removal {
     /// No node has reported the removal: one that has caught up lacks the key.
     pub is_inferred: bool,
     /// The data of a `removed` event.
-    pub json: Value,
+    pub event: Removed,
 }
 
 impl Removal {
-    pub(super) fn parse(json: Value) -> Self {
+    pub(super) fn parse(event: Removed) -> Self {
         Self {
-            topic: text(&json["topic"]).into(),
-            key: text(&json["key"]).into(),
-            id: text(&json["id"]).parse().ok(),
-            version: json["version"].as_u64(),
+            topic: event.topic.clone(),
+            key: event.key.clone(),
+            id: event.id.as_ref().and_then(|id| id.parse().ok()),
+            version: event.version,
             is_inferred: false,
-            json,
+            event,
         }
     }
 
     pub(super) fn expiry(entry: &Entry) -> Self {
-        let Entry { topic, key, id, version, .. } = entry;
-        let mut json =
-            json!({ "topic": topic, "key": key, "reason": "expired", "id": id.to_string() });
-        if let Some(version) = *version {
-            json["version"] = version.into();
-        }
-        Self::parse(json)
+        Self::parse(Removed {
+            topic: entry.topic.clone(),
+            key: entry.key.clone(),
+            reason: Some(EndReason::Expired),
+            id: Some(entry.id.to_string()),
+            version: entry.version,
+            together: false,
+        })
     }
 
     pub(super) fn inferred((topic, key): &Name) -> Self {
-        Self { is_inferred: true, ..Self::parse(json!({ "topic": topic, "key": key })) }
+        let event = Removed { topic: topic.clone(), key: key.clone(), ..Removed::default() };
+        Self { is_inferred: true, ..Self::parse(event) }
     }
 
     pub fn is_expiry(&self) -> bool {
-        self.json["reason"] == "expired"
+        self.event.reason == Some(EndReason::Expired)
     }
 }

@@ -5,8 +5,10 @@ use std::future::pending;
 use std::mem;
 use std::pin::pin;
 
+use gossiperd_api::cluster::{CaughtUp, Members};
+use gossiperd_api::event::{Event, Truncated};
+use gossiperd_api::request::Beginning;
 use reqwest::{Method, Response, StatusCode};
-use serde_json::Value;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -14,10 +16,10 @@ use super::Options;
 use super::entry::{Entry, Removal};
 use super::input::Input;
 use super::trust::Claim;
-use crate::events::Event;
+use crate::events::Block;
 use crate::remote::{NodeState, Remote, refusal};
 use crate::stream::{Care, Item, Stream};
-use crate::{Failure, RETRY_PAUSE, is_hopeless, note, notes, text};
+use crate::{Failure, RETRY_PAUSE, is_hopeless, note, notes};
 
 /// No node can place this position, so a stream that resumes there has every tombstone.
 const NOWHERE: &str = "none";
@@ -140,16 +142,11 @@ impl<'a> Link<'a> {
 
     /// Opens a stream that leaves out what the view doesn't need, or else a full one.
     async fn open(&mut self) -> Result<Response, Failure> {
-        let mut savings = Vec::new();
-        if self.options.skips_renewals {
-            savings.push(("renewals", "false".to_owned()));
-        }
+        let renewals = self.options.skips_renewals.then_some(false);
         let left_at = self.left_at.filter(|_| self.position.as_deref() != Some(NOWHERE));
-        if let Some(left_at) = left_at {
-            savings.push(("resume", format!("{}s", left_at.elapsed().as_secs() + 1)));
-        }
-        if !savings.is_empty() && !self.refuses_savings {
-            match self.request(&savings, left_at.is_some()).await {
+        let resume = left_at.map(|at| format!("{}s", at.elapsed().as_secs() + 1));
+        if (renewals.is_some() || resume.is_some()) && !self.refuses_savings {
+            match self.request(renewals, resume).await {
                 // Version 0.5 doesn't know the parameters.
                 Err(error) if refusal(&error) == Some(StatusCode::BAD_REQUEST) => {
                     self.refuses_savings = true;
@@ -157,24 +154,22 @@ impl<'a> Link<'a> {
                 result => return result,
             }
         }
-        let response = self.request(&[], false).await?;
+        let response = self.request(None, None).await?;
         self.refuses_savings = false;
         Ok(response)
     }
 
     async fn request(
         &mut self,
-        savings: &[(&str, String)],
-        resumes: bool,
+        renewals: Option<bool>,
+        resume: Option<String>,
     ) -> Result<Response, Failure> {
-        let mut query = Vec::from_iter(self.patterns.iter().map(|it| ("topic", it.as_str())));
-        query.push(("from", "latest"));
-        if !self.options.prefix.is_empty() {
-            query.push(("prefix", &self.options.prefix));
-        }
-        query.extend(savings.iter().map(|(name, value)| (*name, value.as_str())));
-        let mut request = self.remote.request(Method::GET, &["v1", "events"])?.query(&query);
-        let needs_all = self.options.has_tombstones && !resumes;
+        let needs_all = self.options.has_tombstones && resume.is_none();
+        let topics = Vec::from_iter(self.patterns.iter().map(|it| ("topic", it)));
+        let prefix = Some(self.options.prefix.clone()).filter(|it| !it.is_empty());
+        let query = Beginning { prefix, renewals, resume, ..Beginning::at("latest") };
+        let mut request =
+            self.remote.request(Method::GET, &["v1", "events"])?.query(&topics).query(&query);
         let position = if needs_all { Some(NOWHERE) } else { self.position.as_deref() };
         if let Some(position) = position {
             request = request.header("last-event-id", position);
@@ -233,34 +228,33 @@ impl<'a> Link<'a> {
         }
     }
 
-    fn input(&mut self, event: Event) -> Result<Option<Input>, Failure> {
-        let mut data: Value =
-            event.data.as_deref().map_or(Ok(Value::Null), serde_json::from_str)?;
-        // The view leaves out some changes, so the field would mislead those who read its output.
-        let together = data.as_object_mut().and_then(|fields| fields.remove("together"));
-        let is_together = together == Some(Value::Bool(true));
-        if data["key"].is_string() || event.kind.as_deref() == Some("restarted") {
+    fn input(&mut self, block: Block) -> Result<Option<Input>, Failure> {
+        let (mut event, mut is_wanted, mut is_together) = (block.event()?, false, false);
+        if let Some((key, together)) = event.as_mut().and_then(Event::change_mut) {
+            is_wanted = key.starts_with(&self.options.prefix);
+            // The view leaves out some changes, so the field would mislead those who read its output.
+            is_together = mem::take(together);
             self.is_in_run = is_together;
+        } else if matches!(event, Some(Event::Restarted {})) {
+            self.is_in_run = false;
         }
         // Every node accepts a position with a dot.
-        if let Some(id) = event.id.filter(|_| !self.is_in_run)
+        if let Some(id) = block.id.filter(|_| !self.is_in_run)
             && (id.contains('.') || self.position.as_ref().is_none_or(|it| !it.contains('.')))
         {
             self.position = Some(id);
         }
-        let is_wanted = data["key"].as_str().is_some_and(|it| it.starts_with(&self.options.prefix));
-        let input = match event.kind.as_deref() {
-            None if is_wanted => Some(Input::Value(Entry::parse(data)?)),
-            Some("removed") if is_wanted => Some(Input::Removed(Removal::parse(data))),
-            Some("truncated") if is_wanted => {
-                let (topic, key) = (text(&data["topic"]).into(), text(&data["key"]).into());
+        let input = match event {
+            Some(Event::Message(it)) if is_wanted => Some(Input::Value(Entry::parse(it)?)),
+            Some(Event::Removed(it)) if is_wanted => Some(Input::Removed(Removal::parse(it))),
+            Some(Event::Truncated(Truncated { topic: Some(topic), key: Some(key), .. }))
+                if is_wanted =>
+            {
                 Some(Input::Damaged { topic, key })
             }
-            Some("restarted") => Some(Input::Restarted),
-            Some("resumed") => {
-                Some(Input::Resumed(u64::from_str_radix(text(&data["digest"]), 16)?))
-            }
-            Some("live") => Some(Input::Live),
+            Some(Event::Restarted {}) => Some(Input::Restarted),
+            Some(Event::Resumed(it)) => Some(Input::Resumed(u64::from_str_radix(&it.digest, 16)?)),
+            Some(Event::Live {}) => Some(Input::Live),
             _ => None,
         };
         Ok(input.map(|input| if is_together { Input::Together(Box::new(input)) } else { input }))
@@ -280,16 +274,14 @@ impl<'a> Link<'a> {
 
 /// Waits until a node of version 0.4 has caught up, and returns how many members it knows.
 async fn vouch(remote: &Remote) -> u64 {
-    let count = |route: &'static str, field: &'static str| async move {
-        let request = remote.request(Method::GET, &["v1", route]).ok()?;
-        Some(remote.call_same_node(request, field).await.ok()?[field].as_array()?.len())
-    };
+    let request = |route| remote.request(Method::GET, &["v1", route]);
     loop {
-        if let Some(others) = count("caught-up", "with").await
-            && let Some(members) = count("members", "members").await
-            && (others > 0 || members == 1)
+        if let (Ok(caught_up), Ok(members)) = (request("caught-up"), request("members"))
+            && let Ok(CaughtUp { with }) = remote.call_same_node(caught_up).await
+            && let Ok(Members { members, .. }) = remote.call_same_node(members).await
+            && (!with.is_empty() || members.len() == 1)
         {
-            return members as u64;
+            return members.len() as u64;
         }
         sleep(RETRY_PAUSE).await;
     }

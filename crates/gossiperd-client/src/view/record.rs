@@ -39,7 +39,7 @@ impl Record {
         Self {
             id: Some(entry.id),
             version: entry.version,
-            time_ms: entry.json["time_ms"].as_u64(),
+            time_ms: Some(entry.message.time_ms),
             ends: entry.time_left().and_then(|left| now.checked_add(left)),
             content: Content::Value(Arc::new(entry)),
         }
@@ -64,7 +64,7 @@ impl Record {
 
     /// The whole TTL of its value.
     pub(super) fn ttl(&self) -> Option<Duration> {
-        self.entry()?.json["lifetime_ms"].as_u64().map(Duration::from_millis)
+        self.entry()?.message.lifetime()
     }
 
     /// Nodes order changes by version and id. Without versions, only one publisher's changes have an order.

@@ -1,6 +1,6 @@
 //! The updates that a consumer gets. `cases.rs` checks the values that they add up to.
 
-use serde_json::json;
+use serde_json::{from_value, json};
 
 use super::trust::Claim;
 use super::*;
@@ -80,9 +80,10 @@ fn status(is_caught_up: bool) -> Input {
 fn value_with(payload: &str, number: u64, more: serde_json::Value) -> Input {
     let mut json =
         json!({ "topic": "t", "key": "k", "payload": payload, "time_ms": TIME_MS + number });
+    json["publisher"] = "a".into();
     json["id"] = format!("a-b-{number}").into();
     json.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
-    Input::Value(Entry::parse(json).unwrap())
+    Input::Value(Entry::parse(from_value(json).unwrap()).unwrap())
 }
 
 fn value(payload: &str, version: u64) -> Input {
@@ -92,7 +93,7 @@ fn value(payload: &str, version: u64) -> Input {
 fn removed(reason: &str, version: u64) -> Input {
     let id = format!("a-b-{version}");
     let json = json!({ "topic": "t", "key": "k", "reason": reason, "version": version, "id": id });
-    Input::Removed(Removal::parse(json))
+    Input::Removed(Removal::parse(from_value(json).unwrap()))
 }
 
 const NOTHING: [&str; 0] = [];
@@ -156,7 +157,8 @@ fn a_ttl_ends_without_a_node_but_not_because_an_isolated_one_says_so() {
 fn old_nodes_without_versions_are_ordered_by_time_until_they_have_caught_up() {
     let mut bench = Bench::new();
     let old = |payload, time| value_with(payload, time, json!({ "id": format!("{time}-b-1") }));
-    let gone = || Input::Removed(Removal::parse(json!({ "topic": "t", "key": "k" })));
+    let gone =
+        || Input::Removed(Removal::parse(from_value(json!({ "topic": "t", "key": "k" })).unwrap()));
     assert_eq!(bench.move_to(false, vec![old("off", 3), gone()]), NOTHING);
     assert_eq!(bench.move_to(false, vec![old("later", 6)]), ["k=later"]);
     assert_eq!(bench.move_to(true, vec![old("slow clock", 4)]), ["k=slow clock"]);

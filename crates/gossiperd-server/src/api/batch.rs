@@ -9,12 +9,13 @@ use axum::http::{HeaderMap, StatusCode};
 use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
 use gossiperd_api::PAYLOAD_MAX;
-use serde_json::{Value, json};
+use gossiperd_api::answer::Batch;
+use gossiperd_api::request::Publishing;
 use tokio::time::sleep;
 
 use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
 use super::headers::check_lines;
-use super::publish::{Publishing, Wait, add_reach};
+use super::publish::Wait;
 use super::refusal::{Refusal, bad, too_large, unavailable};
 use super::upload::{BODY_MAX, Payload};
 
@@ -39,9 +40,9 @@ pub(super) async fn publish(
     exchange: Metered,
     headers: HeaderMap,
     Payload(body): Payload<BODY_MAX>,
-) -> Result<(StatusCode, Json<Value>), Refusal> {
+) -> Result<(StatusCode, Json<Batch>), Refusal> {
     check_lines(&headers)?;
-    let (wait, offset) = (params.wait()?, offset(&headers)?);
+    let (wait, offset) = (Wait::of(&params)?, offset(&headers)?);
     let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
     // With `reach` or `zones`, the response also names the members.
     let members = wait.map_or(0, |_| gossiper.members().len());
@@ -65,13 +66,15 @@ pub(super) async fn publish(
         Some(wait) => exchange.lend_response(reach(&gossiper, &ids, wait)).await,
         None => None,
     };
-    let mut answer = json!({ "ids": Vec::from_iter(ids.iter().map(ToString::to_string)) });
+    let mut answer =
+        Batch { ids: ids.iter().map(ToString::to_string).collect(), ..Batch::default() };
     let mut status = StatusCode::CREATED;
     if let Some((wait, reach)) = wait.zip(reached) {
         if !wait.is_met_by(&reach) {
             status = StatusCode::ACCEPTED;
         }
-        add_reach(&mut answer, reach);
+        (answer.at, answer.lacking, answer.zones) =
+            (Some(reach.at), Some(reach.lacking), reach.zones);
     }
     Ok((status, Json(answer)))
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::{Extension, Json};
 use gossiper_net::{Closed, Gossiper, MemberReport, Silence};
-use serde_json::{Value, json};
+use gossiperd_api::cluster::{self as answer, Cluster};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::extract::{Nothing, Params};
 use super::refusal::{Refusal, unavailable};
-use super::zones::add_zones;
+use super::zones::zones;
 
 /// How long a survey waits for members. This is enough for a few hops around the world.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -108,34 +108,28 @@ pub(super) fn silence(silence: Silence) -> &'static str {
     }
 }
 
-fn row_json(row: &Row) -> Value {
-    let state = row.answer.as_ref().map_or_else(|why| silence(*why), |_| "up");
-    let mut json = json!({ "name": row.name, "state": state });
-    if let Ok(MemberReport { uplink: Some(uplink), .. }) = &row.answer {
-        json["uplink"] = uplink.as_str().into();
+fn row_json(row: &Row, zone: Option<String>) -> answer::MemberReport {
+    let (delivered_per_s, published_per_s) = row.rates.unzip();
+    answer::MemberReport {
+        name: row.name.clone(),
+        state: row.answer.as_ref().map_or_else(|why| silence(*why), |_| "up").into(),
+        uplink: row.answer.as_ref().ok().and_then(|report| report.uplink.clone()),
+        behind: row.behind,
+        delivered_per_s,
+        published_per_s,
+        zone,
     }
-    if let Some(behind) = row.behind {
-        json["behind"] = behind.into();
-    }
-    if let Some((delivered, published)) = row.rates {
-        json["delivered_per_s"] = delivered.into();
-        json["published_per_s"] = published.into();
-    }
-    json
 }
 
 pub(super) async fn cluster(
     State(gossiper): State<Gossiper>,
     Extension(surveys): Extension<Arc<Surveys>>,
     _: Params<Nothing>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Cluster>, Refusal> {
     let survey = surveys.recent(gossiper.clone()).await.ok_or_else(|| unavailable(Closed))?;
     let age_ms = survey.at.elapsed().as_millis() as u64;
-    let mut answer = json!({ "me": gossiper.name(), "age_ms": age_ms });
-    answer["members"] = survey.rows.iter().map(row_json).collect();
-    add_zones(&gossiper, &mut answer["members"]);
-    if let Some(error) = gossiper.storage_error() {
-        answer["storage_error"] = error.to_string().into();
-    }
-    Ok(Json(answer))
+    let mut zones = zones(&gossiper);
+    let members = survey.rows.iter().map(|row| row_json(row, zones.remove(&row.name))).collect();
+    let storage_error = gossiper.storage_error().map(|error| error.to_string());
+    Ok(Json(Cluster { me: gossiper.name().into(), age_ms, members, storage_error }))
 }

@@ -6,6 +6,7 @@ use axum::http::header::{ETAG, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Edit, MessageId};
+use gossiperd_api::Code;
 
 use super::refusal::{Refusal, bad};
 
@@ -120,7 +121,9 @@ pub(super) fn unmet(current: Option<MessageId>) -> Response {
     let state = current.map_or("no value".into(), |id| format!("the value {id}"));
     let reason =
         format!("the condition doesn't hold, because the key has {state}; nothing was changed");
-    let response = Refusal(StatusCode::PRECONDITION_FAILED, reason).into_response();
+    let response = Refusal::new(StatusCode::PRECONDITION_FAILED, reason)
+        .with(Code::ConditionFailed)
+        .into_response();
     match current {
         Some(id) => tagged(response, id),
         None => response,

@@ -18,7 +18,7 @@ use axum::http::{HeaderMap, Method};
 use axum::response::Response;
 use futures_util::stream;
 use gossiper_net::{Begin, Follower, Gossiper, Since, literal};
-use serde::Deserialize;
+use gossiperd_api::request::Beginning;
 
 use self::group::{Group, Groups};
 use self::mailbox::{Direct, mailbox};
@@ -48,77 +48,51 @@ impl Streams {
 type Context =
     (Method, HeaderMap, Caller, Option<Extension<guard::Caller>>, Metered, Extension<Streams>);
 
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Beginning {
-    from: Option<String>,
-    reader: Option<String>,
-    heartbeat: Option<String>,
-    status: Option<bool>,
-    prefix: Option<String>,
-    resume: Option<String>,
-    renewals: Option<bool>,
+fn begin(params: &Beginning, headers: &HeaderMap) -> Result<Begin, Refusal> {
+    let begin = match (last_event_id(headers).as_deref(), params.from.as_deref()) {
+        (Some(last), Some("latest")) => {
+            last.parse().map_or(Begin::LATEST_AGAIN, Begin::latest_after)
+        }
+        (Some(last), _) => position("Last-Event-ID", last)?.into(),
+        (None, Some("latest")) => Begin::LATEST,
+        (None, Some("start")) => Since::Start.into(),
+        (None, Some("now") | None) => Since::Now.into(),
+        (None, Some(from)) => position("from", from)?.into(),
+    };
+    let begin = match params.prefix() {
+        Some(prefix) => begin.with_prefix(prefix),
+        None => begin,
+    };
+    Ok(begin.leaving_out(duration("resume", params.resume.as_deref())?, params.skips_renewals()))
 }
 
-impl Beginning {
-    fn is_latest(&self) -> bool {
-        self.from.as_deref() == Some("latest")
+async fn follow(
+    params: &Beginning,
+    gossiper: Gossiper,
+    patterns: Patterns,
+    method: &Method,
+    headers: &HeaderMap,
+    rights: Caller,
+) -> Result<Follower, Refusal> {
+    let of_watches = [
+        ("prefix", params.prefix().is_some()),
+        ("resume", params.resume.is_some()),
+        ("renewals", params.renewals.is_some()),
+    ];
+    if let Some((name, _)) = of_watches.iter().find(|it| it.1 && !params.is_latest()) {
+        return Err(bad(format!("{name}: it only works with from=latest")));
     }
-
-    fn begin(&self, headers: &HeaderMap) -> Result<Begin, Refusal> {
-        let begin = match (last_event_id(headers).as_deref(), self.from.as_deref()) {
-            (Some(last), Some("latest")) => {
-                last.parse().map_or(Begin::LATEST_AGAIN, Begin::latest_after)
-            }
-            (Some(last), _) => position("Last-Event-ID", last)?.into(),
-            (None, Some("latest")) => Begin::LATEST,
-            (None, Some("start")) => Since::Start.into(),
-            (None, Some("now") | None) => Since::Now.into(),
-            (None, Some(from)) => position("from", from)?.into(),
-        };
-        let begin = match self.prefix() {
-            Some(prefix) => begin.with_prefix(prefix),
-            None => begin,
-        };
-        Ok(begin.leaving_out(duration("resume", self.resume.as_deref())?, self.skips_renewals()))
-    }
-
-    fn skips_renewals(&self) -> bool {
-        self.renewals == Some(false)
-    }
-
-    fn prefix(&self) -> Option<&str> {
-        self.prefix.as_deref().filter(|prefix| !prefix.is_empty())
-    }
-
-    async fn follow(
-        &self,
-        gossiper: Gossiper,
-        patterns: Patterns,
-        method: &Method,
-        headers: &HeaderMap,
-        rights: Caller,
-    ) -> Result<Follower, Refusal> {
-        let of_watches = [
-            ("prefix", self.prefix().is_some()),
-            ("resume", self.resume.is_some()),
-            ("renewals", self.renewals.is_some()),
-        ];
-        if let Some((name, _)) = of_watches.iter().find(|it| it.1 && !self.is_latest()) {
-            return Err(bad(format!("{name}: it only works with from=latest")));
-        }
-        let Some(name) = &self.reader else {
-            let begin = self.begin(headers)?;
-            return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
-        };
-        // Receiving a message doesn't acknowledge it, so a reader ignores `Last-Event-ID`.
-        let first = match self.from.as_deref() {
-            Some("start") | None => Since::Start,
-            Some("now") => Since::Now,
-            Some(_) => return Err(bad("from: a new reader begins at `start` or `now`")),
-        };
-        readers::follow(gossiper, name, patterns, first, method, &rights).await
-    }
+    let Some(name) = &params.reader else {
+        let begin = begin(params, headers)?;
+        return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
+    };
+    // Receiving a message doesn't acknowledge it, so a reader ignores `Last-Event-ID`.
+    let first = match params.from.as_deref() {
+        Some("start") | None => Since::Start,
+        Some("now") => Since::Now,
+        Some(_) => return Err(bad("from: a new reader begins at `start` or `now`")),
+    };
+    readers::follow(gossiper, name, patterns, first, method, &rights).await
 }
 
 fn last_event_id(headers: &HeaderMap) -> Option<Cow<'_, str>> {
@@ -175,7 +149,8 @@ async fn respond(
     let heartbeat = sse::heartbeat(params.heartbeat.as_deref())?;
     // The first status must not be newer than the follower.
     let reporter = (params.status == Some(true)).then(|| Reporter::new(&gossiper));
-    let mut follower = params.follow(gossiper, patterns.clone(), &method, &headers, rights).await?;
+    let mut follower =
+        follow(&params, gossiper, patterns.clone(), &method, &headers, rights).await?;
     let resumes_values = params.is_latest() && last_event_id(&headers).is_some();
     // The client may have newer values than this node, and would get the old ones at each attempt.
     if resumes_values && let Some(reason) = outage.lasting_failure() {

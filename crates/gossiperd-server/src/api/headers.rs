@@ -36,19 +36,19 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     }
     if list(headers, &EXPECT).iter().any(|it| it != "100-continue") {
         let reason = "Expect: only 100-continue is supported";
-        return Err(Refusal(StatusCode::EXPECTATION_FAILED, reason.into()));
+        return Err(Refusal::new(StatusCode::EXPECTATION_FAILED, reason.into()));
     }
     // hyper only decodes the last coding.
     if list(headers, &TRANSFER_ENCODING).len() > 1 {
         let reason = "Transfer-Encoding: only chunked is supported; use Content-Encoding: gzip";
-        return Err(Refusal(StatusCode::NOT_IMPLEMENTED, reason.into()));
+        return Err(Refusal::new(StatusCode::NOT_IMPLEMENTED, reason.into()));
     }
     let has_condition = headers.contains_key(IF_MATCH) || headers.contains_key(IF_NONE_MATCH);
     let is_key = has_condition && names_key(request.uri().path());
     if request.method().is_safe() {
         if !is_key && list(headers, &IF_MATCH).iter().any(|tag| tag != "*") {
             let reason = format!("If-Match: {ONLY_KEYS}, so none can match");
-            return Err(Refusal(StatusCode::PRECONDITION_FAILED, reason));
+            return Err(Refusal::new(StatusCode::PRECONDITION_FAILED, reason));
         }
         return Ok(());
     }
@@ -81,7 +81,7 @@ pub(super) fn check_lines(headers: &HeaderMap) -> Result<(), Refusal> {
     } else {
         return Ok(());
     };
-    Err(Refusal(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("Content-Type: {reason}")))
+    Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, format!("Content-Type: {reason}")))
 }
 
 /// The items of all headers with this name, in lower case (RFC 9110, section 5.6.1).

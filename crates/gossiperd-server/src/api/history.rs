@@ -4,30 +4,23 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
 use gossiper_net::{Closed, Gossiper, Since, SubscribeError, Update, literal};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::Code;
+use gossiperd_api::answer::History;
+use gossiperd_api::request::HistoryPaging;
 
 use super::extract::{Caller, Metered, One, Params, Topics, position};
 use super::json::{PAGE_MEMORY, Page};
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, readers};
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Paging {
-    after: Option<String>,
-    limit: Option<usize>,
-    reader: Option<String>,
-}
-
 pub(super) async fn page(
     State(gossiper): State<Gossiper>,
     Topics(One { name, topic }): Topics<One>,
-    Params(Paging { after, limit, reader }): Params<Paging>,
+    Params(HistoryPaging { after, limit, reader }): Params<HistoryPaging>,
     method: Method,
     rights: Caller,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<History>, Refusal> {
     let mut follower = match (reader, after) {
         (Some(_), Some(_)) => {
             return Err(bad("a reader takes no `after`: acknowledge `next` to get the next page"));
@@ -50,7 +43,9 @@ pub(super) async fn page(
             end = Some(follower.bookmark());
         }
         match follower.next().await.ok_or_else(|| unavailable(Closed))?? {
-            Update::Restarted => return Err(bad(SubscribeError::UnknownPosition)),
+            Update::Restarted => {
+                return Err(bad(SubscribeError::UnknownPosition).with(Code::UnknownPosition));
+            }
             Update::Live => break false,
             _ if end.is_some() => break true,
             Update::Message(message) => page.push(&message),
@@ -59,7 +54,5 @@ pub(super) async fn page(
         }
     };
     let next = end.unwrap_or_else(|| follower.bookmark()).to_string();
-    let mut answer = json!({ "next": next, "more": has_more, "truncated": is_truncated });
-    answer["messages"] = page.items.into();
-    Ok(Json(answer))
+    Ok(Json(History { messages: page.items, more: has_more, next, truncated: is_truncated }))
 }

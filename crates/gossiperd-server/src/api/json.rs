@@ -2,11 +2,9 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use gossiper_net::{EndReason, Ending, Message};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api as api;
+use gossiperd_api::event::{self, Removed};
 
 /// How many items a page has.
 const PAGE: usize = 100;
@@ -19,24 +17,13 @@ pub(super) const PAGE_MEMORY: usize = 16 << 20;
 /// The same for a list without payloads.
 pub(super) const LIST_MEMORY: usize = 4 << 20;
 
-/// Asks for a page of a list that is sorted by name.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Listing {
-    #[serde(default)]
-    pub(super) after: String,
-    pub(super) limit: Option<usize>,
-    #[serde(default)]
-    pub(super) contains: String,
-}
-
-pub(super) struct Page {
-    pub(super) items: Vec<Value>,
+pub(super) struct Page<T> {
+    pub(super) items: Vec<T>,
     limit: usize,
     bytes: usize,
 }
 
-impl Page {
+impl<T> Page<T> {
     pub(super) fn new(limit: Option<usize>) -> Self {
         Self { items: Vec::new(), limit: limit.unwrap_or(PAGE).min(PAGE_MAX), bytes: 0 }
     }
@@ -45,11 +32,14 @@ impl Page {
         self.items.len() >= self.limit || self.bytes >= PAGE_BYTES
     }
 
-    pub(super) fn push(&mut self, message: &Message) {
+    pub(super) fn push(&mut self, message: &Message)
+    where
+        T: From<api::Message>,
+    {
         let json = message_json(message);
-        let texts = ["key", "request", "payload", "payload_base64"].map(|name| json[name].as_str());
-        self.bytes += texts.into_iter().flatten().map(escaped_len).sum::<usize>();
-        self.items.push(json);
+        let texts = [&json.key, &json.request, &json.payload, &json.payload_base64];
+        self.bytes += texts.into_iter().flatten().map(|text| escaped_len(text)).sum::<usize>();
+        self.items.push(json.into());
     }
 }
 
@@ -67,53 +57,31 @@ pub(super) fn time_ms(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
 }
 
-pub(super) fn message_json(message: &Message) -> Value {
-    let mut json = json!({
-        "id": message.id.to_string(),
-        "publisher": *message.publisher,
-        "time_ms": time_ms(message.time),
-    });
-    match std::str::from_utf8(&message.payload) {
-        Ok(text) => json["payload"] = text.into(),
-        Err(_) => json["payload_base64"] = BASE64_STANDARD.encode(&message.payload).into(),
+pub(super) fn message_json(message: &Message) -> api::Message {
+    let lifetime_ms = message.lifetime.map(|time| time.as_millis() as u64);
+    let left = message.expires.map(|at| at.saturating_duration_since(Instant::now()));
+    api::Message {
+        id: message.id.to_string(),
+        publisher: (*message.publisher).into(),
+        time_ms: time_ms(message.time),
+        author: message.author.as_deref().map(Into::into),
+        request: message.request.as_deref().map(Into::into),
+        key: message.key.as_deref().map(Into::into),
+        version: message.version,
+        expires_in_ms: left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
+        removed: lifetime_ms == Some(0),
+        lifetime_ms: lifetime_ms.filter(|ms| *ms > 0),
+        ..api::Message::of_bytes(&message.payload)
     }
-    if let Some(author) = message.author.as_deref() {
-        json["author"] = author.into();
-    }
-    if let Some(request) = message.request.as_deref() {
-        json["request"] = request.into();
-    }
-    if let Some(key) = message.key.as_deref() {
-        json["key"] = key.into();
-    }
-    if let Some(version) = message.version {
-        json["version"] = version.into();
-    }
-    if let Some(expires) = message.expires {
-        let left = expires.saturating_duration_since(Instant::now());
-        json["expires_in_ms"] = u64::try_from(left.as_millis()).unwrap_or(u64::MAX).into();
-    }
-    match message.lifetime.map(|time| time.as_millis() as u64) {
-        Some(0) => json["removed"] = true.into(),
-        Some(time) => json["lifetime_ms"] = time.into(),
-        None => {}
-    }
-    json
 }
 
 /// The data of a `removed` event.
-pub(super) fn removal_json(topic: &str, key: &str, ending: Option<Ending>) -> Value {
-    let mut json = json!({ "topic": topic, "key": key });
-    let Some(Ending { reason, version, id, .. }) = ending else { return json };
-    json["reason"] = Value::from(match reason {
-        EndReason::Expired => "expired",
-        EndReason::Removed => "removed",
-    });
-    if let Some(version) = version {
-        json["version"] = version.into();
-    }
-    if let Some(id) = id {
-        json["id"] = id.to_string().into();
-    }
-    json
+pub(super) fn removal_json(topic: &str, key: &str, ending: Option<Ending>) -> Removed {
+    let removed = Removed { topic: topic.into(), key: key.into(), ..Removed::default() };
+    let Some(Ending { reason, version, id, .. }) = ending else { return removed };
+    let reason = match reason {
+        EndReason::Expired => event::EndReason::Expired,
+        EndReason::Removed => event::EndReason::Removed,
+    };
+    Removed { reason: Some(reason), version, id: id.map(|id| id.to_string()), ..removed }
 }

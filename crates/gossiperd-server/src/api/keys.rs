@@ -1,6 +1,5 @@
 //! The newest value of each key.
 
-use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};
 
 use axum::Json;
@@ -8,16 +7,17 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Damaged, Edit, Gossiper, PublishError};
-use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::answer::{Keys, RemovedKeys};
+use gossiperd_api::request::{KeyListing, Prefix, Publishing, Removing, Setting};
+use gossiperd_api::{Code, DamagedKey, KeyEntry, PAYLOAD_MAX};
 use serde::Deserialize;
-use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::building;
 use super::conditions::{instead_of_value, restrict, tagged, unmet};
 use super::extract::{IdempotencyKey, Metered, Nothing, One, Params, Segments, Topics, duration};
 use super::json::{PAGE_MEMORY, Page};
-use super::publish::{Publishing, answer};
+use super::publish::{Wait, answer};
 use super::refusal::{Refusal, bad, not_found};
 use super::search::Search;
 use super::upload::Payload;
@@ -32,29 +32,6 @@ pub(super) struct Key {
     key: String,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Setting {
-    lifetime: Option<String>,
-    reach: Option<NonZeroUsize>,
-    zones: Option<NonZeroUsize>,
-    timeout: Option<String>,
-    /// Older nodes ignore conditions, but refuse this parameter.
-    #[serde(default)]
-    conditional: bool,
-}
-
-/// Like [`Setting`].
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Removing {
-    reach: Option<NonZeroUsize>,
-    zones: Option<NonZeroUsize>,
-    timeout: Option<String>,
-    #[serde(default)]
-    conditional: bool,
-}
-
 pub(super) async fn set(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
@@ -64,7 +41,7 @@ pub(super) async fn set(
     headers: HeaderMap,
     Payload(value): Payload,
 ) -> Result<Response, Refusal> {
-    let wait = Publishing { reach, zones, timeout }.wait()?;
+    let wait = Wait::of(&Publishing { reach, zones, timeout })?;
     let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
     let written = match duration("lifetime", lifetime.as_deref())? {
         Some(Duration::ZERO) => {
@@ -88,7 +65,7 @@ pub(super) async fn remove(
     request: IdempotencyKey,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
-    let wait = Publishing { reach, zones, timeout }.wait()?;
+    let wait = Wait::of(&Publishing { reach, zones, timeout })?;
     match restrict(once(topic.edit(&key), request), &headers, conditional)?.remove().await {
         Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
         Err(error) => refuse(error),
@@ -128,7 +105,9 @@ pub(super) async fn get(
         Some(value) => value,
         None => repaired(exchange, 0, read).await??.map(|entry| (entry.id, entry.payload)),
     };
-    let (id, payload) = value.ok_or_else(|| not_found("the key has no value"))?;
+    // Clients up to version 0.6.0 match this sentence.
+    let (id, payload) =
+        value.ok_or_else(|| not_found("the key has no value").with(Code::NoValue))?;
     if let Some(response) = instead_of_value(&conditions, id) {
         return Ok(response);
     }
@@ -140,18 +119,11 @@ pub(super) async fn get(
     Ok(tagged((headers, payload).into_response(), id))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Prefix {
-    #[serde(default)]
-    prefix: String,
-}
-
 pub(super) async fn remove_prefix(
     Topics(One { topic, .. }): Topics<One>,
     Params(Prefix { prefix }): Params<Prefix>,
     IdempotencyKey(request): IdempotencyKey,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<RemovedKeys>, Refusal> {
     // A retry would also remove the keys that were set since the first attempt.
     if request.is_some() {
         return Err(bad(
@@ -165,26 +137,14 @@ pub(super) async fn remove_prefix(
             "prefix: name the keys to remove, as in ?prefix=old/, or remove the whole topic",
         ));
     }
-    Ok(Json(json!({ "removed": topic.remove_prefix(&prefix).await? })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Listing {
-    #[serde(default)]
-    after: String,
-    limit: Option<usize>,
-    #[serde(default)]
-    contains: String,
-    #[serde(default)]
-    prefix: String,
+    Ok(Json(RemovedKeys { removed: topic.remove_prefix(&prefix).await? }))
 }
 
 pub(super) async fn list(
     Topics(One { topic, .. }): Topics<One>,
-    Params(Listing { after, limit, contains, prefix }): Params<Listing>,
+    Params(KeyListing { after, limit, contains, prefix }): Params<KeyListing>,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Keys>, Refusal> {
     let read = move || {
         let (mut page, mut entries) =
             (Page::new(limit), topic.entries_with_prefix(&prefix, &after));
@@ -202,17 +162,15 @@ pub(super) async fn list(
                 }
                 Err(error) => {
                     let Some(damaged) = Damaged::of(&error) else { return (Err(error), false) };
-                    // Left out, the key would look absent. Clients of version 0.4 fail on this payload.
-                    let (key, error) = (&*damaged.key, damaged.to_string());
-                    page.items.push(json!({ "key": key, "damaged": true, "error": error, "payload_base64": "damaged!" }));
+                    let entry = DamagedKey::new(damaged.key.to_string(), damaged.to_string());
+                    page.items.push(KeyEntry::Damaged(entry));
                     is_repairing |= damaged.is_repairing;
                     Some(damaged.key.clone())
                 }
             };
         }
         let next = last.as_deref().unwrap_or(&after);
-        let mut answer = json!({ "next": next, "more": entries.next().is_some() });
-        answer["keys"] = page.items.into();
+        let answer = Keys { keys: page.items, more: entries.next().is_some(), next: next.into() };
         (Ok(Json(answer)), is_repairing)
     };
     Ok(repaired(exchange, PAGE_MEMORY, read).await??)

@@ -7,8 +7,8 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
 use gossiper_net::{ForgetError, Gossiper, HandOverError};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::cluster::FormerMember;
+use gossiperd_api::request::Leaving;
 
 use super::blocking;
 use super::extract::{Caller, Nothing, Params, Segments};
@@ -19,19 +19,12 @@ use crate::tokens::{ALL, Right};
 /// How long a node waits for members to confirm any further message. It is a guess.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Leaving {
-    #[serde(default)]
-    force: bool,
-}
-
 pub(super) async fn leave(
     State(gossiper): State<Gossiper>,
     Extension(lifecycle): Extension<Arc<Lifecycle>>,
     rights: Caller,
     Params(Leaving { force }): Params<Leaving>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<FormerMember>, Refusal> {
     rights.require(Right::Admin, ALL)?;
     let drained = if force { None } else { Some(gossiper.drain(PATIENCE).await.map_err(refusal)?) };
     // This runs to its end even if the client disconnects.
@@ -44,7 +37,7 @@ pub(super) async fn leave(
             None => gossiper.leave().await,
         }
         _ = lifecycle.left.set(());
-        Ok(Json(json!({ "name": gossiper.name() })))
+        Ok(Json(FormerMember { name: gossiper.name().into() }))
     });
     left.await.map_err(unavailable)?
 }
@@ -58,7 +51,7 @@ fn refusal(error: HandOverError) -> Refusal {
         }
     };
     let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");
-    Refusal(StatusCode::CONFLICT, reason)
+    Refusal::new(StatusCode::CONFLICT, reason)
 }
 
 pub(super) async fn forget(
@@ -66,11 +59,11 @@ pub(super) async fn forget(
     rights: Caller,
     Segments(name): Segments<String>,
     _: Params<Nothing>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<FormerMember>, Refusal> {
     rights.require(Right::Admin, ALL)?;
     match gossiper.forget(&name) {
-        Ok(()) => Ok(Json(json!({ "name": name }))),
+        Ok(()) => Ok(Json(FormerMember { name })),
         Err(error @ ForgetError::Unknown) => Err(not_found(error)),
-        Err(error) => Err(Refusal(StatusCode::CONFLICT, error.to_string())),
+        Err(error) => Err(Refusal::new(StatusCode::CONFLICT, error.to_string())),
     }
 }

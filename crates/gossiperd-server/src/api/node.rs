@@ -10,8 +10,10 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use futures_util::stream;
 use gossiper_net::{CatchUpError, Gossiper, MemberChange, MemberStatus, MessageId, Silence};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::Code;
+use gossiperd_api::answer::Sent;
+use gossiperd_api::cluster::{CaughtUp, Member, Members};
+use gossiperd_api::request::{Pulse, Waiting};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -39,29 +41,21 @@ const COUNTING_TIMEOUT: Duration = Duration::from_secs(5);
 static SCRAPES: Semaphore = Semaphore::const_new(4);
 static LATE_SCRAPE: LazyLock<Warning> = LazyLock::new(Warning::default);
 
-fn member_json(member: &MemberStatus) -> Value {
-    let mut json = json!({
-        "name": member.name,
-        "connected": member.is_connected,
-        "direct": member.is_direct,
-        "since_s": member.since.elapsed().as_secs(),
-        "addresses": member.addresses,
-    });
-    if let Some(zone) = &member.zone {
-        json["zone"] = zone.as_str().into();
+fn member_json(member: &MemberStatus) -> Member {
+    Member {
+        name: member.name.clone(),
+        connected: member.is_connected,
+        direct: Some(member.is_direct),
+        since_s: member.since.elapsed().as_secs(),
+        addresses: member.addresses.iter().map(ToString::to_string).collect(),
+        zone: member.zone.clone(),
+        change: None,
     }
-    json
 }
 
-pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Value> {
-    let members = Value::from_iter(gossiper.members().iter().map(member_json));
-    Json(json!({ "me": gossiper.name(), "members": members }))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Pulse {
-    heartbeat: Option<String>,
+pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Members> {
+    let members = Vec::from_iter(gossiper.members().iter().map(member_json));
+    Json(Members { me: gossiper.name().into(), members })
 }
 
 pub(super) async fn member_events(
@@ -82,29 +76,25 @@ pub(super) async fn member_events(
 
 fn member_event(change: MemberChange, member: &MemberStatus) -> Bytes {
     let (mut chunk, mut data) = (String::new(), member_json(member));
-    data["change"] = Value::from(match change {
+    let change = match change {
         MemberChange::Joined => "joined",
         MemberChange::Up => "up",
         MemberChange::Down => "down",
         MemberChange::Left => "left",
         MemberChange::Moved => "moved",
         _ => "changed",
-    });
-    sse::write(&mut chunk, None, None, Some(&data));
+    };
+    data.change = Some(change.into());
+    sse::write_data(&mut chunk, &data);
     chunk.into()
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Waiting {
-    timeout: Option<String>,
 }
 
 pub(super) async fn caught_up(
     State(gossiper): State<Gossiper>,
     Params(params): Params<Waiting>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<CaughtUp>, Refusal> {
     let time = duration("timeout", params.timeout.as_deref())?.unwrap_or(CATCH_UP_TIMEOUT);
+    // Clients up to version 0.6.0 match this sentence.
     let mut reason = "the node hasn't caught up yet".to_owned();
     let attempts = async {
         loop {
@@ -115,8 +105,9 @@ pub(super) async fn caught_up(
             }
         }
     };
-    let members = timeout(time, attempts).await.map_err(|_| unavailable(reason))?;
-    Ok(Json(json!({ "with": members.map_err(unavailable)? })))
+    let members =
+        timeout(time, attempts).await.map_err(|_| unavailable(reason).with(Code::NotCaughtUp))?;
+    Ok(Json(CaughtUp { with: members.map_err(unavailable)? }))
 }
 
 pub(super) async fn openapi() -> impl IntoResponse {
@@ -126,7 +117,7 @@ pub(super) async fn openapi() -> impl IntoResponse {
 pub(super) async fn message(
     State(gossiper): State<Gossiper>,
     Segments(id): Segments<String>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Sent>, Refusal> {
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
     let members = gossiper.members();
     let hops = if members.iter().all(|it| it.is_direct == it.is_connected) { 1 } else { 4 };
@@ -142,7 +133,7 @@ pub(super) async fn message(
             )));
         }
         let reason = "no reachable member has this message; it may have expired";
-        return Err(Refusal(StatusCode::NOT_FOUND, reason.into()));
+        return Err(Refusal::new(StatusCode::NOT_FOUND, reason.into()));
     }
     Ok(Json(reach_json(id, reach)))
 }

@@ -11,8 +11,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Gossiper, MessageId, Topic, ZoneReach};
 use gossiperd_api::PAYLOAD_MAX;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::answer::Sent;
+use gossiperd_api::request::Publishing;
 
 use super::extract::{IdempotencyKey, One, Params, Topics, duration};
 use super::headers::IDEMPOTENCY_OFFSET;
@@ -21,14 +21,6 @@ use super::upload::Payload;
 
 /// How long a request waits for other nodes, unless it says something else.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Publishing {
-    pub(super) reach: Option<NonZeroUsize>,
-    pub(super) zones: Option<NonZeroUsize>,
-    pub(super) timeout: Option<String>,
-}
 
 /// For how many nodes and zones a request waits, and how long.
 #[derive(Clone, Copy)]
@@ -42,13 +34,11 @@ impl Wait {
     pub(super) fn is_met_by(self, reach: &ZoneReach) -> bool {
         reach.at.len() >= self.count && reach.zones.len() >= self.zones
     }
-}
 
-impl Publishing {
-    pub(super) fn wait(&self) -> Result<Option<Wait>, Refusal> {
-        let time = duration("timeout", self.timeout.as_deref())?.unwrap_or(TIMEOUT);
-        let [count, zones] = [self.reach, self.zones].map(|it| it.map_or(0, NonZeroUsize::get));
-        Ok((count > 0 || zones > 0).then_some(Wait { count, zones, time }))
+    pub(super) fn of(params: &Publishing) -> Result<Option<Self>, Refusal> {
+        let time = duration("timeout", params.timeout.as_deref())?.unwrap_or(TIMEOUT);
+        let [count, zones] = [params.reach, params.zones].map(|it| it.map_or(0, NonZeroUsize::get));
+        Ok((count > 0 || zones > 0).then_some(Self { count, zones, time }))
     }
 }
 
@@ -65,7 +55,7 @@ pub(super) async fn publish(
         // Equal lines of the input would be taken for repetitions of one request.
         return Err(bad("only a batch takes an Idempotency-Offset"));
     }
-    let wait = params.wait()?;
+    let wait = Wait::of(&params)?;
     let id = publish_to(&topic, key, payload).await?;
     Ok(answer(&gossiper, id, wait, StatusCode::CREATED).await)
 }
@@ -82,6 +72,7 @@ pub(super) async fn publish_to(
     Ok(sent.id())
 }
 
+/// Writes a [`Sent`] that has only its id, with one allocation.
 pub(super) fn id_json(id: MessageId) -> Bytes {
     let mut json = String::with_capacity(64);
     _ = write!(json, r#"{{"id":"{id}"}}"#);
@@ -112,16 +103,11 @@ pub(super) async fn answer(
     (status, Json(reach_json(id, reach))).into_response()
 }
 
-pub(super) fn reach_json(id: MessageId, reach: ZoneReach) -> Value {
-    let mut answer = json!({ "id": id.to_string() });
-    add_reach(&mut answer, reach);
-    answer
-}
-
-/// Adds the members that have a message and those that lack it, and the zones that have it, if any.
-pub(super) fn add_reach(answer: &mut Value, reach: ZoneReach) {
-    (answer["at"], answer["lacking"]) = (reach.at.into(), reach.lacking.into());
-    if !reach.zones.is_empty() {
-        answer["zones"] = reach.zones.into();
+pub(super) fn reach_json(id: MessageId, reach: ZoneReach) -> Sent {
+    Sent {
+        id: id.to_string(),
+        at: Some(reach.at),
+        lacking: Some(reach.lacking),
+        zones: reach.zones,
     }
 }

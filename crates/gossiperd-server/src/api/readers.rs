@@ -4,8 +4,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::{Method, StatusCode};
 use gossiper_net::{Follower, Gossiper, Reader, ReaderError, Since};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::answer::{self, Readers};
+use gossiperd_api::request::Confirmation;
 
 use super::extract::{Caller, Metered, Nothing, Params, Patterns, Segments, position};
 use super::json::LIST_MEMORY;
@@ -48,13 +48,7 @@ async fn require(rights: &Rights, right: Right, reader: Reader) -> Result<(), Re
 }
 
 fn forbidden() -> Refusal {
-    Refusal(StatusCode::FORBIDDEN, "this token lacks the right for the reader's topics".into())
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Confirmation {
-    position: String,
+    Refusal::new(StatusCode::FORBIDDEN, "this token lacks the right for the reader's topics".into())
 }
 
 pub(super) async fn confirm(
@@ -88,10 +82,13 @@ pub(super) async fn list(
     _: Params<Nothing>,
     rights: Caller,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Readers>, Refusal> {
     let readers = building(exchange.0, LIST_MEMORY, move || gossiper.readers()).await??.into_iter();
     let readers = readers.filter(|reader| rights.allow_all(Right::Monitor, &reader.patterns));
-    let readers =
-        readers.map(|it| json!({ "name": it.name, "topics": it.patterns, "behind": it.behind }));
-    Ok(Json(json!({ "readers": Value::from_iter(readers) })))
+    let readers = readers.map(|it| answer::Reader {
+        name: it.name,
+        topics: it.patterns,
+        behind: it.behind as u64,
+    });
+    Ok(Json(Readers { readers: readers.collect() }))
 }

@@ -7,33 +7,50 @@ use axum::http::header::ACCEPT_ENCODING;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use gossiper_net::{PublishError, ReaderError};
-use serde_json::json;
+use gossiperd_api::{Code, ErrorBody};
 
 /// An error in words, with its status.
-pub(crate) struct Refusal(pub(crate) StatusCode, pub(crate) String);
+pub(crate) struct Refusal {
+    status: StatusCode,
+    pub(crate) reason: String,
+    code: Option<Code>,
+}
+
+impl Refusal {
+    pub(crate) fn new(status: StatusCode, reason: String) -> Self {
+        Self { status, reason, code: None }
+    }
+
+    /// Lets programs tell this error from others with the same status.
+    pub(crate) fn with(self, code: Code) -> Self {
+        Self { code: Some(code), ..self }
+    }
+}
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
         // This tells a client that the coding is the problem (RFC 9110, section 12.5.3).
-        let codings = self.1.starts_with("Content-Encoding").then_some([(ACCEPT_ENCODING, "gzip")]);
-        (self.0, codings, Json(json!({ "error": self.1 }))).into_response()
+        let codings =
+            (self.code == Some(Code::UnsupportedEncoding)).then_some([(ACCEPT_ENCODING, "gzip")]);
+        (self.status, codings, Json(ErrorBody { error: self.reason, code: self.code }))
+            .into_response()
     }
 }
 
 pub(super) fn bad(error: impl ToString) -> Refusal {
-    Refusal(StatusCode::BAD_REQUEST, error.to_string())
+    Refusal::new(StatusCode::BAD_REQUEST, error.to_string())
 }
 
 pub(super) fn unavailable(error: impl ToString) -> Refusal {
-    Refusal(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
 }
 
 pub(super) fn not_found(error: impl ToString) -> Refusal {
-    Refusal(StatusCode::NOT_FOUND, error.to_string())
+    Refusal::new(StatusCode::NOT_FOUND, error.to_string())
 }
 
 pub(super) fn too_large(error: impl ToString) -> Refusal {
-    Refusal(StatusCode::PAYLOAD_TOO_LARGE, error.to_string())
+    Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string())
 }
 
 impl From<io::Error> for Refusal {
@@ -55,7 +72,13 @@ impl From<PublishError> for Refusal {
             PublishError::Conflict => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
-        Self(status, error.to_string())
+        let code = match error {
+            PublishError::NoSpace { .. } => Some(Code::NoSpace),
+            PublishError::NoMemory { .. } => Some(Code::NoMemory),
+            PublishError::Unmet { .. } => Some(Code::ConditionFailed),
+            _ => None,
+        };
+        Self { status, reason: error.to_string(), code }
     }
 }
 
@@ -63,14 +86,15 @@ impl From<ReaderError> for Refusal {
     fn from(error: ReaderError) -> Self {
         match error {
             ReaderError::Publish(error) => error.into(),
-            ReaderError::Unknown => not_found(error),
+            ReaderError::Unknown => not_found(error).with(Code::UnknownReader),
             ReaderError::OtherTopics(_) => {
-                Self(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
             }
             // Clients repeat a subscription after any status from 500.
-            ReaderError::TooMany => Self(StatusCode::CONFLICT, error.to_string()),
+            ReaderError::TooMany => Self::new(StatusCode::CONFLICT, error.to_string()),
             ReaderError::TooLarge => too_large(error),
-            ReaderError::UnknownPosition | ReaderError::Pattern(_) => bad(error),
+            ReaderError::UnknownPosition => bad(error).with(Code::UnknownPosition),
+            ReaderError::Pattern(_) => bad(error),
             _ => unavailable(error),
         }
     }
@@ -78,11 +102,12 @@ impl From<ReaderError> for Refusal {
 
 pub(super) async fn unknown_path(uri: Uri) -> Refusal {
     not_found(format!("the API has no {}: {}", uri.path(), hint(uri.path())))
+        .with(Code::UnknownRoute)
 }
 
 pub(super) async fn unknown_method(method: Method, uri: Uri) -> Refusal {
     let reason = format!("{} doesn't take {method}: {}", uri.path(), hint(uri.path()));
-    Refusal(StatusCode::METHOD_NOT_ALLOWED, reason)
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, reason)
 }
 
 /// The likely mistake in a request that has no route.

@@ -3,8 +3,10 @@
 use axum::Json;
 use axum::extract::State;
 use gossiper_net::{Gossiper, HistoryPosition, MessageId};
+use gossiperd_api::Message;
+use gossiperd_api::answer::KeyHistory;
+use gossiperd_api::request::Paging;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::building;
 use super::extract::{Metered, One, Params, Segments, Topics};
@@ -17,21 +19,13 @@ pub(super) struct Key {
     key: String,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Paging {
-    #[serde(default)]
-    after: String,
-    limit: Option<usize>,
-}
-
 pub(super) async fn page(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, name }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
     Params(Paging { after, limit }): Params<Paging>,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<KeyHistory>, Refusal> {
     let start = Some(&after).filter(|it| !it.is_empty()).map(|it| it.parse::<HistoryPosition>());
     let start = start.transpose().map_err(|_| bad("after: pass the `next` of an earlier page"))?;
     let read = move || {
@@ -42,7 +36,7 @@ pub(super) async fn page(
             kept.retain(|rank, _| *rank < start);
         }
         let (mut page, mut changes, mut next) =
-            (Page::new(limit), topic.key_history(&key, start), after);
+            (Page::<Message>::new(limit), topic.key_history(&key, start), after);
         let mut retained = changes.next().transpose()?;
         while !page.is_full() {
             let rank = retained.as_ref().map(|it| (it.message.version.unwrap_or(0), it.message.id));
@@ -52,7 +46,7 @@ pub(super) async fn page(
                     && let Ok(message) = archive.message(&file)
                 {
                     page.push(&message);
-                    page.items.last_mut().expect("it was just added")["kept_for"] = json!(revision);
+                    page.items.last_mut().expect("it was just added").kept_for = Some(revision);
                     next = format!("{version}.{id}");
                 }
                 continue;
@@ -61,18 +55,12 @@ pub(super) async fn page(
             retained = changes.next().transpose()?;
             page.push(&change.message);
             let json = page.items.last_mut().expect("it was just added");
-            json["version"] = change.message.version.into();
-            if change.is_current {
-                json["current"] = true.into();
-            }
-            if !change.conflicts.is_empty() {
-                json["conflict_with"] = change.conflicts.iter().map(ToString::to_string).collect();
-            }
+            json.current = change.is_current;
+            json.conflict_with = change.conflicts.iter().map(ToString::to_string).collect();
             next = change.position.to_string();
         }
-        let mut answer = json!({ "next": next, "more": retained.is_some() || !kept.is_empty() });
-        answer["changes"] = page.items.into();
-        Ok(Json(answer))
+        let more = retained.is_some() || !kept.is_empty();
+        Ok(Json(KeyHistory { changes: page.items, more, next }))
     };
     building(exchange.0, PAGE_MEMORY, read).await?
 }

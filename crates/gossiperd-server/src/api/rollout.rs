@@ -7,12 +7,14 @@ use std::sync::{Arc, Mutex, Weak};
 use axum::extract::State;
 use axum::{Extension, Json};
 use gossiper_net::{Gossiper, Topic, literal};
+use gossiperd_api::answer::{Claimed, Keys, Revisions};
+use gossiperd_api::request::Paging;
 use gossiperd_api::rollout::change::{Change, Changes};
 use gossiperd_api::rollout::report::{Report, Stamp, topic_of_heartbeats, topic_of_reports};
 use gossiperd_api::rollout::stage::{Roster, SetId};
 use gossiperd_api::rollout::{Claim, Hashes, Observed, Overview, Revision, change};
+use gossiperd_api::{Code, Message};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::extract::{Caller, Metered, Nothing, One, Params, Segments, Topics, admit};
 use super::json::{PAGE_MEMORY, Page};
@@ -55,7 +57,7 @@ pub(super) async fn claim(
     rights: Caller,
     turns: Extension<Arc<Turns>>,
     Payload(body): Payload<CLAIM_MAX>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Claimed>, Refusal> {
     rights.require(Right::Read, &literal(admit(&topic)?))?;
     rights.require(Right::Write, &literal(&topic_of_reports(&topic)))?;
     let claim = serde_json::from_slice(&body).ok().filter(Claim::is_valid);
@@ -69,7 +71,7 @@ pub(super) async fn claim(
         claim.good.take_if(|_| is_outvoted);
         archive.record(&claim).await.map(|is_complete| is_complete && !is_outvoted)
     };
-    Ok(Json(json!({ "complete": blocking_steps(record).await?? })))
+    Ok(Json(Claimed { complete: blocking_steps(record).await?? }))
 }
 
 /// Whether more agents without a stage have failed with a claim's good revision than have proven it. An agent with
@@ -102,17 +104,9 @@ pub(super) async fn list(
     State(gossiper): State<Gossiper>,
     Topics(One { name, .. }): Topics<One>,
     _: Params<Nothing>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Revisions>, Refusal> {
     let ledger = blocking(move || Archive::of(&gossiper, &name).ledger()).await??;
-    Ok(Json(json!({ "revisions": ledger.revisions() })))
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Paging {
-    #[serde(default)]
-    after: String,
-    limit: Option<usize>,
+    Ok(Json(Revisions { revisions: ledger.revisions() }))
 }
 
 pub(super) async fn files(
@@ -121,15 +115,15 @@ pub(super) async fn files(
     Segments(Path { revision, .. }): Segments<Path>,
     Params(Paging { after, limit }): Params<Paging>,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Keys<Message>>, Refusal> {
     let revision =
         SetId::parse(&revision).ok_or_else(|| bad("a revision has 24 hexadecimal digits"))?;
     let read = move || {
         let (archive, mut page, mut next) =
             (Archive::of(&gossiper, &name), Page::new(limit), after.clone());
-        let files = archive
-            .files(&revision, &after)?
-            .ok_or_else(|| not_found("the cluster doesn't keep this revision"))?;
+        let files = archive.files(&revision, &after)?.ok_or_else(|| {
+            not_found("the cluster doesn't keep this revision").with(Code::UnknownRevision)
+        })?;
         let mut files = files.filter(|it| !it.as_ref().is_ok_and(|it| it.key == after));
         while !page.is_full()
             && let Some(file) = files.next().transpose()?
@@ -137,9 +131,7 @@ pub(super) async fn files(
             page.push(&archive.message(&file)?);
             next = file.key;
         }
-        let mut answer = json!({ "next": next, "more": files.next().is_some() });
-        answer["keys"] = page.items.into();
-        Ok(Json(answer))
+        Ok(Json(Keys { keys: page.items, more: files.next().is_some(), next }))
     };
     building(exchange.0, PAGE_MEMORY, read).await?
 }

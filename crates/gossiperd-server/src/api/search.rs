@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use axum::Json;
 use gossiper_net::Message;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::Code;
+use gossiperd_api::answer::Newest;
+use gossiperd_api::request::NewestPaging;
 
 use super::building;
 use super::extract::{Metered, One, Params, Topics, position};
@@ -49,24 +50,16 @@ impl Search {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Paging {
-    after: Option<String>,
-    limit: Option<usize>,
-    #[serde(default)]
-    contains: String,
-}
-
 pub(super) async fn newest(
     Topics(One { topic, .. }): Topics<One>,
-    Params(Paging { after, limit, contains }): Params<Paging>,
+    Params(NewestPaging { after, limit, contains }): Params<NewestPaging>,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<Newest>, Refusal> {
     let mut next = after.map(|it| position("after", &it)).transpose()?.map(|it| it.position());
     building(exchange.0, PAGE_MEMORY, move || {
         let (mut page, mut search) = (Page::new(limit), Search::new(&contains));
-        let (mut messages, mut is_truncated) = (topic.newest(next).map_err(bad)?, false);
+        let (mut messages, mut is_truncated) =
+            (topic.newest(next).map_err(|error| bad(error).with(Code::UnknownPosition))?, false);
         while !page.is_full()
             && !search.is_over()
             && let Some(message) = messages.next()
@@ -84,15 +77,8 @@ pub(super) async fn newest(
                 page.push(&message);
             }
         }
-        let mut answer = json!({ "more": messages.next().is_some() });
-        answer["messages"] = page.items.into();
-        if is_truncated {
-            answer["truncated"] = true.into();
-        }
-        if let Some(next) = next {
-            answer["next"] = next.to_string().into();
-        }
-        Ok(Json(answer))
+        let (more, next) = (messages.next().is_some(), next.map(|next| next.to_string()));
+        Ok(Json(Newest { messages: page.items, more, next, truncated: is_truncated }))
     })
     .await?
 }

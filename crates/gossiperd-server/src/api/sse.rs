@@ -1,6 +1,5 @@
 //! Writes server-sent events. Unlike axum's `Sse`, it can put several into one chunk.
 
-use std::fmt::Write as _;
 use std::io;
 use std::time::Duration;
 
@@ -9,7 +8,8 @@ use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use axum::response::{IntoResponse as _, Response};
 use futures_util::{Stream, StreamExt as _};
-use serde_json::Value;
+use gossiperd_api::event::Event;
+use serde::Serialize;
 use tokio::time::timeout;
 
 use super::extract::duration;
@@ -57,31 +57,55 @@ impl Audience {
     }
 }
 
-pub(super) fn write(
-    chunk: &mut String,
-    id: Option<&str>,
-    kind: Option<&str>,
-    data: Option<&Value>,
-) {
+pub(super) fn write(chunk: &mut String, id: Option<&str>, event: &Event) {
+    write_head(chunk, id, (!matches!(event, Event::Message(_))).then(|| event.name()));
+    write_data(chunk, event);
+}
+
+/// Writes a block without data.
+pub(super) fn write_id(chunk: &mut String, id: &str, kind: Option<&str>) {
+    write_head(chunk, Some(id), kind);
+    chunk.push('\n');
+}
+
+fn write_head(chunk: &mut String, id: Option<&str>, kind: Option<&str>) {
     if let Some(id) = id {
         chunk.extend(["id: ", id, "\n"]);
     }
     if let Some(kind) = kind {
         chunk.extend(["event: ", kind, "\n"]);
     }
-    if let Some(data) = data {
-        let start = chunk.len();
-        _ = writeln!(chunk, "data: {data}");
-        if !chunk[start..].is_ascii() {
-            for (end, escape) in LINE_ENDS {
-                if chunk[start..].contains(end) {
-                    let line = chunk.split_off(start);
-                    chunk.push_str(&line.replace(end, escape));
-                }
+}
+
+/// Lets serde write into a chunk, so that a large payload isn't copied once more.
+struct Appender<'a>(&'a mut String);
+
+impl io::Write for Appender<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // serde_json promises to write whole characters.
+        self.0.push_str(str::from_utf8(bytes).map_err(io::Error::other)?);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Ends a block with its data.
+pub(super) fn write_data(chunk: &mut String, data: &impl Serialize) {
+    chunk.push_str("data: ");
+    let start = chunk.len();
+    serde_json::to_writer(Appender(chunk), data).expect("an event has only strings as keys");
+    if !chunk[start..].is_ascii() {
+        for (end, escape) in LINE_ENDS {
+            if chunk[start..].contains(end) {
+                let line = chunk.split_off(start);
+                chunk.push_str(&line.replace(end, escape));
             }
         }
     }
-    chunk.push('\n');
+    chunk.push_str("\n\n");
 }
 
 /// A comment that says why a stream ends. Clients connect again after that, but many give up after

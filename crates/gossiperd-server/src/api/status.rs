@@ -9,7 +9,7 @@ use axum::http::{HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{ClusterIds, Currency, Gossiper, Status, Statuses};
-use serde_json::json;
+use gossiperd_api::event::{self, Event, NodeState};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -42,17 +42,17 @@ impl Report {
         Self { state, members_up, members }
     }
 
-    fn word(self) -> &'static str {
+    fn state(self) -> NodeState {
         match self.state {
-            Currency::CaughtUp => "caught_up",
-            Currency::Isolated => "isolated",
-            Currency::CatchingUp => "catching_up",
+            Currency::CaughtUp => NodeState::CaughtUp,
+            Currency::Isolated => NodeState::Isolated,
+            Currency::CatchingUp => NodeState::CatchingUp,
         }
     }
 
     pub(crate) fn headers(self) -> [(HeaderName, HeaderValue); 3] {
         [
-            (STATUS, HeaderValue::from_static(self.word())),
+            (STATUS, HeaderValue::from_static(self.state().word())),
             (MEMBERS_UP, number(self.members_up)),
             (MEMBERS, number(self.members)),
         ]
@@ -149,7 +149,8 @@ impl Reporter {
     /// The fields of the last event, if there was one.
     pub(super) fn written(&self) -> Option<NoticeKey> {
         let Notice { report, cluster } = &self.notice;
-        self.is_written.then(|| (report.word(), report.members_up, report.members, cluster.clone()))
+        self.is_written
+            .then(|| (report.state().word(), report.members_up, report.members, cluster.clone()))
     }
 
     /// The notice that the client lacks.
@@ -170,13 +171,14 @@ impl Reporter {
         if vouches && !is_drained {
             return;
         }
-        let status = notice.report.word();
-        let mut data = json!({ "status": status, "members_up": members_up, "members": members });
-        if notice.cluster.texts().len() > 0 {
-            data["cluster"] = notice.cluster.texts().collect();
-        }
+        let status = event::Status {
+            status: notice.report.state(),
+            members_up: members_up as u64,
+            members: members as u64,
+            cluster: notice.cluster.texts().collect(),
+        };
         (self.notice, self.is_written) = (notice, true);
-        sse::write(chunk, None, Some("status"), Some(&data));
+        sse::write(chunk, None, &Event::Status(status));
     }
 
     /// Ends when a notice may be due. This method is cancel safe.

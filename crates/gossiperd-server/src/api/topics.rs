@@ -2,50 +2,54 @@
 
 use axum::Json;
 use axum::extract::State;
-use gossiper_net::{Gossiper, literal};
-use serde_json::{Value, json};
+use gossiper_net::{Gossiper, Usage, literal};
+use gossiperd_api::answer::{self, Pinned, RemovedTopic};
+use gossiperd_api::request::TopicListing;
 
 use super::extract::{Caller, Metered, Nothing, One, Params, Topics};
-use super::json::{LIST_MEMORY, Listing, Page, time_ms};
+use super::json::{LIST_MEMORY, Page, time_ms};
 use super::search::Search;
 use super::{Refusal, building};
-use crate::metrics::pinned;
 use crate::rollout::Archive;
 use crate::tokens::{ALL, Right};
 
 pub(super) async fn list(
     State(gossiper): State<Gossiper>,
     rights: Caller,
-    Params(Listing { after, limit, contains }): Params<Listing>,
+    Params(TopicListing { after, limit, contains }): Params<TopicListing>,
     exchange: Metered,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<answer::Topics>, Refusal> {
     building(exchange.0, LIST_MEMORY, move || {
         let (mut page, topics) = (Page::new(limit), gossiper.topics_after(&after));
-        let (mut search, mut next) = (Search::new(&contains), after.as_str().into());
+        let (mut search, mut next) = (Search::new(&contains), after.clone());
         let mut topics = topics.filter(|topic| rights.allow(Right::Monitor, &literal(&topic.name)));
         while !page.is_full()
             && !search.is_over()
             && let Some(topic) = topics.next()
         {
-            next = Value::from(&*topic.name);
+            next = topic.name.to_string();
             if !search.is_in(&topic.name) {
                 continue;
             }
-            page.items.push(json!({
-                "name": *topic.name,
-                "messages": topic.messages,
-                "bytes": topic.bytes,
-                "pinned_bytes": topic.pinned_bytes,
-                "keys": topic.keys,
-                "newest_ms": time_ms(topic.newest),
-            }));
+            page.items.push(answer::Topic {
+                name: next.clone(),
+                messages: topic.messages as u64,
+                bytes: topic.bytes,
+                pinned_bytes: Some(topic.pinned_bytes),
+                keys: topic.keys as u64,
+                newest_ms: time_ms(topic.newest),
+            });
         }
-        let mut answer =
-            json!({ "topics": page.items, "next": next, "more": topics.next().is_some() });
+        let mut answer = answer::Topics {
+            topics: page.items,
+            next,
+            more: topics.next().is_some(),
+            pinned: None,
+        };
         // This looks at all topics, so only the first page has it.
         if after.is_empty() && rights.allow(Right::Monitor, ALL) {
-            let kinds = pinned(&gossiper.usage()).map(|(kind, bytes)| (kind, Value::from(bytes)));
-            answer["pinned"] = Value::from_iter(kinds);
+            let Usage { readers, removed_topics, tombstones, values, .. } = gossiper.usage();
+            answer.pinned = Some(Pinned { readers, removed_topics, tombstones, values });
         }
         Json(answer)
     })
@@ -57,9 +61,9 @@ pub(super) async fn remove(
     Topics(One { topic, name }): Topics<One>,
     rights: Caller,
     _: Params<Nothing>,
-) -> Result<Json<Value>, Refusal> {
+) -> Result<Json<RemovedTopic>, Refusal> {
     rights.require(Right::Admin, &literal(&name))?;
     let is_removed = topic.clear().await?;
     Archive::of(&gossiper, &name).clear().await?;
-    Ok(Json(json!({ "removed": is_removed })))
+    Ok(Json(RemovedTopic { removed: is_removed }))
 }

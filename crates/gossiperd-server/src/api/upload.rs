@@ -13,7 +13,7 @@ use axum::http::{HeaderMap, StatusCode};
 use flate2::write::MultiGzDecoder;
 use futures_util::StreamExt as _;
 use gossiper_net::Gossiper;
-use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::{Code, PAYLOAD_MAX};
 use tokio::time::{Instant, timeout_at};
 
 use super::headers::list;
@@ -118,7 +118,7 @@ impl Chunks {
         }
         let deadline = self.deadline.min(Instant::now() + SILENCE_MAX);
         let chunk = timeout_at(deadline, self.stream.next()).await.map_err(|_| {
-            Refusal(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time".into())
+            Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body didn't arrive in time".into())
         })?;
         let chunk = chunk.transpose().map_err(|error| unreadable(&error))?;
         self.received += chunk.as_ref().map_or(0, Bytes::len);
@@ -163,13 +163,14 @@ fn is_gzip(headers: &HeaderMap) -> Result<bool, Refusal> {
     match &codings[..] {
         [] => Ok(false),
         [coding] if coding == "gzip" || coding == "x-gzip" => Ok(true),
-        _ => Err(Refusal(
+        _ => Err(Refusal::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             format!(
                 "Content-Encoding: {:.100} isn't supported: send the body as it is, or with gzip",
                 codings.join(", ")
             ),
-        )),
+        )
+        .with(Code::UnsupportedEncoding)),
     }
 }
 

@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use axum::extract::State;
 use axum::{Extension, Json};
 use gossiper_net::{Closed, Gossiper, MessageId, Via, Way, Whereabouts};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use gossiperd_api::cluster::{self as answer, Arrival};
+use gossiperd_api::request::WayPaging;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use super::cluster::{ANSWER_TIME, silence};
 use super::extract::{Params, Segments};
 use super::refusal::{Refusal, bad, unavailable};
-use super::zones::add_zones;
+use super::zones::zones;
 
 /// For this long, clients with the same question get the same answer.
 const SHARED_FOR: Duration = Duration::from_millis(500);
@@ -51,61 +51,56 @@ impl Questions {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Paging {
-    #[serde(default)]
-    after: String,
-}
-
 pub(super) async fn way(
     State(gossiper): State<Gossiper>,
     Extension(questions): Extension<Arc<Questions>>,
     Segments(id): Segments<String>,
-    Params(Paging { after }): Params<Paging>,
-) -> Result<Json<Value>, Refusal> {
+    Params(WayPaging { after }): Params<WayPaging>,
+) -> Result<Json<answer::Way>, Refusal> {
     let id: MessageId = id.parse().map_err(|_| bad(format!("{id:?} isn't a message's id")))?;
     let way = questions.ask(&gossiper, id, &after).await?;
     let published = way.members.iter().find_map(|(_, whereabouts)| match whereabouts {
         Whereabouts::Arrived(it) if it.via == Via::Published => Some(it.time),
         _ => None,
     });
-    let mut answer =
-        json!({ "id": id.to_string(), "publisher": way.publisher, "more": way.next.is_some() });
-    answer["members"] =
-        way.members.iter().map(|(name, it)| member_json(name, it, published)).collect();
-    add_zones(&gossiper, &mut answer["members"]);
-    if let Some(next) = way.next {
-        answer["next"] = next.into();
-    }
-    Ok(Json(answer))
+    let mut zones = zones(&gossiper);
+    let members = way
+        .members
+        .iter()
+        .map(|(name, it)| Arrival { zone: zones.remove(name), ..member_json(name, it, published) });
+    Ok(Json(answer::Way {
+        id: id.to_string(),
+        members: members.collect(),
+        more: way.next.is_some(),
+        next: way.next,
+        publisher: way.publisher,
+    }))
 }
 
-fn member_json(name: &str, whereabouts: &Whereabouts, published: Option<SystemTime>) -> Value {
+fn member_json(name: &str, whereabouts: &Whereabouts, published: Option<SystemTime>) -> Arrival {
     let state = match whereabouts {
         Whereabouts::Arrived(_) => "arrived",
         Whereabouts::Held => "held",
         Whereabouts::Unknown(why) => silence(*why),
         _ => "missing",
     };
-    let mut json = json!({ "name": name, "state": state });
+    let json = Arrival { name: name.into(), state: state.into(), ..Arrival::default() };
     let Whereabouts::Arrived(arrival) = whereabouts else { return json };
     let since = |start| arrival.time.duration_since(start).unwrap_or_default().as_micros() as u64;
-    json["via"] = Value::from(match arrival.via {
+    let via = match arrival.via {
         Via::Published => "published",
         Via::Tree => "tree",
         Via::Direct => "direct",
         Via::CatchUp => "catch_up",
         _ => "gossip",
-    });
-    json["hops"] = arrival.hops.into();
-    json["time_us"] = since(UNIX_EPOCH).into();
-    json["error_us"] = (arrival.error.as_micros() as u64).into();
-    if arrival.via != Via::Published {
-        json["from"] = arrival.from.as_str().into();
+    };
+    Arrival {
+        via: Some(via.into()),
+        hops: Some(arrival.hops.into()),
+        time_us: Some(since(UNIX_EPOCH)),
+        error_us: Some(arrival.error.as_micros() as u64),
+        from: (arrival.via != Via::Published).then(|| arrival.from.clone()),
+        after_us: published.map(since),
+        ..json
     }
-    if let Some(published) = published {
-        json["after_us"] = since(published).into();
-    }
-    json
 }

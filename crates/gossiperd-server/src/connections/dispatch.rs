@@ -85,7 +85,7 @@ fn respond(
     // A node with too many clients must not look dead.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz" | "/metrics");
     if connection.is_in_reserve && !is_probe {
-        return Box::pin(ready(Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()))));
+        return Box::pin(ready(Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, CROWDED.into()))));
     }
     let exchange = match exchange {
         Ok(exchange) => exchange,

@@ -111,7 +111,7 @@ impl Connection {
     }
 
     fn out_of_memory(&self, purpose: &str) -> Refusal {
-        Refusal(StatusCode::SERVICE_UNAVAILABLE, self.shared.out_of_memory(self.peer, purpose))
+        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, self.shared.out_of_memory(self.peer, purpose))
     }
 
     pub(super) fn note_eviction(&self) {
@@ -233,7 +233,7 @@ impl Exchange {
         let mut descriptor = lock(&self.connection.descriptor);
         if descriptor.as_ref().is_none_or(|lease| lease.account() != account) {
             *descriptor = None;
-            let refusal = |why: &str| Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into());
+            let refusal = |why: &str| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, why.into());
             *descriptor = Some(self.server().descriptor(account).map_err(refusal)?);
         }
         Ok(())

@@ -41,7 +41,7 @@ impl<'a, S> Socket<'a, S> {
         let growth = if self.unanswered < BUFFER_MIN { 0 } else { 2 * self.unanswered };
         if growth > self.charged {
             let grown = self.connection.try_grow(growth - self.charged);
-            grown.map_err(|refusal| io::Error::new(ErrorKind::OutOfMemory, refusal.1))?;
+            grown.map_err(|refusal| io::Error::new(ErrorKind::OutOfMemory, refusal.reason))?;
             self.charged = growth;
         }
         Ok(())

@@ -124,7 +124,7 @@ async fn handshake<'a>(
         stream.write_all(PLAIN_HTTP.as_bytes()).await?;
         return Err(io::Error::other("the client speaks plain HTTP"));
     }
-    connection.grow(TLS_BYTES).await.map_err(|refusal| io::Error::other(refusal.1))?;
+    connection.grow(TLS_BYTES).await.map_err(|refusal| io::Error::other(refusal.reason))?;
     tls.acceptor().accept_with(stream, |session| session.set_buffer_limit(Some(TLS_UNSENT))).await
 }
 

@@ -197,7 +197,7 @@ impl Archive {
                     "a revision has at most {FILES_MAX} files and {} MiB, and this topic has more: divide it into several topics",
                     BYTES_MAX >> 20
                 );
-                return Err(Refusal(StatusCode::INSUFFICIENT_STORAGE, reason));
+                return Err(Refusal::new(StatusCode::INSUFFICIENT_STORAGE, reason));
             }
         }
         Ok(files)

@@ -5,17 +5,18 @@ mod rejections;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use gossiperd_api::Message;
+use gossiperd_api::answer::Sent;
 use gossiperd_api::rollout::report::{
     CHANGES_MAX, Report, Rollout, Stamp, Verdict, topic_of_reports,
 };
 use gossiperd_api::rollout::stage::Order;
+use gossiperd_client::pages::key_history;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::view::{Entry, Options, Update, View};
 use gossiperd_client::{agents, escape, note};
 use gossiperd_process::output::print;
 use humantime::format_duration;
-use reqwest::Method;
-use serde_json::Value;
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub(super) use self::rejections::Rejections;
@@ -37,14 +38,15 @@ pub(super) struct Written {
 }
 
 impl Written {
-    /// `answer` is the node's answer to the write, or the key's entry in a list.
-    pub(super) fn new(key: &str, answer: &Value) -> Self {
-        let id = answer["id"].as_str().map(Into::into);
-        Self {
-            key: key.into(),
-            stamp: Stamp { id, version: answer["version"].as_u64() },
-            is_removal: false,
-        }
+    pub(super) fn new(key: &str, answer: &Sent) -> Self {
+        let stamp = Stamp { id: Some(answer.id.clone()), version: None };
+        Self { key: key.into(), stamp, is_removal: false }
+    }
+
+    /// A value that the key has already.
+    pub(super) fn present(value: &Message) -> Self {
+        let stamp = Stamp { id: Some(value.id.clone()), version: value.version };
+        Self { key: value.key().into(), stamp, is_removal: false }
     }
 
     fn verdict<'a>(&self, report: &'a Report) -> Verdict<'a> {
@@ -55,7 +57,7 @@ impl Written {
         }
     }
 
-    pub(super) fn removal(key: &str, answer: &Value) -> Self {
+    pub(super) fn removal(key: &str, answer: &Sent) -> Self {
         Self { is_removal: true, ..Self::new(key, answer) }
     }
 }
@@ -281,12 +283,9 @@ impl Waiter {
                 && change.stamp.version.is_none()
                 && report.keys.contains_key(&change.key)
             {
-                let path = ["v1", "topics", &self.topic, "history", &change.key];
-                let page =
-                    self.node.call(self.node.request(Method::GET, &path)?, "changes").await?;
-                let mut history = page["changes"].as_array().into_iter().flatten();
-                let own = history.find(|it| it["id"].as_str() == change.stamp.id.as_deref());
-                change.stamp.version = own.and_then(|own| own["version"].as_u64());
+                let page = key_history(&self.node, &self.topic, &change.key, "").await?;
+                let own = page.changes.iter().find(|it| Some(&it.id) == change.stamp.id.as_ref());
+                change.stamp.version = own.and_then(|own| own.version);
             }
             if is_open(change) {
                 break;

@@ -2,14 +2,15 @@
 
 use std::io::{self, IsTerminal as _, Read as _};
 
-use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::answer::RemovedKeys;
+use gossiperd_api::request::Prefix;
+use gossiperd_api::{KeyEntry, PAYLOAD_MAX};
 use gossiperd_client::pages::each_key;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_client::{note, text, warn_if_stale};
+use gossiperd_client::{note, warn_if_stale};
 use gossiperd_process::output::print;
 use reqwest::{Method, StatusCode};
-use serde_json::Value;
 
 use super::applied::{self, Waiter, Written};
 use super::edits::Outdated;
@@ -111,10 +112,10 @@ async fn remove_prefix(
     // Waiting needs the id of each tombstone.
     if !reach.waits() && waiter.is_none() {
         let request = node.request(Method::DELETE, &["v1", "topics", &args.topic, "keys"])?;
-        match node.call(request.query(&[("prefix", prefix)]), "removed").await {
-            Ok(answer) => {
+        match node.call(request.query(&Prefix { prefix: prefix.into() })).await {
+            Ok(RemovedKeys { removed }) => {
                 warn_if_stale(node);
-                return print(answer["removed"].to_string());
+                return print(removed.to_string());
             }
             // Version 0.4 lacks the route.
             Err(error) if refusal(&error) == Some(StatusCode::METHOD_NOT_ALLOWED) => {}
@@ -122,8 +123,8 @@ async fn remove_prefix(
         }
     }
     let mut keys = Vec::new();
-    let collect = |entry: &Value| {
-        keys.push(text(&entry["key"]).to_owned());
+    let collect = |entry: &KeyEntry| {
+        keys.push(entry.key().to_owned());
         Ok(())
     };
     each_key(node, &args.topic, prefix, collect).await?;

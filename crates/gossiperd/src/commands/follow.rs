@@ -6,13 +6,13 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::pin::pin;
 
-use gossiperd_client::events::Event;
+use gossiperd_api::event::Event;
+use gossiperd_client::events::Block;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::stream::{Care, Item, Stream};
 use gossiperd_client::{RETRY_PAUSE, is_final, is_hopeless, note};
 use gossiperd_process::{output, signals};
 use reqwest::{RequestBuilder, StatusCode};
-use serde::Deserialize;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use self::retries::Retries;
@@ -24,13 +24,8 @@ const SHOWN_MAX: usize = 4_096;
 
 /// Makes the request for a stream, given the id of the last event.
 pub(super) type Open<'a> = &'a dyn Fn(Option<&str>) -> Result<RequestBuilder, Failure>;
-/// Prints an event, given its kind and its data, and says whether the command is done.
-pub(super) type Show<'a> = &'a mut dyn FnMut(&str, &str) -> Result<ControlFlow<()>, Failure>;
-
-#[derive(Deserialize)]
-struct Identified {
-    id: String,
-}
+/// Prints an event, given with its original JSON, and says whether the command is done.
+pub(super) type Show<'a> = &'a mut dyn FnMut(&Event, &str) -> Result<ControlFlow<()>, Failure>;
 
 pub(super) struct Follower<'a> {
     node: &'a Remote,
@@ -153,29 +148,27 @@ impl<'a> Follower<'a> {
         Ok(None)
     }
 
-    fn handle(&mut self, event: Event) -> Result<(), Failure> {
+    fn handle(&mut self, block: Block) -> Result<(), Failure> {
         // Only its own node accepts a short position.
         let keeps_last_id = self.node.has_several_nodes()
             && self.shown.len() < SHOWN_MAX
             && self.last_id.as_ref().is_some_and(|it| it.contains('.'))
-            && event.id.as_ref().is_none_or(|it| !it.contains('.'));
-        if let Some(data) = &event.data {
-            let kind = event.kind.as_deref().unwrap_or("message");
+            && block.id.as_ref().is_none_or(|it| !it.contains('.'));
+        if let Some((event, data)) = block.event()?.zip(block.data.as_ref()) {
             let mut is_repeated = false;
-            if kind == "message" && (keeps_last_id || !self.shown.is_empty()) {
-                let Identified { id } = serde_json::from_str(data)?;
-                is_repeated = self.shown.contains(&id);
+            if let Event::Message(message) = &event {
+                is_repeated = self.shown.contains(&message.id);
                 if keeps_last_id {
-                    self.shown.insert(id);
+                    self.shown.insert(message.id.clone());
                 }
+                is_repeated |= self.retries.is_repeat(message)?;
             }
-            is_repeated |= kind == "message" && self.retries.is_repeat(data)?;
             if !is_repeated {
-                self.is_done = (self.show)(kind, data)?.is_break();
+                self.is_done = (self.show)(&event, data)?.is_break();
             }
             self.lost_at = None;
         }
-        let Some(id) = event.id else { return Ok(()) };
+        let Some(id) = block.id else { return Ok(()) };
         if let Some(reader) = &mut self.reader {
             reader.mark(&id);
         }
@@ -254,10 +247,12 @@ impl<'a> Follower<'a> {
 }
 
 /// Tells a person what an event of a stream of messages means.
-pub(super) fn explain(kind: &str) {
-    match kind {
-        "truncated" => note("some messages have expired before they came here"),
-        "restarted" => note("the node doesn't know the last position, so it begins at the start"),
+pub(super) fn explain(event: &Event) {
+    match event {
+        Event::Truncated(_) => note("some messages have expired before they came here"),
+        Event::Restarted {} => {
+            note("the node doesn't know the last position, so it begins at the start")
+        }
         _ => {}
     }
 }

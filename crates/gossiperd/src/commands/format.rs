@@ -3,7 +3,9 @@
 
 use std::io::{self, IsTerminal as _};
 
-use gossiperd_client::{escape, payload};
+use gossiperd_api::Message;
+use gossiperd_client::escape;
+use serde::Serialize;
 use serde_json::Value;
 
 use crate::Failure;
@@ -26,6 +28,23 @@ impl Format {
         }
     }
 
+    /// An answer as a line of JSON.
+    pub(super) fn object(self, answer: &impl Serialize) -> Result<String, Failure> {
+        Ok(self.json(&serde_json::to_string(answer)?))
+    }
+
+    /// The same with one more field, at its place in the alphabet.
+    pub(super) fn object_with(
+        self,
+        answer: &impl Serialize,
+        name: &str,
+        value: impl Into<Value>,
+    ) -> Result<String, Failure> {
+        let mut object = serde_json::to_value(answer)?;
+        object[name] = value.into();
+        self.object(&object)
+    }
+
     /// The name of a topic, a key, or a member.
     pub(super) fn name(self, name: &str) -> String {
         match self {
@@ -35,8 +54,8 @@ impl Format {
     }
 
     /// A message's payload alone.
-    pub(super) fn payload(self, message: &Value) -> Result<Vec<u8>, Failure> {
-        let payload = payload(message)?;
+    pub(super) fn payload(self, message: &Message) -> Result<Vec<u8>, Failure> {
+        let payload = message.bytes()?;
         Ok(match self {
             Self::Pipe => payload,
             Self::Terminal => escape::field(&payload, &[]).into(),
@@ -44,16 +63,16 @@ impl Format {
     }
 
     /// A message in one line: `key=value`, `key removed`, or only its payload if it has no key.
-    pub(super) fn summary(self, message: &Value) -> Result<String, Failure> {
-        let (key, payload) = (message["key"].as_str(), payload(message)?);
+    pub(super) fn summary(self, message: &Message) -> Result<String, Failure> {
+        let (key, payload) = (message.key.as_deref(), message.bytes()?);
         let value = match self {
-            Self::Pipe if message["payload"].is_null() => payload.escape_ascii().to_string(),
+            Self::Pipe if message.payload.is_none() => payload.escape_ascii().to_string(),
             Self::Pipe => escape::chosen(&payload, char::is_control),
             Self::Terminal if key.is_none() => escape::field(&payload, &["=", " removed"]),
             Self::Terminal => escape::field(&payload, &[]),
         };
         Ok(match key.map(|key| self.name(key)) {
-            Some(key) if message["removed"] == true => format!("{key} removed"),
+            Some(key) if message.removed => format!("{key} removed"),
             Some(key) => format!("{key}={value}"),
             None => value,
         })

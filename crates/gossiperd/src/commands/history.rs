@@ -3,13 +3,13 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, UNIX_EPOCH};
 
-use gossiperd_api::rollout::stage::SetId;
+use gossiperd_api::Message;
+use gossiperd_client::pages::key_history;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_client::{escape, note, payload, text, warn_if_stale};
+use gossiperd_client::{escape, note, warn_if_stale};
 use gossiperd_process::output::print;
-use reqwest::{Method, StatusCode};
-use serde_json::Value;
+use reqwest::StatusCode;
 
 use super::applied::{self, Waiter, Written};
 use super::format::Format;
@@ -24,13 +24,11 @@ const PREVIEW_WIDTH: usize = 60;
 async fn each_change(
     node: &Remote,
     args: &KeyArgs,
-    mut visit: impl FnMut(Value) -> Result<ControlFlow<()>, Failure>,
+    mut visit: impl FnMut(Message) -> Result<ControlFlow<()>, Failure>,
 ) -> Result<(), Failure> {
-    let mut after = None;
+    let mut after = String::new();
     loop {
-        let request =
-            node.request(Method::GET, &["v1", "topics", &args.topic, "history", &args.key])?;
-        let mut page = match node.call(request.query(&[("after", &after)]), "changes").await {
+        let page = match key_history(node, &args.topic, &args.key, &after).await {
             Err(error)
                 if refusal(&error) == Some(StatusCode::NOT_FOUND) && node.status().is_none() =>
             {
@@ -41,18 +39,18 @@ async fn each_change(
             }
             page => page?,
         };
-        if after.is_none() {
+        if after.is_empty() {
             warn_if_stale(node);
         }
-        for change in page["changes"].as_array_mut().into_iter().flatten() {
-            if visit(change.take())?.is_break() {
+        for change in page.changes {
+            if visit(change)?.is_break() {
                 return Ok(());
             }
         }
-        if page["more"] != true {
+        if !page.more {
             return Ok(());
         }
-        after = Some(text(&page["next"]).to_owned());
+        after = page.next;
     }
 }
 
@@ -62,13 +60,13 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<(), Failure> {
     let (node, format, mut count) =
         (Remote::for_reads(&args.key.client.target())?, Format::of_stdout(), 0);
     // A diff waits for the next change, which is the older one.
-    let mut newer: Option<Value> = None;
-    let show = |change: Value| {
+    let mut newer: Option<Message> = None;
+    let show = |change: Message| {
         let line = if args.diff {
             let Some(shown) = newer.replace(change) else { return Ok(ControlFlow::Continue(())) };
             describe(&shown, newer.as_ref())?
         } else if args.json {
-            format.json(&change.to_string())
+            format.object(&change)?
         } else {
             describe(&change, None)?
         };
@@ -91,35 +89,35 @@ pub(crate) async fn history(args: HistoryArgs) -> Result<(), Failure> {
 }
 
 /// A heading, the beginning of the value, the conflicts, and the diff from an `older` change.
-fn describe(change: &Value, older: Option<&Value>) -> Result<String, Failure> {
-    let time = UNIX_EPOCH + Duration::from_millis(change["time_ms"].as_u64().unwrap_or_default());
+fn describe(change: &Message, older: Option<&Message>) -> Result<String, Failure> {
+    let time = UNIX_EPOCH + Duration::from_millis(change.time_ms);
     let time = humantime::format_rfc3339_seconds(time);
-    let name = |field: &str| Format::Terminal.name(text(&change[field]));
-    let author = match change["author"].as_str() {
-        Some(_) => format!("by {} ", name("author")),
+    let name = |name: &str| Format::Terminal.name(name);
+    let author = match &change.author {
+        Some(author) => format!("by {} ", name(author)),
         None => String::new(),
     };
-    let mut lines = format!("{}  {time}  {author}at {}", name("id"), name("publisher"));
-    if change["current"] == true {
+    let mut lines = format!("{}  {time}  {author}at {}", name(&change.id), name(&change.publisher));
+    if change.current {
         lines += "  (current)";
     }
-    if let Some(revision) = change["kept_for"].as_str().and_then(SetId::parse) {
-        lines += &format!("  (kept for the revision {})", revision.short());
+    if let Some(revision) = &change.kept_for {
+        lines += &format!("  (kept for the revision {})", name(revision.short()));
     }
     lines += "\n    ";
-    if change["removed"] == true {
+    if change.removed {
         lines += "(removed)";
     } else {
-        lines += &preview(&payload(change)?);
+        lines += &preview(&change.bytes()?);
     }
-    if let Some(ms) = change["lifetime_ms"].as_u64() {
+    if let Some(ms) = change.lifetime_ms {
         lines += &format!("  (TTL {})", humantime::format_duration(Duration::from_millis(ms)));
     }
-    for other in change["conflict_with"].as_array().into_iter().flatten() {
-        lines += &format!("\n    (conflict with {})", Format::Terminal.name(text(other)));
+    for other in &change.conflict_with {
+        lines += &format!("\n    (conflict with {})", name(other));
     }
-    if let Some(older) = older.filter(|_| change["removed"] != true) {
-        lines += &diff::indented(&payload(older).unwrap_or_default(), &payload(change)?);
+    if let Some(older) = older.filter(|_| !change.removed) {
+        lines += &diff::indented(&older.bytes().unwrap_or_default(), &change.bytes()?);
     }
     Ok(lines)
 }
@@ -147,16 +145,16 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
     let node = writer(&args.key.client, args.reach)?;
     let waiter = Waiter::open(&args.wait, &args.key.client, &args.key.topic).await?;
     let wanted = args.id.map(|id| id.to_string());
-    let (mut current, mut earlier): (Option<Value>, _) = (None, None);
-    let find = |change: Value| {
-        let is_value = change["removed"] != true;
-        if change["current"] == true && is_value {
+    let (mut current, mut earlier): (Option<Message>, _) = (None, None);
+    let find = |change: Message| {
+        let is_value = !change.removed;
+        if change.current && is_value {
             current = Some(change.clone());
         }
         let is_wanted = match (&wanted, &current) {
-            (Some(id), _) => change["id"] == **id,
+            (Some(id), _) => change.id == *id,
             // Renewals repeat the current value.
-            (None, Some(current)) => is_value && payload(&change)? != payload(current)?,
+            (None, Some(current)) => is_value && change.bytes()? != current.bytes()?,
             (None, None) => is_value,
         };
         if !is_wanted {
@@ -172,22 +170,22 @@ pub(crate) async fn restore(args: RestoreArgs) -> Result<(), Failure> {
         }
         None => "the key has no earlier value, or it has expired".into(),
     })?;
-    if earlier["removed"] == true {
+    if earlier.removed {
         return Err("that change has removed the key: use `gossiperd remove`".into());
     }
-    let value = payload(&earlier)?;
+    let value = earlier.bytes()?;
     let shown = preview(&value);
     let write = Write {
         value: Some(value),
-        lifetime: earlier["lifetime_ms"].as_u64().map(Duration::from_millis),
+        lifetime: earlier.lifetime(),
         condition: Some(match current {
-            Some(current) => Condition::Matches(text(&current["id"]).parse()?),
+            Some(current) => Condition::Matches(current.id.parse()?),
             None => Condition::Absent,
         }),
         ..Write::new(&args.key.topic, &args.key.key, args.reach)
     };
     let answer = write.send(&node).await?;
-    note(&format!("restored the value of {}: {shown}", text(&earlier["id"])));
+    note(&format!("restored the value of {}: {shown}", earlier.id));
     confirm(args.reach, &answer)?;
     applied::wait(waiter, vec![Written::new(&args.key.key, &answer)]).await
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use gossiperd_api::cluster::{FormerMember, Members};
+use gossiperd_api::request::Leaving;
 use gossiperd_client::remote::{Remote, refusal};
-use gossiperd_client::text;
 use gossiperd_process::output::print;
 use reqwest::Method;
 
@@ -22,14 +23,15 @@ pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
     if node.has_several_nodes() {
         return Err("give only one --url: that of the node that is to leave".into());
     }
-    let request = node.request(Method::POST, &["v1", "leave"])?.query(&[("force", args.force)]);
+    let request =
+        node.request(Method::POST, &["v1", "leave"])?.query(&Leaving { force: args.force });
     let probed = Remote::for_reads(&args.client.target())?;
     let answer = tokio::select! {
         biased;
-        answer = node.call(request, "name") => answer?,
+        answer = node.call::<FormerMember>(request) => answer?,
         Err(error) = probe(&probed) => return Err(format!("{error}. The node may still leave").into()),
     };
-    print(format!("{} has left the cluster; you can stop it now", text(&answer["name"])))
+    print(format!("{} has left the cluster; you can stop it now", answer.name))
 }
 
 /// Returns only when the node has stopped answering.
@@ -48,31 +50,29 @@ async fn probe(node: &Remote) -> Result<(), Failure> {
 pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
     let node = Remote::for_writes(&args.client.target())?;
     let request = node.request(Method::POST, &["v1", "members", &args.member, "forget"])?;
-    node.call(request, "name").await?;
+    node.call::<FormerMember>(request).await?;
     print(format!("{} is no longer a member", args.member))
 }
 
 /// `gossiperd members`.
 pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
     let (node, format) = (Remote::for_reads(&args.client.target())?, Format::of_stdout());
-    let answer = node.call(node.request(Method::GET, &["v1", "members"])?, "members").await?;
-    for member in answer["members"].as_array().into_iter().flatten() {
-        let is_me = member["name"] == answer["me"];
+    let answer: Members = node.call(node.request(Method::GET, &["v1", "members"])?).await?;
+    for member in &answer.members {
+        let is_me = member.name == answer.me;
         if args.json {
-            let mut member = member.as_object().cloned().unwrap_or_default();
-            member.insert("me".into(), is_me.into());
-            print(format.json(&serde_json::to_string(&member)?))?;
+            print(format.object_with(member, "me", is_me)?)?;
             continue;
         }
-        let state = match member["connected"].as_bool() {
+        let state = match member.connected {
             _ if is_me => "this node",
-            Some(true) => "connected",
-            _ => "unreachable",
+            true => "connected",
+            false => "unreachable",
         };
-        let since = Duration::from_secs(member["since_s"].as_u64().unwrap_or_default());
-        let name = format.name(text(&member["name"]));
+        let since = Duration::from_secs(member.since_s);
+        let name = format.name(&member.name);
         let since = humantime::format_duration(since).to_string();
-        print(match member["zone"].as_str().map(|zone| format.name(zone)) {
+        print(match member.zone.as_ref().map(|zone| format.name(zone)) {
             Some(zone) => format!("{name:<20} {state:<12} {since:<20} zone {zone}"),
             None => format!("{name:<20} {state:<12} {since}"),
         })?;

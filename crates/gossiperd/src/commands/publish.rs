@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use gossiperd_api::Reach;
+use gossiperd_api::answer::{Batch, Sent};
 use gossiperd_client::remote::{Remote, idempotency_key, refusal};
 use gossiperd_client::{RETRY_PAUSE, note};
 use reqwest::header::HeaderValue;
 use reqwest::{Method, RequestBuilder, StatusCode};
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::lines::Lines;
@@ -44,7 +44,7 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         if let Some(key) = &publisher.key {
             request = request.header("idempotency-key", key);
         }
-        return confirm(args.reach, &publisher.node.call(request, "id").await?);
+        return confirm(args.reach, &publisher.node.call::<Sent>(request).await?);
     }
     if io::stdin().is_terminal() {
         note("type one message per line; Ctrl+D ends");
@@ -63,7 +63,7 @@ pub(crate) async fn publish(args: PublishArgs) -> Result<(), Failure> {
         }
         let answer = publisher.send(&lines, done).await.map_err(stopped_at)?;
         done += lines.len();
-        confirm(args.reach, &answer)
+        confirm(args.reach, answer)
             .map_err(|error| format!("stopped after line {done}: {error}"))?;
     }
 }
@@ -79,7 +79,7 @@ impl Publisher<'_> {
     fn request(&self, route: &str) -> Result<RequestBuilder, Failure> {
         let request =
             self.node.request(Method::POST, &["v1", "topics", &self.args.topic, route])?;
-        Ok(request.query(&Reach::from(self.args.reach).query()))
+        Ok(request.query(&Reach::from(self.args.reach).query()?))
     }
 
     /// Tries an empty batch. Version 0.2 has no batches, and ignores idempotency keys. A proxy that
@@ -87,7 +87,7 @@ impl Publisher<'_> {
     async fn has_batches(&self) -> Result<bool, Failure> {
         let error = match self.node.send(self.request("batch")?.header("content-length", "0")).await
         {
-            Ok(response) => return Ok(self.node.json(response, "ids").await.is_ok()),
+            Ok(response) => return Ok(self.node.json::<Batch>(response).await.is_ok()),
             Err(error) => error,
         };
         match refusal(&error) {
@@ -99,30 +99,28 @@ impl Publisher<'_> {
     }
 
     /// Returns the node's answer once it has stored the lines.
-    async fn send(&self, lines: &[Vec<u8>], offset: usize) -> Result<Value, Failure> {
+    async fn send(&self, lines: &[Vec<u8>], offset: usize) -> Result<Batch, Failure> {
         let key = self.key.as_ref();
-        let (route, field, body) = match lines {
-            [line] if key.is_none() => ("messages", "id", Bytes::from(line.clone())),
-            // The node removes one carriage return, and a line may end with another.
-            _ => (
-                "batch",
-                "ids",
-                lines.iter().flat_map(|line| line.iter().chain(b"\r\n")).copied().collect(),
-            ),
-        };
-        let request = self.request(route)?.body(body);
-        let Some(key) = key else { return self.node.call(request, field).await };
+        if let ([line], None) = (lines, key) {
+            let request = self.request("messages")?.body(line.clone());
+            return Ok(Batch::from(&self.node.call::<Sent>(request).await?));
+        }
+        // The node removes one carriage return, and a line may end with another.
+        let body: Bytes =
+            lines.iter().flat_map(|line| line.iter().chain(b"\r\n")).copied().collect();
+        let request = self.request("batch")?.body(body);
+        let Some(key) = key else { return self.node.call(request).await };
         // Another run may divide the same input into other batches.
         self.repeat(request.header("idempotency-key", key).header("idempotency-offset", offset))
             .await
     }
 
     /// Repeats a batch with an idempotency key until it works.
-    async fn repeat(&self, request: RequestBuilder) -> Result<Value, Failure> {
+    async fn repeat(&self, request: RequestBuilder) -> Result<Batch, Failure> {
         let mut failing_since = None;
         loop {
             let attempt = request.try_clone().ok_or("the request is invalid")?;
-            let error = match self.node.call(attempt, "ids").await {
+            let error = match self.node.call(attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use gossiperd_api::request::Confirmation;
 use gossiperd_client::remote::{Remote, not_a_node};
 use gossiperd_client::{is_final, note};
 use gossiperd_process::output;
 use reqwest::{Method, RequestBuilder, StatusCode};
-use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::Failure;
@@ -118,7 +118,8 @@ impl<'a> Reader<'a> {
         self.advance();
         let Some(mark) = &self.arrived else { return Ok(()) };
         output::sync()?;
-        let request = self.request()?.body(json!({ "position": mark.position }).to_string());
+        let body = Confirmation { position: mark.position.clone() };
+        let request = self.request()?.body(serde_json::to_vec(&body)?);
         let response = self.node.send(request).await?;
         if response.status() != StatusCode::NO_CONTENT {
             return Err(not_a_node(response.url()));

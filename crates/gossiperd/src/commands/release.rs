@@ -119,8 +119,9 @@ async fn read_topic(args: &OverrideArgs) -> Result<(Changes, Vec<Written>), Fail
     let take = |update| {
         match update {
             Update::Set(entry) | Update::Renewed(entry) if entry.key != OVERRIDE_KEY => {
-                changes.insert(entry.key.clone(), change(&entry.json, Some(entry.value.clone())));
-                awaited.insert(entry.key.clone(), Written::new(&entry.key, &entry.json));
+                changes
+                    .insert(entry.key.clone(), change(&entry.message, Some(entry.value.clone())));
+                awaited.insert(entry.key.clone(), Written::present(&entry.message));
             }
             Update::Removed(removal) if removal.key != OVERRIDE_KEY => {
                 awaited.remove(&removal.key);

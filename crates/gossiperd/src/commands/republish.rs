@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use gossiperd_client::pages::list;
+use gossiperd_api::answer::Topic;
+use gossiperd_api::cluster::Members;
+use gossiperd_client::note;
+use gossiperd_client::pages::each_topic;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::view::{Entry, Options, Progress, Update, View};
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_client::{note, text};
 use gossiperd_process::output::print;
 use reqwest::Method;
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::format::Format;
@@ -73,16 +74,16 @@ pub(crate) async fn republish(args: RepublishArgs) -> Result<(), Failure> {
 
 async fn topics_with_keys(args: &RepublishArgs) -> Result<Vec<String>, Failure> {
     let (node, mut names) = (Remote::for_reads(&args.client.target())?, Vec::new());
-    let collect = |topic: &Value| {
-        let name = text(&topic["name"]);
+    let collect = |topic: &Topic| {
+        let name = &topic.name;
         // Tombstones are pinned, too.
-        let has_keys = topic["keys"] != 0 || topic["pinned_bytes"] != 0;
+        let has_keys = topic.keys != 0 || topic.pinned_bytes != Some(0);
         if has_keys && !AGENTS_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
             names.push(name.to_owned());
         }
         Ok(())
     };
-    list(&node, &["v1", "topics"], "topics", None, collect).await?;
+    each_topic(&node, collect).await?;
     match node.status().filter(|status| !status.is_caught_up()) {
         Some(status) => Err(not_caught_up(&format!("{} is {status}", node.origin()))),
         None => Ok(names),
@@ -91,7 +92,7 @@ async fn topics_with_keys(args: &RepublishArgs) -> Result<Vec<String>, Failure> 
 
 /// A member that is down may have acknowledged newer values, which the new changes would replace.
 async fn require_all_members(node: &Remote) -> Result<(), Failure> {
-    node.call(node.request(Method::GET, &["v1", "members"])?, "members").await?;
+    node.call::<Members>(node.request(Method::GET, &["v1", "members"])?).await?;
     let Some(status) = node.status().filter(|it| it.members_up < it.members) else { return Ok(()) };
     let advice = "start the others, or remove them with `gossiperd forget`";
     Err(format!("{} is {status}, and the rest may have newer values: {advice}", node.origin())

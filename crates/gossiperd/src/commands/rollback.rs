@@ -4,19 +4,18 @@ use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::fmt;
 use std::io::{self, IsTerminal as _};
-use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use gossiper_net::{ExportEntry, ImportStep};
+use gossiperd_api::Message;
 use gossiperd_api::rollout::change::hash;
 use gossiperd_api::rollout::command;
 use gossiperd_api::rollout::stage::{OVERRIDE_KEY, SetId};
+use gossiperd_client::note;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::revisions::{each_file, fetch_overview, fetch_revisions};
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_client::{note, text};
 use gossiperd_process::output::print;
-use serde_json::Value;
 
 use super::applied::{self, Waiter, Written};
 use super::rollout::connection_flags;
@@ -50,8 +49,8 @@ async fn read(
     revision: &SetId,
 ) -> Result<(Files, HashMap<String, Condition>), Failure> {
     let mut conditions = HashMap::new();
-    let visit = |key: &str, it: &Value| {
-        conditions.extend(text(&it["id"]).parse().map(|id| (key.into(), Condition::Matches(id))))
+    let visit = |key: &str, it: &Message| {
+        conditions.extend(it.id.parse().map(|id| (key.into(), Condition::Matches(id))))
     };
     let (export, _) = fetch(node, topic, "", visit).await?;
     let mut files =
@@ -73,8 +72,8 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
          undone. `gossiperd rollout` shows the stages, and `gossiperd restore` brings back single files",
     )?;
     let mut wanted = Files::new();
-    let collect = |key: &str, bytes: Vec<u8>, json: &Value| {
-        let lifetime = json["lifetime_ms"].as_u64().map(Duration::from_millis);
+    let collect = |key: &str, bytes: Vec<u8>, message: &Message| {
+        let lifetime = message.lifetime();
         wanted.insert(key.into(), ExportEntry::new(key, bytes, lifetime));
     };
     each_file(&node, topic, &target, collect).await?;

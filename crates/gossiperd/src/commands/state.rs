@@ -4,12 +4,14 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use gossiperd_client::pages::{each_key, list};
-use gossiperd_client::remote::{Remote, not_a_node, refusal};
-use gossiperd_client::{escape, note, text, warn_if_stale};
+use gossiperd_api::answer::{Pinned, RemovedTopic, Topic};
+use gossiperd_api::{Code, KeyEntry};
+use gossiperd_client::pages::{each_key, each_topic};
+use gossiperd_client::remote::{Remote, code, not_a_node};
+use gossiperd_client::{escape, note, warn_if_stale};
 use gossiperd_process::output;
 use gossiperd_process::output::print;
-use reqwest::{Method, StatusCode};
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use super::format::Format;
@@ -28,14 +30,14 @@ pub(crate) async fn get(GetArgs { key: args, json }: GetArgs) -> Result<(), Fail
     }
     let response = response?;
     let id = response.headers().get("gossiper-id").ok_or_else(|| not_a_node(response.url()))?;
-    let mut object = json!({ "id": id.to_str()?, "key": args.key });
+    let object = json!({ "id": id.to_str()?, "key": args.key });
     let value = node.body(response).await?;
     if json {
-        match str::from_utf8(&value) {
-            Ok(text) => object["payload"] = text.into(),
-            Err(_) => object["payload_base64"] = BASE64_STANDARD.encode(&value).into(),
-        }
-        return print(Format::of_stdout().json(&object.to_string()));
+        let (name, payload) = match str::from_utf8(&value) {
+            Ok(text) => ("payload", text.into()),
+            Err(_) => ("payload_base64", BASE64_STANDARD.encode(&value)),
+        };
+        return print(Format::of_stdout().object_with(&object, name, payload)?);
     }
     if Format::of_stdout() == Format::Pipe {
         return output::write(&value);
@@ -50,8 +52,7 @@ pub(crate) async fn get(GetArgs { key: args, json }: GetArgs) -> Result<(), Fail
 
 /// Whether a node has said that the key has no value. A wrong URL gets 404, too.
 pub(crate) fn is_no_value(error: &Failure) -> bool {
-    refusal(error) == Some(StatusCode::NOT_FOUND)
-        && error.to_string().starts_with("the key has no value")
+    code(error) == Some(Code::NoValue)
 }
 
 /// `gossiperd remove-topic`.
@@ -59,7 +60,7 @@ pub(crate) async fn remove_topic(args: TopicArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let node = Remote::for_writes(&args.client.target())?;
     let request = node.request(Method::DELETE, &["v1", "topics", &args.topic])?;
-    if node.call(request, "removed").await?["removed"] == false {
+    if !node.call::<RemovedTopic>(request).await?.removed {
         note(&format!("nothing to remove: the node has no topic named {:?}", args.topic));
     }
     warn_if_isolated(&node);
@@ -70,17 +71,14 @@ pub(crate) async fn remove_topic(args: TopicArgs) -> Result<(), Failure> {
 pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
     warn_if_pattern(&args.topic);
     let (format, mut damaged) = (Format::of_stdout(), 0);
-    let show = |entry: &Value| {
-        if entry["damaged"] == true {
+    let show = |entry: &KeyEntry| match entry {
+        KeyEntry::Value(value) if args.list.json => print(format.object(value)?),
+        KeyEntry::Value(value) => print(format.summary(value)?),
+        KeyEntry::Damaged(it) => {
             damaged += 1;
-            note(&format!("can't read the key {}: {}", entry["key"], text(&entry["error"])));
-            return Ok(());
+            note(&format!("can't read the key {}: {}", Value::from(&*it.key), it.error));
+            Ok(())
         }
-        print(if args.list.json {
-            format.json(&entry.to_string())
-        } else {
-            format.summary(entry)?
-        })
     };
     each_key(&Remote::for_reads(&args.list.client.target())?, &args.topic, &args.prefix, show)
         .await?;
@@ -93,17 +91,13 @@ pub(crate) async fn keys(args: KeysArgs) -> Result<(), Failure> {
 /// `gossiperd topics`.
 pub(crate) async fn topics(args: ListArgs) -> Result<(), Failure> {
     let format = Format::of_stdout();
-    let show = |topic: &Value| {
-        print(if args.json { format.json(&topic.to_string()) } else { topic_line(format, topic) })
+    let show = |topic: &Topic| {
+        print(if args.json { format.object(topic)? } else { topic_line(format, topic) })
     };
-    let page =
-        list(&Remote::for_reads(&args.client.target())?, &["v1", "topics"], "topics", None, show)
-            .await?;
+    let pinned = each_topic(&Remote::for_reads(&args.client.target())?, show).await?;
     // Older nodes don't say, and neither do others to a token for some topics.
-    let pinned = &page["pinned"];
-    if pinned.is_object() && format == Format::Terminal && !args.json {
-        let [values, tombstones, topics, readers] =
-            ["values", "tombstones", "removed_topics", "readers"].map(|kind| &pinned[kind]);
+    if let Some(pinned) = pinned.filter(|_| format == Format::Terminal && !args.json) {
+        let Pinned { values, tombstones, removed_topics: topics, readers } = pinned;
         print(format!(
             "\nPinned bytes, which retention can't free: {values} in values, {tombstones} in \
              tombstones, {topics} in removed topics, {readers} in readers"
@@ -112,12 +106,11 @@ pub(crate) async fn topics(args: ListArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-fn topic_line(format: Format, topic: &Value) -> String {
-    let [messages, keys, bytes, newest] = ["messages", "keys", "bytes", "newest_ms"]
-        .map(|field| topic[field].as_u64().unwrap_or_default());
+fn topic_line(format: Format, topic: &Topic) -> String {
+    let Topic { messages, keys, bytes, newest_ms: newest, .. } = *topic;
     let newest = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_millis(newest));
-    let name = format.name(text(&topic["name"]));
-    let pinned = match topic["pinned_bytes"].as_u64() {
+    let name = format.name(&topic.name);
+    let pinned = match topic.pinned_bytes {
         Some(pinned) if format == Format::Terminal => format!(" {pinned:>10} pinned"),
         _ => String::new(),
     };

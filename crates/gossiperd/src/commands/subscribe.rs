@@ -3,6 +3,8 @@
 use std::ops::ControlFlow;
 
 use gossiper_net::literal;
+use gossiperd_api::event::Event;
+use gossiperd_api::request::Beginning;
 use gossiperd_client::remote::Remote;
 use gossiperd_process::output::print;
 use reqwest::{Method, RequestBuilder};
@@ -23,14 +25,14 @@ pub(crate) async fn subscribe(args: SubscribeArgs) -> Result<(), Failure> {
     };
     let open = |last: Option<&str>| subscription(&node, &args, last);
     let (format, mut count) = (Format::of_stdout(), 0);
-    let mut show = |kind: &str, data: &str| {
-        match kind {
-            "message" if args.json => print(format.json(data))?,
-            "message" => print(format.payload(&serde_json::from_str(data)?)?)?,
-            "live" if args.history => return Ok(ControlFlow::Break(())),
-            _ => explain(kind),
+    let mut show = |event: &Event, data: &str| {
+        match event {
+            Event::Message(_) if args.json => print(format.json(data))?,
+            Event::Message(message) => print(format.payload(message)?)?,
+            Event::Live {} if args.history => return Ok(ControlFlow::Break(())),
+            _ => explain(event),
         }
-        count += u64::from(kind == "message");
+        count += u64::from(matches!(event, Event::Message(_)));
         Ok(if args.count == Some(count) {
             ControlFlow::Break(())
         } else {
@@ -57,13 +59,14 @@ fn subscription(
     Ok(if let Some(reader) = &args.reader {
         // This only matters if the reader is new.
         let from = if args.from_now { "now" } else { "start" };
-        of_topic()?.query(&[("reader", reader.as_str()), ("from", from)])
+        of_topic()?.query(&Beginning { reader: Some(reader.clone()), ..Beginning::at(from) })
     } else if args.history {
         // Without a reader, only this route says where the history ends.
-        let query = [("topic", &*literal(&args.topic)), ("from", last.unwrap_or("start"))];
-        node.request(Method::GET, &["v1", "events"])?.query(&query)
+        node.request(Method::GET, &["v1", "events"])?
+            .query(&[("topic", literal(&args.topic))])
+            .query(&Beginning::at(last.unwrap_or("start")))
     } else {
         let first = if args.from_start { "start" } else { "now" };
-        of_topic()?.query(&[("from", last.unwrap_or(first))])
+        of_topic()?.query(&Beginning::at(last.unwrap_or(first)))
     })
 }

@@ -4,18 +4,16 @@ use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::io::{self, IsTerminal as _, Read};
 use std::path::Path;
-use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Export, ExportEntry, ImportOptions, ImportPlan, ImportStep};
-use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::{KeyEntry, Message, PAYLOAD_MAX};
+use gossiperd_client::note;
 use gossiperd_client::pages::each_key;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::write::{Condition, Write};
-use gossiperd_client::{note, payload, text};
 use gossiperd_process::output::print;
 use reqwest::Method;
-use serde_json::Value;
 
 use super::applied::{self, Rejections, Waiter, Written};
 use super::edits::Base;
@@ -30,22 +28,21 @@ pub(super) const FILE_MAX: u64 = 1 << 30;
 /// Writes that are in flight together share a sync of the node's disk.
 pub(super) const WRITES_AT_ONCE: usize = 16;
 
-/// Returns the values, and the keys whose values are damaged. `visit` gets each value's JSON.
+/// Returns the values, and the keys whose values are damaged. `visit` gets each value's message.
 pub(super) async fn fetch(
     node: &Remote,
     topic: &str,
     prefix: &str,
-    mut visit: impl FnMut(&str, &Value),
+    mut visit: impl FnMut(&str, &Message),
 ) -> Result<(Export, Vec<String>), Failure> {
     let (mut entries, mut damaged) = (Vec::new(), Vec::new());
-    let collect = |entry: &Value| {
-        let key = text(&entry["key"]);
-        if entry["damaged"] == true {
-            damaged.push(key.to_owned());
-        } else {
-            let lifetime = entry["lifetime_ms"].as_u64().map(Duration::from_millis);
-            visit(key, entry);
-            entries.push(ExportEntry::new(key, payload(entry)?, lifetime));
+    let collect = |entry: &KeyEntry| {
+        match entry {
+            KeyEntry::Damaged(it) => damaged.push(it.key.clone()),
+            KeyEntry::Value(it) => {
+                visit(it.key(), it);
+                entries.push(ExportEntry::new(it.key(), it.bytes()?, it.lifetime()));
+            }
         }
         Ok(())
     };
@@ -96,9 +93,9 @@ pub(super) async fn import_keys(
     let waiter = Waiter::open(&args.wait, &args.client, &args.topic).await?;
     // Unchanged keys count, too: otherwise, a second import of a rejected file would succeed.
     let (mut awaited, mut ids) = (HashMap::new(), HashMap::new());
-    let visit = |key: &str, entry: &Value| {
-        ids.extend(text(&entry["id"]).parse().map(|id| (key.to_owned(), Condition::Matches(id))));
-        awaited.insert(key.to_owned(), Written::new(key, entry));
+    let visit = |key: &str, entry: &Message| {
+        ids.extend(entry.id.parse().map(|id| (key.to_owned(), Condition::Matches(id))));
+        awaited.insert(key.to_owned(), Written::present(entry));
     };
     let (present, damaged) = fetch(&node, &args.topic, &args.prefix, visit).await?;
     let listed =

@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use gossiper_net::MessageId;
+use gossiperd_api::event::{Event, Truncated};
+use gossiperd_api::request::Beginning;
 use gossiperd_api::some_of;
+use gossiperd_client::note;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::view::{Entry, Options, Update, View};
-use gossiperd_client::{note, text};
 use gossiperd_process::output;
 use gossiperd_process::output::print;
 use reqwest::Method;
@@ -57,18 +59,20 @@ async fn values(args: &WatchArgs) -> Result<(), Failure> {
                 }
                 printer.value(&entry)?;
             }
-            Update::Removed(removal) => printer.event("removed", removal.json)?,
+            Update::Removed(removal) => printer.event(&Event::Removed(removal.event))?,
             Update::Damaged { topic, key } => {
-                let (topic, key) = (Value::from(topic), Value::from(key));
                 note(&format!(
-                    "the key {key} of {topic} is damaged; waiting for a copy or a new value"
+                    "the key {} of {} is damaged; waiting for a copy or a new value",
+                    Value::from(&*key),
+                    Value::from(&*topic)
                 ));
-                printer.event("truncated", json!({ "topic": topic, "key": key }))?;
+                let damage = Truncated { topic: Some(topic), key: Some(key), together: false };
+                printer.event(&Event::Truncated(damage))?;
             }
             Update::Restarted => {
                 repeated = Some(HashSet::new());
                 printer.note("all current values follow again");
-                printer.event("restarted", json!({}))?;
+                printer.event(&Event::Restarted {})?;
             }
             Update::Live if args.changes && is_complete => {}
             Update::Live => {
@@ -78,7 +82,7 @@ async fn values(args: &WatchArgs) -> Result<(), Failure> {
                     rest.try_for_each(|entry| printer.value(entry))?;
                 }
                 printer.note("waiting for changes of keys; --from now shows other messages, too");
-                printer.event("live", json!({}))?;
+                printer.event(&Event::Live {})?;
                 if !view.is_current() {
                     printer.currency(false)?;
                 }
@@ -104,21 +108,21 @@ fn warn_of_lost_keys(view: &View) {
 /// Prints all messages.
 async fn messages(args: &WatchArgs) -> Result<(), Failure> {
     let node = Remote::for_reads(&args.client.target())?;
-    let mut query = Vec::from_iter(args.patterns.iter().map(|pattern| ("topic", pattern)));
-    query.push(("from", &args.from));
+    let topics = Vec::from_iter(args.patterns.iter().map(|pattern| ("topic", pattern)));
+    let query = Beginning::at(&args.from);
     let open = |last: Option<&str>| {
-        let request = node.request(Method::GET, &["v1", "events"])?.query(&query);
+        let request = node.request(Method::GET, &["v1", "events"])?.query(&topics).query(&query);
         Ok(match last {
             Some(last) => request.header("last-event-id", last),
             None => request,
         })
     };
     let printer = Printer::new(args);
-    let mut show = |kind: &str, data: &str| {
+    let mut show = |event: &Event, _: &str| {
         if !args.json {
-            explain(kind);
+            explain(event);
         }
-        printer.event(kind, Value::Object(serde_json::from_str(data)?))?;
+        printer.event(event)?;
         Ok(ControlFlow::Continue(()))
     };
     let mut follower = Follower::new(&node, &open, &mut show);
@@ -137,19 +141,21 @@ impl<'a> Printer<'a> {
     }
 
     fn value(&self, entry: &Entry) -> Result<(), Failure> {
-        self.event("message", entry.json.clone())
+        self.event(&Event::Message(entry.message.clone()))
     }
 
-    fn event(&self, kind: &str, mut data: Value) -> Result<(), Failure> {
+    fn event(&self, event: &Event) -> Result<(), Failure> {
         if self.args.json {
-            data["event"] = kind.into();
-            return print(self.format.json(&data.to_string()));
+            return print(self.format.object_with(event, "event", event.name())?);
         }
-        let name = |field| self.format.name(text(&data[field]));
-        match kind {
-            "message" => print(format!("{} {}", name("topic"), self.format.summary(&data)?)),
-            "removed" => print(format!("{} {} removed", name("topic"), name("key"))),
-            "live" | "current" | "stale" if self.args.status => print(kind),
+        let name = |name| self.format.name(name);
+        match event {
+            Event::Message(it) => {
+                let topic = it.topic.as_deref().unwrap_or_default();
+                print(format!("{} {}", name(topic), self.format.summary(it)?))
+            }
+            Event::Removed(it) => print(format!("{} {} removed", name(&it.topic), name(&it.key))),
+            Event::Live {} if self.args.status => print(event.name()),
             _ => Ok(()),
         }
     }
@@ -158,7 +164,8 @@ impl<'a> Printer<'a> {
         if !self.args.status {
             return Ok(());
         }
-        self.event(if is_current { "current" } else { "stale" }, json!({}))
+        let word = if is_current { "current" } else { "stale" };
+        if self.args.json { print(json!({ "event": word }).to_string()) } else { print(word) }
     }
 
     /// JSON has events for these.

@@ -25,13 +25,16 @@ impl Description {
             assert_eq!(fitting.len(), 1, "{value}");
             return self.check(fitting[0], value);
         }
+        if let Some(words) = schema["enum"].as_array().or(schema["examples"].as_array()) {
+            assert!(words.contains(value), "{value} isn't in {schema}");
+        }
         match (schema["type"].as_str(), value) {
             (Some("object"), Value::Object(fields)) => {
-                let Some(required) = schema["required"].as_array() else { return };
-                assert!(
-                    required.iter().all(|it| fields.contains_key(it.as_str().unwrap())),
-                    "{value}"
-                );
+                if schema["properties"].is_null() {
+                    return;
+                }
+                let mut required = schema["required"].as_array().into_iter().flatten();
+                assert!(required.all(|it| fields.contains_key(it.as_str().unwrap())), "{value}");
                 fields.iter().for_each(|(name, it)| self.check(&schema["properties"][name], it));
             }
             (Some("array"), Value::Array(items)) => {
@@ -116,7 +119,9 @@ fn the_description_matches_the_routes_and_their_answers() {
             if matches!(name, "leave" | "forget") {
                 continue;
             }
-            let sent = api.expect(200, &format!("PUT /v1/topics/{name}/keys/k?lifetime=1h"), "v");
+            let put = format!("PUT /v1/topics/{name}/keys/k?lifetime=1h");
+            let (_, sent) = api.send(&put, "Idempotency-Key: once\r\n", b"v").unwrap();
+            let sent: Value = serde_json::from_reader(sent).unwrap();
             let page = api.get(&format!("/v1/topics/{name}/messages?reader={name}"));
             let revision = api.get(&format!("/v1/topics/{name}/rollout"))["revision"].take();
             let claim = json!({ "stage": "s", "good": [revision, 1] }).to_string();
@@ -205,4 +210,27 @@ fn the_description_matches_the_parameters_and_events_of_a_watch() {
         let seen = seen.replace("held, removed gone", "held");
         assert_eq!(seen, "restarted, removed gone, message held, resumed, live, message last");
     }
+}
+
+#[test]
+fn errors_have_their_described_codes() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (api, description) = (&node.api, Description(node.api.get("/v1/openapi.json")));
+    for (request, headers, body, status, code) in [
+        ("GET /v1/topics/t/keys/k", "", "", 404, "no_value"),
+        ("GET /api/v1/topics/t/keys/k", "", "", 404, "unknown_route"),
+        ("POST /v1/readers/r", "", r#"{"position":"1-1"}"#, 404, "unknown_reader"),
+        ("GET /v1/topics/t/revisions/0123456789abcdef01234567", "", "", 404, "unknown_revision"),
+        ("GET /v1/topics/t/messages?after=1-99", "", "", 400, "unknown_position"),
+        ("PUT /v1/topics/t/keys/k", "If-Match: *\r\n", "v", 412, "condition_failed"),
+        ("PUT /v1/topics/t/keys/k", "Content-Encoding: br\r\n", "v", 415, "unsupported_encoding"),
+    ] {
+        let (found, answer) = api.send(request, headers, body.as_bytes()).unwrap();
+        let answer: Value = serde_json::from_reader(answer).unwrap();
+        description.check(&description.0["components"]["schemas"]["Error"], &answer);
+        assert_eq!((found, answer["code"].as_str()), (status, Some(code)), "{request}: {answer}");
+    }
+    // Released clients match this sentence.
+    assert_eq!(api.expect(404, "GET /v1/topics/t/keys/k", "")["error"], "the key has no value");
 }

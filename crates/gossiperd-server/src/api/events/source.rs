@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use futures_util::StreamExt as _;
 use gossiper_member::log::MergeKey;
 use gossiper_net::{Follower, Update};
-use serde_json::{Value, json};
+use gossiperd_api::event::{Event, Resumed, Truncated};
 
 use crate::api::json::{message_json, removal_json};
 use crate::api::outage::Outage;
@@ -222,8 +222,11 @@ impl Source {
     fn position(&self, chunk: &mut String, id: &str) {
         let kind = (self.form.audience == Audience::Library).then_some("position");
         // Some libraries ignore an id without data. Clients of a plain stream take any data for a message.
-        let data = (kind.is_some() && !self.form.is_plain).then(|| json!({}));
-        sse::write(chunk, Some(id), kind, data.as_ref());
+        if kind.is_some() && !self.form.is_plain {
+            sse::write(chunk, Some(id), &Event::Position {});
+        } else {
+            sse::write_id(chunk, id, kind);
+        }
     }
 
     /// Writes an update and those that are ready after it. The last id is always a bookmark.
@@ -239,12 +242,12 @@ impl Source {
             if update == Update::Live && self.outage.lasting_failure().is_some() {
                 // Clients take an event with an id for a recovery, and would stop backing off.
                 self.position(chunk, &id);
-                sse::write(chunk, None, Some("live"), Some(&json!({})));
-            } else if let Some((kind, mut data)) = self.event(update) {
-                if self.follower.is_together() {
-                    data["together"] = true.into();
+                sse::write(chunk, None, &Event::Live {});
+            } else if let Some(mut event) = self.event(update) {
+                if let Some((_, together)) = event.change_mut() {
+                    *together = self.follower.is_together();
                 }
-                sse::write(chunk, Some(&id), kind, Some(&data));
+                sse::write(chunk, Some(&id), &event);
             }
             if count == BURST_EVENTS || chunk.len() >= end {
                 break;
@@ -258,28 +261,27 @@ impl Source {
         }
     }
 
-    fn event(&self, update: Update) -> Option<(Option<&'static str>, Value)> {
+    fn event(&self, update: Update) -> Option<Event> {
         Some(match update {
             Update::Message(message) => {
                 let mut data = message_json(&message);
                 if !self.form.is_plain {
-                    data["topic"] = (*message.topic).into();
+                    data.topic = Some((*message.topic).into());
                 }
-                (None, data)
+                Event::Message(Box::new(data))
             }
             Update::Removed { topic, key } => {
-                (Some("removed"), removal_json(&topic, &key, self.follower.ending()))
+                Event::Removed(removal_json(&topic, &key, self.follower.ending()))
             }
             // Every client knows this kind of event.
             Update::Damaged { topic, key } => {
-                (Some("truncated"), json!({ "topic": *topic, "key": *key }))
+                let (topic, key) = (Some((*topic).into()), Some((*key).into()));
+                Event::Truncated(Truncated { topic, key, together: false })
             }
-            Update::Truncated => (Some("truncated"), json!({})),
-            Update::Restarted => (Some("restarted"), json!({})),
-            Update::Resumed(digest) => {
-                (Some("resumed"), json!({ "digest": format!("{digest:016x}") }))
-            }
-            Update::Live => (Some("live"), json!({})),
+            Update::Truncated => Event::Truncated(Truncated::default()),
+            Update::Restarted => Event::Restarted {},
+            Update::Resumed(digest) => Event::Resumed(Resumed { digest: format!("{digest:016x}") }),
+            Update::Live => Event::Live {},
             _ => return None,
         })
     }

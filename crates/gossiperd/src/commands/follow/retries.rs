@@ -2,21 +2,12 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use serde::Deserialize;
+use gossiperd_api::Message;
 
 /// How many idempotency keys it remembers, as the client libraries do.
 const REMEMBERED_MAX: usize = 10_000;
 /// After this time, nodes may accept an idempotency key for a new message.
 const KEY_LASTS_MS: u64 = 3_600_000;
-
-#[derive(Deserialize)]
-struct Message {
-    time_ms: u64,
-    topic: Option<String>,
-    request: Option<String>,
-    payload: Option<String>,
-    payload_base64: Option<String>,
-}
 
 /// A node delivers only one copy, so a message can only repeat one from an earlier connection.
 #[derive(Default)]
@@ -32,17 +23,14 @@ impl Retries {
         self.connection += 1;
     }
 
-    /// Takes the JSON of a message.
-    pub(super) fn is_repeat(&mut self, data: &str) -> serde_json::Result<bool> {
-        // Within a string, the quotes would be escaped.
-        if !data.contains(r#""request":"#) {
+    pub(super) fn is_repeat(&mut self, message: &Message) -> serde_json::Result<bool> {
+        let Message { time_ms, topic, request, payload, payload_base64, .. } = message;
+        if request.is_none() {
             return Ok(false);
         }
-        let Message { time_ms, topic, request, payload, payload_base64 } =
-            serde_json::from_str(data)?;
         let hash = blake3::hash(&serde_json::to_vec(&[topic, request, payload, payload_base64])?);
-        if let Some((connection, first_ms)) = self.seen.insert(hash, (self.connection, time_ms)) {
-            return Ok(connection < self.connection && first_ms.abs_diff(time_ms) < KEY_LASTS_MS);
+        if let Some((connection, first_ms)) = self.seen.insert(hash, (self.connection, *time_ms)) {
+            return Ok(connection < self.connection && first_ms.abs_diff(*time_ms) < KEY_LASTS_MS);
         }
         self.oldest_first.push_back(hash);
         if self.oldest_first.len() > REMEMBERED_MAX
