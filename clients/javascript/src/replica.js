@@ -49,6 +49,7 @@ const RECHECK_STEP = 1000;
  * - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key that
  *   is older than the time when the replica was last current. A trusted node has caught up. One
  *   that can't say so, or that knows fewer members than the replica, must outlast `PROBATION`.
+ *   Members that the node knows to have left count as known.
  * - If a trusted node keeps an older value, the replica's change is *lost*. The replica keeps the
  *   change, but isn't current.
  * - So is a value that a trusted node lacks without a newer tombstone, while the node has an older
@@ -94,6 +95,8 @@ export class Replica {
   /** @type {any[]} */
   #updates = [];
   #status = WORST;
+  /** The headers of a stream don't say, but its first event does. @type {number | undefined} */
+  #formerMembers;
   #began = performance.now();
   #liveUntil = this.#began;
   #laggingSince = Infinity;
@@ -190,6 +193,7 @@ export class Replica {
       case "lost":
       case "connected":
         this.#status = data ?? WORST;
+        this.#formerMembers = undefined;
         this.#nodeCluster = [];
         this.#laggingSince = Infinity;
         this.#isOnProbation = false;
@@ -200,6 +204,7 @@ export class Replica {
         break;
       case "status":
         this.#status = statusOfEvent(data);
+        this.#formerMembers = data.former_members ?? 0;
         this.#nodeCluster = data.cluster ?? [];
         if (this.#witnesses.size > 0 && this.#nodeCluster.length === 0) this.#recheckAt = now;
         break;
@@ -268,7 +273,9 @@ export class Replica {
     this.#laggingSince = isLagging ? Math.min(this.#laggingSince, now) : Infinity;
     const isUsable = !isLagging || now >= this.#laggingSince + CATCH_UP_WAIT;
     let isTrusted = state === "caught_up" || state === "unknown";
-    this.#isOnProbation ||= isTrusted && (state === "unknown" || members < this.#members);
+    const hasForgotten = members + (this.#formerMembers ?? 0) < this.#members;
+    if (hasForgotten && state === "caught_up") isTrusted = this.#formerMembers !== undefined;
+    this.#isOnProbation ||= isTrusted && (state === "unknown" || hasForgotten);
     if (this.#isOnProbation) isTrusted &&= now >= this.#began + PROBATION;
     if (isTrusted && members > 0) this.#members = members;
     mustMerge ||= (isUsable && !this.#isUsable) || (isTrusted && !this.#isTrusted);

@@ -73,7 +73,8 @@ async function play(steps) {
       const counts = words.find((it) => it.includes("/")) ?? "3/3";
       const [members_up, members] = counts.split("/").map(Number);
       const cluster = /of=(.*)/.exec(step)?.[1].split(",");
-      const data = { status: words[0], members_up, members, cluster };
+      const former_members = Number(/former=(\d+)/.exec(step)?.[1] ?? 0);
+      const data = { status: words[0], members_up, members, former_members, cluster };
       isOld = words[0] === "unknown";
       if (kind === "connect") handle("connected", isOld ? UNKNOWN : statusOfEvent(data));
       if (!isOld) handle("status", data);

@@ -70,6 +70,8 @@ def play(steps, folder):
                 up, members = map(int, [*(it for it in words if "/" in it), "3/3"][0].split("/"))
                 is_old = words[0] == "unknown"
                 data = {"status": words[0], "members_up": up, "members": members}
+                if "former=" in step:
+                    data["former_members"] = int(step.split("former=")[1].split()[0])
                 if words[-1].startswith("of="):
                     data["cluster"] = words[-1].removeprefix("of=").split(",")
                 if kind == "connect":

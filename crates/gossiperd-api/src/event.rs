@@ -110,6 +110,9 @@ pub struct Status {
     /// The ids of the cluster. They are missing up to version 0.4.1, and until the cluster has had a message.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cluster: Vec<String>,
+    /// How many members the node knows to have left. Version 0.6.0 doesn't say.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_members: u64,
     pub members: u64,
     /// This count includes the node itself.
     pub members_up: u64,

@@ -14,7 +14,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::RETRY_PAUSE;
 use super::events::{Block, Parser};
-use super::view::ClusterIds;
 use crate::Failure;
 use crate::remote::{Remote, Status, has_features, not_a_node};
 
@@ -26,7 +25,7 @@ const VIGILANT_SILENCE: Duration = Duration::from_secs(3);
 
 pub enum Item {
     Event(Block),
-    Status(Status, ClusterIds),
+    Status(event::Status),
     /// The node has sent bytes that complete no event.
     Heartbeat,
     /// The connection is over, for this reason.
@@ -149,6 +148,6 @@ impl<'a> Stream<'a> {
         } else {
             pending().boxed()
         };
-        Ok(Item::Status(status, ClusterIds::from_iter(data.cluster)))
+        Ok(Item::Status(data))
     }
 }

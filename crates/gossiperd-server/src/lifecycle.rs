@@ -30,6 +30,8 @@ pub(crate) struct Lifecycle {
     /// The node has tried to catch up. It only tries once, so a partition never makes it unready.
     pub(crate) tried: SetOnce<()>,
     pub(crate) left: SetOnce<()>,
+    /// Each request to leave holds a clone.
+    leaves: Arc<()>,
     /// For each kind of file that SIGHUP reloads, whether the node could load it the last time.
     pub(crate) reloads: Mutex<BTreeMap<&'static str, bool>>,
 }
@@ -37,7 +39,8 @@ pub(crate) struct Lifecycle {
 impl Lifecycle {
     pub(crate) fn start(gossiper: Gossiper, data: Option<PathBuf>, joins: bool) -> Arc<Self> {
         let (tried, left) = (SetOnce::new(), SetOnce::new());
-        let lifecycle = Arc::new(Self { data, tried, left, reloads: Mutex::default() });
+        let lifecycle =
+            Arc::new(Self { data, tried, left, leaves: Arc::default(), reloads: Mutex::default() });
         tokio::spawn(lifecycle.clone().become_ready(gossiper, joins));
         lifecycle
     }
@@ -72,6 +75,15 @@ impl Lifecycle {
         }
         tracing::info!("ready, and {state}");
         service::notify("READY=1");
+    }
+
+    /// The node isn't ready until the result is dropped, so that load balancers send writers elsewhere.
+    pub(crate) fn begin_leave(&self) -> Arc<()> {
+        self.leaves.clone()
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        Arc::strong_count(&self.leaves) > 1
     }
 
     /// Makes sure that the node stays away after a restart.

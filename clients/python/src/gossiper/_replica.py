@@ -51,6 +51,7 @@ class Replica:
     - Only a *trusted* node proves by its silence that a key is gone, and only it can add a key
       that is older than the time when the replica was last current. A trusted node has caught up.
       One that can't say so, or knows fewer members than the replica, must outlast `PROBATION`.
+      Members that the node knows to have left count as known.
     - If a trusted node keeps an older value, the replica's change is *lost*. The replica keeps the
       change, but isn't current.
     - So is a value that a trusted node lacks without a newer tombstone, while the node has an older
@@ -87,6 +88,8 @@ class Replica:
         self._updates: list[Change] = []
         self._status = Status(ISOLATED)
         self._node_cluster: frozenset[str] = frozenset()
+        self._former_members: int | None = None
+        """The headers of a stream don't say, so this is `None` until its first event."""
         self._has_all = False
         """Whether the present node has sent `live`."""
         self._live_until = time.monotonic()
@@ -153,9 +156,11 @@ class Replica:
                 self._lose(now)
             case "connected" | "restarted":
                 self._begin(now)
-                self._status = event.data if event.kind == "connected" else self._status
+                if event.kind == "connected":
+                    self._status, self._former_members = event.data, None
             case "status":
                 self._status = Status.of_event(event.data)
+                self._former_members = event.data.get("former_members", 0)
                 self._node_cluster = frozenset(event.data.get("cluster", ()))
                 if self._witnesses and not self._node_cluster:
                     self._recheck_at = now
@@ -240,7 +245,10 @@ class Replica:
             self._lagging_since = now
         is_usable = self._lagging_since is None or now >= self._lagging_since + CATCH_UP_WAIT
         is_trusted = state in (CAUGHT_UP, UNKNOWN)
-        self._is_on_probation |= is_trusted and (state == UNKNOWN or members < self._members)
+        has_forgotten = members + (self._former_members or 0) < self._members
+        if has_forgotten and state == CAUGHT_UP and self._former_members is None:
+            is_trusted = False
+        self._is_on_probation |= is_trusted and (state == UNKNOWN or has_forgotten)
         if self._is_on_probation:
             is_trusted &= now >= self._began + PROBATION
         if is_trusted and members:

@@ -41,6 +41,13 @@ impl Links {
 }
 
 impl Gossiper {
+    /// How many former members the node remembers. A node that has lost its data remembers none.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn former_members(&self) -> usize {
+        self.0.links.state().links.members().records().filter(|member| member.has_left).count()
+    }
+
     /// Follows the ids of this node's cluster.
     #[doc(hidden)]
     #[must_use]

@@ -40,7 +40,8 @@ fn claim(words: &[&str]) -> Claim {
         _ => Some(NodeState::CaughtUp),
     };
     let cluster = cluster.into_iter().flatten().map(String::from).collect();
-    Claim { state, members: number(members), cluster }
+    let former_members = option(words, "former").map_or(0, number);
+    Claim { state, members: number(members), former_members, cluster }
 }
 
 impl Consumer {

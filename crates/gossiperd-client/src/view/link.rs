@@ -17,7 +17,7 @@ use super::entry::{Entry, Removal};
 use super::input::Input;
 use super::trust::Claim;
 use crate::events::Block;
-use crate::remote::{NodeState, Remote, refusal};
+use crate::remote::{NodeState, Remote, Status, refusal};
 use crate::stream::{Care, Item, Stream};
 use crate::{Failure, RETRY_PAUSE, is_hopeless, note, notes};
 
@@ -206,15 +206,21 @@ impl<'a> Link<'a> {
                     self.send(Input::Heartbeat).await?
                 }
                 Item::Heartbeat => {}
-                Item::Status(status, cluster) => {
+                Item::Status(event) => {
+                    let status = Status::of_event(&event);
                     if status.is_caught_up() {
                         self.problem = None;
                     } else {
                         let origin = self.remote.origin();
                         self.report(format!("values may be stale: {origin} is {status}"));
                     }
-                    let (state, members) = (Some(status.state), status.members);
-                    self.send(Input::Status(Claim { state, members, cluster })).await?;
+                    let claim = Claim {
+                        state: Some(event.status),
+                        members: event.members,
+                        former_members: event.former_members,
+                        cluster: event.cluster.into_iter().collect(),
+                    };
+                    self.send(Input::Status(claim)).await?;
                 }
                 Item::Event(event) => match self.input(event)? {
                     Some(Input::Restarted) if hides_restart => hides_restart = false,

@@ -11,7 +11,8 @@ use crate::remote::NodeState;
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 /// A node without `--join` that restarts empty takes itself for a whole cluster, with the empty nodes that
 /// join it, until the others find it. If the view has seen more members, it doesn't trust such a node for
-/// this long, even if the node learns of the others sooner.
+/// this long, even if the node learns of the others sooner. A node that knows of enough former members has merely
+/// seen them leave. The cluster's ids prove nothing here, because an empty node derives the same ids from the secret.
 const PROBATION: Duration = Duration::from_secs(10);
 
 /// The state that a node reports about itself.
@@ -19,13 +20,19 @@ pub(super) struct Claim {
     /// `None` for a node of version 0.4, until it has answered that it has caught up.
     pub(super) state: Option<NodeState>,
     pub(super) members: u64,
+    pub(super) former_members: u64,
     pub(super) cluster: ClusterIds,
 }
 
 impl Default for Claim {
     /// Stands for a node that hasn't spoken yet.
     fn default() -> Self {
-        Self { state: Some(NodeState::Isolated), members: 0, cluster: ClusterIds::default() }
+        Self {
+            state: Some(NodeState::Isolated),
+            members: 0,
+            former_members: 0,
+            cluster: ClusterIds::default(),
+        }
     }
 }
 
@@ -69,7 +76,8 @@ impl Trust {
         }
         let is_lagging = self.claim.state == Some(NodeState::CatchingUp);
         self.lagging_since = is_lagging.then(|| self.lagging_since.unwrap_or(now));
-        self.is_on_probation |= is_caught_up && members < self.members;
+        self.is_on_probation |=
+            is_caught_up && members.saturating_add(self.claim.former_members) < self.members;
         let is_usable = self.usable_at().is_none_or(|at| now >= at);
         let is_trusted = is_caught_up && self.trusted_at().is_none_or(|at| now >= at);
         if is_trusted {

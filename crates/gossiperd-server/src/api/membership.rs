@@ -26,9 +26,11 @@ pub(super) async fn leave(
     Params(Leaving { force }): Params<Leaving>,
 ) -> Result<Json<FormerMember>, Refusal> {
     rights.require(Right::Admin, ALL)?;
+    let leaving = lifecycle.begin_leave();
     let drained = if force { None } else { Some(gossiper.drain(PATIENCE).await.map_err(refusal)?) };
     // This runs to its end even if the client disconnects.
     let left = tokio::spawn(async move {
+        let _leaving = leaving;
         let marking = lifecycle.clone();
         let marked = blocking(move || marking.mark_as_left()).await?;
         marked.map_err(|error| unavailable(format!("can't write to the data folder: {error}")))?;

@@ -147,6 +147,7 @@ pub(super) async fn ready(
     gossiper.stats().await.map_err(unavailable)?;
     match gossiper.storage_error() {
         Some(error) => Err(unavailable(format!("the node can't store messages: {error}"))),
+        None if lifecycle.is_leaving() => Err(unavailable("the node is leaving its cluster")),
         None if has_tried => Ok("ready\n"),
         None => Err(unavailable("the node is catching up")),
     }

@@ -175,6 +175,8 @@ impl Reporter {
             status: notice.report.state(),
             members_up: members_up as u64,
             members: members as u64,
+            // This is read after the report, so a member that has just left is in at least one of the counts.
+            former_members: self.gossiper.former_members() as u64,
             cluster: notice.cluster.texts().collect(),
         };
         (self.notice, self.is_written) = (notice, true);

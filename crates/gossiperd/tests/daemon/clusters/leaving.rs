@@ -2,7 +2,7 @@
 
 use std::{fs, thread};
 
-use crate::support::{Cluster, GOSSIPERD, Node, stdout, wait_until};
+use crate::support::{Cluster, Events, GOSSIPERD, Node, stdout, wait_until};
 use crate::upgrade::{LATEST, daemon_of};
 
 /// Publishes until the node refuses, and returns the acknowledged payloads.
@@ -31,7 +31,12 @@ fn two_nodes_that_leave_at_once_wait_for_the_one_that_stays() {
             scope.spawn(|| leave(node));
         }
         let acknowledged = Vec::from_iter(leavers.iter().flat_map(publish_until_refused));
+        let readiness =
+            Vec::from_iter(leavers.iter().map(|it| it.api.call("GET /readyz", "").unwrap()));
         stayer.start();
+        for (status, body) in readiness {
+            assert!(status == 503 && body.contains("is leaving"), "{status}: {body}");
+        }
         acknowledged
     });
     acknowledged.push("first".into());
@@ -49,7 +54,31 @@ fn a_node_stays_beside_one_without_a_disk_and_accepts_writes_again() {
     node.api.expect(201, "POST /v1/topics/orders/messages?reach=2&timeout=100s", "first");
     node.api.expect(409, "POST /v1/leave", "");
     node.api.publish("orders", "second");
+    node.api.wait_until_ready();
     leave(&volatile);
+}
+
+#[test]
+fn a_node_counts_former_members_until_it_loses_its_data() {
+    let cluster = Cluster::new();
+    let mut node = cluster.node("a", &[]);
+    let leaver = cluster.node("b", &["--join", &node.address]);
+    node.api.wait_for_members(2);
+    let counts = |node: &Node| {
+        node.api.wait_until_ready();
+        let (_, stream) = node.api.send("GET /v1/events?topic=t&status=true", "", b"").unwrap();
+        let status = Events::of(stream).next().unwrap().data;
+        (status["members"].as_u64().unwrap(), status["former_members"].as_u64())
+    };
+    leave(&leaver);
+    wait_until("the member has left", || counts(&node) == (1, Some(1)));
+    node.stop();
+    node.start();
+    assert_eq!(counts(&node), (1, Some(1)));
+    node.stop();
+    fs::remove_dir_all(&node.data).unwrap();
+    node.start();
+    assert_eq!(counts(&node), (1, None));
 }
 
 #[test]
