@@ -1,7 +1,7 @@
 // Keeps a key with a TTL alive.
 
 import { duration } from "./encoding.js";
-import { GossiperError, UnavailableError } from "./errors.js";
+import { GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { Alarm, onAbort } from "./signals.js";
 import { isUntrusted } from "./tls.js";
 
@@ -57,7 +57,7 @@ export class Hold {
     const lifetime = duration("ttl", ttl, 1);
     const timeout = Math.min(nodes.timeout, Math.ceil(Math.max(ATTEMPT * ttl, ATTEMPT_MIN)));
     const wait = duration("ttl", Math.min(timeout / 2, REACH_MAX));
-    const query = nodes.count > 1 ? { reach: 2, timeout: wait } : {};
+    const query = { lifetime, ...(nodes.count > 1 && { reach: 2, timeout: wait }) };
     if (ttl < TTL_SUSPECT) {
       nodes.warn(`hold() takes its ttl in milliseconds: for ${ttl} seconds, pass ${ttl * 1000}`);
     }
@@ -67,7 +67,8 @@ export class Hold {
     this.#ttl = ttl;
     this.#failing = failingHolds.get(nodes) ?? new Set();
     failingHolds.set(nodes, this.#failing);
-    this.#renewal = { method: "PUT", path, query: { lifetime, ...query }, body, timeout };
+    this.#renewal = { method: "PUT", path, query, body, timeout };
+    // With the TTL, nodes forget the removal as soon as they would forget an expiry.
     this.#removal = { method: "DELETE", path, query, timeout: Math.max(timeout, REACH_MAX) };
   }
 
@@ -127,7 +128,7 @@ export class Hold {
     for (const url of this.#nodes.urls) {
       const began = performance.now();
       try {
-        const { status } = await this.#nodes.send(url, { ...request, field: "id" });
+        const { status } = await this.#send(url, { ...request, field: "id" });
         if (status !== NOT_REACHED) return began;
         storedAt = began;
         this.#nodes.avoid(url);
@@ -139,6 +140,18 @@ export class Hold {
     }
     if (storedAt === undefined) throw failure;
     return storedAt;
+  }
+
+  /** @param {string} url @param {Request} request */
+  async #send(url, request) {
+    try {
+      return await this.#nodes.send(url, request);
+    } catch (error) {
+      const isInvalid = error instanceof RefusedError && error.status === 400;
+      if (request.method !== "DELETE" || !isInvalid) throw error;
+    }
+    // Nodes up to version 0.6.0 refuse a removal with a TTL.
+    return this.#nodes.send(url, { ...request, query: { ...request.query, lifetime: undefined } });
   }
 
   async #close() {

@@ -15,26 +15,16 @@ pub struct Publishing {
     pub timeout: Option<String>,
 }
 
-/// Sets a key.
+/// Sets or removes a key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Setting {
+pub struct Editing {
+    /// The TTL of the new value, or of the held value that a removal ends.
     pub lifetime: Option<String>,
     pub reach: Option<NonZeroUsize>,
     pub zones: Option<NonZeroUsize>,
     pub timeout: Option<String>,
     /// Older nodes ignore conditions, but refuse this parameter.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub conditional: bool,
-}
-
-/// Removes a key. See [`Setting`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Removing {
-    pub reach: Option<NonZeroUsize>,
-    pub zones: Option<NonZeroUsize>,
-    pub timeout: Option<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub conditional: bool,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossiperd_api::answer::Sent;
-use gossiperd_api::request::{Publishing, Removing, Setting};
+use gossiperd_api::request::{Editing, Publishing};
 use gossiperd_api::{MessageId, Reach};
 use reqwest::Method;
 use reqwest::header::{HeaderValue, IF_MATCH, IF_NONE_MATCH};
@@ -42,13 +42,12 @@ impl<'a> Write<'a> {
         let Publishing { reach, zones, timeout } = self.reach.query()?;
         // Behind a load balancer, the node may be an old one after all, which refuses this.
         let conditional = self.condition.is_some();
-        let request = node.request(method, &["v1", "topics", self.topic, "keys", self.key])?;
-        let mut request = match self.value {
-            Some(value) => {
-                request.query(&Setting { lifetime, reach, zones, timeout, conditional }).body(value)
-            }
-            None => request.query(&Removing { reach, zones, timeout, conditional }),
-        };
+        let mut request = node
+            .request(method, &["v1", "topics", self.topic, "keys", self.key])?
+            .query(&Editing { lifetime, reach, zones, timeout, conditional });
+        if let Some(value) = self.value {
+            request = request.body(value);
+        }
         if let Some(condition) = self.condition {
             request = match condition {
                 Condition::Matches(id) => request.header(IF_MATCH, format!("\"{id}\"")),

@@ -7,8 +7,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
+import httpx
+
 from ._arguments import duration
-from ._errors import GossiperError, UnavailableError, log
+from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._nodes import Nodes, Request, is_untrusted, pause
 from ._pools import Pool
 from ._renewals import Lane
@@ -37,8 +39,10 @@ class Hold:
         limit = min(nodes.timeout, max(ATTEMPT * ttl, ATTEMPT_MIN))
         wait = duration("ttl", min(limit / 2, REACH_MAX))
         reach = {"reach": 2, "timeout": wait} if nodes.count > 1 else {}
-        self._renewal = Request("PUT", path, {"lifetime": lifetime, **reach}, value, timeout=limit)
-        self._removal = Request("DELETE", path, reach, timeout=max(limit, REACH_MAX))
+        query = {"lifetime": lifetime, **reach}
+        self._renewal = Request("PUT", path, query, value, timeout=limit)
+        # With the TTL, nodes forget the removal as soon as they would forget an expiry.
+        self._removal = Request("DELETE", path, query, timeout=max(limit, REACH_MAX))
         self._renewed_at = -math.inf
         self._stop = asyncio.Event()
         self._pool: Pool | None = None
@@ -117,7 +121,7 @@ class Hold:
                 query = {key: it for key, it in request.query.items() if key == "lifetime"}
                 began = time.monotonic()
                 try:
-                    await self._nodes.send(lane.lonely, replace(request, query=query))
+                    await self._send(lane.lonely, replace(request, query=query))
                     return began
                 except GossiperError:
                     lane.lonely = None
@@ -137,7 +141,7 @@ class Hold:
                 break
             began = time.monotonic()
             try:
-                response = await self._nodes.send(url, request)
+                response = await self._send(url, request)
             except GossiperError as error:
                 failure = error
                 continue
@@ -150,6 +154,16 @@ class Hold:
             raise failure
         lane.lonely = lonely
         return stored_at
+
+    async def _send(self, url: str, request: Request) -> httpx.Response:
+        try:
+            return await self._nodes.send(url, request)
+        except RefusedError as error:
+            if request.method != "DELETE" or error.status != 400:
+                raise
+        # Nodes up to version 0.6.0 refuse a removal with a TTL.
+        query = {name: it for name, it in request.query.items() if name != "lifetime"}
+        return await self._nodes.send(url, replace(request, query=query))
 
     async def _close_once(self) -> None:
         self._closing = self._closing or asyncio.create_task(self._close())

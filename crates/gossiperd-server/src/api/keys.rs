@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use gossiper_net::{Damaged, Edit, Gossiper, PublishError};
 use gossiperd_api::answer::{Keys, RemovedKeys};
-use gossiperd_api::request::{KeyListing, Prefix, Publishing, Removing, Setting};
+use gossiperd_api::request::{Editing, KeyListing, Prefix, Publishing};
 use gossiperd_api::{Code, DamagedKey, KeyEntry, PAYLOAD_MAX};
 use serde::Deserialize;
 use tokio::time::sleep;
@@ -36,7 +36,7 @@ pub(super) async fn set(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(Setting { lifetime, reach, zones, timeout, conditional }): Params<Setting>,
+    Params(Editing { lifetime, reach, zones, timeout, conditional }): Params<Editing>,
     request: IdempotencyKey,
     headers: HeaderMap,
     Payload(value): Payload,
@@ -61,12 +61,22 @@ pub(super) async fn remove(
     State(gossiper): State<Gossiper>,
     Topics(One { topic, .. }): Topics<One>,
     Segments(Key { key }): Segments<Key>,
-    Params(Removing { reach, zones, timeout, conditional }): Params<Removing>,
+    Params(Editing { lifetime, reach, zones, timeout, conditional }): Params<Editing>,
     request: IdempotencyKey,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let wait = Wait::of(&Publishing { reach, zones, timeout })?;
-    match restrict(once(topic.edit(&key), request), &headers, conditional)?.remove().await {
+    let edit = restrict(once(topic.edit(&key), request), &headers, conditional)?;
+    let removed = match duration("lifetime", lifetime.as_deref())? {
+        Some(Duration::ZERO) => {
+            return Err(bad(
+                "lifetime: it can't be 0; give the TTL of the held key, or leave it out",
+            ));
+        }
+        Some(lifetime) => edit.release(lifetime).await,
+        None => edit.remove().await,
+    };
+    match removed {
         Ok(sent) => Ok(answer(&gossiper, sent.id(), wait, StatusCode::OK).await),
         Err(error) => refuse(error),
     }
