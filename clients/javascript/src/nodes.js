@@ -1,11 +1,12 @@
-// Sends requests to one node until it fails, and then to the next.
+// Sends requests to one node until it fails or is isolated, and then to another.
 
 import { Credentials } from "./credentials.js";
 import { milliseconds, search } from "./encoding.js";
 import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
 import { Probes } from "./probes.js";
+import { Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
-import { featuresOf } from "./status.js";
+import { featuresOf, statusOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 
@@ -68,6 +69,12 @@ export class Nodes {
   #running = new Set();
   /** It lasts until a request succeeds. A load balancer may fail every second one. */
   #refusesOptional = new Set();
+  /** The nodes whose last answer has said so. @type {Set<string>} */
+  #isolated = new Set();
+  /** The isolated nodes for which a search was slow. Callers don't wait for the next ones. */
+  #stranded = new Set();
+  /** The last search for a better node, by the isolated node's URL. @type {Map<string, Search>} */
+  #searches = new Map();
   #isClosed = false;
   #turns;
   /** For writes that wait for other nodes, so that they can't hold up the other requests. */
@@ -124,6 +131,40 @@ export class Nodes {
     this.#urls = [...this.#urls.filter((other) => other !== url), url];
   }
 
+  /**
+   * Looks for a replacement of an isolated node. Returns whether the client has moved.
+   * @param {string} url
+   */
+  async leave(url) {
+    let search = this.#searches.get(url);
+    if (!search || search.isOutdated) {
+      const others = this.#urls.filter((other) => other !== url);
+      search = new Search(others, this.probes, (better) => this.#move(url, better));
+      this.#searches.set(url, search);
+    }
+    if (!this.#stranded.has(url) && !(await search.isQuick)) this.#stranded.add(url);
+    return search.hasFound && this.current !== url;
+  }
+
+  /** @param {string} url @param {string} better */
+  #move(url, better) {
+    this.#stranded.delete(url);
+    if (this.current !== url) return;
+    this.#urls = [better, ...this.#urls.filter((it) => it !== url && it !== better), url];
+    this.warn(`${url} is isolated; moving to ${better}`);
+  }
+
+  /** @param {string} url @param {Headers} headers */
+  #observe(url, headers) {
+    this.features.set(url, featuresOf(headers));
+    if (this.count > 1 && statusOf(headers).state === "isolated") {
+      this.#isolated.add(url);
+    } else {
+      this.#isolated.delete(url);
+      this.#stranded.delete(url);
+    }
+  }
+
   close() {
     this.#isClosed = true;
     for (const controller of this.#running) controller.abort();
@@ -136,19 +177,32 @@ export class Nodes {
     const end = start + (request.retryFor ?? this.retryFor);
     const turns = request.wait ? this.#slowTurns : this.#turns;
     const [untrusted, tooOld] = [new Set(), new Set()];
-    for (let failures = 1; ; failures++) {
+    // A node that has answered a write has the last word on it.
+    let mayRepeat = (request.method ?? "GET") === "GET";
+    /** Leaves an isolated node, and returns whether to repeat the request. */
+    const movesOn = async (url = "") => {
+      if (!this.#isolated.has(url) || !request.path.startsWith("/v1/topics/")) return false;
+      if (!(await this.leave(url)) || !mayRepeat) return false;
+      mayRepeat = false;
+      return true;
+    };
+    for (let failures = 0; ;) {
       const mustWait = turns.isFull;
       /** @type {string | undefined} */
       let url;
       try {
-        return await turns.run(request.signal, () => {
+        const answer = await turns.run(request.signal, () => {
           if (mustWait && performance.now() >= Math.max(end, start + this.timeout)) {
             this.#checkOutage();
           }
           url = this.current;
           return this.send(url, request);
         });
+        if (await movesOn(url)) continue;
+        return answer;
       } catch (error) {
+        if (error instanceof RefusedError && (await movesOn(url))) continue;
+        failures++;
         if (error instanceof TooOldError) {
           if (tooOld.add(url).size === this.count) {
             throw new RefusedError(error.message, NOT_IMPLEMENTED);
@@ -256,15 +310,14 @@ export class Nodes {
       });
       const { ok, status } = response;
       const head = { status, headers: response.headers };
-      const features = featuresOf(response.headers);
       if (!ok) {
         const refusal = await response.json().catch(() => null);
         const [reason, code] = [refusal?.error, codeOf(refusal)];
-        if (reason) this.features.set(url, features);
+        if (reason) this.#observe(url, response.headers);
         if (code && code === request.tolerates) return { ...head, body: undefined };
         const error = errorOf(url, response, reason);
         if (error instanceof RefusedError) error.code = code;
-        if (reason && features.length === 0) fromOldNodes.add(error);
+        if (reason && featuresOf(response.headers).length === 0) fromOldNodes.add(error);
         throw error;
       }
       const type = response.headers.get("content-type")?.toLowerCase() ?? "";
@@ -272,7 +325,7 @@ export class Nodes {
         response.body?.cancel().catch(() => {});
         throw errorOf(url, response);
       }
-      this.features.set(url, features);
+      this.#observe(url, response.headers);
       if (expects === EVENTS) return { ...head, body: response.body?.getReader() };
       if (expects === JSON_TYPE) {
         const body = await response.json();

@@ -30,15 +30,20 @@ export function isGood({ state, up, members }) {
   return state === "unknown" || (state === "caught_up" && members > 1 && 2 * up > members);
 }
 
+/** A node that has lost its data can take itself for a cluster of one. @param {Status} status */
+export function isCaughtUpWithOthers({ state, members }) {
+  return state === "caught_up" && members > 1;
+}
+
 /** @param {Status} one @param {Status} other */
 export function isBetter(one, other) {
   return (level(one) - level(other) || one.up - other.up || one.members - other.members) > 0;
 }
 
 /** A node without members may have lost its data, so it comes last. @param {Status} status */
-function level({ state, members }) {
-  if (state === "caught_up" && members > 1) return 2;
-  return state === "unknown" ? 1 : 0;
+function level(status) {
+  if (isCaughtUpWithOthers(status)) return 2;
+  return status.state === "unknown" ? 1 : 0;
 }
 
 /**

@@ -2,6 +2,8 @@
 
 import { UnavailableError, mayPass } from "./errors.js";
 import { EVENTS } from "./nodes.js";
+import { PATIENCE, settlesWithin } from "./search.js";
+import { statusOf, statusOfEvent } from "./status.js";
 import { isUntrusted } from "./tls.js";
 
 /** @import { Event, MessageCursor } from "./cursors.js" */
@@ -109,11 +111,12 @@ export class Outage {
   }
 }
 
-/** A stream of messages. */
+/** A stream of messages. It leaves an isolated node as soon as another has caught up. */
 export class Stream {
   #nodes;
   #cursor;
   #outage;
+  #isIsolated = false;
   /** @type {Connection | undefined} */
   #connection;
 
@@ -134,15 +137,14 @@ export class Stream {
       const url = this.#connection?.url ?? nodes.current;
       try {
         const connection = (this.#connection ??= await this.#connect(url, signal));
-        const read = () => connection.read();
-        // Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
-        const events = await nodes.attempt(
-          url,
-          nodes.idleTimeout,
-          signal,
-          read,
-          connection.silence,
-        );
+        const reading = this.#read(connection, signal);
+        if (this.#isIsolated && (await this.#leavesBefore(url, reading))) {
+          // The next node sends what is still unread.
+          this.close();
+          await reading.catch(() => {});
+          continue;
+        }
+        const events = await reading;
         this.#outage.hasBegun ||= events.length > 0;
         // A node that is starting or can't read its disk also answers, but gets no further.
         if (events.some((event) => event.kind !== "position")) this.#outage.end();
@@ -161,12 +163,39 @@ export class Stream {
     this.#connection = undefined;
   }
 
+  /** @param {Connection} connection @param {AbortSignal} signal */
+  async #read(connection, signal) {
+    const [nodes, { url, silence }] = [this.#nodes, connection];
+    const read = () => connection.read();
+    // Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
+    const events = await nodes.attempt(url, nodes.idleTimeout, signal, read, silence);
+    for (const { kind, data } of events) {
+      if (kind === "status") this.#isIsolated = statusOfEvent(data).state === "isolated";
+    }
+    return events.filter(({ kind }) => kind !== "status");
+  }
+
+  /** @param {string} url @param {Promise<unknown>} reading */
+  async #leavesBefore(url, reading) {
+    const ended = reading.catch(() => {});
+    while (!(await this.#nodes.leave(url))) {
+      if (await settlesWithin(PATIENCE, ended)) return false;
+    }
+    return true;
+  }
+
   /** @param {string} url @param {AbortSignal} signal */
   async #connect(url, signal) {
     const request = { path: "/v1/events", query: this.#cursor.begin(), expects: EVENTS, signal };
-    const { idleTimeout } = this.#nodes;
+    const { idleTimeout, count } = this.#nodes;
     const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
-    const options = idleTimeout < PATIENT ? { optional: { heartbeat } } : {};
-    return new Connection(url, (await this.#nodes.open(url, { ...request, ...options })).body);
+    const optional = {
+      ...(idleTimeout < PATIENT && { heartbeat }),
+      ...(count > 1 && { status: "true" }),
+    };
+    const options = Object.keys(optional).length > 0 ? { optional } : {};
+    const { body, headers } = await this.#nodes.open(url, { ...request, ...options });
+    this.#isIsolated = count > 1 && statusOf(headers).state === "isolated";
+    return new Connection(url, body);
   }
 }

@@ -3,6 +3,7 @@
 mod credentials;
 mod failover;
 mod node;
+mod search;
 mod status;
 
 use std::error::Error;
@@ -23,6 +24,7 @@ use tokio::time::timeout;
 use self::credentials::Token;
 use self::failover::Choice;
 use self::node::Node;
+use self::search::Search;
 pub use self::status::{Status, has_features};
 use crate::{Failure, Target, notes};
 
@@ -37,11 +39,12 @@ const OPTIONAL_PARAMETERS: [&str; 3] = ["heartbeat", "status", "prefix"];
 /// The feature of nodes that honor conditions and idempotency keys on changes of keys.
 pub const CONDITIONS: &str = "conditions";
 
-/// Keeps its node and its connection for the next request, until they fail.
+/// Keeps its node and its connection for the next request, until they fail or the node is isolated.
 pub struct Remote {
     /// There is at least one.
     nodes: Vec<Node>,
     choice: Mutex<Choice>,
+    search: Mutex<Option<Search>>,
     token: Option<Token>,
     /// How late the node may be.
     timeout: Duration,
@@ -114,7 +117,14 @@ impl Remote {
         let nodes = Node::all(args, redirects)?;
         let token = args.token_file.as_deref().map(Token::open).transpose()?;
         let (timeout, allowance) = (args.timeout, Duration::ZERO);
-        Ok(Self { nodes, choice: Mutex::default(), token, timeout, allowance })
+        Ok(Self {
+            nodes,
+            choice: Mutex::default(),
+            search: Mutex::default(),
+            token,
+            timeout,
+            allowance,
+        })
     }
 
     /// For requests that make the node wait for others, at most this long.

@@ -1,4 +1,4 @@
-"""Sends requests to one node until it fails, and then to the next."""
+"""Sends requests to one node until it fails or is isolated, and then to another."""
 
 import asyncio
 import math
@@ -6,8 +6,9 @@ import random
 import ssl
 import time
 from collections.abc import Callable, Coroutine
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
@@ -17,7 +18,8 @@ from ._errors import ConflictError, GossiperError, RefusedError, UnavailableErro
 from ._pools import Pools
 from ._probes import Probes
 from ._routes import Routes
-from ._status import features_of
+from ._search import Search
+from ._status import ISOLATED, Status, features_of
 from ._tasks import cancel
 from ._transport import LIGHT
 
@@ -123,6 +125,10 @@ class Nodes:
         """The features in each node's last answer."""
         self._refuses_optional: set[str] = set()
         """It lasts until a request succeeds. A load balancer may fail every second one."""
+        self._isolated: set[str] = set()
+        """The nodes whose last answer has said so."""
+        self._stranded: set[str] = set()
+        """The isolated nodes for which a search was slow. Callers don't wait for the next ones."""
         self._routes = routes
         self._urls = list(routes.logins)
         self._failures: dict[str, str] = {}
@@ -142,6 +148,31 @@ class Nodes:
 
     def avoid(self, url: str) -> None:
         self._urls = [*(other for other in self._urls if other != url), url]
+
+    async def leave(self, url: str) -> bool:
+        """Looks for a replacement of an isolated node. Returns whether the client has moved."""
+        searches = (await self.pools.current()).searches
+        search = searches.get(url)
+        if not search or search.is_outdated:
+            others = [other for other in self._urls if other != url]
+            search = searches[url] = Search(others, self.probes.ask, partial(self._move, url))
+        if url not in self._stranded and not await search.wait():
+            self._stranded.add(url)
+        return search.has_found and self.current != url
+
+    def _move(self, url: str, better: str) -> None:
+        self._stranded.discard(url)
+        if self.current == url:
+            log.warning("%s is isolated; moving to %s", url, better)
+            self._urls = [better, *(it for it in self._urls if it not in (url, better)), url]
+
+    def _observe(self, url: str, response: httpx.Response) -> None:
+        self.features[url] = features_of(response)
+        if self.count > 1 and Status.of(response).state == ISOLATED:
+            self._isolated.add(url)
+        else:
+            self._isolated.discard(url)
+            self._stranded.discard(url)
 
     async def attempt(
         self,
@@ -243,7 +274,7 @@ class Nodes:
                 kind.startswith(request.expects) if request.expects else response.status_code == 204
             )
             if response.is_success and fits:
-                self.features[url] = features_of(response)
+                self._observe(url, response)
                 request.check(response)
                 return response
             await response.aread()
@@ -252,7 +283,7 @@ class Nodes:
                 # This isn't a node, so the next request should go elsewhere.
                 self.avoid(url)
             else:
-                self.features[url] = features_of(response)
+                self._observe(url, response)
             if code == "not_caught_up":
                 raise NotCaughtUpError(reason)
             error = _error_of(self._routes.describe(url), response, reason)
@@ -272,6 +303,21 @@ class Nodes:
         turns = pool.slow_turns if request.wait else pool.turns
         failures = 0
         untrusted, too_old = set(), set()
+        # A node that has answered a write has the last word on it.
+        may_repeat = request.method == "GET"
+
+        async def moves_on(url: str) -> bool:
+            """Leaves an isolated node, and returns whether to repeat the request."""
+            nonlocal may_repeat
+            if url not in self._isolated or not request.path.startswith("/v1/topics/"):
+                return False
+            # The client may be closing, and the caller must still get its answer.
+            with suppress(GossiperError):
+                if await self.leave(url) and may_repeat:
+                    may_repeat = False
+                    return True
+            return False
+
         while True:
             must_wait = turns.locked()
             async with turns:
@@ -279,7 +325,15 @@ class Nodes:
                     self.check_outage()
                 url = self.current
                 try:
-                    return await self.send(url, request)
+                    response = await self.send(url, request)
+                    if not await moves_on(url):
+                        return response
+                    continue
+                except RefusedError:
+                    # An isolated node can also be wrong about a missing key.
+                    if not await moves_on(url):
+                        raise
+                    continue
                 except UnavailableError as error:
                     failures += 1
                     if is_untrusted(error):

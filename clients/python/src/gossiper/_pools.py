@@ -9,6 +9,7 @@ from weakref import WeakSet
 from ._errors import GossiperError, log
 from ._renewals import Renewals
 from ._routes import Routes
+from ._search import Search
 
 # How many streams connect to one node at a time. Hundreds of TLS handshakes would all time out.
 OPENINGS_MAX = 32
@@ -59,6 +60,8 @@ class Pool:
         """For writes that wait for other nodes, so that they can't hold up the other requests."""
         self.openings = {url: asyncio.Semaphore(OPENINGS_MAX) for url in self.http}
         self.renewals = Renewals(max_requests)
+        self.searches: dict[str, Search] = {}
+        """The last search for a better node, by the URL of the isolated node."""
         self.is_closed = False
         self._lifetime: AsyncGenerator[None, None] | None = None
 
@@ -86,6 +89,7 @@ class Pool:
         _open_pools.discard(self)
         try:
             await asyncio.gather(*(user.aclose() for user in self.users))
+            await asyncio.gather(*(search.aclose() for search in self.searches.values()))
         finally:
             self.is_closed = True
             for client in self.http.values():

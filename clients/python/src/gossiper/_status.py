@@ -33,9 +33,14 @@ class Status(NamedTuple):
         return self.state == UNKNOWN or (self.state == CAUGHT_UP and has_majority)
 
     @property
+    def is_caught_up_with_others(self) -> bool:
+        """A node that has lost its data can take itself for a cluster of one."""
+        return self.state == CAUGHT_UP and self.members > 1
+
+    @property
     def rank(self) -> tuple[int, int, int]:
         """Higher is better. A node without members may have lost its data, so it comes last."""
-        if self.state == CAUGHT_UP and self.members > 1:
+        if self.is_caught_up_with_others:
             return 2, self.members_up, self.members
         return int(self.state == UNKNOWN), self.members_up, self.members
 

@@ -1,5 +1,6 @@
 """Reads server-sent events over as many connections as it takes."""
 
+import asyncio
 import json
 import time
 from collections.abc import AsyncIterator, Callable
@@ -9,6 +10,9 @@ import httpx
 from ._cursors import Event, MessageCursor
 from ._errors import GossiperError, RefusedError, UnavailableError, log
 from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
+from ._search import PATIENCE
+from ._status import ISOLATED, Status
+from ._tasks import cancel
 from ._transport import LIGHT
 
 # From this `idle_timeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
@@ -117,12 +121,13 @@ class Outage:
 
 
 class Stream:
-    """A stream of messages."""
+    """A stream of messages. It leaves an isolated node as soon as another has caught up."""
 
     def __init__(self, nodes: Nodes, cursor: MessageCursor, retry_for: float) -> None:
         self._nodes, self._cursor = nodes, cursor
         self._connection: Connection | None = None
         self._outage = Outage(nodes, retry_for)
+        self._is_isolated = False
 
     @property
     def has_begun(self) -> bool:
@@ -134,15 +139,16 @@ class Stream:
             url = self._connection.url if self._connection else self._nodes.current
             try:
                 self._connection = self._connection or await self._connect(url)
-                # Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
-                events = await self._nodes.attempt(
-                    url, self._nodes.idle_timeout, self._connection.read, self._connection.silence
-                )
+                read = self._read_or_leave if self._is_isolated else self._read
+                events = await read(self._connection)
             except GossiperError as error:
                 await self.close()
                 self._nodes.pools.check_open()
                 self._outage.fail(url, error)
                 await pause(self._outage.failures)
+                continue
+            if events is None:
+                await self.close()
                 continue
             self._outage.has_begun |= bool(events)
             # A node that is starting or can't read its disk also answers, but gets no further.
@@ -155,8 +161,34 @@ class Stream:
         if connection:
             await connection.response.aclose()
 
+    async def _read(self, connection: Connection) -> list[Event]:
+        # Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
+        events = await self._nodes.attempt(
+            connection.url, self._nodes.idle_timeout, connection.read, connection.silence
+        )
+        for event in events:
+            if event.kind == "status":
+                self._is_isolated = Status.of_event(event.data).state == ISOLATED
+        return [event for event in events if event.kind != "status"]
+
+    async def _read_or_leave(self, connection: Connection) -> list[Event] | None:
+        """Returns `None` if the client has moved. The next node sends what is still unread."""
+        reading = asyncio.create_task(self._read(connection))
+        try:
+            while not await self._nodes.leave(connection.url):
+                await asyncio.wait([reading], timeout=PATIENCE)
+                if reading.done():
+                    return reading.result()
+            return None
+        finally:
+            await cancel(reading)
+
     async def _connect(self, url: str) -> Connection:
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
         if self._nodes.idle_timeout < PATIENT:
             request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
-        return Connection(url, await self._nodes.open(url, request))
+        if self._nodes.count > 1:
+            request.optional["status"] = "true"
+        response = await self._nodes.open(url, request)
+        self._is_isolated = self._nodes.count > 1 and Status.of(response).state == ISOLATED
+        return Connection(url, response)

@@ -12,8 +12,9 @@ use reqwest::header::HeaderMap;
 use reqwest::{Method, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::search::Search;
 use super::status::{Status, has_feature};
-use super::{Miss, Remote};
+use super::{Miss, NodeState, Remote};
 use crate::{Failure, lock};
 
 /// After this time without an answer, the next node is asked as well.
@@ -72,8 +73,32 @@ impl Remote {
 
     fn choose(&self, (node, response): Reply) -> Response {
         let answer = Answer { at: Instant::now(), headers: response.headers().clone() };
+        let was_well = self.chosen() == node && self.status().is_some() && !self.is_isolated();
         *lock(&self.choice) = Choice { node, answer: Some(answer) };
+        if self.has_several_nodes() && self.is_isolated() {
+            let mut search = lock(&self.search);
+            if search.as_ref().is_none_or(|it| it.isolated != node || it.is_outdated()) {
+                // If the isolation is no news, a request has waited for the other nodes already.
+                *search = Search::start(self, node, was_well).ok();
+            }
+        }
         response
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.status().is_some_and(|status| status.state == NodeState::Isolated)
+    }
+
+    /// Returns whether the next request begins with a better node.
+    async fn leave_if_isolated(&self) -> bool {
+        let search = lock(&self.search).clone();
+        if let Some(search) = search.filter(|it| it.isolated == self.chosen() && self.is_isolated())
+            && let Some(node) = search.outcome().await
+        {
+            *lock(&self.choice) = Choice { node, answer: None };
+            return true;
+        }
+        false
     }
 
     /// How long a loop may wait for one request to several nodes. If it waited for a frozen node, it wouldn't
@@ -89,6 +114,12 @@ impl Remote {
     }
 
     pub(super) async fn read(&self, request: &Request) -> Result<Response, Failure> {
+        self.leave_if_isolated().await;
+        let response = self.read_once(request).await?;
+        if self.leave_if_isolated().await { self.read_once(request).await } else { Ok(response) }
+    }
+
+    async fn read_once(&self, request: &Request) -> Result<Response, Failure> {
         // Once the nodes have been compared, each page of a list needn't compare them again.
         let was_compared = lock(&self.choice).answer.is_some();
         let enough = if was_compared { Rank::Stale } else { Rank::Current };
@@ -105,6 +136,8 @@ impl Remote {
         request: &Request,
         feature: Option<&str>,
     ) -> Result<Response, Failure> {
+        // A write that an isolated node has answered is never sent again, so only the next one moves.
+        self.leave_if_isolated().await;
         let may_repeat = request.headers().contains_key("idempotency-key");
         let (mut left, mut misses) = (self.order(), Vec::new());
         while !left.is_empty() {
@@ -152,7 +185,7 @@ impl Remote {
     }
 
     /// Every version has this route, and every token may use it.
-    fn probe(&self) -> Result<Request, Failure> {
+    pub(super) fn probe(&self) -> Result<Request, Failure> {
         Ok(self.request(Method::HEAD, &["v1", "members"])?.build()?)
     }
 

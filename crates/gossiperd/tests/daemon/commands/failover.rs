@@ -1,9 +1,12 @@
 //! Commands with several URLs, and `watch` while its nodes fail.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Command, Stdio};
+
 use rustix::process::Signal;
 
 use super::scripts::{signal, stderr};
-use crate::support::{Cluster, Node, error_of, run, start, stdout, wait_until};
+use crate::support::{Cluster, GOSSIPERD, Node, Process, error_of, run, start, stdout, wait_until};
 use crate::upgrade::daemon_of;
 
 fn urls<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> String {
@@ -143,6 +146,32 @@ fn reads_warn_at_an_isolated_node_and_prefer_a_current_one() {
     let output = run(&words("get t k", &both), "");
     assert_eq!((&output.stdout[..], stderr(&output)), (&b"new"[..], ""));
     assert!(lines.into_iter().any(|line| line == "t k=new"));
+}
+
+#[test]
+fn a_busy_publisher_leaves_an_isolated_node_and_sends_no_line_twice() {
+    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let (mut nodes, healthy) = (cluster.nodes(2, &[]), other.nodes(2, &[]));
+    let mut command = Command::new(GOSSIPERD);
+    command.args(words("publish t", &urls([&nodes[0], &healthy[0]])));
+    let mut process =
+        Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let mut ids = BufReader::new(process.0.stdout.take().unwrap()).lines();
+    let mut count = 0;
+    let mut publish = || {
+        writeln!(process.0.stdin.as_ref().unwrap(), "line").unwrap();
+        ids.next().unwrap().unwrap();
+        count += 1;
+    };
+    let stored =
+        |node: &Node| node.api.get("/v1/topics")["topics"][0]["messages"].as_u64().unwrap_or(0);
+    publish();
+    nodes[1].stop();
+    wait_until("the publisher has moved", || {
+        publish();
+        stored(&healthy[0]) > 0
+    });
+    assert_eq!(stored(&nodes[0]) + stored(&healthy[0]), count);
 }
 
 #[test]

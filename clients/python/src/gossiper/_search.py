@@ -1,0 +1,67 @@
+"""Looks for a node that has caught up, while the client's own node says that it is isolated."""
+
+import asyncio
+import time
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any
+
+import httpx
+
+from ._errors import GossiperError
+from ._status import Status
+from ._tasks import cancel
+
+# All times are in seconds.
+# Callers wait this long for a search, which is enough for a healthy node nearby.
+PATIENCE = 0.25
+# A search ends after this time, and the next one begins no earlier.
+PERIOD = 2.0
+
+
+class Search:
+    """Asks the other nodes for their status once, in the background.
+
+    The first node that has caught up is passed to `on_found`, even if no caller waits any more.
+    """
+
+    def __init__(
+        self,
+        urls: list[str],
+        ask: Callable[[str], Coroutine[Any, Any, httpx.Response]],
+        on_found: Callable[[str], None],
+    ) -> None:
+        self.has_found = False
+        self._began = time.monotonic()
+        self._ask, self._on_found = ask, on_found
+        self._task = asyncio.create_task(self._run(urls))
+
+    @property
+    def is_outdated(self) -> bool:
+        return self._task.done() and time.monotonic() >= self._began + PERIOD
+
+    async def wait(self) -> bool:
+        """Returns whether the search has ended within `PATIENCE`."""
+        await asyncio.wait([self._task], timeout=self._began + PATIENCE - time.monotonic())
+        return self._task.done()
+
+    async def aclose(self) -> None:
+        await cancel(self._task)
+
+    async def _run(self, urls: list[str]) -> None:
+        waiting = {asyncio.create_task(self._check(url)) for url in urls}
+        try:
+            while waiting and not self.has_found:
+                if (left := self._began + PERIOD - time.monotonic()) <= 0:
+                    return
+                _, waiting = await asyncio.wait(
+                    waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED
+                )
+        finally:
+            await asyncio.gather(*map(cancel, waiting))
+
+    async def _check(self, url: str) -> None:
+        with suppress(GossiperError):
+            if Status.of(await self._ask(url)).is_caught_up_with_others and not self.has_found:
+                self.has_found = True
+                self._on_found(url)
