@@ -13,6 +13,8 @@ export class Credentials {
   headers = {};
   /** It rises whenever a file has another content. */
   revision = 0;
+  /** The token comes from a file that isn't a pipe. */
+  canGetNewToken = false;
   /** The last one counts. Streams may still use the others. @type {PrivateCa[]} */
   #cas = [];
   /** @type {{ option: FileOption, path: string | URL, text?: string }[]} */
@@ -61,7 +63,9 @@ export class Credentials {
       try {
         const fs = await import(/* webpackIgnore: true */ /* @vite-ignore */ FS);
         // A pipe can be read only once.
-        if (file.text !== undefined && !(await fs.stat(file.path)).isFile()) continue;
+        const isFile = (await fs.stat(file.path)).isFile();
+        if (file.text !== undefined && !isFile) continue;
+        this.canGetNewToken ||= isFile && file.option === "tokenFile";
         const text = await fs.readFile(file.path, "utf8");
         if (text === file.text) continue;
         if (file.option === "caFile") this.#cas.push(new PrivateCa(text));

@@ -36,3 +36,8 @@ export class UnavailableError extends GossiperError {
 export function mayPass(error) {
   return error instanceof RefusedError ? error.status === 404 : error instanceof GossiperError;
 }
+
+/** Whether a node has refused the token. @param {unknown} error */
+export function isDenial(error) {
+  return error instanceof RefusedError && [401, 403].includes(error.status);
+}

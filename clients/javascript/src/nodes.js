@@ -2,7 +2,13 @@
 
 import { Credentials } from "./credentials.js";
 import { milliseconds, search } from "./encoding.js";
-import { ConflictError, GossiperError, RefusedError, UnavailableError } from "./errors.js";
+import {
+  ConflictError,
+  GossiperError,
+  RefusedError,
+  UnavailableError,
+  isDenial,
+} from "./errors.js";
 import { Probes } from "./probes.js";
 import { Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
@@ -218,6 +224,14 @@ export class Nodes {
     }
   }
 
+  /**
+   * Whether the error is a refusal that a new token in the token file can end.
+   * @param {unknown} error @returns {error is RefusedError}
+   */
+  awaitsToken(error) {
+    return isDenial(error) && this.#credentials.canGetNewToken;
+  }
+
   /** While all nodes hang, a long queue would otherwise take one timeout per turn. */
   #checkOutage() {
     const failures = [...this.#failures.values()];
@@ -285,8 +299,7 @@ export class Nodes {
     try {
       return await this.#sendOnce(url, request);
     } catch (error) {
-      const isRefused = error instanceof RefusedError && [401, 403].includes(error.status);
-      if (!isRefused && !isUntrusted(error)) throw error;
+      if (!isDenial(error) && !isUntrusted(error)) throw error;
       await credentials.load();
       if (credentials.revision === revision) throw error;
     }

@@ -118,7 +118,7 @@ export class Reader {
     try {
       await this.#send({ retryFor: RETRY_FOR, signal });
     } catch (error) {
-      if (!mayPass(error)) throw error;
+      if (!mayPass(error) && !this.#nodes.awaitsToken(error)) throw error;
       this.#nodes.warn(`can't confirm for the reader ${this.#name}: ${error.message}`);
     }
     this.#lastAttempt = performance.now();

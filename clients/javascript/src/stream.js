@@ -69,6 +69,7 @@ export class Outage {
   #nodes;
   #retryFor;
   #since = 0;
+  #awaitsToken = false;
   /** @type {Set<string>} */
   #failed = new Set();
   /** @type {Set<string>} */
@@ -87,12 +88,14 @@ export class Outage {
   end() {
     this.failures = 0;
     this.error = undefined;
+    this.#awaitsToken = false;
     this.#failed.clear();
   }
 
   /** Throws the error if it ends the subscription. @param {string} url @param {unknown} error */
   fail(url, error) {
-    if (!mayPass(error) || !(this.hasBegun || error instanceof UnavailableError)) throw error;
+    if (!mayPass(error) && !this.#nodes.awaitsToken(error)) throw error;
+    if (!(this.hasBegun || error instanceof UnavailableError)) throw error;
     this.#nodes.avoid(url);
     // Once a stream has worked, it waits for an operator to renew the certificate.
     if (isUntrusted(error) && !this.hasBegun && !this.outlastsDistrust) {
@@ -101,6 +104,10 @@ export class Outage {
     }
     this.error = error;
     this.#failed.add(url);
+    if (this.#nodes.awaitsToken(error) && !this.#awaitsToken) {
+      this.#awaitsToken = true;
+      this.#nodes.warn(`${url}: ${error.message}; waiting for a new token in tokenFile`);
+    }
     if (this.failures++ === 0) {
       this.#since = performance.now();
       this.#nodes.warn(`${error.message}; reconnecting`);

@@ -241,8 +241,7 @@ class Nodes:
         try:
             return await self._send_once(url, request)
         except GossiperError as error:
-            is_refused = isinstance(error, RefusedError) and error.status in (401, 403)
-            if not (is_refused or is_untrusted(error)):
+            if not (_is_denial(error) or is_untrusted(error)):
                 raise
             self._routes.reload()
             if self._routes.credentials == used:
@@ -350,11 +349,28 @@ class Nodes:
                     log.info("%s; retrying", error)
             await pause(failures)
 
+    def awaits_token(self, error: GossiperError | None) -> bool:
+        """Whether the error is a refusal that a new token in the token file can end."""
+        return _is_denial(error) and self._routes.can_get_new_token
+
+    def may_pass(self, error: GossiperError) -> bool:
+        """Whether a request that has worked before may work again.
+
+        A restarting proxy may show a page of its own, or lack the route for a moment.
+        """
+        return (
+            not isinstance(error, RefusedError) or error.status == 404 or self.awaits_token(error)
+        )
+
     def check_outage(self) -> None:
         """While all nodes hang, a long queue would otherwise take one timeout per turn."""
         failures = list(self._failures.values())
         if len(failures) == self.count:
             raise UnavailableError(failures[-1])
+
+
+def _is_denial(error: GossiperError | None) -> bool:
+    return isinstance(error, RefusedError) and error.status in (401, 403)
 
 
 def is_untrusted(error: BaseException | None) -> bool:

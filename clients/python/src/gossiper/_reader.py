@@ -94,7 +94,7 @@ class Reader:
         try:
             await self._send(RETRY_FOR)
         except GossiperError as error:
-            if isinstance(error, RefusedError) and error.status != 404:
+            if not self._nodes.may_pass(error):
                 raise
             log.warning("can't confirm for the reader %s: %s", self._name, error)
         self._last_attempt = time.monotonic()

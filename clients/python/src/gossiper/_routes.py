@@ -40,6 +40,7 @@ class Routes:
         self._token_file = None if token_file is None else os.path.abspath(token_file)
         self._ca_file = None if ca_file is None else os.path.abspath(ca_file)
         self.headers = _read_token(self._token_file) if self._token_file else _authorization(token)
+        self.can_get_new_token = bool(self._token_file and os.path.isfile(self._token_file))
         self._ca = _read_ca(self._ca_file) if self._ca_file else None
         self._verify, self._trust_env = verify, trust_env
         self.proxies = {url: proxy_for(url) if trust_env else None for url in self.logins}

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Callable
 import httpx
 
 from ._cursors import Event, MessageCursor
-from ._errors import GossiperError, RefusedError, UnavailableError, log
+from ._errors import GossiperError, UnavailableError, log
 from ._nodes import EVENTS, Nodes, Request, is_untrusted, pause
 from ._search import PATIENCE
 from ._status import ISOLATED, Status
@@ -85,6 +85,7 @@ class Outage:
         self.error: GossiperError | None = None
         self._nodes, self._retry_for = nodes, retry_for
         self._since = 0.0
+        self._awaits_token = False
         self._failed: set[str] = set()
         self._untrusted: set[str] = set()
 
@@ -95,14 +96,13 @@ class Outage:
     def end(self, url: str) -> None:
         if self.failures:
             log.info("%s: connected again", url)
-        self.failures, self.error = 0, None
+        self.failures, self.error, self._awaits_token = 0, None, False
         self._failed.clear()
 
     def fail(self, url: str, error: GossiperError) -> None:
         """Raises the error if it ends the subscription."""
         if not isinstance(error, UnavailableError):
-            # A restarting proxy may show a page of its own, or lack the route for a moment.
-            if not self.has_begun or (isinstance(error, RefusedError) and error.status != 404):
+            if not (self.has_begun and self._nodes.may_pass(error)):
                 raise error
             self._nodes.avoid(url)
         # Once a stream has worked, it waits for an operator to renew the certificate.
@@ -112,6 +112,10 @@ class Outage:
                 raise error
         if self.failures == 0:
             self._since = time.monotonic()
+        if self._nodes.awaits_token(error) and not self._awaits_token:
+            self._awaits_token = True
+            log.warning("%s: %s; waiting for a new token in token_file", url, error)
+        elif self.failures == 0:
             log.warning("%s; reconnecting", error)
         self.failures, self.error = self.failures + 1, error
         self._failed.add(url)
