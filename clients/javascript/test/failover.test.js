@@ -1,0 +1,104 @@
+// Isolated nodes, late token files, and the codes of errors.
+
+import assert from "node:assert/strict";
+import { take, test, waitUntil } from "./cluster.js";
+
+const hasStatus = (node, state) =>
+  waitUntil(async () => {
+    const { headers } = await fetch(`${node.url}/v1/members`, { method: "HEAD" });
+    return headers.get("gossiper-status") === state;
+  });
+
+test("requests and subscriptions leave an isolated node, and stay away", async (cluster) => {
+  // The healthy node never hears of the other two.
+  const [[node, peer], [healthy]] = [await cluster.newestNodes(2), await cluster.newestNodes(2)];
+  for (const it of [node, healthy]) await hasStatus(it, "caught_up");
+  const [here, there] = [node, healthy].map((it) => cluster.client(it).topic("t"));
+  const fresh = () => cluster.client([node, peer, healthy]).topic("t");
+  const messages = await fresh().messages().ready();
+  await here.set("switch", "on");
+  assert.deepEqual(await take(messages, 1), ["on"]);
+  await there.set("switch", "off");
+  await there.set("new", "1");
+  await peer.kill();
+  assert.deepEqual(await take(messages, 2), ["off", "1"]);
+
+  // On a busy machine, a client's first search can be too slow for its first read.
+  await waitUntil(async () => (await fresh().get("switch")) === "off");
+  await waitUntil(async () => (await fresh().get("new")) === "1");
+  await waitUntil(async () => (await take(fresh().history())).includes("off"));
+  assert.ok((await cluster.client([node, healthy]).members()).some((it) => !it.connected));
+  const writer = fresh();
+  await writer.set("first", "1");
+  await waitUntil(() => writer.set("second", "2").then(() => there.get("second")));
+  await assert.rejects(fresh().set("first", "2", { ifAbsent: true }), { code: "condition_failed" });
+  assert.equal(await there.get("first"), undefined);
+  await peer.start();
+  await hasStatus(node, "caught_up");
+  assert.equal(await writer.get("switch"), "off");
+});
+
+test("a lone node serves beside a hung one and an empty one", async (cluster) => {
+  const [node, peer] = await cluster.newestNodes(2);
+  const others = [await cluster.serve(() => {}), await cluster.newestNode()];
+  await peer.kill();
+  await hasStatus(node, "isolated");
+  const topic = cluster.client([node, ...others], { timeout: 1e9 }).topic("t");
+  await topic.set("k", "v");
+  for (let count = 0; count < 20; count++) assert.equal(await topic.get("k"), "v");
+  assert.deepEqual(await take(topic.history()), ["v"]);
+});
+
+test("a client stays with a node that catches up, and decides by its code", async (cluster) => {
+  const asked = [];
+  const serve = (state) =>
+    cluster.serve((_, response) => {
+      asked.push(state);
+      response.writeHead(404, { "gossiper-status": state, "gossiper-members": 3 });
+      response.end('{"error":"in other words","code":"no_value"}');
+    });
+  const topic = cluster.client([await serve("catching_up"), await serve("caught_up")]).topic("t");
+  assert.deepEqual([await topic.get("k"), await topic.get("k")], [undefined, undefined]);
+  assert.deepEqual(asked, ["catching_up", "catching_up"]);
+});
+
+test("subscriptions wait for a late token file", async (cluster) => {
+  const node = await cluster.newestNode("--token-file", cluster.write("tokens", "old"));
+  const [tokenFile, warnings] = [cluster.write("token", "old"), []];
+  const topic = cluster
+    .client(node, { tokenFile, onWarning: (it) => warnings.push(it) })
+    .topic("t");
+  await topic.set("k", "1");
+  const fixed = cluster.client(node, { token: "old" }).messages("t", { since: "start" });
+  const waiting = [
+    topic.messages({ since: "start" }),
+    topic.messages({ reader: "r" }),
+    topic.latest(),
+  ];
+  for (const it of [fixed, ...waiting]) await it.next();
+  cluster.write("tokens", "new");
+  node.process.kill("SIGHUP");
+  for (const it of [fixed, topic.messages()]) await assert.rejects(it.next(), { status: 401 });
+  const items = Promise.all(waiting.map((it) => take(it, 1, "key")));
+  await waitUntil(() => warnings.filter((it) => it.includes("a new token")).length === 3);
+  cluster.write("token", "new");
+  await topic.set("later", "2");
+  assert.deepEqual((await items).flat(), ["later", "later", "later"]);
+});
+
+test("a closed hold names its TTL, unless the node refuses that", async (cluster) => {
+  const node = await cluster.newestNode();
+  for (const name of ["lifetime", "unknown"]) {
+    const removals = [];
+    const proxy = await cluster.serve(async ({ method, url }, response) => {
+      if (method === "DELETE") removals.push(url.includes("lifetime="));
+      const path = method === "DELETE" ? url.replace("lifetime", name) : url;
+      const answer = await fetch(node.url + path, { method });
+      response.writeHead(answer.status, { "content-type": "application/json" });
+      response.end(await answer.text());
+    });
+    await (await cluster.client(proxy).topic("t").hold("k", "", { ttl: 600_000 })).close();
+    assert.equal(await cluster.client(node).topic("t").get("k"), undefined);
+    assert.deepEqual(removals, name === "lifetime" ? [true] : [true, false]);
+  }
+});

@@ -1,0 +1,156 @@
+"""Isolated nodes, planned leaves, late token files, and the codes of errors."""
+
+import json
+import signal
+from concurrent.futures import ThreadPoolExecutor
+from threading import Event
+
+import pytest
+from cluster import NEWEST, http, wait_until
+
+from gossiper import ConflictError, RefusedError, _replica, _search
+
+
+def status_of(node):
+    return http.get(f"{node.url}/v1/members").headers["gossiper-status"]
+
+
+def isolate(node, peer):
+    peer.kill()
+    wait_until(lambda: status_of(node) == "isolated")
+
+
+def stranger(cluster, state, requests):
+    """Returns the URL of a server with a status that no real node keeps for long."""
+
+    def answer(it):
+        requests.append(it.path)
+        it.send_response(404)
+        for name, value in [("status", state), ("members", "3"), ("members-up", "3")]:
+            it.send_header(f"gossiper-{name}", value)
+        it.end_headers()
+        it.wfile.write(json.dumps({"error": "in other words", "code": "no_value"}).encode())
+
+    return cluster.fake(answer)
+
+
+@pytest.fixture
+def sides(cluster, monkeypatch):
+    """A node, its only peer, and a healthy node that never hears of the two."""
+    monkeypatch.setattr(_search, "PATIENCE", 60)
+    monkeypatch.setattr(_search, "PERIOD", 60)
+    (node, peer), (healthy, _) = cluster.nodes(2, NEWEST), cluster.nodes(2, NEWEST)
+    wait_until(lambda: status_of(node) == status_of(healthy) == "caught_up")
+    return node, peer, healthy
+
+
+def test_requests_leave_an_isolated_node_and_repeat_only_reads(cluster, sides):
+    node, peer, healthy = sides
+    here, there = (cluster.client(it).topic("t") for it in [node, healthy])
+    here.set("switch", "on")
+    there.set("switch", "off")
+    there.set("new", "1")
+    isolate(node, peer)
+
+    def fresh():
+        return cluster.client(node, peer, healthy).topic("t")
+
+    assert (fresh().get("switch"), fresh().get("new")) == ("off", "1")
+    assert [it.text for it in fresh().history()] == ["off", "1"]
+    assert not all(it.connected for it in cluster.client(node, healthy).members())
+    writer = fresh()
+    writer.set("first", "1")
+    writer.set("second", "2")
+    with pytest.raises(ConflictError) as conflict:
+        fresh().set("first", "again", if_absent=True)
+    assert conflict.value.code == "condition_failed"
+    assert (there.get("first"), there.get("second"), here.get("second")) == (None, "2", None)
+    peer.start()
+    wait_until(lambda: status_of(node) == "caught_up")
+    assert writer.get("switch") == "off"
+
+
+def test_a_subscription_leaves_a_node_that_becomes_isolated(cluster, sides):
+    node, peer, healthy = sides
+    with cluster.client(node, healthy).messages("t") as messages:
+        cluster.client(node).topic("t").publish("before")
+        assert messages.receive().text == "before"
+        cluster.client(healthy).topic("t").publish("after")
+        isolate(node, peer)
+        assert messages.receive().text == "after"
+
+
+def test_a_lone_node_serves_beside_a_hung_one_and_an_empty_one(cluster, monkeypatch):
+    (node, peer), empty, end = cluster.nodes(2, NEWEST), cluster.node(program=NEWEST), Event()
+    hung = cluster.fake(lambda _: end.wait())
+    cluster.callback(end.set)
+    isolate(node, peer)
+    waits, wait = [], _search.Search.wait
+    monkeypatch.setattr(_search.Search, "wait", lambda it: waits.append(it) or wait(it))
+    topic = cluster.client(node, hung, empty).topic("t")
+    topic.set("k", "v")
+    assert [topic.get("k") for _ in range(20)] == ["v"] * 20
+    assert [it.text for it in topic.history()] == ["v"]
+    assert len(waits) == 1
+
+
+def test_a_client_stays_with_a_node_that_catches_up_and_decides_by_its_code(cluster):
+    first, second = [], []
+    urls = stranger(cluster, "catching_up", first), stranger(cluster, "caught_up", second)
+    topic = cluster.client(*urls).topic("t")
+    assert [topic.get("k") for _ in range(3)] == [None] * 3
+    assert (len(first), second) == (3, [])
+
+
+def test_a_view_needs_no_probation_after_its_node_has_left(cluster, monkeypatch):
+    monkeypatch.setattr(_replica, "PROBATION", 1e9)
+    stayer, _, leaver = cluster.nodes(3, NEWEST)
+    view = cluster.client(leaver, stayer).topic("t").view()
+    wait_until(lambda: view.is_current)
+    assert http.post(f"{leaver.url}/v1/leave").is_success
+    cluster.client(stayer).topic("t").set("k", "v")
+    wait_until(lambda: view.get("k") == "v" and view.is_current)
+
+
+def test_subscriptions_wait_for_a_late_token_file(cluster, caplog):
+    theirs, ours = cluster.folder / "tokens", cluster.folder / "token"
+    for file in [theirs, ours]:
+        file.write_text("old")
+    node = cluster.node(f"--token-file={theirs}", program=NEWEST)
+    threads = cluster.enter_context(ThreadPoolExecutor())
+    topic = cluster.client(node, token_file=ours).topic("t")
+    topic.set("k", "1")
+    fixed = cluster.client(node, token="old").messages("t", since="start")
+    waiting = [topic.messages(since="start"), topic.messages(reader="r"), topic.latest()]
+    assert [it.receive().payload for it in [fixed, *waiting]] == [b"1"] * 4
+    theirs.write_text("new")
+    node.process.send_signal(signal.SIGHUP)
+    for refused in [fixed, topic.messages()]:
+        with pytest.raises(RefusedError):
+            refused.receive()
+    items = [threads.submit(it.receive) for it in waiting]
+    wait_until(lambda: caplog.text.count("waiting for a new token") == 3)
+    ours.write_text("new")
+    topic.set("k", "2")
+    assert [it.result().payload for it in items] == [b"2"] * 3
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_a_closed_hold_names_its_ttl_unless_the_node_refuses_that(cluster, is_old):
+    def forward(it):
+        body = it.rfile.read(int(it.headers.get("content-length", 0)))
+        path = it.path
+        if it.command == "DELETE":
+            removals.append("lifetime=" in path)
+            path = path.replace("lifetime", "unknown") if is_old else path
+        answer = http.request(it.command, node.url + path, content=body)
+        it.send_response(answer.status_code)
+        it.send_header("content-type", "application/json")
+        it.end_headers()
+        it.wfile.write(answer.content)
+
+    node, removals = cluster.node(program=NEWEST), []
+    with cluster.client(cluster.fake(forward)).topic("t").hold("k", "v", ttl=600):
+        assert cluster.client(node).topic("t").get("k") == "v"
+    assert cluster.client(node).topic("t").get("k") is None
+    assert removals == ([True, False] if is_old else [True])
