@@ -1,22 +1,28 @@
 //! Shows how two values differ.
 
+mod private_keys;
+
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use gossiperd_client::escape;
 use similar::{ChangeTag, TextDiff};
 
+pub(super) use self::private_keys::hide_private_keys;
+
 /// After this time, the rest of a diff is still right, but may be longer than it has to be.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// How many unchanged lines stand around a change.
 const CONTEXT: usize = 3;
 
-/// The hunks of a unified diff, safe for a terminal. Each line ends with a line break. Equal values give none.
+/// The hunks of a unified diff, safe for a terminal, and without private keys.
+/// Each line ends with a line break. Equal values give none.
 pub(super) fn unified(old: &[u8], new: &[u8]) -> String {
     if old == new {
         return String::new();
     }
-    let (Ok(old), Ok(new)) = (str::from_utf8(old), str::from_utf8(new)) else {
+    let shown = [old, new].map(hide_private_keys);
+    let [Ok(old), Ok(new)] = shown.each_ref().map(|it| str::from_utf8(it)) else {
         return format!("(binary values of {} and {} bytes differ)\n", old.len(), new.len());
     };
     // The library would also divide lines at a lone CR, which is a part of the line here.

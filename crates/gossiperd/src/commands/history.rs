@@ -124,6 +124,7 @@ fn describe(change: &Message, older: Option<&Message>) -> Result<String, Failure
 
 /// The beginning of a value, in one line that is safe to show.
 pub(super) fn preview(value: &[u8]) -> String {
+    let (length, value) = (value.len(), diff::hide_private_keys(value));
     if value.is_empty() {
         return r#""""#.into();
     }
@@ -132,11 +133,7 @@ pub(super) fn preview(value: &[u8]) -> String {
     let fits = |end: &usize| is_boundary(*end) && shown(*end).chars().count() <= PREVIEW_WIDTH;
     // A character has up to four bytes.
     let end = (0..=value.len().min(4 * PREVIEW_WIDTH)).rev().find(fits).unwrap_or(0);
-    if end == value.len() {
-        shown(end)
-    } else {
-        format!("{}… ({} bytes)", shown(end), value.len())
-    }
+    if end == value.len() { shown(end) } else { format!("{}… ({length} bytes)", shown(end)) }
 }
 
 /// `gossiperd restore`.

@@ -86,3 +86,36 @@ fn repeating_an_upload_tries_its_rejected_values_and_removals_again() {
     agent_lines(0, &upload);
     assert_eq!(node.api.payloads("t").len(), count);
 }
+
+#[test]
+fn no_diff_or_list_of_changes_shows_a_private_key_but_get_and_export_do() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("source"));
+    let pem = |number| {
+        format!("-----BEGIN PRIVATE KEY-----\nSECRET{number}\n-----END PRIVATE KEY-----\n")
+    };
+    let printed = |arguments: &[&str]| {
+        let output = run(&[arguments, &[&url]].concat(), "");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    set(&node, "site", &pem(1));
+    revisions::prove(&node);
+    fs::create_dir(&folder).unwrap();
+    cluster.write("source/site", &pem(2));
+    for command in [
+        &["upload", "t", &folder, "--dry-run"][..],
+        &["upload", "t", &folder],
+        &["history", "t", "site", "--diff"],
+        &["rollback", "t", "--yes"],
+        &["restore", "t", "site"],
+    ] {
+        let text = printed(command);
+        assert!(text.contains("[hidden private key") && !text.contains("SECRET"), "{text}");
+    }
+    assert!(
+        printed(&["get", "t", "site"]).contains("SECRET2")
+            && printed(&["export", "t"]).contains("SECRET2")
+    );
+}
