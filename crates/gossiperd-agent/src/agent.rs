@@ -7,7 +7,9 @@ mod changes;
 mod fallback;
 mod missing;
 mod newcomer;
+mod past;
 mod port;
+mod presence;
 mod revision;
 mod rollout;
 mod service;
@@ -17,10 +19,11 @@ mod tests;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::time::Duration;
+use std::{io, mem};
 
-use gossiperd_api::rollout::report::{Report, STILL_RELOADING};
+use gossiperd_api::rollout::report::{Cause, Report, STILL_RELOADING};
+use gossiperd_api::rollout::stage::Rule;
 use gossiperd_client::RETRY_PAUSE;
 
 use self::batches::Batches;
@@ -58,6 +61,7 @@ pub(super) struct Settings {
     pub(super) once: bool,
     pub(super) ready_when_filled: bool,
     pub(super) deregister: bool,
+    pub(super) name: String,
     pub(super) stage: Option<String>,
     pub(super) after: Option<String>,
     pub(super) soak: Option<Duration>,
@@ -89,13 +93,15 @@ pub(super) struct Output {
 #[derive(Default)]
 struct Fates {
     errors: BTreeMap<String, String>,
+    /// The causes of those errors, by their texts.
+    causes: BTreeMap<String, Cause>,
     /// The keys without a verdict: they wait at the gate, or for a retry.
     pending: BTreeSet<String>,
     /// When `--check-retries` tries some of them again.
     retry_at: Option<Duration>,
     /// Something has failed that may work soon without any change.
     wants_retry: bool,
-    /// That retry needs only a node's answer or the gate, so the pause is at most [`HELD_PAUSE_MAX`].
+    /// That retry needs only a node's answer, the gate, or the service's start, so the pause is at most [`HELD_PAUSE_MAX`].
     is_held: bool,
 }
 
@@ -222,8 +228,12 @@ impl Rounds {
         let awaits_node = self.phase == Phase::AwaitsNode;
         let status =
             |report| Status::new(report, self.rollout.as_ref(), &self.service, &self.topic);
+        // A report without an arrival would replace the one from which the agent may still learn its arrival.
+        let is_joining = awaits_node
+            && settings.stage.is_some()
+            && self.rollout.as_ref().is_some_and(|it| it.arrival(&self.service).is_none());
         Output {
-            status: self.report.clone().map(status),
+            status: self.report.clone().filter(|_| !is_joining).map(status),
             pause: if awaits_node { STEP_AT_START } else { STEP_EVERY.min(settings.health_every) },
             grace: grace_until.saturating_sub(port.now()),
             is_undecided: self.is_undecided || awaits_node,
@@ -250,6 +260,7 @@ impl Rounds {
         if self.service.port.is_stopping() {
             return;
         }
+        self.service.find_unproven(self.rollout.as_ref(), &self.topic);
         let problem = outcome.err().map(|error| format!("can't use the folder: {error}"));
         fates.wants_retry |= problem.is_some();
         let problem = problem.or(self.topic.source.is_foreign.then(|| FOREIGN.into()));
@@ -264,8 +275,11 @@ impl Rounds {
         if problem.is_none() {
             let rollout = self.rollout.as_ref().filter(|it| it.obstacle.is_none());
             let deadline = rollout.and_then(|it| it.trial.reload_deadline());
-            self.next_round =
-                decision_at.into_iter().chain(deadline).fold(self.next_round, Duration::min);
+            let search_at = self.searches.again_at.filter(|at| *at > now);
+            self.next_round = [decision_at, deadline, search_at]
+                .into_iter()
+                .flatten()
+                .fold(self.next_round, Duration::min);
         }
     }
 
@@ -297,7 +311,12 @@ impl Rounds {
         self.noted = problems;
         if self.topic.source.has_values {
             let report = self.topic.tally.report(changes, &exceptions);
-            self.report = Some(Report { problem: problem.map(Into::into), ..report });
+            let causes = report
+                .errors
+                .iter()
+                .map(|it| fates.causes.get(it).copied().unwrap_or_default())
+                .collect();
+            self.report = Some(Report { causes, problem: problem.map(Into::into), ..report });
         }
     }
 
@@ -325,6 +344,11 @@ impl Rounds {
             return Ok(());
         }
         self.topic.claim(&mut self.service.folder)?;
+        if let Some(rollout) = &mut self.rollout
+            && (rollout.peers.is_known || self.phase > Phase::AwaitsNode)
+        {
+            rollout.join(&mut self.service, &self.topic);
+        }
         *fates = if self.service.folder.meta().is_unfilled {
             self.fill().await?
         } else {
@@ -340,7 +364,7 @@ impl Rounds {
     }
 
     fn become_ready(&mut self, fates: &Fates) {
-        let Service { folder, settings, port, retries_until, .. } = &mut self.service;
+        let Service { folder, settings, port, retries_until, starts_until, .. } = &mut self.service;
         if matches!(self.phase, Phase::AwaitsNode | Phase::Ready) || port.is_stopping() {
             return;
         }
@@ -349,8 +373,9 @@ impl Rounds {
         if !awaits_files && (retries_until.is_none() || fates.retry_at.is_none()) {
             (self.phase, *retries_until) = (Phase::Ready, None);
             port.tell(Notice::Ready);
+            *starts_until = port.now() + settings.start_grace;
             if let Some(rollout) = &mut self.rollout {
-                rollout.trial.allow_start(port.now() + settings.start_grace);
+                rollout.trial.allow_start(*starts_until);
             }
         }
     }
@@ -366,9 +391,27 @@ impl Rounds {
             return Ok(());
         }
         let Some((outcome, time)) = self.service.reload().await? else { return Ok(()) };
-        if let Err(error) = &outcome {
-            fates.wants_retry = true;
+        let Service { port, settings, starts_until, is_starting, .. } = &mut self.service;
+        let start = port.now().saturating_sub(time);
+        let is_early =
+            self.rollout.as_ref().map_or(start < *starts_until, |it| it.trial.is_starting(start));
+        let is_pending =
+            outcome.is_err() && is_early && !settings.once && Rule::ReloadAtStartIsPending.holds();
+        let was_pending = mem::replace(is_starting, is_pending);
+        fates.wants_retry |= outcome.is_err();
+        if let Err(error) = &outcome
+            && is_pending
+        {
+            if !was_pending {
+                port.note(format!(
+                    "{error} (the service may still be starting, so it tries again)"
+                ));
+            }
+            fates.is_held = true;
+            fates.pending.extend(unloaded.into_iter().filter(|it| !fates.errors.contains_key(it)));
+        } else if let Err(error) = &outcome {
             let error = format!("{error}{STILL_RELOADING}");
+            fates.causes.insert(error.clone(), Cause::Reloading);
             for key in unloaded {
                 fates.errors.entry(key).or_insert_with(|| error.clone());
             }

@@ -158,6 +158,11 @@ impl Folder {
         self.edit(Edit { records, ..edit })
     }
 
+    /// Whether the machine is new, and has no files yet.
+    pub(super) fn awaits_first_files(&self) -> bool {
+        self.meta().is_unfilled && self.file_count() == 0
+    }
+
     fn edit_of(&self, change: impl FnOnce(&mut Meta)) -> Edit {
         let mut meta = self.state.meta.clone();
         change(&mut meta);

@@ -24,6 +24,7 @@ use super::agent::{
 use super::folder::Folder;
 use super::hook::Hooks;
 use super::peers::Others;
+use super::reporter::Outbox;
 use crate::{Config, Failure};
 
 const CRASHED: &str = "the agent has crashed";
@@ -43,6 +44,7 @@ impl Host {
         args: &Config,
         folder: Folder,
         others: Arc<Others>,
+        outbox: Outbox,
     ) -> Result<Self, Failure> {
         let (is_stopping, stop) = (Arc::<AtomicBool>::default(), Arc::<Notify>::default());
         let hooks = Hooks {
@@ -61,6 +63,7 @@ impl Host {
             once: args.once,
             ready_when_filled: args.ready_when_filled && !args.once,
             deregister: args.deregister,
+            name: args.name.clone(),
             stage: args.stage.clone(),
             after: args.after.clone(),
             soak: args.soak,
@@ -79,6 +82,7 @@ impl Host {
             },
             hooks,
             others,
+            outbox,
         };
         let run = move || worker.run(Agent::new(folder, settings), &requested);
         Ok(Self {
@@ -110,6 +114,7 @@ struct Worker {
     hooks: Hooks,
     others: Arc<Others>,
     nodes: Nodes,
+    outbox: Outbox,
 }
 
 impl Worker {
@@ -119,7 +124,7 @@ impl Worker {
             Err(_) => (Reply::Stop, None),
         };
         let (start, (mut reply, mut answer)) = (Instant::now(), next_step());
-        let Self { topic, stage, hooks, others, nodes } = &mut self;
+        let Self { topic, stage, hooks, others, nodes, outbox } = &mut self;
         loop {
             let (notices, request) = agent.handle(start.elapsed(), reply);
             for notice in notices {
@@ -148,6 +153,13 @@ impl Worker {
                 Request::Record => {
                     nodes.ask(async |it| fetch_record(it, topic, stage).await.map(Reply::Record))
                 }
+                Request::GoodRevisions => nodes.ask(async |it| {
+                    let good = fetch_good(it, topic, stage).await?;
+                    Ok(Reply::Record(StageRecord { good, ..StageRecord::default() }))
+                }),
+                Request::Report(status) => {
+                    nodes.ask(async |_| outbox.store(*status).await.map(|()| Reply::Report))
+                }
                 Request::Files(set) => {
                     nodes.ask(async |it| fetch_files(it, topic, &set).await.map(Reply::Files))
                 }
@@ -156,7 +168,7 @@ impl Worker {
     }
 }
 
-/// Only a new machine has questions, so this connects when it is needed.
+/// Most rounds have no questions, so this connects when it is needed.
 struct Nodes {
     client: Target,
     remote: Option<Remote>,
@@ -177,7 +189,7 @@ impl Nodes {
     }
 }
 
-async fn fetch_record(node: &Remote, topic: &str, stage: &str) -> Result<StageRecord, Failure> {
+async fn fetch_good(node: &Remote, topic: &str, stage: &str) -> Result<Vec<(SetId, u64)>, Failure> {
     let good = match fetch_revisions(node, topic).await {
         // Releases up to 0.5.0 keep no revisions.
         Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => Vec::new(),
@@ -190,6 +202,11 @@ async fn fetch_record(node: &Remote, topic: &str, stage: &str) -> Result<StageRe
     {
         return Err(format!("{} is {status}", node.origin()).into());
     }
+    Ok(good)
+}
+
+async fn fetch_record(node: &Remote, topic: &str, stage: &str) -> Result<StageRecord, Failure> {
+    let good = fetch_good(node, topic, stage).await?;
     let departures =
         if good.is_empty() { Vec::new() } else { departures(node, topic, Some(stage)).await? };
     Ok(StageRecord { good, departures })

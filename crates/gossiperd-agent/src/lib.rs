@@ -53,7 +53,7 @@ use self::folder::Folder;
 use self::host::Host;
 use self::inbox::Inbox;
 use self::peers::Others;
-use self::reporter::Reporter;
+use self::reporter::{Outbox, Reporter};
 pub use self::tree::check_name;
 use self::tree::{Layout, Tree};
 
@@ -89,7 +89,8 @@ pub async fn sync(args: Config) -> Result<(), Failure> {
         note("--once doesn't run --health: add --after to get only files that a canary has run");
     }
     let stop = Stop::listen()?;
-    let mut reporter = Reporter::new(&args)?;
+    let outbox = Outbox::default();
+    let mut reporter = Reporter::new(&args, outbox.clone())?;
     let layout =
         Layout { folder: args.folder.clone(), state_dir: args.state_dir.clone(), mode: args.mode };
     let folder = Tree::open(layout)
@@ -97,16 +98,15 @@ pub async fn sync(args: Config) -> Result<(), Failure> {
         .map_err(|error| format!("can't use the folder {}: {error}", args.folder.display()))?;
     let (inbox, others) = (Inbox::new(folder.meta().cluster.clone()), Arc::new(Others::new(&args)));
     let is_filled = Cell::new(!folder.meta().is_unfilled);
-    let host = Host::start(&args, folder, others.clone())?;
+    let host = Host::start(&args, folder, others.clone(), outbox.clone())?;
 
     let driver = Driver { args: &args, host, inbox, others, is_filled };
-    let (statuses, reported) = watch::channel(None);
-    let report = async || reporter.run(reported.clone(), &driver.inbox.has_reconnected).await;
+    let report = async || reporter.run(&driver.inbox.has_reconnected).await;
     let result = tokio::select! {
         result = driver.persist(async || driver.inbox.follow(&args).await) => result,
         result = driver.persist(async || driver.others.follow(&args).await) => result,
         result = driver.once(), if args.once => result,
-        result = driver.run(statuses), if !args.once => result,
+        result = driver.run(outbox.statuses), if !args.once => result,
         result = driver.persist(report), if !args.once => result,
         () = stop.signal() => if args.once { Err("interrupted".into()) } else { Ok(()) },
     };

@@ -7,7 +7,7 @@ use gossiperd_api::Reach;
 use gossiperd_api::rollout::report::{
     Report, key_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
-use gossiperd_api::rollout::stage::Heartbeat;
+use gossiperd_api::rollout::stage::{Heartbeat, Unproven, millis};
 use gossiperd_client::agents::has_permission;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::write::Write;
@@ -30,7 +30,41 @@ const DEREGISTER_TIME: Duration = Duration::from_secs(5);
 /// How long the failure of an agent that has left stays in the cluster. A tombstone stays as long.
 const DEPARTURE_TTL: Duration = Duration::from_secs(366 * 24 * 60 * 60);
 
+/// With `--deregister`, a report that holds nothing lasts this many times `--dead-after`, and is renewed halfway.
+/// All agents with a stage read each renewal, so renewals must be rare.
+const REPORT_TTL_FACTOR: u32 = 60;
+/// How long a round waits for its report. A claim can delay the report by five seconds.
+const STORE_TIME: Duration = Duration::from_secs(8);
+
+/// Connects the rounds to the [`Reporter`].
+#[derive(Clone, Default)]
+pub(super) struct Outbox {
+    pub(super) statuses: watch::Sender<Option<Status>>,
+    /// The unproven changes in the report that a node has stored.
+    stored: watch::Sender<Unproven>,
+}
+
+impl Outbox {
+    /// Returns once a node has a report with the unproven changes of this status.
+    pub(super) async fn store(&self, status: Status) -> Result<(), Failure> {
+        let (unproven, mut stored) =
+            (status.report.rollout.unproven.clone(), self.stored.subscribe());
+        self.statuses.send_if_modified(|last| {
+            let is_new = last.as_ref().is_none_or(|it| it.report.rollout.unproven != unproven);
+            if is_new {
+                *last = Some(status);
+            }
+            is_new
+        });
+        timeout(STORE_TIME, stored.wait_for(|it| *it == unproven)).await??;
+        Ok(())
+    }
+}
+
 pub(super) struct Reporter<'a> {
+    outbox: Outbox,
+    /// When a report with a TTL must be written again.
+    next_report: Option<Instant>,
     args: &'a Config,
     node: Remote,
     reports: String,
@@ -46,7 +80,7 @@ pub(super) struct Reporter<'a> {
 }
 
 impl<'a> Reporter<'a> {
-    pub(super) fn new(args: &'a Config) -> Result<Self, Failure> {
+    pub(super) fn new(args: &'a Config, outbox: Outbox) -> Result<Self, Failure> {
         // This only checks the flags. Files can be repaired while the agent runs, so `run` reads those.
         let client = Target { token_file: None, ca_file: None, ..args.client.clone() };
         let (node, reports) = (Remote::for_writes(&client)?, topic_of_reports(&args.topic));
@@ -59,6 +93,8 @@ impl<'a> Reporter<'a> {
             heartbeats: topic_of_heartbeats(&args.topic),
             heartbeat_key: key_of_heartbeat(args.stage.as_deref(), &args.name, &folder),
             sent_report: None,
+            outbox,
+            next_report: None,
             sent_heartbeat: None,
             next_heartbeat: Instant::now(),
             is_refused: false,
@@ -70,26 +106,23 @@ impl<'a> Reporter<'a> {
     }
 
     /// It only returns if the credentials are unusable.
-    pub(super) async fn run(
-        &mut self,
-        statuses: watch::Receiver<Option<Status>>,
-        has_reconnected: &Notify,
-    ) -> Result<(), Failure> {
+    pub(super) async fn run(&mut self, has_reconnected: &Notify) -> Result<(), Failure> {
         self.node = Remote::for_writes(&self.args.client)?;
         (self.sent_report, self.sent_heartbeat) = (None, None);
         let claims = Claims::new(self.args)?;
         tokio::select! {
             result = claims.run() => result,
-            result = self.keep_reporting(&claims, statuses, has_reconnected) => result,
+            result = self.keep_reporting(&claims, has_reconnected) => result,
         }
     }
 
     async fn keep_reporting(
         &mut self,
         claims: &Claims<'_>,
-        mut statuses: watch::Receiver<Option<Status>>,
+
         has_reconnected: &Notify,
     ) -> Result<(), Failure> {
+        let mut statuses = self.outbox.statuses.subscribe();
         statuses.wait_for(Option::is_some).await?;
         // The token needn't be able to read the reports.
         _ = self.warn_of_namesake().await;
@@ -165,15 +198,36 @@ impl<'a> Reporter<'a> {
     }
 
     async fn report(&mut self, report: Report) -> Result<(), Failure> {
-        let report = Report { folder: self.folder.clone(), heartbeats: !self.is_refused, ..report };
-        if self.sent_report.as_ref() != Some(&report) {
+        let mut report =
+            Report { folder: self.folder.clone(), heartbeats: !self.is_refused, ..report };
+        if report.rollout.deregisters {
+            report.rollout.dead_after_ms = millis(self.args.dead_after);
+        }
+        let (start, lifetime) = (Instant::now(), self.ttl_of(&report));
+        if self.sent_report.as_ref() != Some(&report)
+            || self.next_report.is_some_and(|at| at <= start)
+        {
             // A write that fails may still have been stored.
             self.sent_report = None;
+            if *self.outbox.stored.borrow() != report.rollout.unproven {
+                self.outbox.stored.send_replace(Unproven::default());
+            }
             let write = Write::new(&self.reports, &self.args.name, Reach::default());
-            Write { value: Some(serde_json::to_vec(&report)?), ..write }.send(&self.node).await?;
-            self.sent_report = Some(report);
+            Write { value: Some(serde_json::to_vec(&report)?), lifetime, ..write }
+                .send(&self.node)
+                .await?;
+            self.outbox.stored.send_replace(report.rollout.unproven.clone());
+            (self.sent_report, self.next_report) =
+                (Some(report), lifetime.map(|ttl| start + ttl / 2));
         }
         Ok(())
+    }
+
+    /// A machine that is killed can't deregister, so its report has to go away by itself.
+    fn ttl_of(&self, report: &Report) -> Option<Duration> {
+        let brief = (self.args.dead_after * REPORT_TTL_FACTOR).min(DEPARTURE_TTL);
+        let ttl = if report.is_dispensable() { brief } else { DEPARTURE_TTL };
+        (report.rollout.deregisters && report.heartbeats).then_some(ttl)
     }
 
     async fn warn_of_namesake(&self) -> Result<(), Failure> {

@@ -1,14 +1,16 @@
 //! Whole agents in three stages go through generated changes, slow failures, flapping probes, hanging reloads,
-//! reboots, scaling, partitions, failed requests, and files that someone deletes or edits. The same seed gives the same run.
+//! reboots, scaling, deaths, partitions, failed requests, and files that someone deletes or edits. The same seed gives the same run.
 //!
 //! | what | file |
 //! | --- | --- |
 //! | the replicated keys, and the writer | `cluster.rs` |
 //! | a machine with its agent and its service | `machine.rs`, `disk.rs` |
 //! | the rules, judged by the files that each service runs | `checker.rs`, `facts.rs` |
+//! | the bound within which a change arrives, and the answers of `--wait-applied` | `arrival.rs` |
 //!
 //! `SEEDS=0..10000 cargo test -p gossiperd-agent seeds_keep` runs more seeds. A single seed prints its trace.
 
+mod arrival;
 mod checker;
 mod cluster;
 pub(super) mod disk;
@@ -22,6 +24,7 @@ use gossiper_member::model::random::{Random, hash};
 use gossiperd_api::rollout::stage::{Rule, TAKEN_OUT};
 
 use self::cluster::Cluster;
+use self::facts::Evidence;
 use self::machine::Machine;
 
 const STAGES: [&str; 3] = ["canary", "early", "fleet"];
@@ -31,6 +34,7 @@ const SOAK: u64 = 4;
 const START_GRACE: u64 = 8;
 const DEAD_AFTER: u64 = 15;
 const HOOK_TIMEOUT: u64 = 20;
+const SEEDS_BEFORE_ACCIDENTS: [u64; 6] = [301_908, 302_174, 307_235, 308_533, 745_367, 745_731];
 
 /// Keys with their values. The first word of a value says how a service takes it.
 type Files = BTreeMap<String, String>;
@@ -41,6 +45,8 @@ struct World {
     random: Random,
     cluster: Cluster,
     machines: Vec<Machine>,
+    /// The truth about each machine that has died.
+    deaths: Vec<Evidence>,
     /// Numbers values and machines.
     count: u32,
 }
@@ -50,11 +56,22 @@ impl World {
         self.random.below(count as u32) as usize
     }
 
-    fn add_machine(&mut self, stage: usize) {
+    fn staff_stages(&mut self) {
+        for stage in 0..STAGES.len() {
+            if self.machines.iter().all(|it| it.stage != stage) {
+                self.add_machine(stage);
+            }
+        }
+    }
+
+    fn add_machine(&mut self, stage: usize) -> &mut Machine {
         self.count += 1;
         let (name, random) =
             (format!("{}{}", STAGES[stage], self.count), Random(self.random.bits().into()));
         self.machines.push(Machine::new(name, stage, random));
+        let machine = self.machines.last_mut().expect("it was just added");
+        machine.down_until = self.cluster.now;
+        machine
     }
 
     fn wait(&mut self, seconds: u64) -> Judged {
@@ -63,6 +80,11 @@ impl World {
             let first = self.pick(self.machines.len());
             self.machines.rotate_left(first);
             self.machines.iter_mut().try_for_each(|it| it.tick(&mut self.cluster))?;
+            let dead = self.machines.extract_if(.., |it| it.is_dead());
+            self.deaths.extend(dead.map(|it| it.evidence().clone()));
+            if self.machines.is_empty() {
+                self.staff_stages();
+            }
         }
         Ok(())
     }
@@ -108,7 +130,7 @@ impl World {
             17 | 18 => self.machines[at].crash(&self.cluster, until, true),
             19 => self.machines[at].crash(&self.cluster, until, false),
             20 | 21 => self.machines[at].partition(&self.cluster, until + 10),
-            22 | 23 => self.add_machine(self.machines[at].stage),
+            22 | 23 => _ = self.add_machine(self.machines[at].stage),
             choice @ 26..29 => self.tamper_with_change(at, (choice == 26).then_some(until))?,
             29 => self.return_and_fail()?,
             30 => self.return_over_two_revisions()?,
@@ -125,6 +147,27 @@ impl World {
                     self.machines.iter().position(|it| it.name == name).expect("it is still there");
                 self.machines.remove(at).shut_down(&mut self.cluster);
             }
+        }
+        Ok(())
+    }
+
+    /// Between the other events, a machine may die, or boot without DNS.
+    fn accident(&mut self) -> Judged {
+        let (at, until) = (self.pick(self.machines.len()), self.cluster.now + self.pick(12) as u64);
+        match self.pick(16) {
+            0 | 1 => {
+                self.machines[at].kill(&self.cluster);
+                self.add_machine(self.machines[at].stage);
+                self.wait(1)?;
+            }
+            2 => self.add_machine(self.machines[at].stage).no_dns_until = until,
+            3 => {
+                self.machines[at].is_fragile = true;
+                self.change("deadly");
+                self.wait(DEAD_AFTER)?;
+                self.machines.iter_mut().for_each(|it| it.is_fragile = false);
+            }
+            _ => {}
         }
         Ok(())
     }
@@ -178,11 +221,7 @@ impl World {
 
     /// No history leaves a rollout stuck: once all is well, repeating the upload reaches every machine.
     fn recover(&mut self) -> Judged {
-        for stage in 0..STAGES.len() {
-            if self.machines.iter().all(|it| it.stage != stage) {
-                self.add_machine(stage);
-            }
-        }
+        self.staff_stages();
         self.machines.iter_mut().for_each(Machine::heal);
         self.cluster.remove_agents_except(&self.machines);
         self.wait(3)?;
@@ -203,10 +242,13 @@ impl World {
 }
 
 fn simulate(seed: u64, is_traced: bool) -> Judged {
+    // Accidents would give these seeds other events than those with which they have found their faults.
+    let has_accidents = seed % 2 == 1 && !SEEDS_BEFORE_ACCIDENTS.contains(&seed);
     let mut world = World {
         random: Random(hash(seed, 1)),
         cluster: Cluster::new(is_traced),
         machines: Vec::new(),
+        deaths: Vec::new(),
         count: 0,
     };
     for stage in [0, 1, 2, world.pick(2)] {
@@ -219,8 +261,12 @@ fn simulate(seed: u64, is_traced: bool) -> Judged {
         world.event()?;
         let pause = [0, 1, 2, 4, 7, 10, 16, 28][world.pick(8)];
         world.wait(pause)?;
+        if has_accidents {
+            world.accident()?;
+        }
     }
-    world.recover()
+    world.recover()?;
+    world.deploy_during_churn()
 }
 
 #[test]
@@ -242,7 +288,7 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
-    for seed in [301_908, 302_174, 307_235, 308_533, 745_367, 745_731] {
+    for seed in SEEDS_BEFORE_ACCIDENTS {
         assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
     }
 }
@@ -254,11 +300,11 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
     for (part, rule, first_seed) in [
         (Rule::AllEarlierStages, "rule 1", 17),
         (Rule::ReturnSkipsGate, "rule 2", 119),
-        (Rule::FailureHoldsReturn, "rule 2", 215),
-        (Rule::ReturnSoaks, "rule 2", 15),
-        (Rule::UndoErasesProofs, "rule 2", 91),
+        (Rule::FailureHoldsReturn, "rule 2", 506),
+        (Rule::ReturnSoaks, "rule 2", 35),
+        (Rule::UndoErasesProofs, "rule 2", 97),
         (Rule::ReturnUndoesAll, "rule 2", 15),
-        (Rule::ReturnBecomesBase, "rule 3", 1),
+        (Rule::ReturnBecomesBase, "rule 3", 10),
         (Rule::MissingFileStaysGood, "rule 3", 2),
         (Rule::RollbackIsWhole, "rule 3", 4),
         (Rule::NewMachineAwaitsRecord, "rule 4", 8),
@@ -269,6 +315,15 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::FailureOutlastsAgent, "rule 4", 46),
         (Rule::FailureBarsRevision, "rule 5", 0),
         (Rule::RepeatLiftsBar, "rule 5", 8),
+        (Rule::PastBelongsToStage, "arrival: a rollback", 7),
+        (Rule::NewcomerHoldsNothing, "arrival: Good", 1),
+        (Rule::RestartMakesNoNewcomer, "rule 1", 13),
+        (Rule::ProvenDeathHoldsNothing, "arrival: Good", 2),
+        (Rule::UnprovenDeathHolds, "rule 7", 0),
+        (Rule::TrialIsAnnounced, "rule 7", 5),
+        (Rule::RepeatEndsDeath, "arrival: Repeat", 0),
+        (Rule::ReloadAtStartIsPending, "waiting: it fails", 1),
+        (Rule::SearchRepeats, "arrival: a new machine", 3),
     ] {
         TAKEN_OUT.set(Some(part));
         let found = (first_seed..first_seed + 500).find_map(|seed| {

@@ -14,5 +14,5 @@
 mod gate;
 mod trial;
 
-pub(super) use self::gate::Gate;
-pub(super) use self::trial::{ReleasedTrial, Trial, TrialState};
+pub(super) use self::gate::{Gate, Wanted};
+pub(super) use self::trial::{Membership, ReleasedTrial, Trial, TrialState};

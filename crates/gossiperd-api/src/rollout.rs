@@ -6,17 +6,19 @@
 //! | say what an agent has applied | `report.rs` |
 //! | name revisions, their proofs, and their failures | `stage.rs` |
 //! | decide which revisions are good, and which to keep | `ledger.rs` |
+//! | follow one change through the reports, for `--wait-applied` | `progress.rs` |
 //! | describe a rollout for the person on call | `overview.rs`, `rejected.rs` |
 
 pub mod change;
 mod ledger;
 mod overview;
+pub mod progress;
 mod rejected;
 pub mod report;
 pub mod stage;
 
 pub use self::ledger::{Claim, Fact, Ledger, Revision};
-pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage};
+pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage, State};
 pub use self::rejected::{RejectedValue, rejected_values};
 
 /// A command that can be pasted into a shell.

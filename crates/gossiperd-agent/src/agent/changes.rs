@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{io, mem};
 
+use gossiperd_api::rollout::report::Cause;
+
 use super::batches::{Batch, Setback};
 use super::{Fates, Phase, Rounds};
 use crate::folder::{Folder, Records};
@@ -18,9 +20,19 @@ impl Rounds {
         let (mut plan, mut fates) =
             (self.service.plan(&self.topic.open, &self.topic.changes), Fates::default());
         if let Some(rollout) = &mut self.rollout {
+            let checks_again = is_first_check || mem::take(&mut self.searches.checks_again);
             fates = rollout
-                .try_revision(&mut self.service, &mut self.topic, &mut plan, is_first_check)
+                .try_revision(
+                    &mut self.service,
+                    &mut self.topic,
+                    &mut plan,
+                    checks_again,
+                    self.report.as_ref(),
+                )
                 .await?;
+        } else if !plan.steps.is_empty() && self.service.find_unproven(None, &self.topic) {
+            // No stage depends on this agent, so its files stay current even if no node takes the report.
+            _ = self.service.announce(None, &self.topic, self.report.as_ref()).await;
         }
         self.topic.record_settled(mem::take(&mut plan.settled), &mut self.service.folder)?;
         self.apply_batches(&plan, is_first_check).await?;
@@ -71,7 +83,13 @@ impl Rounds {
 }
 
 impl Fates {
-    pub(super) fn fail<'a>(&mut self, keys: impl Iterator<Item = &'a String>, error: &str) {
+    pub(super) fn fail<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a String>,
+        error: &str,
+        cause: Cause,
+    ) {
+        self.causes.insert(error.into(), cause);
         self.errors.extend(keys.map(|key| (key.clone(), error.into())));
     }
 
@@ -107,6 +125,11 @@ impl Fates {
             }
             (Setback::Interrupted, _) => "the agent is stopping".into(),
         };
-        self.fail(keys, &error);
+        let cause = match setback {
+            Setback::Unwritten(_) | Setback::Interrupted => Cause::Other,
+            _ if folder.awaits_first_files() => Cause::Searching,
+            _ => Cause::Rejected,
+        };
+        self.fail(keys, &error, cause);
     }
 }

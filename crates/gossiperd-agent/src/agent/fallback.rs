@@ -106,7 +106,14 @@ impl Fallback<'_> {
         steps.iter_mut().for_each(|step| step.record.is_fallback = is_earlier(step.key));
         self.open.extend(changes.keys().cloned());
         match self.service.transact(&steps, &plan.settled).await {
-            Ok(()) => Ok(true),
+            // The check works now, so its earlier failures may have been the machine's, and not those of the files.
+            Ok(()) => {
+                let saved = self
+                    .service
+                    .folder
+                    .save(|meta| meta.rejections.retain(|it| !it.is_provisional()));
+                saved.map(|()| true).map_err(|error| format!("can't write: {error}"))
+            }
             Err(Setback::Rejected(_) | Setback::Hung(_)) => Ok(false),
             Err(Setback::Unwritten(error)) => Err(format!("can't write: {error}")),
             Err(Setback::Interrupted) => Err("the agent is stopping".into()),

@@ -14,10 +14,14 @@ use super::fallback::Fallback;
 use super::rollout::Rollout;
 use super::service::Service;
 use super::topic::Topic;
-use super::{Fates, Phase, Rounds, StageRecord};
+use super::{Fates, Phase, ROUND_EVERY, Rounds, StageRecord};
 use crate::folder::Folder;
 
-/// The last attempts that have found nothing. They aren't repeated.
+/// The pause before the second search. It doubles with each search, up to [`ROUND_EVERY`].
+const SEARCH_PAUSE: Duration = Duration::from_secs(2);
+
+/// The last attempts that have found nothing. A machine without files repeats them after a pause, because
+/// its check may have failed for a passing reason, such as a name that didn't resolve yet.
 #[derive(Default)]
 pub(super) struct Searches {
     good: Option<SetId>,
@@ -25,10 +29,35 @@ pub(super) struct Searches {
     retries: u32,
     retry_at: Option<Duration>,
     histories: Option<(SetId, Vec<(SetId, Differences)>)>,
+    /// When the whole search begins again, and the pause before that.
+    pub(super) again_at: Option<Duration>,
+    pause: Duration,
+    /// The topic's revision gets another try although the check has rejected it.
+    pub(super) checks_again: bool,
 }
 
 impl Rounds {
     pub(super) async fn fill(&mut self) -> io::Result<Fates> {
+        let searches = &mut self.searches;
+        if searches.again_at.take_if(|at| *at <= self.service.port.now()).is_some() {
+            (searches.good, searches.histories, searches.checks_again) = (None, None, true);
+            self.batches.retry_all();
+        }
+        let fates = self.search().await?;
+        let Self { searches, service, .. } = self;
+        let has_failed =
+            searches.good.is_some() || searches.histories.is_some() || !fates.errors.is_empty();
+        if !service.folder.awaits_first_files() || service.settings.once || fates.retry_at.is_some()
+        {
+            searches.again_at = None;
+        } else if has_failed && searches.again_at.is_none() && Rule::SearchRepeats.holds() {
+            searches.pause = (searches.pause * 2).clamp(SEARCH_PAUSE, ROUND_EVERY);
+            searches.again_at = Some(service.port.now() + searches.pause);
+        }
+        Ok(fates)
+    }
+
+    async fn search(&mut self) -> io::Result<Fates> {
         if self.rollout.is_some() && self.phase == Phase::AwaitsNode {
             return Ok(Fates { pending: self.topic.open.clone(), ..Fates::default() });
         }
@@ -74,12 +103,10 @@ impl Rounds {
         }
         let StageRecord { mut good, departures } = service.port.record().await?;
         let is_recorded = !good.is_empty();
-        good.retain(|(set, version)| {
-            *version > rollout.trial.undone_at(set)
-                && rollout.peers.returns.undo_of(set, *version).is_none()
-                && Rule::NewMachineInherits.holds()
-        });
+        good.retain(|_| Rule::NewMachineInherits.holds());
         let wanted = service.folder.revision_with(&topic.diff(&service.folder));
+        rollout.learn_past(good, topic, &wanted);
+        let good = rollout.past.good.clone();
         // If the topic has returned to the older one, the newer one is undone.
         if let Some((set, _)) = good.iter().min_by_key(|it| it.0 != wanted)
             && !has_files(&service.folder)

@@ -35,6 +35,10 @@ pub(crate) enum Request {
     /// The retained changes of a key, newest first.
     History(String),
     Record,
+    /// The record without its departures. The reply is [`Reply::Record`].
+    GoodRevisions,
+    /// The reply comes once a node has a report with the unproven changes of this status.
+    Report(Box<Status>),
     /// The files of a revision that the cluster keeps.
     Files(SetId),
 }
@@ -46,6 +50,7 @@ pub(crate) enum Reply {
     Run(Result<(), String>, Duration),
     History(Vec<Change>),
     Record(StageRecord),
+    Report,
     Files(Changes),
     /// No node has answered a question.
     Unanswered(String),
@@ -151,6 +156,20 @@ impl Port {
             Reply::Record(record) => Ok(record),
             other => Err(other.excuse("the good revisions")),
         }
+    }
+
+    pub(super) async fn good_revisions(&self) -> Result<Vec<(SetId, u64)>, String> {
+        match self.ask(Request::GoodRevisions).await {
+            Reply::Record(record) => Ok(record.good),
+            other => Err(other.excuse("the good revisions")),
+        }
+    }
+
+    pub(super) async fn report(&self, status: Status) -> Result<(), String> {
+        match self.ask(Request::Report(Box::new(status))).await {
+Reply::Report => Ok(()),
+_ => Err("no node has stored the agent's report, which must name new files before they are tried".into()),
+}
     }
 
     pub(super) async fn files(&self, revision: &SetId) -> Result<Changes, String> {

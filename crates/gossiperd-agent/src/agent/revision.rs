@@ -3,6 +3,7 @@
 use std::time::Duration;
 use std::{io, mem};
 
+use gossiperd_api::rollout::report::{Cause, Report};
 use gossiperd_api::rollout::stage::{RejectedFile, Rejection, Rule, SetId};
 
 use super::Fates;
@@ -12,6 +13,7 @@ use super::service::Service;
 use super::topic::Topic;
 use crate::folder::{Diff, Folder, Records};
 use crate::plan::Plan;
+use crate::stage::Wanted;
 
 /// `--check-retries` will try a revision again.
 pub(super) struct Retry {
@@ -22,19 +24,21 @@ pub(super) struct Retry {
 
 impl Rollout {
     /// Takes everything out of the plan that would change the folder's revision. Steps that only write a missing
-    /// file again stay, unless they are done.
+    /// file again stay, unless they are done. `checks_again` gives a revision that the check has rejected one more try.
     pub(super) async fn try_revision(
         &mut self,
         service: &mut Service,
         topic: &mut Topic,
         plan: &mut Plan,
-        is_first_check: bool,
+        checks_again: bool,
+        last_report: Option<&Report>,
     ) -> io::Result<Fates> {
         // The round may have waited for a check.
         self.listen(service).await;
         self.notice(service)?;
         let diff = topic.diff(&service.folder);
         let wanted = service.folder.revision_with(&diff);
+        let knows_past = self.consult_past(service, topic, &wanted).await;
         self.trial.want(wanted.clone(), topic.version);
         self.store(service)?;
         let mended = self.mend(service, topic, &diff, plan).await;
@@ -51,29 +55,37 @@ impl Rollout {
         self.retry.take_if(|it| !bars(&it.rejection));
 
         let may_try =
-            !diff.is_empty() && bar.as_ref().is_none_or(|(_, has_run)| is_first_check && !has_run);
+            !diff.is_empty() && bar.as_ref().is_none_or(|(_, has_run)| checks_again && !has_run);
         self.held =
             if may_try { self.ask_gate(topic).filter(|_| !topic.is_overridden()) } else { None };
         let is_held = self.held.is_some();
         self.held.take_if(|_| bar.is_some());
         self.gate.iter_mut().filter(|_| !is_held).for_each(|gate| gate.clear());
 
-        let mut fates = Fates { wants_retry: mended.is_err(), ..Fates::default() };
+        let wants_retry = mended.is_err() || is_held && !knows_past;
+        let mut fates = Fates { wants_retry, ..Fates::default() };
         if !may_try || is_held {
             match bar {
-                Some((error, true)) => fates.fail(diff.keys(), &format!("{error}{GONE_BACK}")),
+                Some((error, true)) => {
+                    fates.fail(diff.keys(), &format!("{error}{GONE_BACK}"), Cause::Rejected)
+                }
                 Some((error, false)) => {
                     fates.set_back(diff.keys(), &Setback::Rejected(error), None, &service.folder)
                 }
                 None => fates.pending.extend(diff.keys().cloned()),
             }
         } else if let Some(reason) = plan.refused.values().next() {
-            fates
-                .fail(diff.keys(), &format!("a revision is applied only as a whole, and {reason}"));
+            fates.fail(
+                diff.keys(),
+                &format!("a revision is applied only as a whole, and {reason}"),
+                Cause::Other,
+            );
         } else if let Some(retry) = self.retry.as_ref().filter(|it| service.port.now() < it.at) {
             fates.retry(diff.keys(), retry.at);
         } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await) {
             // Not even an override ends this wait, because the machine would have no way back.
+            fates = self.hold(diff.keys(), reason);
+        } else if let Err(reason) = self.announce(service, topic, last_report).await {
             fates = self.hold(diff.keys(), reason);
         } else if let Some(reason) = self.ask_gate_again(service, topic).await {
             fates = self.hold(diff.keys(), reason);
@@ -103,6 +115,11 @@ impl Rollout {
         settled: &Records,
     ) -> io::Result<Result<(), Setback>> {
         self.trial.settle_credit();
+        let unsoaked = self.trial.state().unsoaked.clone();
+        if service.settings.deregister {
+            self.trial.set_unsoaked(service.unproven.keys().cloned().collect());
+            self.store(service)?;
+        }
         service.folder.reserve();
         let steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, &topic.changes)));
         let outcome = service.transact(&steps, settled).await;
@@ -115,6 +132,8 @@ impl Rollout {
                 meta.barred.clear();
                 meta.is_unfilled &= self.trial.set().is_empty();
             })?;
+        } else {
+            self.trial.set_unsoaked(unsoaked);
         }
         Ok(outcome)
     }
@@ -138,9 +157,14 @@ impl Rollout {
 
     /// Why the topic's revision has to wait, if it has to.
     fn ask_gate(&mut self, topic: &Topic) -> Option<String> {
-        let wanted = self.trial.wanted()?;
-        let bars = |it: &Rejection| it.bars(wanted, &topic.changes, topic.written);
-        self.gate.as_mut()?.admit(wanted, &bars, &self.trial, &self.peers).err()
+        let wanted = wanted(self.trial.wanted()?, topic);
+        self.gate.as_mut()?.admit(wanted, &self.trial, &self.peers).err()
+    }
+
+    /// Whether the topic's revision waits until a writer acts, because an earlier stage has rejected it.
+    pub(super) fn is_barred(&self, topic: &Topic) -> bool {
+        self.held.is_some()
+            && self.trial.wanted().is_some_and(|it| wanted(it, topic).is_barred(&self.peers))
     }
 
     /// The check of a repair, or a question to a node, can take seconds, and an earlier stage may have failed or
@@ -179,6 +203,10 @@ impl Rollout {
         let rejection = rejection_of(wanted, &diff, topic, &service.folder, error);
         Self::reject(service, Rejection { has_run: true, was_empty, ..rejection })
     }
+}
+
+fn wanted<'a>(revision: &'a SetId, topic: &'a Topic) -> Wanted<'a> {
+    Wanted { revision, changes: &topic.changes, written: topic.written }
 }
 
 fn rejection_of(

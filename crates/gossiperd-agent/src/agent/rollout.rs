@@ -8,13 +8,14 @@ use std::time::Duration;
 use gossiperd_api::rollout::report::Differences;
 use gossiperd_api::rollout::stage::{Peers, RejectedFile, Rejection, Rule, SOAK, SetId};
 
+use super::past::Past;
 use super::port::{Hook, Reply, Request};
 use super::revision::Retry;
 use super::service::Service;
 use super::status::Summary;
 use super::topic::Topic;
 use crate::folder::{Bar, Diff, Folder, Record};
-use crate::stage::{Gate, Trial, TrialState};
+use crate::stage::{Gate, Membership, Trial, TrialState};
 
 /// An agent remembers the failures of this many revisions.
 const REJECTIONS_MAX: usize = 8;
@@ -33,6 +34,7 @@ pub(super) struct Rollout {
     pub(super) unmended: Diff,
     pub(super) retry: Option<Retry>,
     pub(super) summary: Summary,
+    pub(super) past: Past,
     next_probe: Duration,
 }
 
@@ -47,11 +49,26 @@ impl Rollout {
         let state = meta.revisions.clone().unwrap_or_else(released);
         let soak = settings.soak.unwrap_or(SOAK);
         let gate = settings.after.clone().map(|after| Gate::new(meta.topic.clone(), after, soak));
+        let is_first_trial = meta.revisions.is_none() && state.runs.set.is_empty();
         let mut trial = Trial::new(state, settings.has(Hook::Health));
+        if is_first_trial || !Rule::RestartMakesNoNewcomer.holds() {
+            trial.set_membership(Membership::default());
+        }
         trial.observe(folder.revision());
         trial.hear_of(&peers);
-        let (held, obstacle, unmended, retry, summary, next_probe) = Default::default();
-        Some(Self { peers, trial, gate, held, obstacle, unmended, retry, summary, next_probe })
+        let (held, obstacle, unmended, retry, summary, past, next_probe) = Default::default();
+        Some(Self {
+            peers,
+            trial,
+            gate,
+            held,
+            obstacle,
+            unmended,
+            retry,
+            summary,
+            past,
+            next_probe,
+        })
     }
 
     /// The longest soak time that this agent or a later stage asks for.
@@ -98,9 +115,10 @@ impl Rollout {
             _ => {}
         }
         self.next_probe = service.port.now() + service.settings.health_every;
+        let has_soaked = self.end_soak();
         // The next round stores it, or reports why it can't.
         _ = self.store(service);
-        facts(&self.trial) != before || could_wait && self.trial.rollback().is_some()
+        has_soaked || facts(&self.trial) != before || could_wait && self.trial.rollback().is_some()
     }
 
     pub(super) fn reloaded(
@@ -153,6 +171,7 @@ impl Rollout {
         // The files of another cluster are no revision of this one.
         let is_foreign = service.folder.meta().is_unfilled && service.folder.file_count() > 0;
         self.trial.set_intact(!is_foreign && service.folder.is_intact(&topic.open));
+        self.end_soak();
         self.summary = Summary::new(&self.trial, &service.folder, topic);
         noticed.and(self.store(service))
     }

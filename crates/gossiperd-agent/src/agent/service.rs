@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use gossiperd_api::rollout::change::Changes;
-use gossiperd_api::rollout::stage::SetId;
+use gossiperd_api::rollout::stage::{SetId, Unproven};
 use gossiperd_client::RETRY_PAUSE;
 
 use super::Settings;
@@ -35,14 +35,32 @@ pub(super) struct Service {
     pub(super) grace_until: Duration,
     /// While a service that has files waits for the agent: when the last retry of a check may be.
     pub(super) retries_until: Option<Duration>,
+    /// Until then, or until a reload has worked, the service may be starting. An agent with a trial asks the trial.
+    pub(super) starts_until: Duration,
+    /// The last reload has failed, but only because the service may be starting.
+    pub(super) is_starting: bool,
+    /// With `--deregister`: the changes that may have killed the machine if it dies now.
+    pub(super) unproven: Unproven,
 }
 
 impl Service {
     pub(super) fn new(folder: Folder, settings: Settings, port: Port) -> Self {
-        let (kept, check_time, grace_until) = Default::default();
+        let (kept, check_time, grace_until, starts_until, is_starting, unproven) =
+            Default::default();
         let retries_until =
             (!folder.meta().is_unfilled && !settings.once).then_some(RETRIES_AT_START);
-        Self { folder, settings, port, kept, check_time, grace_until, retries_until }
+        Self {
+            folder,
+            settings,
+            port,
+            kept,
+            check_time,
+            grace_until,
+            retries_until,
+            starts_until,
+            is_starting,
+            unproven,
+        }
     }
 
     /// When to check rejected files again that have had so many retries, if at all.
@@ -137,7 +155,7 @@ impl Service {
         self.folder.prepare()?;
         let run = self.run(Hook::Reload).await;
         if let Some((Ok(()), time)) = run {
-            self.grace_until = self.port.now();
+            (self.grace_until, self.starts_until) = (self.port.now(), Duration::ZERO);
             if self.settings.has(Hook::Reload) {
                 let grace = time.max(self.check_time) * GRACE_FACTOR;
                 self.grace_until += grace.min(self.settings.hook_timeout);

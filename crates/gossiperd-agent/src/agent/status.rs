@@ -88,16 +88,24 @@ impl Status {
         service: &Service,
         topic: &Topic,
     ) -> Self {
+        report.rollout = report::Rollout {
+            starting: service.is_starting,
+            deregisters: service.settings.deregister,
+            unproven: service.unproven.clone(),
+            ..rollout.map(|it| it.report(service, topic)).unwrap_or_default()
+        };
         let Some(rollout @ Rollout { trial, peers, .. }) = rollout else {
             return Self { report, ..Self::default() };
         };
-        report.rollout = rollout.report(service, topic);
+        let newcomer = rollout.newcomer(&report, service, topic);
+        report.rollout.newcomer = newcomer.is_some();
         let heartbeat = service.settings.stage.as_ref().map(|_| Heartbeat {
             runs: Some(trial.proof()),
             previous: trial.previous_proof(),
             failure: report.failure().or(trial.failure().map(String::as_str)).map(Into::into),
             deregisters: service.settings.deregister,
             folder: String::new(),
+            newcomer,
         });
         let claim = (peers.is_known && !topic.source.is_foreign).then(|| rollout.claim(service));
         let (heartbeat, soaks) =
@@ -120,12 +128,7 @@ impl Status {
 
     /// The records of its rejections that the agent must store before it deregisters.
     pub(crate) fn departures(&self, agent: &str) -> Vec<Departure> {
-        let report::Rollout { stage: Some(stage), rejections, .. } = &self.report.rollout else {
-            return Vec::new();
-        };
-        let departure =
-            |rejection| Departure { agent: agent.into(), stage: stage.clone(), rejection };
-        rejections.iter().cloned().map(departure).collect()
+        Departure::all_of(agent, &self.report.rollout)
     }
 }
 
@@ -168,7 +171,9 @@ impl Rollout {
             rejections: failing.into_iter().chain(self.summary.rejections.clone()).collect(),
             undone: state.undone.clone(),
             returns: state.returns.clone(),
-            unkept: None,
+            arrival: self.arrival(service).cloned(),
+            barred: self.is_barred(topic).then_some(topic.written),
+            ..report::Rollout::default()
         }
     }
 

@@ -92,13 +92,30 @@ impl Checker {
         self.good.iter().rev().take(2).any(|it| it == files) && !facts.maybe_undone.contains(files)
     }
 
+    /// The end of the stage's last soak of these files, if the topic may have returned to them.
+    fn soak_of_stage(&self, files: &Files, facts: &Facts) -> Option<u64> {
+        facts.proofs[self.evidence.stage]
+            .get(files)
+            .copied()
+            .filter(|_| facts.repeated.contains(files))
+    }
+
+    fn may_be_return(&self, files: &Files, facts: &Facts) -> bool {
+        self.maybe_good.contains_key(files) || self.soak_of_stage(files, facts).is_some()
+    }
+
     pub(super) fn on_news(&mut self, shared: &Shared, facts: &Facts) {
+        self.evidence.joined_at.get_or_insert(shared.uploads);
         self.run.is_overridden = shared.release.as_ref().is_some_and(|it| it.1 == shared.uploads);
         if self.run.upload == shared.uploads {
             return;
         }
         (self.run.upload, self.run.overdue) = (shared.uploads, 0);
+        self.evidence.seen = shared.uploads;
         self.run.revisions = shared.revisions.len();
+        if facts.repeated.contains(&shared.files) {
+            self.evidence.unsoaked.clear();
+        }
         let before = self.run.topic.replace(shared.files.clone());
         // The probe of this very step may still end a soak, and so make another revision the previous one.
         let is_settled = self.attempt.is_none() || self.good.last() == Some(&shared.files);
@@ -131,7 +148,7 @@ impl Checker {
         (self.run.tampered_at, self.run.overdue) = (Some(now), 0);
     }
 
-    /// A node hasn't answered, so the agent gets more time.
+    /// A node or a name server hasn't answered, so the agent gets more time.
     pub(super) fn on_failed_request(&mut self) {
         self.run.overdue = 0;
     }
@@ -147,6 +164,12 @@ impl Checker {
         if *files == self.evidence.files {
             Ok(())
         } else if is_checking {
+            let ran = &self.evidence.files;
+            if !ran.is_empty() && !self.may_be_return(files, facts) && !self.run.is_overridden {
+                let keys =
+                    files.keys().chain(ran.keys()).filter(|key| files.get(*key) != ran.get(*key));
+                self.evidence.unsoaked.extend(keys.map(|key| (key.clone(), self.run.upload)));
+            }
             self.judge_taking(files, shared, facts)
         } else {
             self.judge_rollback(files)
@@ -178,8 +201,9 @@ impl Checker {
         )?;
         let is_first_check =
             self.run.counts_from.is_none() && files.values().any(|it| it.starts_with("rejected"));
+        // A machine without files keeps searching, and then tries once more what its check has rejected meanwhile.
         ensure(
-            is_first_check || !self.evidence.fails_with(files, upload),
+            is_first_check || is_new || !self.evidence.fails_with(files, upload),
             5,
             "it tries again by itself",
             files,
@@ -197,22 +221,40 @@ impl Checker {
             "a failure has left with its agent",
             files,
         )?;
-        let mut earlier = shared.evidence.values().filter(|it| known.contains(&it.stage));
-        let is_failing = earlier
-            .clone()
-            .any(|it| it.files == *files && it.is_unhealthy || it.fails_with(files, upload));
+        let earlier = shared.evidence.iter().filter(|(_, it)| known.contains(&it.stage));
+        let (live, dead): (Vec<_>, Vec<_>) = earlier.partition(|(name, _)| shared.is_alive(name));
+        let is_unhealthy = |it: &Evidence| it.files == *files && it.is_unhealthy;
+        let is_failing =
+            live.iter().any(|(_, it)| is_unhealthy(it) || it.fails_with(files, upload))
+                || dead.iter().any(|(_, it)| {
+                    is_unhealthy(it) && it.seen >= upload || it.fails_with(files, upload)
+                });
         let is_fresh =
             |soaked_at: u64| self.undone.get(files).is_none_or(|at| soaked_at >= at + SOAK);
         let is_unheard =
             |soaked_at: u64| self.heard.get(files).is_none_or(|at| soaked_at >= at + SOAK);
-        if self.maybe_good.get(files).is_some_and(|at| is_fresh(*at) && is_unheard(*at)) {
-            return ensure(!is_failing, 2, "it returns to what an earlier stage fails with", files);
+        let has_soaked = |it: &Evidence| it.files == *files && it.soaked_at.is_some_and(is_fresh);
+        let has_proof = |stage| live.iter().any(|(_, it)| it.stage == stage && has_soaked(it));
+        let soaked_at = self.maybe_good.get(files).copied().max(self.soak_of_stage(files, facts));
+        if soaked_at.is_some_and(|at| is_fresh(at) && is_unheard(at)) {
+            let has_failed = dead.iter().any(|(_, it)| is_unhealthy(it) && !has_proof(it.stage));
+            return ensure(
+                !is_failing && !has_failed,
+                2,
+                "it returns to what an earlier stage fails with",
+                files,
+            );
         }
         let rule =
             if self.undone.contains_key(files) || self.heard.contains_key(files) { 2 } else { 1 };
-        ensure((0..stage).all(has_agents), 4, "it passes a stage without agents", files)?;
+        let is_attended = |stage| live.iter().any(|(_, it)| it.stage == stage);
+        ensure((0..stage).all(is_attended), 4, "it passes a stage without live agents", files)?;
+        let mut unsoaked = dead.iter().flat_map(|(_, it)| &it.unsoaked);
+        let is_suspect = unsoaked.any(|(key, tried)| shared.upload_of(key) <= upload.min(*tried));
+        ensure(!is_suspect, 7, "it takes a file that may have killed a machine", files)?;
         ensure(!is_failing, 1, "it takes what an earlier stage fails with", files)?;
-        let is_proven = earlier.all(|it| it.files == *files && it.soaked_at.is_some_and(is_fresh));
+        let is_proven = (0..stage).all(has_proof)
+            && live.iter().all(|(_, it)| has_soaked(it) || it.joined_at >= Some(upload));
         ensure(is_proven, rule, "it takes what an earlier stage hasn't proven", files)
     }
 
@@ -236,6 +278,7 @@ impl Checker {
         self.attempt =
             (self.good.last() != Some(files)).then(|| Attempt { fallbacks, ..Attempt::default() });
         self.bases = [files.clone()].into();
+        self.evidence.unsoaked.clear();
         self.run.is_failing = false;
         self.change_to(files);
         self.evidence.soaked_at = self.maybe_good.get(files).copied();
@@ -263,6 +306,12 @@ impl Checker {
         }
         let (ran, was_failing) = (self.evidence.files.clone(), self.run.is_failing);
         let has_duty = !was_failing && !self.good.is_empty() && !self.bases.contains(files);
+        if ran.is_empty() {
+            self.evidence.failure = None;
+        }
+        if self.soak_of_stage(files, facts).is_some() {
+            self.maybe_good.entry(files.clone()).or_default();
+        }
         let (is_return, mut fallbacks) = (self.maybe_good.contains_key(files), self.bases.clone());
         if ran.is_empty() && facts.soaked[self.evidence.stage].contains(files) {
             self.maybe_good.insert(files.clone(), 0);
@@ -322,6 +371,8 @@ impl Checker {
             return;
         }
         self.evidence.soaked_at = Some(now);
+        self.evidence.unsoaked.clear();
+        facts.proofs[self.evidence.stage].insert(files.clone(), now);
         self.maybe_good.insert(files.clone(), now);
         // Without a node, an agent doesn't know how long the later stages want its soak to be.
         let is_sure = !facts.maybe_undone.contains(files)

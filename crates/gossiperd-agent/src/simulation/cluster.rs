@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use gossiperd_api::rollout::change::{Change, Changes, Value, override_value};
-use gossiperd_api::rollout::report::Stamp;
+use gossiperd_api::rollout::change::{Change, Changes, Value, hash, override_value};
+use gossiperd_api::rollout::report::{Report, Stamp};
 use gossiperd_api::rollout::stage::{Roster, SetId};
 use gossiperd_api::rollout::{Claim, Ledger, Revision};
 
@@ -36,6 +36,15 @@ pub(super) struct Shared {
 }
 
 impl Shared {
+    pub(super) fn is_alive(&self, name: &str) -> bool {
+        self.roster.heartbeats.keys().any(|key| key.split('/').nth(1) == Some(name))
+    }
+
+    /// The number of the upload that has last written a key.
+    pub(super) fn upload_of(&self, key: &str) -> usize {
+        self.changes[key].stamp.version.unwrap() as usize / 1_000
+    }
+
     pub(super) fn expire(&mut self, now: u64) {
         for (key, _) in self.expiries.extract_if(.., |_, end| *end <= now) {
             self.roster.heartbeats.remove(&key);
@@ -56,6 +65,8 @@ pub(super) struct Cluster {
     pub(super) now: u64,
     pub(super) shared: Shared,
     pub(super) facts: Facts,
+    /// The whole reports, of which the roster has a part. Only the roster shows which ones are removed.
+    pub(super) reports: BTreeMap<String, Report>,
     log: Vec<(String, Change)>,
     ledger: Ledger,
     pub(super) archive: BTreeMap<SetId, Changes>,
@@ -101,6 +112,9 @@ impl Cluster {
             self.log.push((key.into(), change.clone()));
             shared.changes.insert(key.into(), change);
         }
+        if shared.revisions.contains(&files) {
+            self.facts.repeated.insert(files.clone());
+        }
         if files != shared.files {
             if shared.revisions.contains(&files) {
                 self.facts
@@ -121,6 +135,23 @@ impl Cluster {
         let mut gone = BTreeSet::from_iter(self.shared.roster.reports.keys().cloned());
         gone.retain(|name| machines.iter().all(|it| it.name != *name));
         gone.iter().for_each(|name| _ = self.shared.remove_agent(name));
+    }
+
+    /// The files that `gossiperd rollback` would write.
+    pub(super) fn rollback_target(&self) -> Option<Files> {
+        let id =
+            |files: &Files| SetId::of(files.iter().map(|(key, it)| (key, hash(it.as_bytes()))));
+        let target = Revision::to_return_to(
+            &self.ledger.revisions(),
+            &id(&self.shared.files),
+            &STAGES.into(),
+        )?;
+        let is_recent = |stage| self.record_of(stage).good.iter().any(|it| it.0 == target);
+        self.shared
+            .revisions
+            .iter()
+            .find(|it| id(it) == target && STAGES.into_iter().all(is_recent))
+            .cloned()
     }
 
     pub(super) fn history(&self, key: &str) -> Vec<Change> {

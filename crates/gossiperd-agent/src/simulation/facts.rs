@@ -13,6 +13,10 @@ pub(super) struct Facts {
     /// For each stage: the revisions that a machine has soaked, and the last one that was reported while the topic had it.
     pub(super) soaked: [BTreeSet<Files>; STAGES.len()],
     pub(super) recorded: [Option<Files>; STAGES.len()],
+    /// For each stage: the end of the last soak of each revision.
+    pub(super) proofs: [BTreeMap<Files, u64>; STAGES.len()],
+    /// The revisions that were uploaded more than once.
+    pub(super) repeated: BTreeSet<Files>,
 }
 
 impl Facts {
@@ -34,6 +38,11 @@ pub(super) struct Evidence {
     /// The revisions that the topic has had between one of the machine's good revisions and a return to that, with
     /// the time of the return.
     pub(super) passed_over: BTreeMap<Files, u64>,
+    /// The numbers of the first and of the last upload that the machine has seen.
+    pub(super) joined_at: Option<usize>,
+    pub(super) seen: usize,
+    /// The keys whose new files have been in the folder and surely lack a soak, with the number of the upload.
+    pub(super) unsoaked: BTreeMap<String, usize>,
 }
 
 impl Evidence {

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use gossiper_member::model::random::Random;
 use gossiperd_api::rollout::Claim;
+use gossiperd_api::rollout::report::Report;
 use gossiperd_api::rollout::stage::{Heartbeat, Peers};
 
 use super::checker::Checker;
 use super::cluster::{Cluster, Shared};
 use super::disk::Memory;
+use super::facts::Evidence;
 use super::{DEAD_AFTER, Files, HOOK_TIMEOUT, Judged, SOAK, STAGES, START_GRACE};
 use crate::agent::{Agent, Hook, News, Notice, Reply, Request, Settings, Source, Status};
 use crate::folder::Folder;
@@ -55,11 +57,16 @@ pub(super) struct Machine {
     pub(super) outage_until: u64,
     /// The revisions that don't work on this machine, although their values are fine.
     pub(super) fails_with: Vec<Files>,
+    /// Until then, the check fails with any files, as it does while names don't resolve.
+    pub(super) no_dns_until: u64,
+    /// A file that is `deadly` kills this machine during the reload.
+    pub(super) is_fragile: bool,
+    /// When the machine has last booted, or will boot.
+    pub(super) down_until: u64,
     random: Random,
     disk: Memory,
     service: Service,
     process: Option<Process>,
-    down_until: u64,
     /// Its node takes itself for current, which is the harder case for the gate.
     partition: Option<(Shared, u64)>,
     tampering: Option<Tampering>,
@@ -86,12 +93,28 @@ impl Machine {
             down_until,
             partition,
             tampering: None,
+            no_dns_until: 0,
+            is_fragile: false,
             checker,
         }
     }
 
     pub(super) fn runs(&self) -> Option<&Files> {
         if let Service::Running(files, _) = &self.service { Some(files) } else { None }
+    }
+
+    pub(super) fn evidence(&self) -> &Evidence {
+        &self.checker.evidence
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        self.down_until == u64::MAX
+    }
+
+    /// The machine goes for good, without a word.
+    pub(super) fn kill(&mut self, cluster: &Cluster) {
+        cluster.trace(format_args!("{} dies", self.name));
+        self.down_until = u64::MAX;
     }
 
     pub(super) fn crash(&mut self, cluster: &Cluster, until: u64, is_reboot: bool) {
@@ -146,7 +169,8 @@ impl Machine {
 
     pub(super) fn heal(&mut self) {
         self.tampering.iter_mut().flat_map(|it| &mut it.edited_until).for_each(|it| *it = 0);
-        (self.outage_until, self.fails_with, self.down_until) = Default::default();
+        (self.outage_until, self.fails_with, self.down_until, self.no_dns_until, self.is_fragile) =
+            Default::default();
         self.partition.iter_mut().for_each(|it| it.1 = 0);
     }
 
@@ -173,6 +197,7 @@ impl Machine {
             hooks: vec![Hook::Check, Hook::Reload, Hook::Health],
             hook_timeout: Duration::from_secs(HOOK_TIMEOUT),
             deregister: true,
+            name: self.name.clone(),
             stage: Some(STAGES[self.stage].into()),
             after: self.stage.checked_sub(1).map(|it| STAGES[it].into()),
             soak: Some(Duration::from_secs(SOAK)),
@@ -243,6 +268,14 @@ impl Machine {
             }
             let shared = self.partition.as_ref().map_or(&cluster.shared, |it| &it.0);
             self.checker.on_folder(&self.files(), is_checking, shared, &cluster.facts)?;
+            // The truth about a machine that dies now mustn't depend on its last report.
+            if is_checking
+                && self.partition.is_none()
+                && let Some(it) = cluster.shared.evidence.get_mut(&self.name)
+            {
+                it.unsoaked.clone_from(&self.checker.evidence.unsoaked);
+            }
+            let shared = self.partition.as_ref().map_or(&cluster.shared, |it| &it.0);
             reply = match request {
                 Request::Step(output) => {
                     process.due = now + output.grace.as_secs().max(1);
@@ -262,6 +295,10 @@ impl Machine {
                     }
                     Reply::Peers(process.peers.1.clone())
                 }
+                Request::Run(Hook::Reload) if self.is_fragile && has(&self.files(), "deadly") => {
+                    self.kill(cluster);
+                    return Ok(());
+                }
                 Request::Run(hook) => {
                     let hangs = hook == Hook::Reload
                         && self.runs().is_some()
@@ -280,7 +317,13 @@ impl Machine {
                     Reply::Unanswered("503".into())
                 }
                 Request::History(key) => Reply::History(cluster.history(&key)),
-                Request::Record => Reply::Record(cluster.record_of(STAGES[self.stage])),
+                Request::Report(status) => {
+                    self.publish(*status, process, cluster);
+                    Reply::Report
+                }
+                Request::Record | Request::GoodRevisions => {
+                    Reply::Record(cluster.record_of(STAGES[self.stage]))
+                }
                 Request::Files(revision) => Reply::Files(cluster.archive[&revision].clone()),
             };
         }
@@ -337,7 +380,7 @@ impl Machine {
     fn finish(&mut self, hook: Hook, start: u64, cluster: &mut Cluster) -> Reply {
         let now = cluster.now;
         let passes = match hook {
-            Hook::Check => !has(&self.files(), "rejected"),
+            Hook::Check => !has(&self.files(), "rejected") && now >= self.no_dns_until,
             Hook::Reload => self.load(now),
             Hook::Health => self.is_healthy(now),
         };
@@ -365,7 +408,8 @@ impl Machine {
             shared.roster.heartbeats.insert(self.heartbeat_key(), status.heartbeat);
             shared.edition += 1;
         }
-        let report = Some(status.report.rollout);
+        let report = Some(status.report.rollout.clone());
+        cluster.reports.insert(self.name.clone(), Report { heartbeats: true, ..status.report });
         if shared.roster.reports.get(&self.name) != Some(&report) {
             shared.roster.reports.insert(self.name.clone(), report);
             shared.edition += 1;

@@ -2,18 +2,47 @@
 
 use std::time::Duration;
 
+use gossiperd_api::rollout::change::Changes;
 use gossiperd_api::rollout::command;
 use gossiperd_api::rollout::report::topic_of_reports;
 use gossiperd_api::rollout::stage::{
-    Departure, Heartbeat, Peers, Proof, Rejection, Rule, SetId, Witnesses, millis,
+    Heartbeat, Peers, Proof, Rejection, Rule, SetId, Witnesses, millis,
 };
 use gossiperd_api::some_of;
 use humantime::format_duration;
 
 use super::Trial;
 
-/// Says whether a failure still [bars](Rejection::bars) the topic's revision.
-type Bars<'a> = &'a dyn Fn(&Rejection) -> bool;
+/// The topic's revision, which the machine doesn't run.
+#[derive(Clone, Copy)]
+pub(crate) struct Wanted<'a> {
+    pub(crate) revision: &'a SetId,
+    pub(crate) changes: &'a Changes,
+    /// The version of the topic's last write that can't be the renewal of a TTL.
+    pub(crate) written: u64,
+}
+
+impl Wanted<'_> {
+    fn is_barred_by(self, rejection: &Rejection) -> bool {
+        rejection.bars(self.revision, self.changes, self.written)
+    }
+
+    /// Whether an earlier stage has rejected the revision, and won't try it again by itself.
+    pub(crate) fn is_barred(self, peers: &Peers) -> bool {
+        peers.before.iter().any(|stage| {
+            let reported = stage.rejections.iter().map(|it| &it.1);
+            let lasting = reported.filter(|it| !it.files.is_empty() && !it.is_provisional());
+            lasting
+                .chain(stage.departures.iter().map(|it| &it.rejection))
+                .any(|it| self.is_barred_by(it))
+        })
+    }
+
+    fn is_older_than(self, agent: &Heartbeat) -> bool {
+        agent.newcomer.as_ref().is_some_and(|it| it.is_after(self.revision, self.written))
+            && Rule::NewcomerHoldsNothing.holds()
+    }
+}
 
 /// The way into a stage. Whatever it doesn't know keeps it closed. Its errors say why, and what to do about it.
 pub(crate) struct Gate {
@@ -40,26 +69,24 @@ impl Gate {
         (self.waiting, self.restarts) = (None, 0);
     }
 
-    /// Decides about the topic's revision, which the machine doesn't run.
     pub(crate) fn admit(
         &mut self,
-        wanted: &SetId,
-        bars: Bars<'_>,
+        wanted: Wanted<'_>,
         trial: &Trial,
         peers: &Peers,
     ) -> Result<(), String> {
         let mut stages = peers.before.iter().rev();
         let verdict = if !peers.is_known {
             Err(unknown(&self.after))
-        } else if trial.is_return(wanted) && Rule::ReturnSkipsGate.holds() {
+        } else if trial.is_return(wanted.revision) && Rule::ReturnSkipsGate.holds() {
             stages
                 .filter(|_| Rule::FailureHoldsReturn.holds())
-                .try_for_each(|it| check_failures(it, wanted, bars))
+                .try_for_each(|it| self.check_return(it, wanted, trial))
         } else {
-            stages.try_for_each(|it| self.check_proofs(it, wanted, bars, trial))
+            stages.try_for_each(|it| self.check_proofs(it, wanted, trial))
         };
         let Err(mut reason) = verdict else { return Ok(()) };
-        if self.waiting.replace(wanted.clone()).is_some_and(|it| it != *wanted) {
+        if self.waiting.replace(wanted.revision.clone()).is_some_and(|it| it != *wanted.revision) {
             self.restarts = self.restarts.saturating_add(1);
         }
         if self.restarts >= 3 {
@@ -68,29 +95,59 @@ impl Gate {
         Err(reason)
     }
 
+    /// Fails if the stage reports a failure with this very revision. The report of a dead agent counts, too.
+    fn check_return(
+        &self,
+        witnesses: &Witnesses,
+        wanted: Wanted<'_>,
+        trial: &Trial,
+    ) -> Result<(), String> {
+        check_departures(witnesses, wanted)?;
+        for (agent, rejection) in &witnesses.rejections {
+            // No write ends the failure of a service that keeps the revision.
+            let is_kept = rejection.files.is_empty() && rejection.revision == *wanted.revision;
+            if !is_kept && !wanted.is_barred_by(rejection) {
+                continue;
+            }
+            let reason = failed(&witnesses.stage, agent, &rejection.error);
+            if !witnesses.dead.contains_key(agent) {
+                return Err(reason);
+            }
+            // A return never waits longer than a new revision would.
+            self.check_proofs(witnesses, wanted, trial).map_err(|_| {
+                format!("{reason} (that agent has died; to ignore it: {})", self.removal_of(agent))
+            })?;
+        }
+        // Version 0.5.0 doesn't say which revision an error is about.
+        let is_old = |it: &Heartbeat| it.runs.as_ref().is_some_and(|it| it.after_undo.is_none());
+        check_errors(witnesses, |it| is_old(it) && runs(it, wanted.revision))
+    }
+
     fn check_proofs(
         &self,
         witnesses: &Witnesses,
-        wanted: &SetId,
-        bars: Bars<'_>,
+        wanted: Wanted<'_>,
         trial: &Trial,
     ) -> Result<(), String> {
         let stage = &witnesses.stage;
-        check_departures(witnesses, bars)?;
+        check_departures(witnesses, wanted)?;
         self.check_attendance(witnesses)?;
-        if let Some((agent, error)) =
-            heartbeats(witnesses).find_map(|(agent, it)| Some((agent, it.failure.as_ref()?)))
-        {
-            return Err(failed(stage, agent, error));
-        }
-        let behind = names(witnesses, |all| !all.iter().all(|it| runs(it, wanted)));
+        self.check_deaths(witnesses, wanted)?;
+        let soak = witnesses.soak_ms.map_or(self.soak, Duration::from_millis);
+        let has_soaked = |it: &Heartbeat| {
+            runs(it, wanted.revision) && it.runs.iter().any(|it| suffices(it, soak, trial))
+        };
+        // A stage that grows faster than it soaks would otherwise hold the revision forever.
+        let has_proof = heartbeats(witnesses).any(|(_, it)| has_soaked(it));
+        let counts = |it: &Heartbeat| !has_proof || !wanted.is_older_than(it);
+        check_errors(witnesses, counts)?;
+        let behind =
+            names(witnesses, |all| all.iter().any(|it| counts(it) && !runs(it, wanted.revision)));
         if !behind.is_empty() {
             let agents = some_of(behind.into_iter());
             return Err(format!("the stage {stage} doesn't run these files yet at {agents}"));
         }
-        let soak = witnesses.soak_ms.map_or(self.soak, Duration::from_millis);
-        if !heartbeats(witnesses).all(|(_, it)| it.runs.iter().any(|it| suffices(it, soak, trial)))
-        {
+        if heartbeats(witnesses).any(|(_, it)| counts(it) && !has_soaked(it)) {
             return Err(format!(
                 "the stage {stage} hasn't been healthy for {} yet",
                 format_duration(soak)
@@ -99,14 +156,36 @@ impl Gate {
         Ok(())
     }
 
+    fn check_deaths(&self, witnesses: &Witnesses, wanted: Wanted<'_>) -> Result<(), String> {
+        for (agent, unproven) in &witnesses.dead {
+            let keys = unproven.unrepeated(wanted.changes);
+            if !keys.is_empty() && Rule::UnprovenDeathHolds.holds() {
+                return Err(format!(
+                    "the stage {} has lost {agent}, which died before it had proven {}. If that change didn't kill \
+                     it, repeat the set or upload, or run: {}",
+                    witnesses.stage,
+                    some_of(keys.into_iter()),
+                    self.removal_of(agent)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn removal_of(&self, agent: &str) -> String {
+        command("remove", &[&topic_of_reports(&self.topic), agent], &[])
+    }
+
     fn check_attendance(&self, witnesses: &Witnesses) -> Result<(), String> {
         let (stage, silent) = (&witnesses.stage, names(witnesses, <[Heartbeat]>::is_empty));
         if !witnesses.is_complete {
             Err(unknown(stage))
         } else if witnesses.agents.is_empty() {
-            Err(format!("the stage {stage} has no agent"))
+            Err(format!(
+                "the stage {stage} has no agent that is running: start one with --stage {stage}"
+            ))
         } else if let Some(first) = silent.first() {
-            let command = command("remove", &[&topic_of_reports(&self.topic), first], &[]);
+            let command = self.removal_of(first);
             let agents = some_of(silent.into_iter());
             Err(format!(
                 "the stage {stage} has no heartbeat of {agents}. If an agent is gone for good: {command}"
@@ -118,8 +197,11 @@ impl Gate {
 
     /// The revisions that a machine without files may take if its stage has no recorded one, newest first.
     pub(crate) fn fallbacks(&self, trial: &Trial, peers: &Peers) -> Vec<SetId> {
-        let Some(nearest) = peers.before.first().filter(|it| self.check_attendance(it).is_ok())
-        else {
+        // The histories don't show which of the earlier revisions a dead agent has left unproven.
+        let is_whole = |it: &&Witnesses| {
+            self.check_attendance(it).is_ok() && it.dead.values().all(|files| files.is_empty())
+        };
+        let Some(nearest) = peers.before.first().filter(is_whole) else {
             return Vec::new();
         };
         let soaked = |heartbeat: &Heartbeat| {
@@ -133,36 +215,28 @@ impl Gate {
             sets.retain(|it| others.contains(it));
             sets
         };
-        heartbeats(nearest).map(|(_, it)| soaked(it)).reduce(common).unwrap_or_default()
+        // A newcomer that hasn't soaked anything yet has no say.
+        let says = heartbeats(nearest).map(|(_, it)| (soaked(it), it.newcomer.is_some()));
+        let says = says.filter(|(sets, is_newcomer)| !sets.is_empty() || !is_newcomer);
+        says.map(|it| it.0).reduce(common).unwrap_or_default()
     }
 }
 
-/// Fails if the stage reports a failure with this very revision. The report of a dead agent counts, too.
-fn check_failures(witnesses: &Witnesses, wanted: &SetId, bars: Bars<'_>) -> Result<(), String> {
-    check_departures(witnesses, bars)?;
-    // No write ends the failure of a service that keeps the revision.
-    let counts = |it: &Rejection| bars(it) || it.files.is_empty() && it.revision == *wanted;
-    let reported = witnesses
-        .rejections
-        .iter()
-        .filter(|it| counts(&it.1))
-        .map(|(agent, it)| (agent, &it.error));
-    // Version 0.5.0 doesn't say which revision an error is about.
-    let is_old = |it: &Heartbeat| it.runs.as_ref().is_some_and(|it| it.after_undo.is_none());
-    let old = heartbeats(witnesses).filter(|(_, it)| is_old(it) && runs(it, wanted));
-    let mut all = reported.chain(old.filter_map(|(agent, it)| Some((agent, it.failure.as_ref()?))));
-    all.next().map_or(Ok(()), |(agent, error)| Err(failed(&witnesses.stage, agent, error)))
+fn check_errors(witnesses: &Witnesses, counts: impl Fn(&Heartbeat) -> bool) -> Result<(), String> {
+    let mut agents = heartbeats(witnesses).filter(|(_, it)| counts(it));
+    let failure = agents.find_map(|(agent, it)| Some((agent, it.failure.as_ref()?)));
+    failure.map_or(Ok(()), |(agent, error)| Err(failed(&witnesses.stage, agent, error)))
 }
 
-fn check_departures(witnesses: &Witnesses, bars: Bars<'_>) -> Result<(), String> {
-    match witnesses
-        .departures
-        .iter()
-        .find(|it| bars(&it.rejection) && Rule::FailureOutlastsAgent.holds())
-    {
-        Some(Departure { agent, stage, rejection }) => Err(format!(
+/// The failures of an agent with `--deregister` outlast it, whether it has stopped or died.
+fn check_departures(witnesses: &Witnesses, wanted: Wanted<'_>) -> Result<(), String> {
+    let stopped = witnesses.departures.iter().map(|it| (&it.agent, &it.rejection));
+    let died = witnesses.rejections.iter().filter(|it| witnesses.dead.contains_key(&it.0));
+    let mut all = stopped.chain(died.map(|(agent, rejection)| (agent, rejection)));
+    match all.find(|it| wanted.is_barred_by(it.1) && Rule::FailureOutlastsAgent.holds()) {
+        Some((agent, rejection)) => Err(format!(
             "{} (that agent has left; to try these files again, repeat the set or upload)",
-            failed(stage, agent, &rejection.error)
+            failed(&witnesses.stage, agent, &rejection.error)
         )),
         None => Ok(()),
     }

@@ -3,10 +3,11 @@
 mod released;
 mod undo;
 
+use std::collections::BTreeSet;
 use std::mem;
 use std::time::Duration;
 
-use gossiperd_api::rollout::stage::{Proof, Returns, Rule, SetId, Undone, millis};
+use gossiperd_api::rollout::stage::{Arrival, Proof, Returns, Rule, SetId, Undone, millis};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::released::ReleasedTrial;
@@ -30,6 +31,14 @@ pub(crate) struct Tried {
     is_undone: bool,
 }
 
+/// Says when an agent has joined its stage. A machine image may have the state of an agent with another name.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    pub(crate) agent: String,
+    pub(crate) stage: String,
+    pub(crate) arrival: Arrival,
+}
+
 /// The part of a [`Trial`] that outlasts the process. It changes a few times for each revision.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -50,6 +59,13 @@ pub(crate) struct TrialState {
     pub(crate) undone: Undone,
     /// The returns to its good revisions that the machine has seen.
     pub(crate) returns: Returns,
+    /// A good revision of the stage that the topic has returned to, and that isn't one of the machine's own.
+    /// Version 0.6.0 has neither this field nor the following ones.
+    borrowed: Option<Tried>,
+    /// It is the default until the folder has had an agent that reports to a stage.
+    pub(crate) membership: Option<Membership>,
+    /// With `--deregister`: the keys whose files have changed since the machine last completed a soak.
+    pub(crate) unsoaked: BTreeSet<String>,
 }
 
 /// The life of the revisions on one machine.
@@ -102,6 +118,19 @@ impl Trial {
         self.wanted.as_ref().is_some_and(|it| version <= Some(it.1))
     }
 
+    pub(crate) fn set_membership(&mut self, membership: Membership) {
+        self.state.membership = Some(membership);
+    }
+
+    pub(crate) fn set_unsoaked(&mut self, keys: BTreeSet<String>) {
+        self.state.unsoaked = keys;
+    }
+
+    /// Whether a failure at this time only means that the service hasn't started yet.
+    pub(crate) fn is_starting(&self, now: Duration) -> bool {
+        now < self.starts_until
+    }
+
     /// The service may be starting now, and has until then.
     pub(crate) fn allow_start(&mut self, until: Duration) {
         if Rule::ServiceMayStart.holds() {
@@ -140,11 +169,13 @@ impl Trial {
             return;
         }
         (self.is_failing, self.state.base) = (false, Some(set.clone()));
-        match (self.state.good.clone(), &self.state.previous) {
+        let earlier =
+            self.state.previous.iter().chain(&self.state.borrowed).find(|it| it.set == set);
+        match (self.state.good.clone(), earlier) {
             (Some(good), _) if good.set == set => self.begin(good, None),
             // The revision that has failed had interrupted the soak of a return.
-            (_, Some(previous)) if previous.set == set => {
-                self.begin(Tried { set, version: previous.version, ..Tried::default() }, None);
+            (_, Some(earlier)) => {
+                self.begin(Tried { set, version: earlier.version, ..Tried::default() }, None);
             }
             // A return has failed, and the machine runs again what the writer wanted to undo.
             (good, _) => {

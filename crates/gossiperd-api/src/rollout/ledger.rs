@@ -91,7 +91,8 @@ pub struct Revision {
 }
 
 impl Revision {
-    fn version(&self) -> u64 {
+    /// The topic's version when it last had this revision, as far as a stage has proven it.
+    pub fn version(&self) -> u64 {
         self.good.values().copied().max().unwrap_or(0)
     }
 

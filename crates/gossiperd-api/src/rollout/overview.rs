@@ -1,19 +1,21 @@
 //! The state of a rollout, as `gossiperd rollout` and the dashboard show it. It has no I/O.
 
+mod remedies;
+
 use std::collections::{BTreeMap, BTreeSet};
+
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{RejectedValue, Revision, command, rejected_values};
 use crate::rollout::change::{Change, Changes};
 use crate::rollout::report::{Report, Verdict, agent_of_heartbeat, topic_of_reports};
-use crate::rollout::stage::{OVERRIDE_KEY, Order, Roster, SetId};
+use crate::rollout::stage::{Departure, OVERRIDE_KEY, Order, Roster, SetId};
 use crate::some_of;
 
 /// A stage lists this many of the files that differ.
 const FILES_MAX: usize = 100;
-/// The commands that remove this many dead agents are listed.
-const REMOVALS_MAX: usize = 10;
 
 /// Keys, with the hashes of their files.
 pub type Hashes = BTreeMap<String, String>;
@@ -49,10 +51,29 @@ pub struct Stage {
     pub machines: Vec<Machine>,
 }
 
-impl Stage {
-    /// Whether an agent has deregistered with a failure that still bars the topic's revision.
-    pub fn has_left_failure(&self) -> bool {
-        self.machines.iter().any(|it| it.state == "left")
+/// A state of the metric `gossiper_agents`, or `Left`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    Applied,
+    Dead,
+    Failed,
+    /// The agent has `--deregister` and is dead, but its death doesn't hold the topic's revision.
+    Gone,
+    Held,
+    Lagging,
+    /// The agent has deregistered with a failure that still bars the topic's revision.
+    Left,
+    Soaking,
+    /// A state of a later release.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
     }
 }
 
@@ -68,8 +89,7 @@ pub struct Difference {
 #[serde(default)]
 pub struct Machine {
     pub name: String,
-    /// A state of the metric `gossiper_agents`, or `left`.
-    pub state: String,
+    pub state: State,
     pub revision: Option<SetId>,
     pub reason: Option<String>,
 }
@@ -112,7 +132,14 @@ impl Observed {
         for stage in &mut stages {
             self.compare(stage, &revision, &files_of);
         }
-        let departures = Vec::from_iter(self.alive.departures.values().cloned());
+        let mut departures = Vec::from_iter(self.alive.departures.values().cloned());
+        // The failures of an agent that is gone count as those of an agent that has deregistered.
+        let gone = stages.iter().flat_map(|it| &it.machines).filter(|it| it.state == State::Gone);
+        let gone = BTreeSet::from_iter(gone.map(|it| &it.name));
+        let (gone, reports): (Vec<_>, Vec<_>) =
+            self.reports.iter().partition(|it| gone.contains(&it.0));
+        departures
+            .extend(gone.iter().flat_map(|(agent, it)| Departure::all_of(agent, &it.rollout)));
         let is_cleared = |stage: &str, version| {
             self.revisions.iter().any(|it| it.good.get(stage) > Some(&version))
         };
@@ -122,7 +149,7 @@ impl Observed {
         let mut overview = Overview {
             files: values().count(),
             rollback: Revision::to_return_to(&self.revisions, &revision, &self.proving_stages()),
-            rejected: rejected_values(&self.changes, &self.reports, &departures, is_cleared),
+            rejected: rejected_values(&self.changes, reports, &departures, is_cleared),
             warnings: order.mistakes().into_iter().chain(unkept).collect(),
             remedies: Vec::new(),
             revision,
@@ -147,40 +174,47 @@ impl Observed {
         );
         let newest =
             self.changes.iter().filter(|it| !it.1.has_ttl()).max_by_key(|it| it.1.stamp.version);
+        let written = newest.and_then(|it| it.1.stamp.version).unwrap_or(0);
         let mut stages =
             BTreeMap::from_iter(self.proving_stages().into_iter().map(|it| (it, Stage::default())));
         for (name, report) in &self.reports {
             let (it, heartbeat) = (&report.rollout, running.get(&**name));
             let runs = it.revision.clone().or_else(|| Some(heartbeat?.runs.clone()?.set));
             let lags = match &runs {
-                Some(runs) => runs != revision,
+                Some(runs) => runs != revision || it.starting,
                 None => newest
                     .is_some_and(|(key, it)| report.verdict(key, &it.stamp) == Verdict::Pending),
             };
             // An agent of version 0.4.1 reports an override as a key that it can't write.
             let failure = report.failure().filter(|it| Some(*it) != report.error_of(OVERRIDE_KEY));
+            let is_dead = report.heartbeats && heartbeat.is_none();
             let (state, reason) = match (failure, &it.held) {
-                _ if report.heartbeats && heartbeat.is_none() => ("dead", failure.map(Into::into)),
-                (Some(error), _) => ("failed", Some(error.into())),
-                (_, Some(reason)) => ("held", Some(reason.clone())),
-                _ if lags => ("lagging", None),
-                _ => (if it.soaking { "soaking" } else { "applied" }, None),
+                _ if is_dead && it.deregisters => {
+                    let rejection =
+                        it.rejections.iter().find(|it| it.bars(revision, &self.changes, written));
+                    let keys =
+                        Some(it.unproven.unrepeated(&self.changes)).filter(|it| !it.is_empty());
+                    let doubt = keys.map(|keys| {
+                        format!("it died before it had proven {}", some_of(keys.into_iter()))
+                    });
+                    let reason = rejection.map(|it| it.error.clone()).or(doubt);
+                    (if reason.is_some() { State::Dead } else { State::Gone }, reason)
+                }
+                _ if is_dead => (State::Dead, failure.map(Into::into)),
+                (Some(error), _) => (State::Failed, Some(error.into())),
+                (_, Some(reason)) => (State::Held, Some(reason.clone())),
+                _ if lags => (State::Lagging, None),
+                _ => (if it.soaking { State::Soaking } else { State::Applied }, None),
             };
             let stage = stages.entry(it.stage.as_deref().unwrap_or_default()).or_default();
             stage.after = stage.after.take().or(it.after.clone());
-            stage.held = stage.held.take().or(reason.clone().filter(|_| state == "held"));
-            stage.machines.push(Machine {
-                name: name.clone(),
-                state: state.into(),
-                revision: runs,
-                reason,
-            });
+            stage.held = stage.held.take().or(reason.clone().filter(|_| state == State::Held));
+            stage.machines.push(Machine { name: name.clone(), state, revision: runs, reason });
         }
-        let written = newest.and_then(|it| it.1.stamp.version).unwrap_or(0);
         for it in self.alive.departures.values() {
             if it.rejection.bars(revision, &self.changes, written) {
                 let (name, reason) = (it.agent.clone(), Some(it.rejection.error.clone()));
-                let machine = Machine { name, state: "left".into(), revision: None, reason };
+                let machine = Machine { name, state: State::Left, revision: None, reason };
                 stages.entry(&it.stage).or_default().machines.push(machine);
             }
         }
@@ -203,6 +237,7 @@ impl Observed {
         stage
             .machines
             .iter()
+            .filter(|it| it.state != State::Gone)
             .flat_map(|it| &it.revision)
             .for_each(|it| *counts.entry(it).or_default() += 1);
         let most_common = |counts: &BTreeMap<&SetId, usize>| {
@@ -236,54 +271,6 @@ impl Observed {
             };
             stage.differences.push(Difference { key, change: change.into() });
         }
-    }
-
-    fn remedies(&self, overview: &Overview) -> Vec<Remedy> {
-        let (topic, mut remedies) = (&*self.topic, Vec::new());
-        let machines = |state| {
-            overview.stages.iter().flat_map(|it| &it.machines).filter(move |it| it.state == state)
-        };
-        let is_unhealthy = self.reports.iter().any(|(_, it)| it.rollout.unhealthy.is_some());
-        // Removing the report of such an agent would erase its rejection, and invite an override.
-        let has_died_rejecting =
-            |it: &Machine| it.reason.is_some() && !overview.rejected.is_empty();
-        let has_failed = machines("left").next().is_some()
-            || machines("dead").any(has_died_rejecting)
-            || machines("failed").next().is_some()
-                && (is_unhealthy || !overview.rejected.is_empty());
-        if has_failed {
-            let first = match overview.rejected.is_empty() {
-                true => "Repair the service".into(),
-                false => format!(
-                    "Correct {}",
-                    some_of(overview.rejected.iter().map(|it| it.key.clone()))
-                ),
-            };
-            if let Some(target) = &overview.rollback {
-                let advice = format!("{first}, or return to the revision {}", target.short());
-                remedies.push(Remedy::new(advice, "rollback", &[topic]));
-            } else if let Some(RejectedValue { key, instead, .. }) = overview.rejected.first() {
-                let name = if *instead == Some(None) { "remove" } else { "restore" };
-                remedies.push(Remedy::new(
-                    format!("{first}, or undo the change of {key}"),
-                    name,
-                    &[topic, key],
-                ));
-            }
-        }
-        let removable = machines("dead").filter(|it| !has_died_rejecting(it));
-        for Machine { name, .. } in removable.take(REMOVALS_MAX) {
-            let advice = format!("Start the agent on {name}, or if it is gone for good, remove it");
-            remedies.push(Remedy::new(advice, "remove", &[&topic_of_reports(topic), name]));
-        }
-        if !has_failed && machines("held").next().is_some() {
-            let empty = overview.stages.iter().find(|it| it.machines.is_empty());
-            let first = empty.map(|it| format!("Start an agent with --stage {}", it.name));
-            let first = first.or(machines("failed").next().map(|it| format!("Repair {}", it.name)));
-            let advice = |first| format!("{first}, or in an emergency, skip the stages");
-            remedies.extend(first.map(|it| Remedy::new(advice(it), "override", &[topic])));
-        }
-        remedies
     }
 }
 

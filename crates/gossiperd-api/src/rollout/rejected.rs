@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::rollout::change::{Change, Changes};
-use crate::rollout::report::{Report, STILL_RELOADING, Verdict};
+use crate::rollout::report::{Cause, Report, Verdict};
 use crate::rollout::stage::{Departure, RejectedFile, Rejection};
-
-/// The errors of hooks begin like this. Others, such as a full disk, say nothing about a value.
-const HOOKS: [&str; 3] = ["check: ", "reload: ", "health: "];
 
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -29,9 +26,9 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<String>>
 
 /// Values count by their contents, whichever revision they have failed in. `is_cleared` says whether a stage has
 /// proven a revision after a version, which ends the say of its agents that have left.
-pub fn rejected_values(
+pub fn rejected_values<'a>(
     changes: &Changes,
-    reports: &[(String, Report)],
+    reports: impl IntoIterator<Item = &'a (String, Report)> + Clone,
     departures: &[Departure],
     is_cleared: impl Fn(&str, u64) -> bool,
 ) -> Vec<RejectedValue> {
@@ -48,7 +45,7 @@ pub fn rejected_values(
     for it in departures.iter().filter(|it| !is_cleared(&it.stage, it.rejection.version)) {
         by_agent.entry(&it.agent).or_default().push(&it.rejection);
     }
-    for (agent, report) in reports {
+    for (agent, report) in reports.clone() {
         by_agent.entry(agent).or_default().extend(&report.rollout.rejections);
     }
     let is_present = |(key, it): &(&String, &RejectedFile)| {
@@ -81,12 +78,12 @@ pub fn rejected_values(
             }
         }
     }
-    for (agent, report) in reports.iter().filter(|it| !it.1.errors.is_empty()) {
+    for (agent, report) in reports.into_iter().filter(|it| !it.1.errors.is_empty()) {
         // An agent that applies whole revisions gives an error to each file of a rejected one, also to the innocent
         // files. Its rejections have said all, except which files a reload still fails with.
         let counts = |error: &str| match report.rollout.revision {
-            Some(_) => error.ends_with(STILL_RELOADING),
-            None => HOOKS.iter().any(|hook| error.starts_with(hook)),
+            Some(_) => report.cause_of(error) == Cause::Reloading,
+            None => report.cause_of(error) != Cause::Other,
         };
         for (key, change) in report.keys.keys().filter_map(|key| changes.get_key_value(key)) {
             if let Verdict::Failed(error) = report.verdict(key, &change.stamp)

@@ -10,7 +10,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 pub use self::tally::Tally;
-use super::stage::{Rejection, Returns, SetId, Undone};
+use super::stage::{Arrival, Rejection, Returns, SetId, Undone, Unproven};
 use crate::{MessageId, PAYLOAD_MAX, is_default};
 
 /// A report has room for at least this many changes, and an agent remembers as many removals.
@@ -25,11 +25,11 @@ pub const EARLIER_BYTES: usize = 128 << 10;
 pub const REJECTIONS_BYTES: usize = 48 << 10;
 /// The room for the fields that [`Report::new`] doesn't fill. `folder` has at most `PATH_MAX` bytes before
 /// JSON escapes them.
-const RESERVED_BYTES: usize = EARLIER_BYTES + REJECTIONS_BYTES + (64 << 10);
+const RESERVED_BYTES: usize = EARLIER_BYTES + REJECTIONS_BYTES + (96 << 10);
 /// Stands for the errors that have no room.
 const SEE_LOG: &str = "many keys have failed; the agent's log says why";
 
-/// Ends the error of a file that is in the folder, but that the service hasn't loaded.
+/// Ends the error of a file that is in the folder, but that the service hasn't loaded. Version 0.6.0 matches this text.
 pub const STILL_RELOADING: &str = " (it has the new files, and tries again)";
 
 /// The topic in which each agent has a key. It is another one, so agents need no permission to change
@@ -150,6 +150,9 @@ pub struct Report {
     pub others: Vec<Group>,
     /// Keys that fail together share an error.
     pub errors: Vec<String>,
+    /// The cause of each error. Releases up to 0.6.0 leave it out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub causes: Vec<Cause>,
     /// Why the agent applies nothing at all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
@@ -160,10 +163,39 @@ pub struct Report {
     pub rollout: Rollout,
 }
 
+/// Why a change has failed, for programs.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    /// A hook has failed, and the agent keeps its previous files.
+    Rejected,
+    /// The check has failed on a machine without files, which keeps trying.
+    Searching,
+    /// The file is in the folder, and the agent repeats the reload.
+    Reloading,
+    /// The error says nothing about the value, as for a full disk.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+impl Cause {
+    /// Recognizes the sentences of the releases up to 0.6.0.
+    fn of_released(error: &str) -> Self {
+        if error.ends_with(STILL_RELOADING) {
+            Self::Reloading
+        } else if ["check: ", "reload: ", "health: "].iter().any(|hook| error.starts_with(hook)) {
+            Self::Rejected
+        } else {
+            Self::Other
+        }
+    }
+}
+
 /// For each key in which a set differs from the topic, the start of its file's hash, if it has a file.
 pub type Differences = BTreeMap<String, Option<String>>;
 
-/// The part of a report that is about `--stage` and `--health`. A change that is held has no entry among
+/// The part of a report that is about `--stage`, `--health`, and `--deregister`. A change that is held has no entry among
 /// the keys, so older commands go on waiting for it.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -209,6 +241,25 @@ pub struct Rollout {
     /// Why the cluster refuses to keep the agent's revision.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unkept: Option<String>,
+    /// Each agent with a stage has an arrival. Version 0.6.0 has neither this field nor the following ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub arrival: Option<Arrival>,
+    /// The agent has joined after the topic's revision was written, and doesn't fail with that revision.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub newcomer: bool,
+    /// The reload fails within `--start-grace`, and the service hasn't worked yet.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub starting: bool,
+    /// The version of the topic's last write, if an earlier stage has rejected the revision that is `held`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub barred: Option<u64>,
+    /// The agent has `--deregister`. Only such an agent has the following fields.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub deregisters: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub dead_after_ms: u64,
+    #[serde(skip_serializing_if = "Unproven::is_empty")]
+    pub unproven: Unproven,
 }
 
 /// The fate of one change at one agent.
@@ -270,6 +321,18 @@ impl Report {
     pub fn failure(&self) -> Option<&str> {
         let failure = self.problem.as_ref().or(self.rollout.unhealthy.as_ref());
         failure.or(self.errors.first()).map(String::as_str)
+    }
+
+    /// The cause of one of the report's errors.
+    pub fn cause_of(&self, error: &str) -> Cause {
+        let cause = self.errors.iter().zip(&self.causes).find(|it| it.0 == error);
+        cause.map_or_else(|| Cause::of_released(error), |it| *it.1)
+    }
+
+    /// Whether the agent's death would hold no revision, so that the report may expire.
+    pub fn is_dispensable(&self) -> bool {
+        let Rollout { deregisters, unproven, rejections, .. } = &self.rollout;
+        *deregisters && unproven.is_empty() && rejections.is_empty()
     }
 
     /// The error of whichever change of a key the agent has.

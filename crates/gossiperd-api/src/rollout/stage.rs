@@ -1,5 +1,6 @@
 //! Revisions, and what agents say about them: proofs, heartbeats, and rejections.
 
+mod presence;
 mod rejection;
 mod returns;
 mod roster;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::presence::{Arrival, Unproven};
 pub use self::rejection::{Departure, RejectedFile, Rejection};
 pub use self::returns::Returns;
 pub use self::roster::{Order, Peers, Roster, Witnesses};
@@ -102,6 +104,9 @@ pub struct Heartbeat {
     /// The agent has `--deregister`, so it counts until this heartbeat ends, even if its report is gone.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub deregisters: bool,
+    /// The agent's arrival, while the topic has the same revision as then, and the agent doesn't fail with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newcomer: Option<Arrival>,
 }
 
 pub fn millis(time: Duration) -> u64 {
@@ -128,6 +133,15 @@ pub enum Rule {
     FailureOutlastsAgent,
     FailureBarsRevision,
     RepeatLiftsBar,
+    PastBelongsToStage,
+    NewcomerHoldsNothing,
+    RestartMakesNoNewcomer,
+    ProvenDeathHoldsNothing,
+    UnprovenDeathHolds,
+    TrialIsAnnounced,
+    RepeatEndsDeath,
+    ReloadAtStartIsPending,
+    SearchRepeats,
 }
 
 thread_local! {

@@ -161,7 +161,9 @@ pub(super) async fn overview(
         }
         let failed = reports.iter().flat_map(|it| &it.1.keys).filter(|it| it.1.error.is_some());
         let left = roster.departures.values().flat_map(|it| it.rejection.files.keys());
-        let changes = changes(&topic, archive.current()?, failed.map(|it| it.0).chain(left))?;
+        let unproven = reports.iter().flat_map(|it| it.1.rollout.unproven.keys());
+        let changes =
+            changes(&topic, archive.current()?, failed.map(|it| it.0).chain(left).chain(unproven))?;
         let revisions = archive.ledger()?.revisions();
         let observed = Observed { topic: name.clone(), changes, reports, alive: roster, revisions };
         let mut overview = observed.overview(|revision| {

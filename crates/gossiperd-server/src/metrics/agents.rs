@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use gossiper_net::{Currency, Gossiper, Message, literal};
+use gossiperd_api::rollout::change::{Change, Value, hash};
 use gossiperd_api::rollout::report::{
     Report, Stamp, Verdict, agent_of_heartbeat, topic_of_heartbeats,
 };
@@ -16,7 +17,7 @@ use crate::memory::lock;
 use crate::tokens::{Right, Rights};
 
 /// An agent is in the first of these states that fits.
-const STATES: [&str; 6] = ["dead", "failed", "held", "lagging", "soaking", "applied"];
+const STATES: [&str; 7] = ["gone", "dead", "failed", "held", "lagging", "soaking", "applied"];
 /// Finding the topics that have agents means looking at every name. That takes at most one part in this
 /// many of the time, so among a million topics, a new one shows some minutes late.
 const SEARCH_FACTOR: u32 = 100;
@@ -79,11 +80,19 @@ fn count(gossiper: &Gossiper, reports: &str, stages: &mut BTreeMap<String, Stage
     for message in gossiper.topic(reports).entries("").flatten() {
         // The topic may have this name by chance.
         let Ok(report) = serde_json::from_slice::<Report>(&message.payload) else { continue };
+        let is_dead = report.heartbeats && !message.key.is_some_and(|name| alive.contains(&*name));
+        let written = newest.as_ref().and_then(|it| it.1.version);
         let fits = [
-            report.heartbeats && !message.key.is_some_and(|name| alive.contains(&*name)),
+            is_dead
+                && report.rollout.deregisters
+                && !holds_revision(gossiper, topic, &report, written),
+            is_dead,
             has_failed(&report),
             report.rollout.held.is_some(),
-            newest.as_ref().is_some_and(|(key, it)| report.verdict(key, it) == Verdict::Pending),
+            report.rollout.starting
+                || newest
+                    .as_ref()
+                    .is_some_and(|(key, it)| report.verdict(key, it) == Verdict::Pending),
             report.rollout.soaking,
         ];
         let stage = report.rollout.stage.unwrap_or_default();
@@ -92,6 +101,22 @@ fn count(gossiper: &Gossiper, reports: &str, stages: &mut BTreeMap<String, Stage
         stage.counts[fits.iter().position(|it| *it).unwrap_or(fits.len())] += 1;
         stage.restarts = stage.restarts.max(report.rollout.restarts);
     }
+}
+
+/// Whether the report of a dead agent has an unproven change or a failure that no writer has ended.
+fn holds_revision(gossiper: &Gossiper, topic: &str, report: &Report, written: Option<u64>) -> bool {
+    let (topic, unproven) = (gossiper.topic(topic), &report.rollout.unproven);
+    let changes = unproven.keys().filter_map(|key| {
+        let newest = topic.key_history(key, None).next()?.ok()?.message;
+        let stamp = Stamp { id: Some(newest.id.to_string()), version: newest.version };
+        let value = topic
+            .get(key)
+            .ok()?
+            .map(|it| Value::without_bytes(hash(&it), newest.lifetime.is_some()));
+        Some((key.clone(), Change { stamp, value }))
+    });
+    !unproven.unrepeated(&changes.collect()).is_empty()
+        || report.rollout.rejections.iter().any(|it| Some(it.version) >= written)
 }
 
 /// An agent of version 0.4.1 reports an override as a key that it can't write.

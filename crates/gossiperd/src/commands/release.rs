@@ -6,10 +6,10 @@ use std::time::Duration;
 use gossiper_net::literal;
 use gossiperd_api::rollout::change::{Change, Changes, override_value};
 use gossiperd_api::rollout::report::Stamp;
-use gossiperd_api::rollout::stage::OVERRIDE_KEY;
+use gossiperd_api::rollout::stage::{OVERRIDE_KEY, SetId};
 use gossiperd_api::rollout::{RejectedValue, command};
 use gossiperd_api::some_of;
-use gossiperd_client::agents::reports;
+use gossiperd_client::agents::{reports, running};
 use gossiperd_client::note;
 use gossiperd_client::remote::Remote;
 use gossiperd_client::revisions::{change, fetch_history, rejected_values};
@@ -66,16 +66,7 @@ async fn refuse_rejected(
         format!("nothing is changed, because the agents' reports can't be read: {error}. To go on without them: {force}")
     })?;
     if rejected.is_empty() {
-        // The override may be the cure, so this is no reason to refuse.
-        let reports = reports(node, topic).await.unwrap_or_default().into_iter();
-        let unhealthy =
-            Vec::from_iter(reports.filter(|it| it.1.rollout.unhealthy.is_some()).map(|it| it.0));
-        if !unhealthy.is_empty() {
-            note(&format!(
-                "warning: these agents are unhealthy, and keep their files: {}",
-                some_of(unhealthy.into_iter())
-            ));
-        }
+        warn_of_unhealthy(node, topic, changes).await;
         return Ok(());
     }
     let (mut names, mut undo) = (String::new(), String::new());
@@ -107,6 +98,33 @@ async fn refuse_rejected(
         command("override", &[topic], &flags)
     )
     .into())
+}
+
+/// The override may be the cure for an unhealthy agent, so such an agent is no reason to refuse.
+async fn warn_of_unhealthy(node: &Remote, topic: &str, changes: &Changes) {
+    let revision = SetId::of(changes.iter().filter_map(|(key, it)| Some((key, it.hash()?))));
+    let (reports, running) =
+        (reports(node, topic).await.unwrap_or_default(), running(node, topic).await);
+    let unhealthy = reports.into_iter().filter(|(name, it)| {
+        it.rollout.unhealthy.is_some()
+            && (!it.heartbeats || running.as_ref().is_none_or(|all| all.contains_key(name)))
+    });
+    let (current, others): (Vec<_>, Vec<_>) =
+        unhealthy.partition(|it| it.1.rollout.revision.as_ref() == Some(&revision));
+    for (agents, fact) in [
+        (current, "are unhealthy with the very files that the override releases to all stages"),
+        (
+            others,
+            "are unhealthy already, so they take the new files, but won't roll them back if they stay unhealthy",
+        ),
+    ] {
+        if !agents.is_empty() {
+            note(&format!(
+                "warning: these agents {fact}: {}",
+                some_of(agents.into_iter().map(|it| it.0))
+            ));
+        }
+    }
 }
 
 /// Returns the topic's values and removals as an agent sees them, and the values once more for waiting.

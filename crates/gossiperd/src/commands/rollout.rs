@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::time::{Duration, UNIX_EPOCH};
 
 use gossiperd_api::rollout::stage::SetId;
-use gossiperd_api::rollout::{Overview, Remedy, Stage, command};
+use gossiperd_api::rollout::{Overview, Remedy, Revision, Stage, command};
 use gossiperd_api::some_of;
 use gossiperd_client::remote::Remote;
-use gossiperd_client::revisions::fetch_overview;
+use gossiperd_client::revisions::{fetch_overview, fetch_revisions};
 use gossiperd_client::{escape, warn_if_stale};
 use gossiperd_process::output::print;
 
@@ -58,6 +59,12 @@ pub(crate) async fn rollout(args: RolloutArgs) -> Result<(), Failure> {
         paragraphs.push(vec!["It has no agent: `gossiperd sync` runs one".into()]);
     }
     paragraphs.extend(stages.iter().map(|stage| describe(stage, &overview)));
+    let kept = fetch_revisions(&node, &args.topic).await?;
+    if !kept.is_empty() {
+        let lines = kept.iter().map(|it| describe_kept(it, &overview));
+        paragraphs
+            .push(["kept revisions, newest first:".into()].into_iter().chain(lines).collect());
+    }
     paragraphs.extend(warnings.iter().map(|it| vec![format!("warning: {it}")]));
     paragraphs.extend(
         remedies.iter().map(|Remedy { advice, command, .. }| {
@@ -70,6 +77,29 @@ pub(crate) async fn rollout(args: RolloutArgs) -> Result<(), Failure> {
         .into_iter()
         .map(|it| escape::lines(it.replace('\n', "; ").as_bytes()));
     print(Vec::from_iter(lines).join("\n"))
+}
+
+fn describe_kept(kept: &Revision, overview: &Overview) -> String {
+    // A version is the time of a write. A wrong clock can put it beyond the years that have four digits.
+    const LAST_MS: u64 = 253_402_300_799_000;
+    let time = UNIX_EPOCH + Duration::from_millis(kept.version().min(LAST_MS));
+    let stages = kept
+        .good
+        .keys()
+        .map(|it| if it.is_empty() { "agents without a stage".into() } else { it.clone() });
+    let role = if kept.revision == overview.revision {
+        "  (current)"
+    } else if Some(&kept.revision) == overview.rollback.as_ref() {
+        "  (target of rollback)"
+    } else {
+        ""
+    };
+    format!(
+        "  {}  {}  good at {}{role}",
+        kept.revision.short(),
+        humantime::format_rfc3339_seconds(time),
+        some_of(stages)
+    )
 }
 
 fn describe(stage: &Stage, overview: &Overview) -> Vec<String> {

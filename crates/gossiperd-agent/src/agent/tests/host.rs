@@ -54,7 +54,8 @@ impl Host {
                     let changes = history.iter().rev().filter(|it| it.0 == key);
                     Reply::History(changes.map(|it| it.1.clone()).collect())
                 }
-                Request::Record => Reply::Record(StageRecord::default()),
+                Request::Report(_) => Reply::Report,
+                Request::Record | Request::GoodRevisions => Reply::Record(StageRecord::default()),
                 Request::Files(_) => unreachable!("the cluster keeps no revision"),
             };
         }

@@ -285,13 +285,17 @@ fn the_files_of_another_cluster_never_come_back() {
 }
 
 #[test]
-fn a_folder_for_which_no_value_passes_is_not_filled_and_is_not_searched_again() {
-    let (mut old, mut new) = (Machine::new(), Machine::new());
-    old.apply(&["a=bad"]);
-    old.apply(&["a=bad too"]);
-    assert!(!new.join(&old).is_filled);
-    new.apply(&[]);
-    assert_eq!(new.hooks(), "check check");
+fn a_folder_for_which_no_value_passes_is_searched_again_except_with_once() {
+    for (once, checks) in [(false, "check check check check"), (true, "check check")] {
+        let (mut old, mut new) = (Machine::new(), Machine::new());
+        new.settings.once = once;
+        new.restart(false, None);
+        old.apply(&["a=bad"]);
+        old.apply(&["a=bad too"]);
+        assert!(!new.join(&old).is_filled);
+        new.apply(&[]);
+        assert_eq!(new.hooks(), checks);
+    }
 }
 
 #[test]

@@ -10,9 +10,33 @@ use gossiperd_api::rollout::stage::{Peers, Rule, SetId, UNDONE_MAX};
 use super::{Trial, TrialState, Tried};
 
 impl Trial {
-    /// Whether this is one of the machine's good revisions, and no writer has undone it.
+    /// Whether this is a good revision of the machine or of its stage, and no writer has undone it.
     pub(crate) fn is_return(&self, set: &SetId) -> bool {
+        self.is_good_here(set) || self.state.borrowed.as_ref().is_some_and(|it| it.set == *set)
+    }
+
+    pub(crate) fn is_good_here(&self, set: &SetId) -> bool {
         self.good_revision(set).is_some()
+    }
+
+    /// At `version`, the topic has returned to a revision that the stage had proven at `since`. That undoes the later
+    /// revisions of the machine, and those among the stage's good ones. Call this before [`Self::want`].
+    pub(crate) fn borrow(
+        &mut self,
+        set: &SetId,
+        (since, version): (u64, u64),
+        of_stage: &[(SetId, u64)],
+    ) {
+        let TrialState { runs, good, previous, .. } = &self.state;
+        let own = previous.iter().chain(good).chain([runs]).map(|it| (it.set.clone(), it.version));
+        let known = own.chain(self.wanted.clone()).chain(of_stage.iter().cloned());
+        for (later, at) in Vec::from_iter(known.filter(|it| it.0 != *set && it.1 > since)) {
+            self.undo(later, at.max(version));
+        }
+        if since < version && Rule::ReturnUndoesAll.holds() {
+            self.state.returns.add(set.clone(), (since, version));
+        }
+        self.state.borrowed = Some(Tried { set: set.clone(), version: since, ..Tried::default() });
     }
 
     fn good_revision(&self, set: &SetId) -> Option<&Tried> {
@@ -29,6 +53,9 @@ impl Trial {
 
     /// The topic has this revision. If that is a return, it undoes all that came after it.
     pub(crate) fn want(&mut self, set: SetId, version: u64) {
+        self.state
+            .borrowed
+            .take_if(|it| it.set != set && self.state.base.as_ref() != Some(&it.set));
         let before = self.wanted.replace((set.clone(), version)).map(|it| it.0);
         if before.as_ref() != Some(&set)
             && let Some(since) = self.good_revision(&set).map(|it| it.version)
@@ -56,8 +83,10 @@ impl Trial {
                 self.undo(set.clone(), version);
             }
         }
-        let TrialState { runs, good, previous, .. } = self.state.clone();
-        for Tried { set, version, .. } in previous.into_iter().chain(good).chain([runs]) {
+        let TrialState { runs, good, previous, borrowed, .. } = self.state.clone();
+        for Tried { set, version, .. } in
+            previous.into_iter().chain(borrowed).chain(good).chain([runs])
+        {
             if let Some(at) = returns.undo_of(&set, version).filter(|at| *at > self.undone_at(&set))
             {
                 self.undo(set, at);
@@ -70,9 +99,10 @@ impl Trial {
         if set.is_empty() || !Rule::UndoErasesProofs.holds() {
             return;
         }
-        let TrialState { runs, good, previous, undone, .. } = &mut self.state;
+        let TrialState { runs, good, previous, borrowed, undone, .. } = &mut self.state;
         self.streak.take_if(|_| runs.set == set);
         previous.take_if(|it| it.set == set);
+        borrowed.take_if(|it| it.set == set);
         for it in good.iter_mut().chain([runs]).filter(|it| it.set == set) {
             *it = Tried { set: set.clone(), is_undone: true, ..Tried::default() };
         }
@@ -97,6 +127,13 @@ impl Trial {
             self.state.runs.is_undone = false;
             if self.state.runs.is_proven {
                 self.prove(0);
+            } else if let Some(good) = &mut self.state.good
+                && good.set == *set
+                && good.version == 0
+                && !good.is_undone
+            {
+                // A new machine has inherited the topic's own revision.
+                good.version = self.state.runs.version;
             }
         }
     }

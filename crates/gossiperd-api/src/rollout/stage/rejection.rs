@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Rule, SetId};
-use crate::rollout::change::Changes;
-use crate::rollout::report::{Stamp, json_len};
+use crate::rollout::change::{Change, Changes};
+use crate::rollout::report::{Rollout, Stamp, json_len};
 
 /// Others learn of the newest files that fit into this many bytes, which are about 60.
-const FILES_BYTES: usize = 16 << 10;
+pub(super) const FILES_BYTES: usize = 16 << 10;
 
 /// A revision has failed on a machine.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,14 +37,25 @@ pub struct RejectedFile {
     pub instead: Option<String>,
 }
 
+impl RejectedFile {
+    pub(super) fn is_rewritten_by(&self, change: &Change) -> bool {
+        !change.has_ttl()
+            && !change.stamp.is_same(&self.stamp)
+            && !change.stamp.is_before(&self.stamp)
+    }
+}
+
 impl Rejection {
+    /// Whether only the check has failed, on a machine without files. Such a machine tries again by itself.
+    pub fn is_provisional(&self) -> bool {
+        self.was_empty && !self.has_run
+    }
+
     /// Whether it still bars the topic's revision. A writer lifts the bar by writing one of its files again, and the
     /// renewal of a TTL doesn't count as that. `written` is the version of the topic's last such write.
     pub fn bars(&self, revision: &SetId, changes: &Changes, written: u64) -> bool {
         let is_rewritten = |(key, file): (&String, &RejectedFile)| {
-            changes.get(key).is_some_and(|it| {
-                !it.has_ttl() && !it.stamp.is_same(&file.stamp) && !it.stamp.is_before(&file.stamp)
-            })
+            changes.get(key).is_some_and(|it| file.is_rewritten_by(it))
         };
         let is_lifted = || match self.files.is_empty() {
             true => written > self.version,
@@ -76,6 +87,13 @@ pub struct Departure {
 }
 
 impl Departure {
+    /// The failures in the report of an agent with a stage.
+    pub fn all_of(agent: &str, report: &Rollout) -> Vec<Self> {
+        let Some(stage) = &report.stage else { return Vec::new() };
+        let departure = |rejection| Self { agent: agent.into(), stage: stage.clone(), rejection };
+        report.rejections.iter().cloned().map(departure).collect()
+    }
+
     /// With only one slash, no release takes it for the key of a heartbeat.
     pub fn key(&self) -> String {
         format!(

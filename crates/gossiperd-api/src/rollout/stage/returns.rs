@@ -24,6 +24,11 @@ impl Returns {
         other.0.iter().for_each(|(set, span)| self.add(set.clone(), *span));
     }
 
+    /// Whether the topic has returned to this revision at this version, or later.
+    pub fn has(&self, set: &SetId, version: u64) -> bool {
+        self.0.get(set).is_some_and(|(_, until)| *until >= version)
+    }
+
     /// The version of the last return that has undone a revision of this version.
     pub fn undo_of(&self, set: &SetId, version: u64) -> Option<u64> {
         let spans = self.0.iter().filter(|it| it.0 != set).map(|it| *it.1);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Departure, Heartbeat, Rejection, Returns, Rule, SetId, Undone};
+use super::{Arrival, Departure, Heartbeat, Rejection, Returns, Rule, SetId, Undone, Unproven};
 use crate::rollout::report::{Differences, Rollout, agent_of_heartbeat};
 use crate::some_of;
 
@@ -80,7 +80,9 @@ pub struct Witnesses {
     pub is_complete: bool,
     /// A silent agent has no heartbeat, and namesakes have several.
     pub agents: BTreeMap<String, Vec<Heartbeat>>,
-    /// The failures in those agents' reports.
+    /// The silent agents that have `--deregister`. They aren't among `agents`.
+    pub dead: BTreeMap<String, Unproven>,
+    /// The failures in the reports of all these agents.
     pub rejections: Vec<(String, Rejection)>,
     pub departures: Vec<Departure>,
 }
@@ -103,6 +105,8 @@ pub struct Peers {
     /// The latest rejection of each revision by one of them.
     pub rejections: BTreeMap<SetId, Rejection>,
     pub mistakes: Vec<String>,
+    /// The arrival in the agent's own report, if the stage has a report under that name.
+    pub own_arrival: Option<Arrival>,
 }
 
 /// The reports of all agents, and the heartbeats of some stages.
@@ -161,6 +165,8 @@ impl Roster {
             }
             if it.stage.as_deref() == stage && agent != name {
                 peers.count_colleague(it);
+            } else if it.stage.as_deref() == stage {
+                peers.own_arrival = Some(it.arrival.clone().unwrap_or_default());
             }
         }
         let before = Vec::from_iter(
@@ -202,10 +208,18 @@ impl Roster {
                 agents.entry(name.into()).or_default().push(heartbeat.clone());
             }
         }
+        let mut dead = BTreeMap::new();
+        for (name, report) in self.readable().filter(|(_, it)| it.deregisters) {
+            if agents.get(name).is_some_and(Vec::is_empty) && Rule::ProvenDeathHoldsNothing.holds()
+            {
+                agents.remove(name);
+                dead.insert(name.clone(), report.unproven.clone());
+            }
+        }
         let departures = self.departures.values().filter(|it| it.stage == stage).cloned().collect();
         let is_complete =
             self.has_reports == Some(true) && self.has_heartbeats.get(&stage) == Some(&true);
-        Witnesses { stage, soak_ms, is_complete, agents, rejections, departures }
+        Witnesses { stage, soak_ms, is_complete, agents, dead, rejections, departures }
     }
 }
 

@@ -1,5 +1,6 @@
 //! `gossiperd sync` and `--wait-applied`, against real nodes. The rules for single files have unit tests.
 
+mod autoscaling;
 mod clusters;
 mod lagging;
 mod new_machines;

@@ -27,6 +27,7 @@ fn the_released_agent_and_this_one_take_turns_in_one_folder() {
 #[ignore = "needs older releases; .ci/older-releases builds them"]
 fn the_agent_of_an_older_release_and_this_one_take_turns_in_one_folder() {
     take_turns("0.4.1");
+    take_turns("0.5.0");
 }
 
 fn take_turns(version: &str) {
@@ -59,6 +60,7 @@ fn released_agents_commands_and_nodes_work_beside_stages() {
 #[ignore = "needs older releases; .ci/older-releases builds them"]
 fn an_older_release_works_beside_stages() {
     work_beside_stages("0.4.1");
+    work_beside_stages("0.5.0");
 }
 
 fn work_beside_stages(version: &str) {
@@ -101,12 +103,22 @@ fn work_beside_stages(version: &str) {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn the_released_agent_takes_over_a_large_folder_after_a_crash() {
+    take_over_after_a_crash(LATEST);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn an_older_release_takes_over_a_large_folder_after_a_crash() {
+    take_over_after_a_crash("0.5.0");
+}
+
+fn take_over_after_a_crash(version: &str) {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
     let lines = (0..520).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"0\"}}\n"));
     stdout(&["import", "t", &url], String::from_iter(lines));
-    for (round, program) in [GOSSIPERD, &daemon_of(LATEST), GOSSIPERD].into_iter().enumerate() {
+    for (round, program) in [GOSSIPERD, &daemon_of(version), GOSSIPERD].into_iter().enumerate() {
         let _agent = Agent::of(Command::new(program), &cluster, "web", &[&node], &[]);
         wait_for_agents(&node, "t", 1);
         // An agent refuses to replace a file unless it has the newest record of that file.

@@ -11,7 +11,7 @@ use crate::support::TOKEN;
 use crate::upgrade::{LATEST, daemon_of};
 
 /// An agent that is unhealthy while a file says `sick`, or while the file `NAME.down` exists.
-fn staged(cluster: &Cluster, node: &Node, name: &str, flags: &[&str]) -> Agent {
+pub(super) fn staged(cluster: &Cluster, node: &Node, name: &str, flags: &[&str]) -> Agent {
     let health = format!("--health=[ ! -e {name}.down ] && ! grep -qs sick {name}/*");
     Agent::new(cluster, name, &[node], &[&[&*health, "--health-every=150ms"], flags].concat())
 }
@@ -23,7 +23,7 @@ fn overview(node: &Node) -> Value {
     node.api.get("/v1/topics/t/rollout")
 }
 
-fn wait_until_good(node: &Node) {
+pub(super) fn wait_until_good(node: &Node) {
     wait_until("all stages have recorded the revision", || {
         let it = overview(node);
         it["stages"].as_array().unwrap().iter().all(|stage| stage["good"][0] == it["revision"])
@@ -46,7 +46,7 @@ pub(super) fn prove(node: &Node) -> String {
 }
 
 /// Runs a command that another one has printed.
-fn paste(text: &str, start: &str) {
+pub(super) fn paste(text: &str, start: &str) {
     let line = text
         .lines()
         .find(|it| it.trim_start().starts_with(start))
@@ -358,10 +358,20 @@ fn an_agent_with_files_outlasts_a_missing_and_a_refused_token() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn released_stages_and_these_wait_for_each_other_and_take_turns_in_their_folders() {
+    take_turns_in_stages(LATEST);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn these_stages_take_turns_with_those_of_an_older_release() {
+    take_turns_in_stages("0.5.0");
+}
+
+fn take_turns_in_stages(version: &str) {
     let cluster = Cluster::new();
     let node = cluster.node("a", &[]);
     let url = format!("--url={}", node.api.url());
-    let mut programs = [daemon_of(LATEST), GOSSIPERD.into()];
+    let mut programs = [daemon_of(version), GOSSIPERD.into()];
     for round in 0..3 {
         let agents = [(0, "c", &CANARY[..]), (1, "f", &FLEET)].map(|(at, name, flags)| {
             let health = format!("--health=! grep -qs sick {name}/*");
