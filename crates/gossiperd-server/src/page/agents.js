@@ -11,7 +11,8 @@ const HEARTBEATS_EVERY = 3000;
 /** The reports for one topic, the id of the newest change among them, and the agents that are `alive`. */
 let reports = { topic: null, agents: [] };
 
-const agents = () => (reports.topic === topic ? reports.agents : []);
+/** The agents that count. The summary of the rollout names those that are gone. */
+const agents = () => (reports.topic === topic ? reports.agents.filter((it) => !reports.gone?.has(it.name)) : []);
 
 function parseReport({ key: name, payload, time_ms }) {
   try {
@@ -161,7 +162,7 @@ async function removeAgent(name) {
 }
 
 export function showAgents() {
-  $("agents").hidden = !agents().length;
+  $("agents").hidden = reports.topic !== topic || !reports.agents.length;
   update($("rollout"), rolloutSummary(reports.overview));
   update($("agent-list"), agentRows(stateOf, ({ name, time_ms }) => [
     time_ms && el("span", { class: "small" }, `reported ${clock(time_ms)}`),

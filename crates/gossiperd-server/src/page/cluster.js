@@ -75,24 +75,27 @@ function showVerdict(me, members) {
   const zones = [...Map.groupBy(members.filter((it) => it.zone), (it) => it.zone)];
   const lostZones = zones.filter(([, inside]) => inside.every((it) => it.state === "down")).map(([zone]) => zone);
   const otherDown = down.filter((it) => !lostZones.includes(it.zone));
+  const rollout = rolloutProblem();
   const problems = [
     lostZones.length && (lostZones.length === 1 ? `Zone ${lostZones[0]} is down` : `${lostZones.length} zones are down`),
     otherDown.length && `${subject(otherDown, "is", "are")} down`,
     silent.length && `${subject(silent, "doesn't", "don't")} answer`,
     behind.length && `${subject(behind, "is", "are")} lagging`,
+    rollout?.headline,
   ].filter(Boolean);
   const well = members.length === 1 ? `${me} is the only node` : `All ${num(members.length)} nodes are up${old.length ? "" : " to date"}`;
   // The oldest member is the root whenever it is up.
   const heir = isAway(members[0]) && members.find((it) => isRoot(it) && it.zone === members[0].zone);
   const isAlone = members.length > 1 && members.every((it) => it.name === me || isAway(it));
   const about = [
+    rollout?.about,
     heir && `${heir.name} has taken over from ${members[0].name} as the ${rootWord()}.`,
     down.length && "Nodes catch up when they are back.",
     old.length && `${subject(old, "runs", "run")} a version that is too old to say more.`,
     `You are connected to ${me}${cluster.get(me)?.zone ? ` in zone ${cluster.get(me).zone}` : ""}.`,
     isAlone && "It reaches no other node, so it may be partitioned, with stale values.",
   ];
-  $("verdict").className = `panel verdict ${down.length ? "trouble" : problems.length ? "behind" : "up"}`;
+  $("verdict").className = `panel verdict ${down.length || rollout ? "trouble" : problems.length ? "behind" : "up"}`;
   say($("headline"), problems.join("; ") || well);
   say($("about"), about.filter(Boolean).join(" "));
   document.title = `${problems[0] ?? me} · gossiper`;

@@ -1,6 +1,6 @@
 // Shows how two values differ, line by line.
 
-/* global count, el, shortened */
+/* global count, el, hidePrivateKeys, shortened */
 
 /** The unchanged lines around a change. */
 const DIFF_CONTEXT = 2;
@@ -55,7 +55,8 @@ const linesOf = (text) => text.match(/[^\n]*\n|[^\n]+/g) ?? [];
 /** An element with the changes from one text to another. */
 export function diffView(before, after) {
   if (before === after) return el("p", { class: "small" }, "The value is the same.");
-  const lines = alignLines(linesOf(before), linesOf(after));
+  const numbers = new Map();
+  const lines = alignLines(...[before, after].map((it) => linesOf(hidePrivateKeys(it, numbers))));
   const marksCr = before.includes("\r") !== after.includes("\r");
   const marksEnd = before && after && before.endsWith("\n") !== after.endsWith("\n");
   const isNearChange = (at) => lines.slice(Math.max(0, at - DIFF_CONTEXT), at + DIFF_CONTEXT + 1).some((it) => it.sign !== " ");

@@ -98,7 +98,7 @@ function conflictText(ids) {
 export function valueView(change) {
   if (!change || change.removed) return el("pre", {}, el("i", {}, change ? "(removed)" : "(no value)"));
   if (change.damaged) return el("pre", {}, el("i", {}, "(damaged)"));
-  const text = change.payload ?? `${shortened(payloadText(change, "bytes", HISTORY_BYTES), HISTORY_BYTES)} (bytes)`;
+  const text = change.payload !== undefined ? payloadText(change, "text") : `${shortened(payloadText(change, "bytes", HISTORY_BYTES), HISTORY_BYTES)} (bytes)`;
   return el("pre", { class: "value" }, text ? el("bdi", {}, text) : el("i", {}, "(empty)"));
 }
 

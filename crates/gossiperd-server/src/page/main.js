@@ -71,4 +71,4 @@ async function repeat(refresh) {
 }
 
 showTheme();
-for (const refresh of [watchCluster, refreshWay, refreshTopics, refreshAgents, refreshPublishing]) repeat(refresh);
+for (const refresh of [watchCluster, refreshWay, refreshTopics, refreshAgents, refreshBlockedRollouts, refreshPublishing]) repeat(refresh);

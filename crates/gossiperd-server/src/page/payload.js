@@ -30,6 +30,7 @@ function indented(text) {
 
 /** The result may end early, but only after more than `max` characters. */
 function payloadText(message, format, max) {
+  message = withoutPrivateKeys(message);
   if (format === "bytes" || message.payload === undefined) return hex(message, max);
   return format === "json" ? indented(message.payload) : message.payload;
 }
@@ -47,5 +48,5 @@ const originOf = ({ author, publisher }) => `${author ? `by ${author} ` : ""}via
 /** Names a message in a sentence. */
 function describe({ key, payload, removed }, topic) {
   if (key) return `${removed ? "the removal" : "a value"} of “${shortened(key, 40)}” in ${topic}`;
-  return `${payload ? `“${shortened(payload, 40)}”` : "a message"} in ${topic}`;
+  return `${payload ? `“${shortened(hidePrivateKeys(payload), 40)}”` : "a message"} in ${topic}`;
 }

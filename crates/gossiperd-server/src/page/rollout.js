@@ -9,12 +9,16 @@ const NO_FILES = "af1349b9f5f9a1a6a0404dea";
 
 const revisionName = (id) => el("code", { title: id }, id.slice(0, 8));
 
+/** @type {(stages: {machines: {name: string, state: string}[]}[]) => string[]} */
+const goneAgents = (stages) => stages.flatMap((it) => it.machines).filter((it) => it.state === "gone").map((it) => it.name);
+
 /** Puts the node's overview into `known`. An older node has none, and neither has a topic beyond the limits. */
 export async function refreshRollout(known) {
   const start = performance.now();
   if (start < known.nextOverview) return;
-  const hasRevisions = known.agents.some((it) => it.rollout.stage || it.rollout.revision);
+  const hasRevisions = known.agents.some((it) => it.rollout.stage || it.rollout.revision || it.rollout.deregisters);
   known.overview = hasRevisions ? await api("GET", ["topics", known.topic, "rollout"]).catch(() => null) : null;
+  known.gone = new Set(goneAgents(known.overview?.stages ?? []));
   known.nextOverview = start + (performance.now() - start) * ROLLOUT_FACTOR;
 }
 
@@ -24,12 +28,14 @@ export function rolloutSummary(overview) {
   const { revision, files, stages, warnings, remedies } = overview;
   const left = stages.flatMap((stage) => stage.machines.filter((it) => it.state === "left")
     .map((it) => `${it.name} has left the stage ${stage.name} after this revision failed there: ${it.reason}`));
-  const empty = stages.filter((it) => it.machines.every(({ state }) => state === "left")).map((it) => `The stage ${it.name} has no agent.`);
+  const empty = stages.filter((it) => it.machines.every(({ state }) => ["left", "gone"].includes(state))).map((it) => `The stage ${it.name} has no agent.`);
+  const gone = goneAgents(stages).join(", ");
   const waiting = stages.find((it) => it.held);
   return [
     el("p", {}, "The topic has the revision ", revisionName(revision), `, with ${count(files, "file")}.`),
     ...(waiting ? [el("p", { class: "dot behind" }, el("b", {}, `The stage ${waiting.name} is held:`), ` ${shortened(waiting.held, 1200)}`)] : []),
     ...[...empty, ...left, ...warnings.map((it) => `Warning: ${it}.`)].map((it) => el("p", { class: "dot trouble" }, shortened(it, 1200))),
+    ...(gone ? [el("p", { class: "small" }, `These dead agents no longer count: ${shortened(gone, 1200)}`)] : []),
     ...remedies.map(({ advice, command }) => el("p", { class: "remedy" }, `${advice}:`, el("code", {}, command))),
   ];
 }

@@ -20,7 +20,12 @@ fn agents_are_listed_by_stage_and_a_killed_one_is_in_trouble() {
     page.wait_for("#agent-list li:first-child", "Stage pilot1 of 1 agent done");
     page.wait_for("#agent-list [data-key='/fleet/revision']", "differs in site (added)");
     page.wait_for("#rollout", "The stage fleet is held: the stage pilot hasn't been healthy");
+    page.wait_for("#verdict.up", "a is the only node");
     canary.kill();
+    page.wait_for(
+        "#verdict.trouble",
+        "The rollout of t is blockedIn the topic t, the agent web1 is dead.",
+    );
     page.wait_for("#rollout .remedy code", "gossiperd remove t.applied web1");
     page.wait_for("#agent-list [data-key=web1]:has(.trouble)", "has no heartbeat");
     assert_eq!(page.printed(), [""; 0]);

@@ -161,3 +161,23 @@ fn a_link_opens_a_key_and_enter_adds_no_line_break_by_accident() {
     page.press("#values [aria-label='Edit: other']");
     assert_eq!(page.eval("location.search"), "?topic=first&key=other");
 }
+
+#[test]
+fn lists_and_diffs_hide_private_keys() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    for number in [1, 2] {
+        set(
+            &node,
+            &format!(
+                "-----BEGIN PRIVATE KEY-----\nSECRET{number}\n-----END PRIVATE KEY-----\nrest"
+            ),
+        );
+    }
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.wait_for("#messages", "[hidden private key 1]");
+    page.wait_for("#values", "rest");
+    page.press("#values [aria-label^=History]");
+    page.wait_for("#key-changes ins", "[hidden private key 2]");
+    assert_eq!(page.eval("/SECRET[12]/.test(document.body.outerHTML)"), false);
+}

@@ -1,0 +1,33 @@
+// Keeps private keys out of diffs and lists, by the rule of the commands' `diff/private_keys.rs`.
+
+const KEY_BEGIN = /-----BEGIN [^\n]{0,40}?PRIVATE KEY(?: BLOCK)?-----/;
+const KEY_END = /-----END [^\n]{0,40}?PRIVATE KEY(?: BLOCK)?-----/;
+
+/**
+ * Replaces each PEM private key with a number. Texts that share `numbers` give equal keys the same number.
+ * @param {string} text
+ * @param {Map<string, number>} [numbers]
+ * @returns {string}
+ */
+export function hidePrivateKeys(text, numbers = new Map()) {
+  for (let [shown, rest] = ["", text]; ; ) {
+    const end = KEY_END.exec(rest);
+    const part = end ? rest.slice(0, end.index + end[0].length) : rest;
+    const begin = KEY_BEGIN.exec(part);
+    if (!begin && !end) return shown + rest;
+    const start = begin?.index ?? 0;
+    const key = part.slice(start);
+    if (!numbers.has(key)) numbers.set(key, numbers.size + 1);
+    shown += `${part.slice(0, start)}[hidden private key ${numbers.get(key)}]`;
+    rest = rest.slice(part.length);
+  }
+}
+
+/**
+ * A message's payload as a list may show it.
+ * @param {{payload?: string, payload_base64?: string}} message
+ * @returns {{payload?: string, payload_base64?: string}}
+ */
+export function withoutPrivateKeys({ payload, payload_base64 = "" }) {
+  return payload === undefined ? { payload_base64: btoa(hidePrivateKeys(atob(payload_base64))) } : { payload: hidePrivateKeys(payload) };
+}
