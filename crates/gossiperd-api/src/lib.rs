@@ -11,6 +11,7 @@
 
 pub mod access;
 pub mod answer;
+pub mod changes;
 pub mod cluster;
 mod error;
 pub mod event;

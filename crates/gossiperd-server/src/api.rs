@@ -1,6 +1,7 @@
 //! The routes of the HTTP API. `api/openapi.json` describes them, and a test compares the two.
 
 mod batch;
+mod changes;
 mod cluster;
 mod conditions;
 mod events;
@@ -91,7 +92,10 @@ fn router(
         .route("/v1/topics/{topic}/batch", post(batch::publish))
         .route("/v1/topics/{topic}/newest", get(search::newest))
         .route("/v1/topics/{topic}/events", get(events::of_topic).layer(streams.clone()))
-        .route("/v1/topics/{topic}/keys", get(keys::list).delete(keys::remove_prefix))
+        .route(
+            "/v1/topics/{topic}/keys",
+            get(keys::list).post(changes::write).delete(keys::remove_prefix),
+        )
         .route("/v1/topics/{topic}/history/{*key}", get(revisions::page))
         .route("/v1/topics/{topic}/keys/{*key}", get(keys::get).put(keys::set).delete(keys::remove))
         .route("/v1/topics/{topic}/rollout", get(rollout::overview))

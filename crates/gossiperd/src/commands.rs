@@ -17,6 +17,7 @@ mod rollback;
 mod rollout;
 mod state;
 mod subscribe;
+mod together;
 mod transfer;
 mod upload;
 mod watch;

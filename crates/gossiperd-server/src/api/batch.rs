@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, stream};
 use gossiper_net::{Gossiper, MessageId, PublishError, Topic, ZoneReach};
 use gossiperd_api::PAYLOAD_MAX;
 use gossiperd_api::answer::Batch;
+use gossiperd_api::changes::BATCH_LINES_MAX as LINES_MAX;
 use gossiperd_api::request::Publishing;
 use tokio::time::sleep;
 
@@ -19,8 +20,6 @@ use super::publish::Wait;
 use super::refusal::{Refusal, bad, too_large, unavailable};
 use super::upload::{BODY_MAX, Payload};
 
-/// This keeps the answer below 500 kB.
-const LINES_MAX: usize = 10_000;
 /// The memory of a line besides its payload: a receipt, and its id in the response.
 const LINE_BYTES: usize = 400;
 /// The internal topic with the hash of each batch that has an idempotency key.
@@ -40,18 +39,10 @@ pub(super) async fn publish(
     exchange: Metered,
     headers: HeaderMap,
     Payload(body): Payload<BODY_MAX>,
-) -> Result<(StatusCode, Json<Batch>), Refusal> {
+) -> Result<Answer, Refusal> {
     check_lines(&headers)?;
     let (wait, offset) = (Wait::of(&params)?, offset(&headers)?);
-    let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
-    // With `reach` or `zones`, the response also names the members.
-    let members = wait.map_or(0, |_| gossiper.members().len());
-    exchange.reserve_response((count + members) * LINE_BYTES).await?;
-    if wait.is_some() {
-        // This is all that the batch holds while it waits.
-        exchange
-            .try_grow(count * size_of::<MessageId>() + count.min(QUESTIONS_MAX) * QUESTION_BYTES)?;
-    }
+    reserve(&gossiper, &exchange, &body, wait, 0).await?;
     let lines = lines(&body)?;
     if let (Some(key), None) = (&key, offset) {
         // Another batch under the same key fails here, before any of its lines is published.
@@ -62,13 +53,45 @@ pub(super) async fn publish(
     // Waiting for other nodes must not keep the body in memory.
     drop(body);
     let ids = store(&topic, key.as_deref(), offset.unwrap_or(0), lines).await?;
+    Ok(answer(&gossiper, &exchange, ids, wait, StatusCode::CREATED).await)
+}
+
+/// Reserves the memory for the answer to a batch, and `more` bytes.
+pub(super) async fn reserve(
+    gossiper: &Gossiper,
+    exchange: &Metered,
+    body: &[u8],
+    wait: Option<Wait>,
+    more: usize,
+) -> Result<(), Refusal> {
+    let count = 1 + body.iter().filter(|&&byte| byte == b'\n').count().min(LINES_MAX);
+    // With `reach` or `zones`, the response also names the members.
+    let members = wait.map_or(0, |_| gossiper.members().len());
+    exchange.reserve_response((count + members) * LINE_BYTES + more).await?;
+    if wait.is_some() {
+        // This is all that the batch holds while it waits.
+        exchange
+            .try_grow(count * size_of::<MessageId>() + count.min(QUESTIONS_MAX) * QUESTION_BYTES)?;
+    }
+    Ok(())
+}
+
+pub(super) type Answer = (StatusCode, Json<Batch>);
+
+/// Answers for a batch that this node has stored.
+pub(super) async fn answer(
+    gossiper: &Gossiper,
+    exchange: &Metered,
+    ids: Vec<MessageId>,
+    wait: Option<Wait>,
+    mut status: StatusCode,
+) -> Answer {
     let reached = match wait {
-        Some(wait) => exchange.lend_response(reach(&gossiper, &ids, wait)).await,
+        Some(wait) => exchange.lend_response(reach(gossiper, &ids, wait)).await,
         None => None,
     };
     let mut answer =
         Batch { ids: ids.iter().map(ToString::to_string).collect(), ..Batch::default() };
-    let mut status = StatusCode::CREATED;
     if let Some((wait, reach)) = wait.zip(reached) {
         if !wait.is_met_by(&reach) {
             status = StatusCode::ACCEPTED;
@@ -76,7 +99,7 @@ pub(super) async fn publish(
         (answer.at, answer.lacking, answer.zones) =
             (Some(reach.at), Some(reach.lacking), reach.zones);
     }
-    Ok((status, Json(answer)))
+    (status, Json(answer))
 }
 
 /// If the key names a longer input, this many of its lines come before the batch.

@@ -11,7 +11,7 @@ use gossiperd_api::{Code, ErrorBody};
 
 /// An error in words, with its status.
 pub(crate) struct Refusal {
-    status: StatusCode,
+    pub(super) status: StatusCode,
     pub(crate) reason: String,
     code: Option<Code>,
 }

@@ -23,7 +23,7 @@ use crate::memory::lock;
 
 /// The largest batch. Up to this size, a client whose request is refused can also finish, and then
 /// learns why.
-pub(super) const BODY_MAX: usize = 16 << 20;
+pub(super) const BODY_MAX: usize = gossiperd_api::changes::BATCH_BYTES_MAX;
 /// A whole body may take this long, which is enough for the largest message at 14 kbit/s.
 const BODY_TIME_MAX: Duration = Duration::from_secs(600);
 /// A gzip decoder has a window, a buffer, and a header with up to three fields of 64 KiB.

@@ -20,7 +20,7 @@ use gossiperd_process::output::print;
 use super::applied::{self, Waiter, Written};
 use super::rollout::connection_flags;
 use super::transfer::{WRITES_AT_ONCE, describe, fetch};
-use super::{check_reach, warn_if_isolated, warn_if_pattern, writer};
+use super::{check_reach, together, warn_if_isolated, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::RollbackArgs;
 
@@ -109,25 +109,13 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
     let flags =
         [vec!["--to".into(), target.short().into()], connection_flags(&args.client)].concat();
     let finish = command("rollback", &[topic], &flags);
-    if values.len() + removals.len() > 1 {
-        note(&format!("if this is interrupted, finish it with: {finish}"));
-    }
-    let mut written = Vec::new();
-    // Nothing is removed before all values are stored.
-    for steps in [&values, &removals] {
-        let mut answers = stream::iter(steps)
-            .map(|step| write(&node, &args, step, &conditions))
-            .buffered(WRITES_AT_ONCE);
-        while let Some(answer) = answers.next().await {
-            written.push(answer.map_err(|error| {
-                format!(
-                    "stopped after at least {} of {} changes: {error}. To finish: {finish}",
-                    written.len(),
-                    values.len() + removals.len()
-                )
-            })?);
-        }
-    }
+    let writes =
+        Vec::from_iter(values.iter().chain(&removals).map(|step| write(&args, step, &conditions)));
+    let stopped = |error| format!("stopped: {error}. To finish: {finish}");
+    let written = match together::send(&node, &writes, args.reach).await.map_err(stopped)? {
+        Some(written) => written,
+        None => send_each(&node, &args, writes, &finish).await?,
+    };
     warn_if_isolated(&node);
     note(&format!("returned {way}"));
     applied::wait(waiter, written).await
@@ -158,24 +146,55 @@ fn ask(question: &str) -> Result<(), Failure> {
     }
 }
 
-async fn write(
+async fn send_each(
     node: &Remote,
     args: &RollbackArgs,
-    step: &ImportStep,
+    writes: Vec<Write<'_>>,
+    finish: &str,
+) -> Result<Vec<Written>, Failure> {
+    let (count, mut written) = (writes.len(), Vec::new());
+    if count > 1 {
+        note(&format!("if this is interrupted, finish it with: {finish}"));
+    }
+    // Nothing is removed before all values are stored.
+    let (values, removals): (Vec<_>, Vec<_>) =
+        writes.into_iter().partition(|it| it.value.is_some());
+    for writes in [values, removals] {
+        let mut answers =
+            stream::iter(writes).map(|it| send(node, args, it)).buffered(WRITES_AT_ONCE);
+        while let Some(answer) = answers.next().await {
+            let done = written.len();
+            written.push(answer.map_err(|error| {
+                format!(
+                    "stopped after at least {done} of {count} changes: {error}. To finish: {finish}"
+                )
+            })?);
+        }
+    }
+    Ok(written)
+}
+
+fn write<'a>(
+    args: &'a RollbackArgs,
+    step: &'a ImportStep,
     conditions: &HashMap<String, Condition>,
-) -> Result<Written, Failure> {
+) -> Write<'a> {
     let (key, entry) = match step {
         ImportStep::Add(entry) | ImportStep::Change(entry) => (&*entry.key, Some(entry)),
         ImportStep::Remove(key) => (&**key, None),
     };
-    let write = Write {
+    Write {
         value: entry.map(|it| it.value.to_vec()),
         lifetime: entry.and_then(|it| it.lifetime),
         // The key may also change between the comparison and the write.
         condition: Some(conditions.get(key).copied().unwrap_or(Condition::Absent)),
         ..Write::new(&args.topic, key, args.reach)
-    };
+    }
+}
+
+async fn send(node: &Remote, args: &RollbackArgs, write: Write<'_>) -> Result<Written, Failure> {
+    let (key, has_value) = (write.key, write.value.is_some());
     let answer = write.send(node).await.map_err(|error| format!("{key:?}: {error}"))?;
     check_reach(args.reach, &answer)?;
-    Ok(if entry.is_some() { Written::new(key, &answer) } else { Written::removal(key, &answer) })
+    Ok(if has_value { Written::new(key, &answer) } else { Written::removal(key, &answer) })
 }

@@ -19,7 +19,7 @@ use super::applied::{self, Rejections, Waiter, Written};
 use super::edits::Base;
 use super::format::Format;
 use super::history::preview;
-use super::{check_reach, diff, warn_if_pattern, writer};
+use super::{check_reach, diff, together, warn_if_pattern, writer};
 use crate::Failure;
 use crate::cli::{ExportArgs, ImportArgs};
 
@@ -133,9 +133,18 @@ pub(super) async fn import_keys(
     if !retries.is_empty() {
         let verb = if args.dry_run { "would write" } else { "writing" };
         note(&format!(
-            "{verb} {} of the unchanged keys again, which an agent has rejected",
+            "{verb} {} of the unchanged keys again, which an agent has rejected, or has died with",
             retries.len()
         ));
+    }
+    let mut is_done = args.dry_run;
+    let stopped =
+        |error| format!("stopped; another run makes any changes that are missing: {error}");
+    if !is_done
+        && let Some(written) = together::send(&node, &writes, args.reach).await.map_err(stopped)?
+    {
+        awaited.extend(written.into_iter().map(|it| (it.key.clone(), it)));
+        is_done = true;
     }
     // Nothing is removed before all values are stored.
     let steps = plan.steps.iter().map(|it| (it, false)).chain(retries.iter().map(|it| (it, true)));
@@ -146,7 +155,7 @@ pub(super) async fn import_keys(
         .flat_map(|steps| {
             let answers = stream::iter(steps).map(|(step, write)| async move {
                 let key = write.key;
-                (step, key, if is_dry_run { None } else { Some(write.send(node).await) })
+                (step, key, if is_done { None } else { Some(write.send(node).await) })
             });
             answers.buffered(WRITES_AT_ONCE)
         })

@@ -126,9 +126,11 @@ fn the_description_matches_the_routes_and_their_answers() {
             let revision = api.get(&format!("/v1/topics/{name}/rollout"))["revision"].take();
             let claim = json!({ "stage": "s", "good": [revision, 1] }).to_string();
             api.expect(200, &format!("POST /v1/topics/{name}/revisions"), &claim);
-            let body = operation
-                .get("requestBody")
-                .map(|_| json!({ "position": page["next"] }).to_string());
+            let body =
+                operation.get("requestBody").map(|_| match operation["operationId"].as_str() {
+                    Some("changeKeys") => json!({ "key": "k", "payload": "v" }).to_string(),
+                    _ => json!({ "position": page["next"] }).to_string(),
+                });
             let request = format!("{method} {path}?{}", description.query(operation))
                 .replace("{name}", "{topic}")
                 .replace("{key}", "k")

@@ -8,6 +8,7 @@ mod nginx;
 mod released;
 mod revisions;
 mod stages;
+mod together;
 mod upload;
 
 use std::fs::{self, File};

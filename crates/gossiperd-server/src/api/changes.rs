@@ -1,0 +1,182 @@
+//! Changes several keys in one request, which the node finishes even if its client leaves.
+//!
+//! This is no transaction. The log gets ordinary writes, so readers can see some of them before the others, and a
+//! crash or a full disk can keep a part.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use gossiper_net::{Gossiper, MessageId, PublishError, Topic};
+use gossiperd_api::PAYLOAD_MAX;
+use gossiperd_api::changes::{BATCH_LINES_MAX, KeyChange};
+use gossiperd_api::request::Publishing;
+
+use super::batch::{Answer, answer, reserve};
+use super::blocking;
+use super::extract::{IdempotencyKey, Metered, One, Params, Topics};
+use super::publish::Wait;
+use super::refusal::{Refusal, bad, too_large, unavailable};
+use super::upload::{BODY_MAX, Payload};
+
+/// The writes that are in flight together share a sync of the disk, and take about this much memory.
+const GROUP_BYTES: usize = 4 << 20;
+/// The memory of such a write besides its value. It is a guess.
+const WRITE_BYTES: usize = 2 << 10;
+
+pub(super) async fn write(
+    State(gossiper): State<Gossiper>,
+    Topics(One { topic, .. }): Topics<One>,
+    Params(params): Params<Publishing>,
+    IdempotencyKey(request): IdempotencyKey,
+    exchange: Metered,
+    Payload(body): Payload<BODY_MAX>,
+) -> Result<Answer, Refusal> {
+    let wait = Wait::of(&params)?;
+    let bytes = lines(&body).take(BATCH_LINES_MAX).map(|it| it.len() + WRITE_BYTES).sum();
+    reserve(&gossiper, &exchange, &body, wait, GROUP_BYTES.min(bytes)).await?;
+    let reserved = exchange.clone();
+    // The server drops a handler whose client has left, but not this task.
+    let task = tokio::spawn(async move {
+        let (_reserved, reader) = (reserved, topic.clone());
+        let lines = blocking(move || check(&reader, &body)).await??;
+        store(&topic, request.as_deref(), lines).await
+    });
+    let ids = task.await.map_err(unavailable)??;
+    Ok(answer(&gossiper, &exchange, ids, wait, StatusCode::OK).await)
+}
+
+fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
+    body.split_inclusive(|&byte| byte == b'\n')
+}
+
+/// A valid line. Its value is decoded again when it is written, so that the batch isn't in memory twice.
+struct Line {
+    number: usize,
+    json: Bytes,
+    turn: Turn,
+}
+
+/// A turn begins only when all writes of the earlier turns have succeeded.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Turn {
+    /// The condition doesn't hold. So the write fails before anything has changed, unless its idempotency key shows
+    /// that it repeats an earlier attempt.
+    Unmet,
+    Value,
+    Removal,
+}
+
+struct Change {
+    key: String,
+    value: Option<Vec<u8>>,
+    lifetime: Option<Duration>,
+    /// With a condition: the id that the key's value must have, or that the key must have no value.
+    expected: Option<Option<MessageId>>,
+}
+
+impl Change {
+    fn parse(json: &[u8]) -> Result<Self, String> {
+        let mut line: KeyChange =
+            serde_json::from_slice(json).map_err(|error| format!("{:.200}", error.to_string()))?;
+        let expected = match (&line.if_match, line.if_absent) {
+            (None, is_absent) => is_absent.then_some(None),
+            (Some(id), false) => Some(Some(id.parse().map_err(|_| "if_match isn't an id")?)),
+            (Some(_), true) => return Err("give only one of if_match and if_absent".into()),
+        };
+        let lifetime = line.lifetime_ms.map(|it| Duration::from_millis(it.get()));
+        Ok(Self { value: line.take_value()?, key: line.key, lifetime, expected })
+    }
+
+    async fn write(self, topic: &Topic, request: Option<&str>) -> Result<MessageId, PublishError> {
+        let mut edit = topic.edit(&self.key);
+        if let Some(id) = self.expected {
+            edit = edit.if_unchanged(id);
+        }
+        if let Some(request) = request {
+            edit = edit.once(request);
+        }
+        let sent = match (self.value, self.lifetime) {
+            (Some(value), Some(lifetime)) => edit.set_for(value, lifetime).await,
+            (Some(value), None) => edit.set(value).await,
+            (None, _) => edit.remove().await,
+        };
+        Ok(sent?.id())
+    }
+}
+
+/// Refuses a batch with any invalid line. Returns the lines in the order of their turns.
+fn check(topic: &Topic, body: &Bytes) -> Result<Vec<Line>, Refusal> {
+    let (mut all, mut keys) = (Vec::new(), HashSet::new());
+    for (json, number) in lines(body).zip(1..) {
+        let at = |reason: String| format!("line {number}: {reason}; nothing was changed");
+        if number > BATCH_LINES_MAX {
+            return Err(too_large(at(format!("a batch has at most {BATCH_LINES_MAX} lines"))));
+        }
+        let Change { key, value, expected, .. } = Change::parse(json).map_err(|it| bad(at(it)))?;
+        if value.as_ref().is_some_and(|it| it.len() > PAYLOAD_MAX) {
+            return Err(too_large(at(format!("a value has at most {PAYLOAD_MAX} bytes"))));
+        }
+        if !keys.insert(blake3::hash(key.as_bytes())) {
+            return Err(bad(at(format!("an earlier line has the key {key:?}, too"))));
+        }
+        let is_met = |id| topic.entry(&key).is_ok_and(|entry| entry.map(|it| it.id) == id);
+        let turn = match value {
+            _ if !expected.is_none_or(is_met) => Turn::Unmet,
+            Some(_) => Turn::Value,
+            None => Turn::Removal,
+        };
+        all.push(Line { number, json: body.slice_ref(json), turn });
+    }
+    all.sort_by_key(|it| it.turn);
+    Ok(all)
+}
+
+/// Returns the ids in the order of the body.
+async fn store(
+    topic: &Topic,
+    request: Option<&str>,
+    lines: Vec<Line>,
+) -> Result<Vec<MessageId>, Refusal> {
+    let (mut ids, mut bytes) = (Vec::with_capacity(lines.len()), 0);
+    let groups = Vec::from_iter(lines.chunk_by(|last, next| {
+        bytes += last.json.len() + WRITE_BYTES;
+        let fits = last.turn == next.turn && bytes + next.json.len() <= GROUP_BYTES;
+        bytes = if fits { bytes } else { 0 };
+        fits
+    }));
+    for group in groups {
+        let changes = group.iter().map(|it| Change::parse(&it.json).expect("the line was checked"));
+        let writes = Vec::from_iter(changes.map(|it| it.write(topic, request)));
+        let mut failure = None;
+        for (outcome, line) in join_all(writes).await.into_iter().zip(group) {
+            match outcome {
+                Ok(id) => ids.push((line.number, id)),
+                Err(error) => _ = failure.get_or_insert((line, error)),
+            }
+        }
+        if let Some((line, error)) = failure {
+            return Err(refuse(line, error, ids.len(), lines.len()));
+        }
+    }
+    ids.sort_unstable();
+    Ok(ids.into_iter().map(|it| it.1).collect())
+}
+
+fn refuse(line: &Line, error: PublishError, stored: usize, all: usize) -> Refusal {
+    let key = Change::parse(&line.json).expect("the line was checked").key;
+    let reason = format!(
+        "line {}, for the key {key:?}, has failed after {stored} of {all} changes: {error}",
+        line.number
+    );
+    let mut refusal = Refusal::from(error);
+    // A status below 500 would promise that nothing was changed.
+    if stored > 0 && refusal.status.is_client_error() {
+        return unavailable(reason);
+    }
+    refusal.reason = reason;
+    refusal
+}

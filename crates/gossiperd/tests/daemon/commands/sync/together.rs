@@ -1,0 +1,119 @@
+//! Several changes in one request, and the commands that send it.
+
+use std::io::Write as _;
+use std::net::TcpStream;
+
+use super::*;
+use crate::upgrade::daemon_of;
+
+const POST: &str = "POST /v1/topics/t/keys";
+
+fn keys(node: &Node) -> Vec<String> {
+    stdout(&["keys", "t", "--url", &node.api.url()], "")
+}
+
+fn lines(count: usize, value: &str) -> String {
+    String::from_iter(
+        (0..count).map(|key| format!("{{\"key\":\"{key}\",\"payload\":\"{value}\"}}\n")),
+    )
+}
+
+/// Uploads this many files, and returns the command's stderr.
+fn upload(cluster: &Cluster, node: &Node, count: usize, text: &str) -> String {
+    fs::create_dir_all(cluster.path("source")).unwrap();
+    (0..count).for_each(|it| cluster.write(&format!("source/{it}"), text));
+    let output = run(
+        &[
+            "upload",
+            "t",
+            &cluster.path("source"),
+            "--prune",
+            "--timeout=2m",
+            "--url",
+            &node.api.url(),
+        ],
+        "",
+    );
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(node.api.get("/v1/topics")["topics"][0]["keys"], count);
+    String::from_utf8(output.stderr).unwrap()
+}
+
+#[test]
+fn the_node_finishes_a_whole_request_whose_client_has_left_and_ignores_a_partial_one() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    let send = |body: &str, length: usize| {
+        let mut stream = TcpStream::connect(node.api.url().trim_start_matches("http://")).unwrap();
+        write!(
+            stream,
+            "{POST} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
+        )
+        .unwrap();
+        stream
+    };
+    set(&node, "old", "1");
+    drop(send("{\"key\":\"partial\",\"payload\":\"1\"}\n", 100));
+    let body = lines(5_000, "new") + r#"{"key":"old","removed":true}"#;
+    let client = send(&body, body.len());
+    let has = |key| node.api.call(&format!("GET /v1/topics/t/keys/{key}"), "").unwrap().0 == 200;
+    wait_until("the node has started", || has("0"));
+    drop(client);
+    wait_until("the node has finished", || !has("old"));
+    assert_eq!(keys(&node).len(), 5_000);
+}
+
+#[test]
+fn one_invalid_line_or_unmet_condition_changes_nothing_and_a_retry_writes_once() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "old", "1");
+    let large = format!(r#"{{"key":"k","payload":"{}"}}"#, "x".repeat((1 << 20) + 1));
+    for (status, line) in [
+        (400, "text"),
+        (400, r#"{"key":"k"}"#),
+        (400, r#"{"key":"","payload":""}"#),
+        (400, r#"{"key":"\u0000","payload":""}"#),
+        (400, r#"{"key":"0","removed":true}"#),
+        (400, r#"{"key":"k","payload":"","removed":true}"#),
+        (400, r#"{"key":"k","payload":"","lifetime_ms":0}"#),
+        (400, r#"{"key":"k","payload":"","unknown":1}"#),
+        (400, r#"{"key":"k","payload_base64":"!"}"#),
+        (412, r#"{"key":"old","payload":"","if_absent":true}"#),
+        (412, r#"{"key":"old","removed":true,"if_match":"a-b-1"}"#),
+        (413, &large),
+    ] {
+        let answer = node.api.expect(status, POST, &(lines(1, "new") + line));
+        assert!(answer["error"].as_str().unwrap().starts_with("line 2"), "{answer}");
+    }
+    node.api.expect(413, POST, &lines(10_001, ""));
+    assert_eq!(keys(&node), ["old=1"]);
+
+    let body = "{\"key\":\"old\",\"removed\":true}\r\n{\"key\":\"k\",\"payload_base64\":\"Mg==\",\"if_absent\":true}";
+    let [first, retry] =
+        [(); 2].map(|()| node.api.expect_with(200, POST, "Idempotency-Key: x\r\n", body));
+    assert_eq!(first, retry);
+    assert_eq!(node.api.get("/v1/topics/t/keys")["keys"][0]["id"], first["ids"][1]);
+    assert_eq!(keys(&node), ["k=2"]);
+}
+
+#[test]
+fn only_an_upload_beyond_the_limits_of_a_batch_is_written_key_by_key() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    set(&node, "old", "1");
+    assert!(!upload(&cluster, &node, 3, &"a".repeat(1 << 20)).contains("warning"));
+    assert!(
+        upload(&cluster, &node, 16, &"b".repeat(1 << 20))
+            .contains("16 MiB, so the keys are written one by one")
+    );
+}
+
+#[test]
+#[ignore = "needs the latest release; .ci/run builds it"]
+fn an_upload_to_the_released_node_works_with_a_warning() {
+    let cluster = Cluster::new();
+    let node = cluster.node_of(&daemon_of("0.6.0"), "a", &[]);
+    set(&node, "old", "1");
+    assert!(upload(&cluster, &node, 3, &"a".repeat(1 << 20)).contains("too old"));
+}
