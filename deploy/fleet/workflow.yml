@@ -1,0 +1,27 @@
+# A workflow for GitHub Actions. Copy it to .github/workflows in the repository that has conf.d, and
+# copy the script `deploy` to that repository's root.
+name: deploy
+on:
+  push:
+    branches: [main]
+  workflow_dispatch:
+
+# One deploy runs at a time, and a newer job waits until the running job has ended.
+concurrency:
+  group: deploy-nginx
+  cancel-in-progress: false
+
+permissions:
+  contents: read
+
+jobs:
+  deploy:
+    # The runner has gossiperd and the two files below, and can reach the nodes.
+    runs-on: self-hosted
+    env:
+      GOSSIPERD_URL: https://n1.gossiper.internal:8080,https://n2.gossiper.internal:8080,https://n3.gossiper.internal:8080
+      GOSSIPERD_CA_FILE: /etc/gossiper/ca.crt
+      GOSSIPERD_TOKEN_FILE: /etc/gossiper/pipeline.token
+    steps:
+      - uses: actions/checkout@v4
+      - run: ./deploy
