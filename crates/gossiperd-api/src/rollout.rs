@@ -1,4 +1,4 @@
-//! What agents, nodes, and commands tell each other about rollouts, and the rules by which they read it.
+//! The reports that agents, nodes, and commands exchange about rollouts, and the rules for reading them.
 //!
 //! | job | file |
 //! | --- | --- |
