@@ -78,7 +78,7 @@
 //! | bare | An expired value without its payload. It keeps its id, its version, and its end. |
 //! | claim | One write's hold on an idempotency key. |
 //! | pinned | No limit removes it: the newest values, tombstones, and removals of topics. |
-//! | evict | Remove a message for the total limit or on a full volume, whatever its topic's retention says. |
+//! | evict | Remove a message for the total limit, a full volume, or full memory, whatever its topic's retention says. |
 //! | expired | Removed by retention, or evicted for the total limit. No node waits for such a message. |
 //!
 //! # Changing a rule
@@ -91,6 +91,7 @@
 //! | When does a message expire, and which one is evicted next? | `log/index/topic.rs` |
 //! | When does a tick look at a topic, and with which settings? | `log/index/topics.rs` |
 //! | Which topic gives way when space runs out? | `log/index/space.rs`, `log/write/space.rs` |
+//! | How much history fits into memory? | `log/index/room.rs`, `log/write/memory.rs` |
 //! | How old is a message? | `log/index/age.rs` |
 //! | Which change of a key wins, and how long is it kept? | `log/index/changes.rs` |
 //! | Which message is a duplicate, and when is an idempotency key free? | `log/index/attempts.rs` |

@@ -54,6 +54,7 @@ pub struct Builder {
     retentions: Retentions,
     retained_patterns: Vec<(String, Retention)>,
     memory_budget: Option<u64>,
+    memory_room: Option<u64>,
     merges_clusters: bool,
 }
 
@@ -101,6 +102,7 @@ impl Builder {
             payload_max: PAYLOAD_MAX,
             retentions: Retentions::default(),
             memory_budget: None,
+            memory_room: None,
             retained_patterns: Vec::new(),
             merges_clusters: false,
         }
@@ -212,7 +214,7 @@ impl Builder {
     /// Messages from the daemon's Redis clients can push other messages out of at most a tenth of the
     /// space.
     ///
-    /// Without this limit, a node evicts messages early only when its volume is nearly full.
+    /// Without this limit, a node evicts messages early only when its volume or its [memory](Self::memory_room) is nearly full.
     #[must_use]
     pub fn retain_total(mut self, bytes: u64) -> Self {
         self.retentions.total = Some(bytes);
@@ -227,6 +229,19 @@ impl Builder {
     #[must_use]
     pub fn memory_budget(mut self, bytes: u64) -> Self {
         self.memory_budget = Some(bytes);
+        self
+    }
+
+    /// Evicts the oldest messages of the largest histories when the index grows beyond this much memory, as on a full
+    /// volume. By default, a node never evicts for memory. Plan for 1.5 times this size, plus 128 MB.
+    ///
+    /// Keys can push messages down to half of the room. Set the [budget](Self::memory_budget) to the same size, so that
+    /// the node refuses new keys from there on. A topic whose count is that of [`Retention::FOREVER`] loses nothing, and
+    /// [refuses](crate::PublishError::MemoryFull) publishes instead. A node that starts with a larger index keeps its history,
+    /// and evicts only as much as it takes in.
+    #[must_use]
+    pub fn memory_room(mut self, bytes: u64) -> Self {
+        self.memory_room = Some(bytes);
         self
     }
 
@@ -294,13 +309,14 @@ impl Builder {
         }
         let store =
             self.store.ok_or(missing("choose where messages are kept: `store` or `in_memory`"))?;
-        let retentions = self.retentions;
+        let (retentions, memory_room) = (self.retentions, self.memory_room);
         let own_name = name.clone();
         let open = move || -> Result<_, StartError> {
             let mut writer = match store {
                 Store::Folder(folder) => storage::open(&folder, retentions)?,
                 Store::Memory => Writer::in_memory(retentions, random(), now()),
             };
+            writer.set_memory_room(memory_room);
             let past = Past::load(&mut writer, &own_name, random(), SystemTime::now())?;
             Ok((writer, past))
         };

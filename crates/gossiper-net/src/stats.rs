@@ -55,7 +55,7 @@ pub struct Stats {
     pub messages_unreadable: u64,
     /// Messages that the disk had damaged, and that the node has got again.
     pub messages_repaired: u64,
-    /// Messages that it has evicted before the end of their retention, because its log has filled the volume.
+    /// Messages that it has evicted before the end of their retention, because its log has filled the volume or the memory.
     pub messages_evicted: u64,
     /// How many damaged messages have no copy at the moment. This is no counter: it also falls.
     pub messages_damaged: u64,
@@ -98,7 +98,7 @@ impl Stats {
             ),
             (
                 "messages_evicted",
-                "Messages evicted because the log has filled its volume.",
+                "Messages evicted because the log has filled its volume or its memory.",
                 self.messages_evicted,
             ),
         ];

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use gossiper_core::RumorId;
 use gossiper_member::format::meaning::{Draft, KEY_BYTES_MAX, MEANINGS};
 use gossiper_member::log::Found;
-use gossiper_member::log::OverBudget;
 use gossiper_member::log::write::commit::Publisher;
+use gossiper_member::log::{OverBudget, RoomFull};
 use gossiper_member::model::numbers;
 use gossiper_member::model::selection::INTERNAL;
 use gossiper_member::node::{Condition, Conflict, Input, OverQuota, Unmet};
@@ -106,6 +106,17 @@ pub enum PublishError {
     /// See [`Closed`].
     #[error(transparent)]
     Closed(#[from] Closed),
+    /// The node's [memory](crate::Builder::memory_room) is full, and this topic has no limit on its count, so the node
+    /// evicts none of its messages.
+    #[error(
+        "this node's index has filled its {room} bytes of memory, and it evicts nothing from a topic whose count is \
+         `forever`: give the node more memory, limit the topic's count, or remove topics"
+    )]
+    #[non_exhaustive]
+    MemoryFull {
+        /// How many bytes the index may take.
+        room: u64,
+    },
 }
 
 impl Topic {
@@ -366,6 +377,8 @@ fn outcome(
         PublishError::NoSpace { pinned_bytes }
     } else if let Some(&OverBudget { budget, topic_bytes }) = reason(&error) {
         PublishError::NoMemory { budget, topic_bytes }
+    } else if let Some(&RoomFull { room }) = reason(&error) {
+        PublishError::MemoryFull { room }
     } else if let Some(&Unmet { value, .. }) = reason(&error) {
         PublishError::Unmet { current: value.map(MessageId) }
     } else {

@@ -19,6 +19,7 @@ pub use index::keys::EndReason;
 pub use index::load::{Expiry, Loader};
 pub use index::losses::gaps::Gap;
 pub use index::messages::{Form, Found, Freed, Stored};
+pub use index::room::RoomFull;
 pub use index::sources::Sources;
 pub use index::space::{Pinned, Quota, Usage};
 pub use index::tail::{Affected, Lagged, Live, News, Tail, Taken};

@@ -24,7 +24,7 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// No message expires. Only the room on the disk limits the topic.
+    /// No message expires. A full volume still evicts messages, and full memory refuses new ones.
     pub const FOREVER: Self = Self { age: Duration::MAX, count: usize::MAX, bytes: u64::MAX };
 }
 
@@ -70,6 +70,11 @@ pub struct Retentions {
 }
 
 impl Retentions {
+    /// Whether the count of a topic is `forever`.
+    pub(crate) fn keeps_any_count(&self, topic: &str) -> bool {
+        self.of(topic).count == Retention::FOREVER.count
+    }
+
     /// The node's own topics have acknowledgements and hashes, which aren't worth keeping forever. So they
     /// never exceed the built-in default.
     pub fn of(&self, topic: &str) -> Retention {

@@ -381,13 +381,16 @@ impl Node {
     /// The same for several messages. They join one batch, so the last one stands for all.
     fn publish_all(
         &mut self,
-        records: impl IntoIterator<Item = Record>,
+        records: impl IntoIterator<Item = Record> + AsRef<[Record]>,
         received: Instant,
         publisher: Publisher,
     ) {
-        let mut records = records.into_iter().peekable();
-        let disk_error = || self.cx.backlog.refusal(records.peek()?, self.cx.now.at);
-        if let Some(error) = self.leaving_error().or_else(disk_error) {
+        let disk_error = || self.cx.backlog.refusal(records.as_ref().first()?, self.cx.now.at);
+        let memory_error = || {
+            let full = records.as_ref().iter().find_map(|it| self.cx.log.check_room(it).err())?;
+            Some(Arc::new(io::Error::other(full)))
+        };
+        if let Some(error) = self.leaving_error().or_else(disk_error).or_else(memory_error) {
             _ = publisher.send(Err(error));
             return;
         }

@@ -76,6 +76,11 @@ impl Store {
         self.kept = files;
     }
 
+    /// Segments are also [surplus](Self::surplus) while they have more than so many forgotten entries together.
+    pub fn limit_forgotten(&mut self, count: u64) {
+        self.forgotten_max = Some(count);
+    }
+
     /// This segment stays until the next start, unless all its entries are forgotten or it is [overdue](Self::overdue).
     pub fn set_stuck(&mut self, file: u32) {
         self.sealed.entry(file).and_modify(|sealed| sealed.is_stuck = true);
@@ -114,7 +119,10 @@ impl Store {
             return Some(number);
         }
         if !is_volume_full {
-            return None;
+            // Among large entries, millions of tiny ones are little waste on disk.
+            let forgotten: u64 = usable().map(|(_, it)| u64::from(it.count.forgotten)).sum();
+            let (&number, _) = usable().max_by_key(|(_, it)| it.count.forgotten)?;
+            return (forgotten > self.forgotten_max?).then_some(number);
         }
         // Values and small topics can fill most of each file. Then the garbage is spread over many.
         let movable = || usable().filter(|(_, it)| fits(it));

@@ -118,6 +118,8 @@ pub struct Store {
     damage: Vec<String>,
     /// See [`keep_files`](Self::keep_files).
     kept: BTreeSet<u32>,
+    /// See [`limit_forgotten`](Self::limit_forgotten).
+    forgotten_max: Option<u64>,
     /// The rest of the segment whose entries are moving. Without it, the next step reads it again.
     listing: Option<Listing>,
     /// How many bytes each [trimmed](Self::trim) entry no longer needs.
@@ -151,6 +153,7 @@ impl Store {
             failure: None,
             damage: Vec::new(),
             kept: BTreeSet::new(),
+            forgotten_max: None,
             listing: None,
             trimmed: BTreeMap::new(),
         };

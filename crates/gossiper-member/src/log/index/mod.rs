@@ -1,6 +1,7 @@
 //! The index of the log, and the handle that the writer and all readers share.
 
 use std::cell::Cell;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, MutexGuard};
 use std::{fmt, mem};
 
@@ -25,6 +26,7 @@ pub(super) mod coverage;
 pub(super) mod damage;
 pub(super) mod entry;
 mod fetch;
+mod footprint;
 pub(super) mod history;
 pub(super) mod journal;
 pub(super) mod keys;
@@ -40,7 +42,8 @@ pub(super) mod packed;
 pub(super) mod previews;
 mod queue;
 pub(super) mod removal;
-mod sizes;
+pub(super) mod room;
+pub(super) mod sizes;
 pub(super) mod sleepers;
 pub(super) mod sources;
 pub(super) mod space;
@@ -61,6 +64,7 @@ use losses::Losses;
 use messages::{Form, Found, Freed, Messages, Stored};
 use outline::{BlockNumber, Outline};
 use overflow::Overflow;
+use room::Room;
 use sources::Sources;
 use space::{NearlyFull, Quota};
 use tail::{Tails, Visible};
@@ -82,6 +86,8 @@ struct Shared {
     /// `None` if the log is only in memory.
     disk: Option<Arc<dyn Read + Send + Sync>>,
     overflow: Overflow,
+    /// Whether the [`Room`] was full at the last tick. Otherwise, a publish needn't lock the index.
+    was_room_full: AtomicBool,
 }
 
 impl fmt::Debug for Shared {
@@ -117,6 +123,10 @@ pub(crate) struct Index {
     pub(crate) journal: Journal,
     tails: Tails,
     pub(crate) quota: Quota,
+    /// `None` if the log never evicts for memory.
+    room: Option<Room>,
+    /// Whether the log is only in memory.
+    has_payloads: bool,
     /// See [`Log::set_nearly_full`].
     pub(crate) nearly_full: Option<NearlyFull>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
@@ -157,8 +167,9 @@ impl Log {
     /// Creates a log that is only in memory.
     pub fn in_memory(now: Now) -> Self {
         let sources = Lock::new(Sources::load(None, now));
-        let overflow = Overflow::default();
-        Self(Arc::new(Shared { index: Lock::default(), sources, disk: None, overflow }))
+        let index = Lock::new(Index { has_payloads: true, ..Index::default() });
+        let (overflow, was_room_full) = Default::default();
+        Self(Arc::new(Shared { index, sources, disk: None, overflow, was_room_full }))
     }
 
     /// Opens the log in a folder. Also returns the offsets of the hidden messages.
@@ -175,6 +186,7 @@ impl Log {
             sources: Lock::new(sources),
             disk: Some(disk),
             overflow: Overflow::default(),
+            was_room_full: AtomicBool::default(),
         };
         (Self(Arc::new(shared)), hidden)
     }

@@ -28,11 +28,11 @@ impl Default for Overflow {
 }
 
 impl Log {
-    /// Sets how many messages and bytes fill the reorder buffer. The messages that are already on their way to the
+    /// Lowers how many messages and bytes fill the reorder buffer. The messages that are already on their way to the
     /// writer can exceed that.
     pub fn limit_hidden(&self, count_max: usize, bytes_max: usize) {
-        self.0.overflow.count_max.store(count_max, Relaxed);
-        self.0.overflow.bytes_max.store(bytes_max, Relaxed);
+        self.0.overflow.count_max.fetch_min(count_max, Relaxed);
+        self.0.overflow.bytes_max.fetch_min(bytes_max, Relaxed);
     }
 
     pub(crate) fn hidden_limits(&self) -> (usize, usize) {

@@ -6,8 +6,38 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use super::age::Second;
+use super::footprint::Weights;
+use super::timeline::Item;
 use super::topic::{Life, Topic};
 use crate::model::numbers::Position;
+
+/// Says in which space messages are measured.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scale {
+    /// By the bytes of their records, for the volume and the total limit.
+    Records,
+    /// By their [footprint](super::footprint).
+    Memory,
+}
+
+impl Scale {
+    /// In the order of their numbers.
+    pub(super) const ALL: [Self; 2] = [Self::Records, Self::Memory];
+
+    /// The size of a topic's evictable messages of one kind, after eviction has taken the `victim`.
+    pub(super) fn size(
+        self,
+        topic: &Topic,
+        weights: Weights,
+        life: Life,
+        victim: Option<Item>,
+    ) -> u64 {
+        match self {
+            Self::Records => topic.evictable_bytes_of(life) - victim.map_or(0, |it| it.bytes()),
+            Self::Memory => weights.evictable(topic, life, victim),
+        }
+    }
+}
 
 /// How many topics have each size, except 0.
 #[derive(Debug, Default)]
@@ -74,12 +104,12 @@ struct Evictable {
 pub(super) type Age = (Second, Position);
 
 impl Measure {
-    pub(super) fn of(topic: &Topic) -> Self {
+    pub(super) fn of(topic: &Topic, weights: Weights, scale: Scale) -> Self {
         let evictable = Life::ALL.map(|life| {
-            let (bytes, victim) = (topic.evictable_bytes_of(life), topic.known_victim(life));
+            let victim = topic.known_victim(life);
             Evictable {
-                bytes,
-                remainder: bytes - victim.map_or(0, |item| item.bytes()),
+                bytes: scale.size(topic, weights, life, None),
+                remainder: scale.size(topic, weights, life, victim),
                 age: victim.map(|item| item.age_order()).unwrap_or_default(),
             }
         });
@@ -89,7 +119,7 @@ impl Measure {
 
 /// Finds the topics that must give way, without looking at the others.
 ///
-/// A node at its total limit evicts at every tick. Other nodes never need this, so the log builds it when
+/// A node at its total limit or with full memory evicts at every tick. Other nodes never need this, so the log builds it when
 /// it first does. From then on, it agrees with the topics.
 #[derive(Debug, Default)]
 pub(super) struct Sizes {

@@ -1,4 +1,4 @@
-//! How topics share the space of a node.
+//! How topics share a space of the node: its volume, its total limit, or its [memory](super::room).
 //!
 //! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
 //! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
@@ -13,7 +13,7 @@ use std::mem;
 use std::ops::{AddAssign, SubAssign};
 
 use super::age::Second;
-use super::sizes::Ranking;
+use super::sizes::{Ranking, Scale};
 use super::topic::{Life, Topic};
 use super::{Freed, Index, Log};
 use crate::format::meaning::Meaning;
@@ -131,7 +131,8 @@ impl Log {
     /// together would stay within it. Returns whether such a limit was in force before.
     pub fn set_quota(&self, share: Option<u64>, limit: Option<u64>) -> bool {
         let mut index = self.lock();
-        let topic_max = limit.map(|limit| index.topics.sizes().pinned.fair_size(limit));
+        let topic_max =
+            limit.map(|limit| index.topics.sizes(Scale::Records).pinned.fair_size(limit));
         mem::replace(&mut index.quota, Quota { share, topic_max }).topic_max.is_some()
     }
 
@@ -139,11 +140,13 @@ impl Log {
     pub(crate) fn set_nearly_full(&self, margin: Option<Margin>) {
         let mut index = self.lock();
         index.nearly_full = margin.map(|margin| {
-            let [long, short] = [Life::Long, Life::Short].map(|life| index.ranking(life).bytes());
+            let [long, short] =
+                [Life::Long, Life::Short].map(|life| index.ranking(Scale::Records, life).bytes());
             let max = long + short - (long + short) / 20;
             let short = short.min(short_lived_max(max, long));
             let share = |life| if life == Life::Short { short } else { max - short };
-            let evicts_from = Life::ALL.map(|life| index.ranking(life).fair_size(share(life)));
+            let evicts_from =
+                Life::ALL.map(|life| index.ranking(Scale::Records, life).fair_size(share(life)));
             NearlyFull { margin, evicts_from }
         });
     }
@@ -155,7 +158,7 @@ impl Log {
         let Some(full) = full.filter(|_| index.retentions.total.is_some()) else {
             return BTreeMap::new();
         };
-        let ranking = index.ranking(Life::Long);
+        let ranking = index.ranking(Scale::Records, Life::Long);
         let oldest = |size| ranking.oldest_of(size).map(|((time, _), _)| (size, time));
         ranking.sizes_above(full.evicts_from[Life::Long as usize]).filter_map(oldest).collect()
     }
@@ -188,23 +191,26 @@ impl Log {
         if growth == 0 || held + u64::from(growth) <= max { Ok(()) } else { Err(held) }
     }
 
-    /// From now on, [`shrink`](Self::shrink) looks only at the topics that it shrinks.
+    /// From now on, eviction for the total limit looks only at the topics that it shrinks.
     pub fn prepare_to_shrink(&self) {
-        self.lock().topics.sizes();
+        self.lock().topics.sizes(Scale::Records);
     }
 
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
     /// It frees less than one message more than it must.
-    pub fn shrink(&self, max: u64) -> Freed {
+    pub(crate) fn shrink(&self, scale: Scale, max: u64) -> Freed {
         let now = self.sources().log_time();
         let mut index = self.lock();
-        let total = index.topics.held().iter().map(|it| it.evictable).sum::<u64>();
+        let total = match scale {
+            Scale::Records => index.topics.held().iter().map(|it| it.evictable).sum(),
+            Scale::Memory => index.topics.budget.sum.history,
+        };
         if total <= max {
             return Freed::default();
         }
-        let long = index.ranking(Life::Long).bytes();
-        let short_lived = index.shrink(Life::Short, short_lived_max(max, long), now);
-        index.shrink(Life::Long, max.saturating_sub(short_lived), now);
+        let long = index.ranking(scale, Life::Long).bytes();
+        let short_lived = index.shrink(scale, Life::Short, short_lived_max(max, long), now);
+        index.shrink(scale, Life::Long, max.saturating_sub(short_lived), now);
         mem::take(&mut index.messages.removed)
     }
 }
@@ -215,8 +221,8 @@ fn short_lived_max(max: u64, long: u64) -> u64 {
 }
 
 impl Index {
-    fn ranking(&mut self, life: Life) -> &Ranking {
-        self.topics.sizes().of(life)
+    fn ranking(&mut self, scale: Scale, life: Life) -> &Ranking {
+        self.topics.sizes(scale).of(life)
     }
 
     /// The size of the largest lasting message that the total limit would let a topic keep in addition.
@@ -226,19 +232,20 @@ impl Index {
         let pinned = held.iter().map(|it| it.pinned.bytes()).sum::<u64>().min(total / 2);
         let free = (total - pinned).saturating_sub(held.iter().map(|it| it.evictable).sum());
         let own = self.topics.get(name).map_or(0, |it| it.evictable_bytes_of(Life::Long));
-        free.max(self.ranking(Life::Long).largest_remainder().saturating_sub(own))
+        free.max(self.ranking(Scale::Records, Life::Long).largest_remainder().saturating_sub(own))
     }
 
     /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.
-    fn shrink(&mut self, life: Life, max: u64, now: LogTime) -> u64 {
-        let fair = self.ranking(life).fair_size(max);
+    fn shrink(&mut self, scale: Scale, life: Life, max: u64, now: LogTime) -> u64 {
+        let fair = self.ranking(scale, life).fair_size(max);
         // First, each topic loses the messages that lie wholly above the fair size.
-        for name in self.ranking(life).wholly_above(fair) {
+        for name in self.ranking(scale, life).wholly_above(fair) {
             self.count_steps(1);
+            let weights = self.topics.weights(&name);
             self.change_topic(&name, now, |topic, fx| {
-                while topic.evictable_bytes_of(life) > fair
+                while scale.size(topic, weights, life, None) > fair
                     && let Some(oldest) = topic.oldest_evictable(life, fx)
-                    && topic.evictable_bytes_of(life) - oldest.bytes() >= fair
+                    && scale.size(topic, weights, life, Some(oldest)) >= fair
                 {
                     topic.evict_oldest(life, fx);
                 }
@@ -246,18 +253,18 @@ impl Index {
         }
         // The others are above it by a part of one message. Only the oldest of those must go.
         let oldest_of = |ranking: &Ranking, size| Some(Reverse((ranking.oldest_of(size)?, size)));
-        let ranking = self.ranking(life);
+        let ranking = self.ranking(scale, life);
         let mut turns: BinaryHeap<_> =
             ranking.sizes_above(fair).filter_map(|size| oldest_of(ranking, size)).collect();
-        while self.ranking(life).bytes() > max
+        while self.ranking(scale, life).bytes() > max
             && let Some(Reverse(((_, name), size))) = turns.pop()
         {
             self.count_steps(1);
             self.change_topic(&name, now, |topic, fx| topic.evict_oldest(life, fx));
-            let next = oldest_of(self.ranking(life), size);
+            let next = oldest_of(self.ranking(scale, life), size);
             turns.extend(next.filter(|Reverse(((_, next), _))| *next != name));
         }
-        let bytes = self.ranking(life).bytes();
+        let bytes = self.ranking(scale, life).bytes();
         debug_assert!(bytes <= max, "no topic is above the fair size");
         bytes
     }

@@ -137,8 +137,9 @@ pub(crate) struct Sums {
     pub(crate) shown: usize,
     /// The messages that count toward the topic's limits: the runs, and the previous values.
     pub(crate) limited: Amount,
-    /// The bytes of the messages that aren't [pinned](Item::is_pinned).
+    /// The bytes of the messages that aren't [pinned](Item::is_pinned), and their number.
     pub(crate) evictable_bytes: u64,
+    pub(crate) evictable_count: u64,
 }
 
 /// Where an item is.
@@ -157,6 +158,7 @@ impl Sums {
             shown: usize::from(!item.has(Item::IS_SILENT)),
             limited: if is_limited { whole } else { Amount::default() },
             evictable_bytes: if item.is_pinned() { 0 } else { item.bytes() },
+            evictable_count: u64::from(!item.is_pinned()),
         }
     }
 
@@ -166,6 +168,7 @@ impl Sums {
         self.limited.count += part.limited.count;
         self.limited.bytes += part.limited.bytes;
         self.evictable_bytes += part.evictable_bytes;
+        self.evictable_count += part.evictable_count;
     }
 
     /// Subtracts an item unless it stays, and returns whether it does.
@@ -183,6 +186,7 @@ impl Sums {
         self.limited.count -= part.limited.count;
         self.limited.bytes -= part.limited.bytes;
         self.evictable_bytes -= part.evictable_bytes;
+        self.evictable_count -= part.evictable_count;
     }
 }
 

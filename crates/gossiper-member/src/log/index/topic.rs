@@ -45,8 +45,8 @@ pub(crate) use short_lived::Life;
 ///
 /// 1. A message that becomes visible enters the [`Timeline`], unless the topic's [`TopicRemoval`] covers it.
 /// 2. Retention passes the oldest message while the topic exceeds its age, count, or bytes. That happens in
-///    [`expire`](Self::expire), at a tick or a start, so a topic can exceed them in between. The total limit and a
-///    full volume [evict](Self::evict_oldest) the oldest message, and ignore the topic's settings.
+///    [`expire`](Self::expire), at a tick or a start, so a topic can exceed them in between. The total limit, a
+///    full volume, and full memory [evict](Self::evict_oldest) the oldest message, and ignore the topic's settings.
 /// 3. A passed message stays while it has a [`Role`], which [`Changes`] gives and takes. If it is an expired value,
 ///    it is *stripped*: only its bare form stays, and subscribers learn of the loss.
 /// 4. Any other passed message is *discarded*: the topic records the loss, so that subscribers learn of it.

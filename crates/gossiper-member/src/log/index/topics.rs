@@ -10,10 +10,11 @@ use tokio::sync::futures::OwnedNotified;
 
 use super::Index;
 use super::age::{Due, Second};
-use super::budget::{Budget, Footprint};
+use super::budget::Budget;
+use super::footprint::{Footprint, Weights};
 use super::journal::{Event, Serial};
 use super::packed::PackedSet;
-use super::sizes::{Measure, Sizes};
+use super::sizes::{Measure, Scale, Sizes};
 use super::sleepers::{Moment, Sleepers, Touched};
 use super::space::Pinned;
 use super::timeline::Amount;
@@ -57,6 +58,7 @@ struct Scheduled {
     is_due_now: bool,
     /// Whether the store has a note about its loss.
     has_note: bool,
+    weights: Weights,
 }
 
 /// The subscribers of one topic.
@@ -82,12 +84,12 @@ struct Figures {
 }
 
 impl Figures {
-    fn of(name: &str, topic: &Topic) -> Self {
+    fn of(name: &str, topic: &Topic, weights: Weights) -> Self {
         let held = Held { pinned: topic.pinned(), evictable: topic.evictable_bytes() };
         let is_unused = held == Held::default() && topic.last > Position::START;
         let amount = Amount { count: topic.len(), bytes: held.evictable + held.pinned.bytes() };
         Self {
-            memory: Footprint::of(name, topic),
+            memory: Footprint::of(name, topic, weights),
             held,
             last: topic.last,
             listed: (!topic.is_empty()).then_some(amount),
@@ -133,8 +135,8 @@ pub(crate) struct Topics {
     keyed: PackedSet<(Arc<str>, ())>,
     /// Those without any message, by their last positions.
     unused: BTreeSet<(Position, Arc<str>)>,
-    /// `None` until the node is short of space.
-    sizes: Option<Sizes>,
+    /// In the order of [`Scale::ALL`]. Each is `None` until the node is short of that space.
+    sizes: [Option<Sizes>; 2],
     /// Those whose notes are out of date. `None` if the log is only in memory.
     unnoted: Option<BTreeSet<Arc<str>>>,
     /// The topics whose notes are [due](Effects::is_note_due) at the next tick. A log without a folder lists none.
@@ -164,6 +166,17 @@ impl Topics {
 
     pub(crate) fn get_key_value(&self, name: &str) -> Option<(&Arc<str>, &Topic)> {
         self.by_name.get_key_value(name).map(|(name, it)| (name, &it.topic))
+    }
+
+    pub(super) fn weights(&self, name: &str) -> Weights {
+        self.by_name.get(name).map(|it| it.weights).unwrap_or_default()
+    }
+
+    pub(super) fn footprint(&self, name: &str) -> Footprint {
+        self.by_name
+            .get(name)
+            .map(|it| Footprint::of(name, &it.topic, it.weights))
+            .unwrap_or_default()
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -309,14 +322,15 @@ impl Topics {
     /// Takes a topic without messages out of all lists.
     fn forget(&mut self, name: &Arc<str>) -> Topic {
         self.schedule(name, None);
-        let Scheduled { topic, has_note, .. } = *self.by_name.remove(name).expect("it exists");
+        let Scheduled { topic, has_note, weights, .. } =
+            *self.by_name.remove(name).expect("it exists");
         debug_assert_eq!(topic.bytes(), 0);
         match &mut self.unnoted {
             Some(unnoted) if has_note => _ = unnoted.insert(name.clone()),
             Some(unnoted) => _ = unnoted.remove(name),
             None => {}
         }
-        let figures = Figures::of(name, &topic);
+        let figures = Figures::of(name, &topic, weights);
         self.budget.update(figures.memory, Footprint::default());
         self.active.list_of(figures).remove(&topic.last);
         self.keyed.remove(name);
@@ -325,11 +339,11 @@ impl Topics {
     }
 
     /// The topics by size. The first call looks at all of them.
-    pub(super) fn sizes(&mut self) -> &Sizes {
-        self.sizes.get_or_insert_with(|| {
+    pub(super) fn sizes(&mut self, scale: Scale) -> &Sizes {
+        self.sizes[scale as usize].get_or_insert_with(|| {
             let mut sizes = Sizes::default();
             for (name, scheduled) in &self.by_name {
-                sizes.add(name, Measure::of(&scheduled.topic));
+                sizes.add(name, Measure::of(&scheduled.topic, scheduled.weights, scale));
             }
             sizes
         })
@@ -380,6 +394,16 @@ fn update_names(names: &mut PackedSet<(Arc<str>, ())>, name: &Arc<str>, was_in: 
 }
 
 impl Index {
+    /// Adds up the memory of all topics again, after the start has set the retention or the budget.
+    pub(crate) fn weigh_topics(&mut self) {
+        let Topics { by_name, budget, sizes, .. } = &mut self.topics;
+        (*budget, sizes[Scale::Memory as usize]) = (Budget::new(budget.limit), None);
+        for (name, it) in by_name {
+            it.weights.is_forever = self.retentions.keeps_any_count(name);
+            budget.update(Footprint::default(), Footprint::of(name, &it.topic, it.weights));
+        }
+    }
+
     /// Changes a topic, which it creates if needed. Returns whether a TTL has ended.
     ///
     /// Subscribers learn of it with the next [`wake`].
@@ -389,12 +413,19 @@ impl Index {
         now: LogTime,
         change: impl FnOnce(&mut Topic, &mut Effects<'_>),
     ) -> bool {
-        let Self { topics, messages, attempts, journal, newest, .. } = self;
+        let Self { topics, messages, attempts, journal, newest, retentions, has_payloads, .. } =
+            self;
         let name = topics.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
-        let Scheduled { topic, is_due_now, has_note, .. } =
-            &mut **topics.by_name.entry(name.clone()).or_default();
-        let (before, journal_end) = (Figures::of(&name, topic), journal.end());
-        let measure = topics.sizes.is_some().then(|| Measure::of(topic));
+        let scheduled = topics.by_name.entry(name.clone()).or_insert_with(|| {
+            let is_forever = retentions.keeps_any_count(&name);
+            let weights = Weights { has_payloads: *has_payloads, is_forever };
+            Box::new(Scheduled { weights, ..Scheduled::default() })
+        });
+        let Scheduled { topic, is_due_now, has_note, weights, .. } = &mut **scheduled;
+        let (before, journal_end) = (Figures::of(&name, topic, *weights), journal.end());
+        let measures = Scale::ALL.map(|scale| {
+            topics.sizes[scale as usize].is_some().then(|| Measure::of(topic, *weights, scale))
+        });
         let mut fx = Effects {
             messages,
             attempts,
@@ -421,13 +452,16 @@ impl Index {
         };
         change(topic, &mut fx);
         debug_assert!(fx.released.is_empty(), "each operation discards what it has released");
-        let (after, has_expired, steps) = (Figures::of(&name, topic), fx.has_expired, fx.steps);
-        if let (Some(sizes), Some(before)) = (&mut topics.sizes, measure)
-            && let after = Measure::of(topic)
-            && after != before
-        {
-            sizes.remove(&name, before);
-            sizes.add(&name, after);
+        let (after, has_expired, steps) =
+            (Figures::of(&name, topic, *weights), fx.has_expired, fx.steps);
+        for (scale, measure) in iter::zip(Scale::ALL, measures) {
+            if let (Some(sizes), Some(before)) = (&mut topics.sizes[scale as usize], measure)
+                && let after = Measure::of(topic, *weights, scale)
+                && after != before
+            {
+                sizes.remove(&name, before);
+                sizes.add(&name, after);
+            }
         }
         topics.discards.revision += u64::from(fx.has_lost);
         topics.discards.last = topics.discards.last.max(topic.removed.last);

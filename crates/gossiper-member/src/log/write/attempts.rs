@@ -131,12 +131,17 @@ impl Writer {
             // As among topics, the larger part gives way.
             bytes_max = bytes_max.min(self.log.bytes());
         }
+        self.limit_attempts(bytes_max);
+    }
+
+    /// Evicts the oldest keys while they exceed this size.
+    pub(super) fn limit_attempts(&mut self, bytes_max: u64) {
         let evicted_before = self.log.attempts_usage().evicted;
         let surplus = self.log.lock().attempts.surplus((bytes_max / KEY_BYTES) as usize);
         if !surplus.is_empty() && evicted_before == 0 {
             tracing::warn!(
                 "idempotency keys exceed their {bytes_max} bytes, so the oldest are evicted before their \
-                 hour is over: give the node more space, or use fewer keys"
+                 hour is over: give the node more space or memory, or use fewer keys"
             );
         }
         self.remove_blocks(surplus);

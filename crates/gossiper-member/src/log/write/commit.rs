@@ -35,7 +35,8 @@ const HANGS: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 #[error(
     "the volume is full, because other files have taken its space, so the node keeps its messages: \
-     free some space or inodes on it, or remove a topic at this node"
+     free some space or inodes on it, or remove a topic at this node; on btrfs, or on a volume that \
+     the node shares, keep the log smaller with --retain-total"
 )]
 pub(super) struct SpaceTaken;
 
@@ -277,7 +278,7 @@ impl Backlog {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// How many messages a full volume has forced out since the start.
+    /// How many messages a full volume or full memory has forced out since the start.
     pub fn evicted(&self) -> u64 {
         self.evicted.load(Ordering::Relaxed)
     }

@@ -23,6 +23,7 @@ mod attempts;
 pub mod commit;
 mod compaction;
 mod loss_notes;
+mod memory;
 pub mod missed;
 mod notes;
 mod other_removals;
@@ -43,7 +44,7 @@ use missed::Outlook;
 /// | `other_removals.rs` | remember which messages may be gone for another reason than retention |
 /// | `reorder.rs`, `missed.rs` | decide when a message becomes visible |
 /// | `append.rs` | write entries, and show them to readers |
-/// | `space.rs`, `compaction.rs` | evict messages, and free the space of removed ones |
+/// | `space.rs`, `memory.rs`, `compaction.rs` | evict messages, and free the space of removed ones |
 /// | `repair.rs` | find damage, and store copies |
 ///
 /// # Invariants
@@ -63,6 +64,8 @@ pub struct Writer {
     /// Entries that aren't stored yet, in the order in which they must be.
     staged: VecDeque<Staged>,
     volume: space::Volume,
+    /// When it last logged an eviction for memory.
+    warned_of_memory: Option<Instant>,
     unsynced: append::Unsynced,
     repairs: repair::Repairs,
     loss_notes: loss_notes::LossNotes,
@@ -92,7 +95,7 @@ pub struct Gone {
     pub expired: Vec<usize>,
     /// The total limit has removed them. They count as expired, because all nodes have that limit.
     pub beyond_total: Vec<usize>,
-    /// A full volume has forced them out. Other nodes may still have them.
+    /// A full volume or full memory has forced them out. Other nodes may still have them.
     pub evicted: Vec<usize>,
 }
 
@@ -106,6 +109,7 @@ impl Writer {
 
     fn new(log: Log, store: Option<Store>, order: ReorderBuffer, retentions: Retentions) -> Self {
         log.lock().retentions = retentions.clone();
+        log.lock().weigh_topics();
         Self {
             log,
             store,
@@ -113,6 +117,7 @@ impl Writer {
             retentions,
             staged: VecDeque::new(),
             volume: space::Volume::default(),
+            warned_of_memory: None,
             unsynced: append::Unsynced::default(),
             repairs: repair::Repairs::default(),
             loss_notes: loss_notes::LossNotes::default(),
@@ -195,8 +200,9 @@ impl Writer {
         self.expire_attempts();
         self.retire_previews();
         let beyond_total = self.keep_total();
+        let evicted = self.keep_room(now.at);
         self.note_limited();
-        Gone { expired, beyond_total, evicted: Vec::new() }
+        Gone { expired, beyond_total, evicted }
     }
 
     /// Shows the messages that have waited too long for earlier ones, after a notice.

@@ -23,7 +23,7 @@ pub(super) const NEWEST: &str = "newest";
 const HIDDEN: &str = "hidden";
 /// The note with the first position whose entry couldn't be written yet.
 pub(super) const UNWRITTEN: &str = "unwritten";
-/// The note with the time at which a full volume last forced messages out.
+/// The note with the time at which a full volume or full memory last forced messages out.
 const EVICTED_AT: &str = "evicted at";
 /// The note in which version 0.2 lists such messages.
 const EVICTED_IN_0_2: &str = "evicted";
@@ -66,7 +66,7 @@ impl Writer {
         self.set_number(EVICTED_AT, now.0 as u64);
     }
 
-    /// Whether a full volume has ever forced messages out.
+    /// Whether a full volume or full memory has ever forced messages out.
     pub(super) fn has_evicted(&self) -> bool {
         self.note(EVICTED_AT).or(self.note(EVICTED_IN_0_2)).is_some()
     }

@@ -1,6 +1,6 @@
 //! Remembers which messages may be gone for another reason than the present retention settings.
 //!
-//! A peer that leaves may drop its copy of a message that retention has removed here, but not of one that a full volume or
+//! A peer that leaves may drop its copy of a message that retention has removed here, but not of one that a full volume, full memory, or
 //! lower limits have removed. The log doesn't record why each message went. Instead, it marks how far it had come with each
 //! publisher at the last eviction, change of the settings, or run of an earlier release. Only retention can have removed a
 //! message beyond that mark.
@@ -38,6 +38,7 @@ impl Writer {
             self.log.lock().other_removals =
                 take_progress(Reader(mark)).map_err(io::Error::other)?;
         } else {
+            self.forget_allowance();
             self.mark_other_removals();
         }
         Ok(())

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use self::share::{Reading, Share};
 use super::{Gone, Writer};
+use crate::log::index::sizes::Scale;
 use crate::log::write::commit::SpaceTaken;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Entry, Freed, Pinned};
@@ -132,7 +133,7 @@ impl Writer {
         // An expired value that loses its payload becomes pinned, which leaves less room for messages.
         loop {
             let pinned = self.log.pinned().bytes();
-            evicted.extend(self.shrink(total - pinned.min(total / 2)));
+            evicted.extend(self.shrink(Scale::Records, total - pinned.min(total / 2)));
             if self.log.pinned().bytes() <= pinned {
                 return evicted;
             }
@@ -201,8 +202,8 @@ impl Writer {
     }
 
     /// Evicts the oldest messages of the largest topics, until all have at most `bytes` together.
-    pub(super) fn shrink(&mut self, bytes: u64) -> Vec<usize> {
-        let Freed { places, on_disk } = self.log.shrink(bytes);
+    pub(super) fn shrink(&mut self, scale: Scale, bytes: u64) -> Vec<usize> {
+        let Freed { places, on_disk } = self.log.shrink(scale, bytes);
         self.forget(on_disk);
         self.trim_entries();
         places
@@ -237,12 +238,12 @@ impl Writer {
             && self.volume.evicted_bytes < evicted_max
             && let bytes @ 1.. = self.log.bytes()
         {
-            evicted.extend(self.shrink(bytes.saturating_sub(file_bytes / 4)));
+            evicted.extend(self.shrink(Scale::Records, bytes.saturating_sub(file_bytes / 4)));
             self.volume.evicted_bytes += bytes - self.log.bytes();
         }
         while must_evict(self) && self.log.bytes() == 0 && self.show_unwritten().is_some() {
             self.volume.evicted_bytes += self.log.bytes();
-            evicted.extend(self.shrink(0));
+            evicted.extend(self.shrink(Scale::Records, 0));
         }
         if let Some(share) = &mut self.volume.share {
             share.on_evicted(self.volume.evicted_bytes - evicted_before);

@@ -12,6 +12,7 @@ use gossiper_core::NodeId;
 use super::*;
 use crate::format::source::Source;
 use crate::log::Stored;
+use crate::log::index::sizes::Scale;
 use crate::log::write::reorder::PATIENCE;
 use crate::log::{Found, Look, Next};
 use crate::model::numbers::Position;
@@ -622,7 +623,7 @@ fn try_everything(seed: u64) {
             20 | 21 => {
                 writer.tick(now());
                 if removes {
-                    writer.shrink(u64::from(random.below(400_000)));
+                    writer.shrink(Scale::Records, u64::from(random.below(400_000)));
                 }
                 while random.below(5) > 0 && writer.compact().unwrap() {}
             }

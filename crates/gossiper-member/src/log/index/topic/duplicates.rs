@@ -52,6 +52,16 @@ impl Topic {
         self.requests()?.keys.get(&position).map(|&(_, prefix)| prefix)
     }
 
+    /// Whether the message at a position has an idempotency key.
+    pub(crate) fn is_request(&self, position: Position) -> bool {
+        self.request_at(position).is_some()
+    }
+
+    /// How many messages have an idempotency key.
+    pub(crate) fn request_count(&self) -> usize {
+        self.requests().map_or(0, |requests| requests.keys.len())
+    }
+
     /// The ids of the later messages that repeat the one at a position.
     pub(crate) fn twins_of(&self, position: Position, attempts: &Attempts) -> Vec<RumorId> {
         let (Some(requests), Some(prefix)) = (self.requests(), self.request_at(position)) else {

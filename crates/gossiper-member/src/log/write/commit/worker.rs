@@ -70,7 +70,7 @@ impl<P> Worker<P> {
     }
 
     fn is_due(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.ticked) >= TICK
+        now.saturating_duration_since(self.ticked) >= TICK || self.writer.has_outgrown_room()
     }
 
     /// Carries out batches together. Between groups, the host calls [`compact`](Self::compact).
@@ -79,13 +79,13 @@ impl<P> Worker<P> {
         self.backlog.state().writing_since = group.first().and_then(|batch| batch.since);
         self.writer.log().sources().now = now;
         let has_failed = self.backlog.state().failure.is_some();
-        let must_sync =
-            has_failed || self.is_due(now.at) || group.iter().any(|batch| batch.must_sync);
+        let is_due = self.is_due(now.at);
+        let must_sync = has_failed || is_due || group.iter().any(|batch| batch.must_sync);
         if has_failed || now.at - self.ticked > HANGS {
             // Meanwhile, the node hasn't listened to its peers.
             self.writer.carry_out(Task::Wait, now.at);
         }
-        if self.is_due(now.at) {
+        if is_due {
             self.tick(now);
         }
         let (mut packets, mut published) = (Vec::new(), Vec::new());

@@ -1,0 +1,146 @@
+//! The *room*: how much memory the index may take before the node evicts messages.
+//!
+//! Memory is a [space](super::space) like the volume. Its *history* is what eviction can free, and all else is *pinned*:
+//! mostly keys, and the messages of topics whose count is `forever`.
+//!
+//! 1. The history may grow into the room that pinned data leaves, and always to [a small part](HISTORY_PARTS) of the room.
+//! 2. Growing pinned data pushes the history down to half of the room, and no further. Its clients are then refused.
+//! 3. Nothing else shrinks the history. A node that starts beyond its room evicts only as much as it takes in.
+
+use std::sync::atomic::Ordering;
+
+use super::{Index, Log};
+use crate::format::record::Record;
+
+/// The history may always take one in so many parts of the room. Keys that came first can fill all of the room.
+const HISTORY_PARTS: u64 = 10;
+/// The writer doesn't wait for its next tick once the index has outgrown the room by one in so many parts.
+const OVERSHOOT_PARTS: u64 = 64;
+/// See [`Room::kept_from_keys`].
+const LEEWAY_PARTS: u64 = 8;
+
+/// A message doesn't fit into the room, and its topic allows no eviction.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the index has filled its {room} bytes of memory")]
+pub struct RoomFull {
+    /// The room in bytes.
+    pub room: u64,
+}
+
+/// The estimated memory of the index, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Load {
+    pub(crate) pinned: u64,
+    /// Includes the idempotency keys of the last hour.
+    pub(crate) history: u64,
+}
+
+impl Load {
+    pub(crate) fn total(self) -> u64 {
+        self.pinned + self.history
+    }
+}
+
+/// Decides how large the history may be. At each tick, the writer asks for the [allowance](Self::allowance), evicts what
+/// exceeds it, and [reports](Self::settle) the result.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Room {
+    pub(crate) bytes: u64,
+    /// The load after the last tick.
+    last: Load,
+    /// The history that the node has rightly had then. Eviction frees whole messages, so it ends a little below this level.
+    level: u64,
+}
+
+impl Room {
+    /// For a start. A crash can bring back the last evicted messages, so the history counts only up to the `allowance` from
+    /// before the start. Otherwise, each crash would enlarge the history for good.
+    pub(crate) fn new(bytes: u64, load: Load, allowance: Option<u64>) -> Self {
+        let level = load.history.min(allowance.unwrap_or(u64::MAX));
+        Self { bytes, last: Load { history: level, ..load }, level }
+    }
+
+    /// The level, without the history that has expired or that pinned data has pushed out since the last tick.
+    fn level(&self, load: Load) -> u64 {
+        let expired = self.last.history.saturating_sub(load.history);
+        let pushed = load.pinned.saturating_sub(self.last.pinned);
+        self.level
+            .saturating_sub(expired)
+            .min(self.level.saturating_sub(pushed).max(self.bytes / 2))
+    }
+
+    pub(crate) fn allowance(&self, load: Load) -> u64 {
+        self.bytes.saturating_sub(load.pinned).max(self.bytes / HISTORY_PARTS).max(self.level(load))
+    }
+
+    /// Ends a tick with the loads before and after its eviction.
+    pub(crate) fn settle(&mut self, before: Load, after: Load) {
+        self.level = before.history.clamp(self.level(before), self.allowance(before));
+        self.last = after;
+    }
+
+    pub(crate) fn is_outgrown(&self, load: Load) -> bool {
+        load.total().saturating_sub(self.bytes.max(self.last.total()))
+            > self.bytes / OVERSHOOT_PARTS
+    }
+
+    /// The history that pinned data can't push out.
+    fn kept(&self, load: Load) -> u64 {
+        load.history.min(self.bytes / 2)
+    }
+
+    /// How much of the history counts toward the budget for keys. It leaves some leeway, so that eviction begins before keys
+    /// are refused: the tombstones of ended sessions go only with the history around them.
+    pub(super) fn kept_from_keys(&self, load: Load) -> u64 {
+        self.kept(load) - self.kept(load) / LEEWAY_PARTS
+    }
+
+    /// Whether more pinned data would exceed the room.
+    fn is_full(&self, load: Load) -> bool {
+        load.pinned + self.kept(load) >= self.bytes
+    }
+}
+
+impl Index {
+    pub(crate) fn load(&self) -> Load {
+        let sum = self.topics.budget.sum;
+        Load { pinned: sum.keys + sum.rest, history: sum.history + self.attempts.usage().bytes }
+    }
+}
+
+impl Log {
+    /// The room, if the log has one, and its load.
+    pub(crate) fn room(&self) -> Option<(Room, Load)> {
+        let index = self.lock();
+        Some((index.room?, index.load()))
+    }
+
+    pub(crate) fn set_room(&self, room: Room) {
+        self.lock().room = Some(room);
+        self.0.was_room_full.store(room.is_full(room.last), Ordering::Relaxed);
+    }
+
+    /// Checks whether the room allows a message of this node's application. Changes of keys have the budget instead.
+    ///
+    /// # Errors
+    ///
+    /// If the count of its topic is `forever`, and eviction can make no more room.
+    pub fn check_room(&self, record: &Record) -> Result<(), RoomFull> {
+        if !self.0.was_room_full.load(Ordering::Relaxed)
+            || record.meaning().is_some_and(|it| it.changes_keys())
+        {
+            return Ok(());
+        }
+        let mut index = self.lock();
+        match index.room {
+            Some(room)
+                if room.is_full(index.load())
+                    && index.retentions.keeps_any_count(record.topic()) =>
+            {
+                index.topics.budget.refusals += 1;
+                Err(RoomFull { room: room.bytes })
+            }
+            _ => Ok(()),
+        }
+    }
+}

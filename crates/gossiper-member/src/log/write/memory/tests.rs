@@ -1,0 +1,240 @@
+use std::time::Duration;
+
+use gossiper_core::{NodeId, RumorId};
+
+use crate::format::meaning::{MEANINGS, Meaning};
+use crate::format::record::Record;
+use crate::log::index::room::Load;
+use crate::log::write::Writer;
+use crate::log::write::tests::{FILE_BYTES, disk, now};
+use crate::model::numbers::Version;
+use crate::model::random::Random;
+use crate::model::retention::{Retention, Retentions};
+use crate::model::time::Now;
+use crate::store::Store;
+use crate::store::faulty::Faulty;
+
+const ROOM: u64 = 100_000;
+
+struct Node {
+    writer: Writer,
+    disk: Faulty,
+    now: Now,
+    sequence: u64,
+    evicted: usize,
+}
+
+fn open(disk: &Faulty, room: Option<u64>, now: Now) -> Writer {
+    let retentions = Retentions {
+        topics: [("audit".into(), Retention::FOREVER)].into(),
+        ..Retentions::default()
+    };
+    let mut writer = Writer::open(Box::new(disk.clone()), FILE_BYTES, retentions, 1, now).unwrap();
+    writer.set_memory_room(room);
+    writer.log().set_memory_budget(ROOM);
+    writer
+}
+
+impl Node {
+    fn new(room: Option<u64>) -> Self {
+        let (disk, now) = (disk(), now());
+        Self { writer: open(&disk, room, now), disk, now, sequence: 0, evicted: 0 }
+    }
+
+    fn crash(&mut self, room: Option<u64>) {
+        self.disk = self.disk.copy();
+        self.writer = open(&self.disk, room, self.now);
+    }
+
+    fn tick(&mut self) {
+        let second = Duration::from_secs(1);
+        self.writer.commit().unwrap();
+        self.now = Now { at: self.now.at + second, time: self.now.time + second };
+        self.evicted += self.writer.tick(self.now).evicted.len();
+        self.writer.commit().unwrap();
+    }
+
+    fn record(&self, topic: &str, bytes: usize) -> Record {
+        Record::new(topic, self.now.wall().0 as u64, &vec![0; bytes])
+    }
+
+    fn receive(&mut self, topic: &str, bytes: usize, meaning: Option<Meaning>) {
+        self.sequence += 1;
+        let id = RumorId { origin: NodeId(1), incarnation: 7, sequence: self.sequence };
+        let record = self.record(topic, bytes);
+        let record =
+            meaning.map_or(record.clone(), |it| record.with_fields(MEANINGS, &it.encode()));
+        self.writer.add(id, record, self.now.at);
+    }
+
+    fn flood(&mut self, topic: &str, count: usize) {
+        (0..count).for_each(|_| self.receive(topic, 0, None));
+        self.tick();
+    }
+
+    fn change(&mut self, topic: &str, key: &str, ttl_ms: Option<u64>) {
+        self.receive(topic, 0, Some(Meaning::versioned(key, Version(self.sequence + 1), ttl_ms)));
+    }
+
+    /// Adds keys until the budget refuses one, and returns how many it has taken.
+    fn fill_with_keys(&mut self) -> u64 {
+        while let key = self.sequence.to_string()
+            && self.writer.log().check_budget("keys", &key).is_ok()
+        {
+            self.change("keys", &key, None);
+            self.tick();
+        }
+        self.count("keys")
+    }
+
+    fn count(&self, topic: &str) -> u64 {
+        self.writer.log().size(topic).count
+    }
+
+    fn load(&self) -> Load {
+        self.writer.log().lock().load()
+    }
+}
+
+#[test]
+fn the_longest_histories_give_way_whatever_their_payloads_take_on_disk() {
+    let mut node = Node::new(Some(ROOM));
+    (0..50).for_each(|_| node.receive("files", 2_000, None));
+    node.flood("a", 1_000);
+    assert!(node.evicted == 0 && node.writer.log().unaccounted().is_empty());
+    node.flood("b", 2_000);
+    assert!((ROOM - 500..ROOM + 500).contains(&node.load().total()), "{:?}", node.load());
+    assert!(node.count("files") == 50 && node.count("a").abs_diff(node.count("b")) <= 1);
+    assert!(!node.writer.log().unaccounted().is_empty(), "an eviction is no hand-over");
+}
+
+#[test]
+fn payloads_count_without_a_disk() {
+    let mut node =
+        Node { writer: Writer::in_memory(Retentions::default(), 1, now()), ..Node::new(None) };
+    node.writer.set_memory_room(Some(ROOM));
+    (0..50).for_each(|_| node.receive("files", 10_000, None));
+    node.flood("a", 100);
+    assert_eq!((node.count("files"), node.count("a")), (7, 100));
+}
+
+#[test]
+fn keys_push_messages_down_to_half_and_get_no_less_than_without_a_room() {
+    for messages in [0, 300, 700, 3_000] {
+        let [mut node, mut unlimited] = [Some(ROOM), None].map(Node::new);
+        node.flood("a", messages);
+        unlimited.flood("a", messages);
+        let kept = node.load().history.min(ROOM / 2);
+        assert!(node.fill_with_keys() >= unlimited.fill_with_keys());
+        assert!(node.load().pinned > ROOM / 2 && node.load().total() < ROOM + ROOM / 10);
+        // Nothing refuses the keys of peers.
+        (0..500).for_each(|key| node.change("other", &key.to_string(), None));
+        (0..100).for_each(|_| node.flood("a", 7));
+        assert!(
+            node.load().history.abs_diff(kept.max(ROOM / 10)) < 100,
+            "{messages}: {:?}",
+            node.load()
+        );
+    }
+}
+
+#[test]
+fn a_topic_that_keeps_any_count_loses_nothing_and_is_refused_only_in_a_full_room() {
+    for (others, share) in [(0, ROOM), (3_000, ROOM / 2)] {
+        let (mut node, mut accepted) = (Node::new(Some(ROOM)), 0);
+        node.flood("a", others);
+        while node.writer.log().check_room(&node.record("audit", 0)).is_ok() {
+            node.flood("audit", 5);
+            accepted += 5;
+        }
+        assert!((share..share + 1_000).contains(&node.load().pinned));
+        node.crash(Some(ROOM));
+        let fits = |topic| node.writer.log().check_room(&node.record(topic, 0)).is_ok();
+        assert!(
+            fits("a") && !fits("audit") && node.writer.log().check_budget("flags", "k").is_ok()
+        );
+        node.flood("audit", 2_000);
+        assert_eq!(node.count("audit"), accepted + 2_000);
+    }
+}
+
+#[test]
+fn a_start_beyond_the_room_evicts_only_as_much_as_it_takes_in() {
+    for earlier in [None, Some(10 * ROOM)] {
+        let mut node = Node::new(Some(ROOM));
+        node.flood("a", 10);
+        node.crash(earlier);
+        node.flood("a", 4_990);
+        for count in [0, 1, 700, 0] {
+            node.crash(Some(ROOM));
+            node.flood("a", count);
+            node.tick();
+            assert_eq!(node.count("a"), 5_000);
+        }
+        let removal = node.writer.log().clearing("a", node.now.wall()).remove(0);
+        node.receive("a", 0, Some(removal.at(Version(1))));
+        node.tick();
+        node.flood("b", 5_000);
+        assert!(node.load().history <= ROOM);
+    }
+}
+
+#[test]
+fn crashes_before_an_eviction_do_not_enlarge_the_history() {
+    let mut node = Node::new(Some(ROOM));
+    for _ in 0..10 {
+        (0..500).for_each(|_| node.receive("a", 0, None));
+        node.writer.commit().unwrap();
+        node.crash(Some(ROOM));
+    }
+    node.tick();
+    assert!(node.load().history <= ROOM);
+}
+
+#[test]
+fn a_start_reads_few_evicted_entries_although_they_waste_little_of_the_disk() {
+    let mut node = Node::new(Some(ROOM));
+    for _ in 0..200 {
+        node.receive("files", 20_000, None);
+        node.flood("a", 40);
+        while node.writer.compact().unwrap() {}
+    }
+    let mut entries = 0;
+    Store::open(Box::new(node.disk.copy()), 0, FILE_BYTES, &mut |_, _, _| entries += 1).unwrap();
+    assert!(entries < (node.count("a") + node.count("files")) * 3 / 2, "{entries}");
+}
+
+#[test]
+fn any_mix_of_writes_stays_within_the_room_and_no_start_evicts() {
+    for seed in 0..30 {
+        let (mut node, mut random, mut forever) = (Node::new(Some(ROOM)), Random(seed), 0);
+        for _ in 0..60 {
+            let (topic, kind) = (format!("t{}", random.below(5)), random.below(6));
+            for _ in 0..random.below(150) {
+                let (key, name) = (random.below(20).to_string(), node.sequence.to_string());
+                match kind {
+                    0 => node.change(&topic, &key, None),
+                    1 => node.change(&topic, &key, Some(u64::from(random.below(3)) * 2_000)),
+                    2 => node.receive(&topic, 0, Some(Meaning::request(&name, b""))),
+                    _ => node.receive(&topic, 0, None),
+                }
+            }
+            let evicted = node.evicted;
+            node.flood("audit", 1);
+            forever += 1;
+            let load = node.load();
+            assert!(load.total() < ROOM + ROOM / 10, "seed {seed}: {load:?}");
+            assert!(
+                node.evicted == evicted || load.total() > ROOM - ROOM / 10,
+                "seed {seed}: {load:?}"
+            );
+            assert_eq!(node.count("audit"), forever);
+        }
+        (0..6).for_each(|_| node.tick());
+        let counts = |node: &Node| [0, 1, 2, 3, 4].map(|it| node.count(&format!("t{it}")));
+        let (before, load) = (counts(&node), node.load());
+        node.crash(Some(ROOM >> random.below(4)));
+        (0..3).for_each(|_| node.tick());
+        assert_eq!(counts(&node), before, "seed {seed}: {load:?}, then {:?}", node.load());
+    }
+}
