@@ -66,7 +66,7 @@ impl Scenario {
             Keep::Age(ms) => ms > 2 * DAY_MS && !skips,
             Keep::Count(_) | Keep::Bytes(_) => false,
         };
-        !self.is_exotic()
+        !self.is_exotic() && !self.limits_memory()
             && self.topics.iter().all(is_roomy)
             && self.machines.iter().all(|kind| kind.is_roomy())
             && !self.has_incident(What::destroys_data)

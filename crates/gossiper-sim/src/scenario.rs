@@ -48,6 +48,10 @@ pub struct Scenario {
     /// beyond the list have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub zones: Vec<Vec<Option<u8>>>,
+    /// How many bytes of memory the index of each machine's node may take, for each start. The last limit stays. Machines
+    /// beyond the list have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub memory: Vec<Vec<u64>>,
     /// The retention of each topic.
     pub topics: Vec<Keep>,
     /// The published messages.
@@ -307,6 +311,20 @@ impl Scenario {
         *zones.get(starts).or(zones.last())?
     }
 
+    /// The limits on the memory of a machine's index, in the order of its starts.
+    pub(crate) fn rooms_of(&self, machine: usize) -> &[u64] {
+        self.memory.get(machine).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether requests go to a topic whose count is `forever`.
+    pub(crate) fn keeps_all_requests(&self) -> bool {
+        !self.shares_topic && !self.near_limits
+    }
+
+    pub(crate) fn limits_memory(&self) -> bool {
+        self.memory.iter().any(|rooms| !rooms.is_empty())
+    }
+
     /// Whether something happens to all machines of a site at once, while there are other sites.
     fn loses_site(&self) -> bool {
         self.incidents.iter().any(|first| {
@@ -350,6 +368,7 @@ impl Scenario {
             ("in memory", has(|kind| *kind == Kind::InMemory)),
             ("slow disk", has(|kind| *kind == Kind::SlowDisk)),
             ("small volume", has(|kind| *kind == Kind::SmallVolume)),
+            ("memory limit", self.limits_memory()),
             ("shorter retention", has(|kind| matches!(kind, Kind::ShortRetention(_)))),
             ("total limit", has(|kind| matches!(kind, Kind::Total(_)))),
             ("near limits", self.near_limits),

@@ -6,9 +6,10 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, Sequel, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 13] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 14] = [
     |it| replace(&mut it.zones, Vec::new()),
     |it| replace(&mut it.clock_ppm, Vec::new()),
+    |it| replace(&mut it.memory, Vec::new()),
     |it| replace(&mut it.reorder_limit, None),
     |it| replace(&mut it.shares_topic, false),
     |it| replace(&mut it.value_bytes, 0),
@@ -184,6 +185,9 @@ fn remove_machine(it: &mut Scenario, gone: usize) -> bool {
     }
     if gone < it.sites.len() {
         it.sites.remove(gone);
+    }
+    if gone < it.memory.len() {
+        it.memory.remove(gone);
     }
     if gone < it.zones.len() {
         it.zones.remove(gone);

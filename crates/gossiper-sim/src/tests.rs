@@ -136,6 +136,14 @@ fn a_sabotaged_machine_breaks_each_guarantee_for_acts() {
     assert_only_sabotage_breaks(&with_acts(), &all);
 }
 
+#[test]
+fn a_machine_that_evicts_too_much_or_nothing_for_memory_is_found() {
+    let mut scenario =
+        Scenario { memory: vec![vec![8_000]], topics: vec![Keep::Forever; 2], ..small(&[]) };
+    scenario.publishes[0].count = 200;
+    assert_only_sabotage_breaks(&scenario, &[Guarantee::Frugal, Guarantee::Expires]);
+}
+
 /// The same with these acts, each with its time and its machine.
 fn with_workloads(acts: &[(u64, usize, Does)]) -> Scenario {
     let acts = acts.iter().map(|&(at_ms, machine, does)| Act { at_ms, machine, does }).collect();

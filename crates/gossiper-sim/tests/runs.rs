@@ -14,9 +14,15 @@ fn drawn_runs_keep_all_guarantees_and_meet_every_ordinary_fault() {
     // Each check runs in a fifth of all seeds. So few seeds can have less by chance.
     let rare = Vec::from_iter(tally.checked.iter().filter(|(_, seeds)| **seeds < 30));
     assert_eq!(rare, []);
-    for limit in
-        ["2^32 messages", "full stream", "old streams", "member expires", "full volume", "given up"]
-    {
+    for limit in [
+        "2^32 messages",
+        "full stream",
+        "old streams",
+        "member expires",
+        "full volume",
+        "full memory",
+        "given up",
+    ] {
         assert!(tally.limits.0.get(limit) > Some(&0), "no run reaches the limit {limit:?}");
     }
 }

@@ -28,6 +28,10 @@ impl Scenario {
             {
                 draw.outgrown_volume();
             }
+            let has_space = draw.scenario.machines.iter().all(|kind| kind.is_roomy());
+            if !is_lossless && has_space && draw.random.chance(0.25) {
+                draw.outgrown_memory();
+            }
         }
         draw.scenario.publishes.sort_by_key(|publish| publish.at_ms);
         draw.scenario.incidents.sort_by_key(|incident| incident.at_ms);
@@ -95,6 +99,22 @@ impl Draw {
             let (at_ms, publisher) = (self.time(), self.machine());
             self.publish(at_ms, publisher, 10_000);
         }
+    }
+
+    /// Many small messages fill the memory of one node, or of all. Some nodes restart with a lower limit.
+    fn outgrown_memory(&mut self) {
+        let (room, first, are_all) =
+            (self.pick(&[6_000, 12_000, 24_000]), self.machine(), self.random.chance(0.5));
+        self.scenario.memory = vec![Vec::new(); self.scenario.machines.len()];
+        for machine in (0..self.scenario.machines.len()).filter(|&it| are_all || it == first) {
+            self.scenario.memory[machine] = vec![room, self.pick(&[room, room, room / 2])];
+        }
+        for _ in 0..12 {
+            let (at_ms, publisher) = (self.time(), self.machine());
+            self.publish(at_ms, publisher, 8).count = room as usize / 600;
+        }
+        let (at_ms, what) = (self.time(), self.pick(&[What::Restart, What::Kill, What::PowerLoss]));
+        self.add(at_ms, 100, first, what);
     }
 
     /// Another program fills a disk that has some segments of history, while more messages arrive.

@@ -51,6 +51,8 @@ pub(crate) struct Setup {
     pub(crate) address: String,
     /// The number of its zone.
     pub(crate) zone: Option<u8>,
+    /// How much memory its index may take.
+    pub(crate) memory_room: Option<u64>,
     /// Different for each start.
     pub(crate) seed: u64,
     /// The time of day, in ms since 1970.
@@ -70,6 +72,7 @@ impl Setup {
             name,
             address,
             zone: None,
+            memory_room: None,
             seed: 0,
             wall_ms: EPOCH_MS,
             secret: 1,

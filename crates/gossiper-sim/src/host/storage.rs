@@ -96,6 +96,10 @@ impl Storage {
                 now,
             )?
         };
+        writer.set_memory_room(match setup.memory_room {
+            Some(bytes) if setup.breaks(Guarantee::Frugal) => Some(bytes / 2),
+            room => room.filter(|_| !setup.breaks(Guarantee::Expires)),
+        });
         if setup.breaks(Guarantee::Small) {
             writer.set_note(&seed.to_string(), vec![1; 2_000].into());
         }

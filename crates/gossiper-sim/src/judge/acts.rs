@@ -8,6 +8,7 @@ use super::delivery::PATIENCE_MS;
 use super::{Guarantee, Judge};
 use crate::acts::{Does, KEYS};
 use crate::host::{Ending, Shown, Write};
+use crate::scenario::Kind;
 
 /// An act that writes.
 #[derive(Debug)]
@@ -182,7 +183,13 @@ impl Judge<'_> {
         }
         self.act_ids.extend(ids);
         // Only the topic that has filled a node gets the error.
-        let has_filled = matches!(act.does, Does::Fill(..)) && act.at < node.full_until;
+        let has_filled = match act.does {
+            Does::Fill(..) => self.scenario.machines[machine] == Kind::SmallVolume,
+            Does::Request(_) => {
+                self.scenario.keeps_all_requests() && !self.scenario.rooms_of(machine).is_empty()
+            }
+            _ => false,
+        };
         self.outcome.limits.add("quota", (has_filled && !has_succeeded).into());
         let holds = ending != Ending::Failed
             || has_filled

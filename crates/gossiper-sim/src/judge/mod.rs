@@ -12,6 +12,7 @@ mod delivery;
 mod exotic;
 mod keys;
 mod membership;
+mod memory;
 mod notices;
 mod readers;
 mod reads;
@@ -148,7 +149,7 @@ pub(super) struct Node {
     pub(super) snapshot_at: u64,
     /// Since when it has used positions twice. Another snapshot or a backup can bring back their first use.
     reuses_since: Option<u64>,
-    /// Until when its disk counts as faulty, and until when its log may outgrow the volume.
+    /// Until when its disk counts as faulty, and until when its log may outgrow the volume or the memory.
     pub(super) faulty_until: u64,
     pub(super) full_until: u64,
     /// Whether it has ever lacked room when it removed messages.

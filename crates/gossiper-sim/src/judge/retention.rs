@@ -153,6 +153,7 @@ impl Judge<'_> {
             {
                 Some("total")
             }
+            _ if !self.scenario.rooms_of(machine).is_empty() => Some("full memory"),
             _ => (self.now < node.full_until).then_some("full volume"),
         }
     }
@@ -191,7 +192,8 @@ impl Judge<'_> {
             folder.first_removed.entry(number).or_insert(self.now);
             message.removed_at.get_or_insert(self.now);
             message.is_evicted |= is_full;
-            message.has_expired |= expiry.is_some() || shortage != Some("full volume");
+            message.has_expired |=
+                expiry.is_some() || !matches!(shortage, Some("full volume" | "full memory"));
             self.lossy.insert(message.topic);
             let (age, limit) = (self.now - message.at, expiry.or(shortage));
             let holds = limit.is_some() || is_repeated || message.may_repeat;
@@ -234,6 +236,9 @@ impl Judge<'_> {
                 && all.clone().map(|it| it.bytes).sum::<u64>() > most
             {
                 return Some(format!("machine {machine} keeps more than {most} bytes"));
+            }
+            if self.exceeds_room(machine) {
+                return Some(format!("machine {machine} keeps more than its memory holds"));
             }
             let mut all = Vec::from_iter(all);
             all.sort_by_key(|message| message.topic);

@@ -38,6 +38,7 @@ impl Judge<'_> {
             _ if node.faulty_until > 0 => {}
             (Kind::Total(most), Some("total")) => self.check_total(machine, most, gone, &evicted),
             (Kind::SmallVolume, _) => self.check_volume(machine, &evicted),
+            (_, Some("full memory")) => self.check_room(machine, &evicted),
             _ => {}
         }
     }

@@ -73,6 +73,8 @@ impl Run<'_> {
         let site = &mut self.sites[place];
         (site.setup.seed, site.setup.wall_ms) = (self.seeds.next_u64(), wall_ms);
         site.setup.zone = self.scenario.zone_of(place, site.starts);
+        let rooms = self.scenario.rooms_of(place);
+        site.setup.memory_room = rooms.get(site.starts).or(rooms.last()).copied();
         site.setup.prepare(&site.disk, health);
         if site.setup.sabotage != Some(Guarantee::Starts) {
             site.disk.go_on();
@@ -178,7 +180,8 @@ impl Run<'_> {
         let (health, node) = (self.health(place), &mut self.judge.nodes[place]);
         let recovered = self.judge.now.max(node.paused_until) + RECOVERY_MS;
         let until = |lasts, until: u64| if lasts { u64::MAX } else { until.min(recovered) };
-        let is_small = self.scenario.machines[place] == Kind::SmallVolume;
+        let is_small = self.scenario.machines[place] == Kind::SmallVolume
+            || !self.scenario.rooms_of(place).is_empty();
         node.faulty_until = until(health != Health::default(), node.faulty_until);
         node.full_until = until(is_small, node.full_until);
         self.pass(place, Input::Disk(health));
