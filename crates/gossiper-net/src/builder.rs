@@ -1,10 +1,10 @@
 //! Sets up and starts a node.
 
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
+use std::{io, panic, thread};
 
 use gossiper_member::cluster::members::{ADDRESSES_MAX, is_name};
 use gossiper_member::format::zone::InvalidZone;
@@ -320,8 +320,9 @@ impl Builder {
             let past = Past::load(&mut writer, &own_name, random(), SystemTime::now())?;
             Ok((writer, past))
         };
-        let opened = tokio::task::spawn_blocking(open).await.map_err(io::Error::other)?;
-        let (writer, past) = opened?;
+        let opened =
+            tokio::task::spawn_blocking(|| in_own_thread(open)).await.map_err(io::Error::other)?;
+        let (writer, past) = opened??;
 
         let log = writer.log().clone();
         if let Some(bytes) = self.memory_budget {
@@ -358,8 +359,9 @@ impl Builder {
             move |gone| _ = reports_in.send(Input::Gone(gone)),
             Instant::now(),
         );
-        let mut node =
-            Node::new(&past, log.clone(), committer, Limits::default(), Box::new(random), now());
+        let mut node = in_own_thread(|| {
+            Node::new(&past, log.clone(), committer, Limits::default(), Box::new(random), now())
+        })?;
         links.with_members(|members| node.store_members(members));
         let backlog = node.backlog().clone();
         let board = Arc::new(Board::new(node.status()));
@@ -385,4 +387,16 @@ impl Builder {
         };
         Ok(Gossiper(Arc::new(inner), None))
     }
+}
+
+/// Builds a part of the index in a thread that ends afterwards.
+///
+/// Allocators return freed memory to the heap of the thread that has allocated it. If that thread stayed idle, new messages
+/// could never use the memory of the messages that the start has loaded.
+fn in_own_thread<T: Send>(build: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let thread =
+            thread::Builder::new().name("gossiper-start".into()).spawn_scoped(scope, build)?;
+        Ok(thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload)))
+    })
 }

@@ -196,7 +196,7 @@ impl Messages {
         self.removed.places.clear();
         self.recent.retain(Option::is_some);
         self.slots.retain(|slot| !slot.is_gone());
-        self.slots.shrink();
+        self.slots.split_up();
         self.gone = 0;
         self.arrived = 0;
         for slot in self.slots.iter_mut() {

@@ -92,6 +92,12 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Moves the items that a start has loaded into blocks. Their one array would keep its memory while new items replace them.
+    pub(super) fn split_up(&mut self) {
+        let Self { front, blocks } = mem::take(self);
+        front.into_iter().chain(blocks.into_iter().flatten()).for_each(|item| self.push_back(item));
+    }
+
     /// Frees the memory of removed items, once that is worth a copy.
     pub(super) fn shrink(&mut self) {
         if self.front.capacity() - self.front.len() > BLOCK.max(self.front.len() / 16) {
@@ -149,7 +155,8 @@ mod tests {
                         queue.retain(|&it| it > number && it % 3 > 0);
                         model.retain(|&it| it > number && it % 3 > 0);
                     }
-                    1..5 => queue.shrink(),
+                    1 => queue.split_up(),
+                    2..5 => queue.shrink(),
                     5..35 => {
                         queue.pop_front();
                         model.pop_front();

@@ -237,6 +237,10 @@ impl Timeline {
         if let Some(run) = self.runs.get_mut(run) {
             let last = run[run.len() - 1];
             debug_assert!(last.position < item.position && last.time <= item.time);
+            // A ring touches all of its capacity, so doubling would double the memory of a full topic.
+            if run.len() == run.capacity() {
+                run.reserve_exact(run.len() / 4 + 3);
+            }
             run.push_back(item);
         } else {
             self.runs.reserve_exact(1);
@@ -313,8 +317,8 @@ impl Timeline {
         let item = run.pop_front()?;
         if run.is_empty() {
             self.runs.remove(number);
-        } else if run.len() < run.capacity() / 4 {
-            run.shrink_to(2 * run.len());
+        } else if run.len() < run.capacity() * 3 / 8 {
+            run.shrink_to(run.len() + run.len() / 4);
         }
         self.sums.subtract(&item, Side::Run);
         Some(item)
