@@ -91,3 +91,13 @@ tests:
       - expr: count(ALERTS{alertname="GossiperMemoryHigh",alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{}', value: 1}]
+  - name: a room below the memory budget counts instead
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_memory_used_bytes{kind="messages"}', values: 90x20}
+      - {series: gossiper_memory_room_bytes, values: 100x20}
+      - {series: gossiper_memory_budget_bytes, values: 300x20}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="GossiperMemoryHigh",alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{}', value: 1}]

@@ -25,7 +25,7 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations:
-          summary: The log has filled its volume, so the node evicts messages before their retention ends.
+          summary: The log has filled its volume or its memory, so the node evicts messages before their retention ends.
       - alert: GossiperDiskErrors
         expr: increase(gossiper_messages_unreadable_total[1h]) > 0 or increase(gossiper_messages_repaired_total[1h]) > 0
         for: 0m
@@ -45,11 +45,11 @@ groups:
         annotations:
           summary: Values, tombstones, and readers hold over half of the node's space.
       - alert: GossiperMemoryHigh
-        expr: sum without (kind) (gossiper_memory_used_bytes) > 0.8 * gossiper_memory_budget_bytes
+        expr: sum without (kind) (gossiper_memory_used_bytes) > 0.8 * (gossiper_memory_room_bytes < gossiper_memory_budget_bytes or gossiper_memory_budget_bytes)
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: The node has used over 80% of its memory budget. At 100%, it refuses new keys.
+          summary: The node has used over 80% of the memory for its index. At 100%, it evicts messages or refuses new keys.
       - alert: GossiperMemberUnreachable
         expr: gossiper_member_unreachable_seconds > 300
         for: 0m

@@ -42,8 +42,8 @@ pub(crate) struct RetentionArgs {
     /// The size of the messages that all topics keep together, such as 4GB
     ///
     /// Beyond that, the oldest messages of the largest topics are evicted first. Without a limit, a
-    /// node does this only when its volume is nearly full. Values, tombstones, and readers count,
-    /// but are never evicted, and take at most half of the limit from messages.
+    /// node does this only when its volume or its memory is nearly full. Values, tombstones, and
+    /// readers count, but are never evicted, and take at most half of the limit from messages.
     #[arg(long, value_name = "SIZE", value_parser = bytes)]
     retain_total: Option<u64>,
 }

@@ -16,6 +16,7 @@ use iroh::protocol::Router;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
+pub use self::budget::fit_allocator;
 use crate::cli::{DevArgs, LogFormat, RedisArgs, ServeArgs};
 use crate::connections::{Server, Settings};
 use crate::guard::Guard;
@@ -86,7 +87,7 @@ async fn join(
         .admit(Admission::secrets(secrets))
         .advertise(args.advertise.iter().map(|host| host.trim().to_owned()));
     let builder = in_zone(args.retention.apply(builder)?, args.zone.as_ref());
-    let builder = budget::apply(builder, args.memory_budget, 1);
+    let builder = budget::apply(builder, args.memory_budget, !args.no_memory_eviction, 1);
     let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
     let started = start(builder, args.data.clone(), endpoint, http).await;
     let (gossiper, router) =
@@ -211,7 +212,7 @@ async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Start
             .admit(Admission::secret(secret.clone()))
             .advertise([bound.to_string()]);
         let builder = in_zone(builder, args.zone.iter().cycle().nth(number.into()));
-        let builder = budget::apply(builder, None, args.nodes);
+        let builder = budget::apply(builder, None, true, args.nodes);
         let data = args.data.as_ref().map(|folder| folder.join(&name));
         let (gossiper, router) = start(builder, data.clone(), endpoint, &http).await?;
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);

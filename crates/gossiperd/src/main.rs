@@ -95,6 +95,9 @@ fn runtime(command: &Command) -> io::Result<Runtime> {
 
 fn main() {
     let command = environment::parse().command;
+    if matches!(command, Command::Serve(_) | Command::Dev(_)) {
+        serve::fit_allocator();
+    }
     let logs_json = matches!(&command, Command::Serve(args) if args.log_format == LogFormat::Json);
     let is_get = matches!(command, Command::Get(_));
     let runtime = runtime(&command).unwrap_or_else(|error| {

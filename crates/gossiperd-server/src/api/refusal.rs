@@ -65,9 +65,9 @@ impl From<PublishError> for Refusal {
             PublishError::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
             PublishError::TopicTooLong | PublishError::InvalidKey => StatusCode::BAD_REQUEST,
             PublishError::Outdated(_) => StatusCode::CONFLICT,
-            PublishError::NoSpace { .. } | PublishError::NoMemory { .. } => {
-                StatusCode::INSUFFICIENT_STORAGE
-            }
+            PublishError::NoSpace { .. }
+            | PublishError::NoMemory { .. }
+            | PublishError::MemoryFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
             PublishError::Unmet { .. } => StatusCode::PRECONDITION_FAILED,
             PublishError::Conflict => StatusCode::UNPROCESSABLE_ENTITY,
             _ => StatusCode::SERVICE_UNAVAILABLE,

@@ -110,6 +110,13 @@ pub struct ServeArgs {
     #[arg(long, value_name = "SIZE", value_parser = memory_budget)]
     pub(crate) memory_budget: Option<u64>,
 
+    /// Keep all messages when their index outgrows the memory
+    ///
+    /// By default, the node then evicts the oldest messages of the largest topics, except of those
+    /// whose count is `forever`. With this flag, it can run out of memory instead.
+    #[arg(long)]
+    pub(crate) no_memory_eviction: bool,
+
     /// Close idle HTTP connections after this time; make it longer than a load balancer's
     #[arg(long, value_name = "TIME", value_parser = idle_timeout, default_value = "30s")]
     pub(crate) http_idle_timeout: Duration,

@@ -22,7 +22,11 @@ impl Metrics {
         if let Some(budget) = memory.budget {
             self.gauge("gossiper_memory_budget_bytes", "The value of --memory-budget.", budget);
         }
-        let help = "New keys that were refused because the memory budget was used up.";
+        if let Some(room) = memory.room {
+            let help = "The memory beyond which the node evicts messages.";
+            self.gauge("gossiper_memory_room_bytes", help, room);
+        }
+        let help = "New keys and publishes that were refused for lack of memory.";
         self.figure("counter", "gossiper_memory_refusals_total", help, memory.refusals);
     }
 

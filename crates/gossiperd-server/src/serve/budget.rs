@@ -1,7 +1,9 @@
-//! The default of `--memory-budget`.
+//! Finds the process's limit on memory, from which the room of the index and the default of `--memory-budget` follow.
 
-use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
 
 use gossiper_net::Builder;
 use rustix::process::{Resource, getrlimit};
@@ -13,38 +15,69 @@ const FIXED_BYTES: u64 = 128_000_000;
 const STACK_BYTES: u64 = 2 << 20;
 const FIXED_CORES: u64 = 8;
 
-/// Gives a node the `chosen` budget, or its part of the default for a process with so many `nodes`.
-pub(super) fn apply(builder: Builder, chosen: Option<u64>, nodes: u16) -> Builder {
+/// `RLIMIT_DATA` also counts the memory that a thread's heap has used earlier. So the index gets only one in so many parts of
+/// its usual room; see `bench/memory`.
+const DATA_PARTS: u64 = 3;
+/// Without these settings, mimalloc maps 1 GiB or 32 MiB at a time, all of which counts toward `RLIMIT_DATA`.
+const THRIFTY_ALLOCATOR: [(&str, &str); 2] =
+    [("MIMALLOC_ARENA_RESERVE", "0"), ("MIMALLOC_EAGER_COMMIT", "0")];
+
+/// Under `RLIMIT_DATA`, replaces the process with one whose allocator reserves less. Call this before any thread starts.
+///
+/// The allocator reads its variables before `main`, and has no safe interface for them.
+pub fn fit_allocator() {
+    let unset =
+        Vec::from_iter(THRIFTY_ALLOCATOR.into_iter().filter(|it| env::var_os(it.0).is_none()));
+    let mut args = env::args_os();
+    if cfg!(target_os = "linux")
+        && getrlimit(Resource::Data).current.is_some()
+        && !unset.is_empty()
+        && let (Ok(program), Some(name)) = (env::current_exe(), args.next())
+    {
+        // If this fails, the node runs with the allocator's defaults.
+        _ = Command::new(program).arg0(name).args(args).envs(unset).exec();
+    }
+}
+
+/// Gives a node its part of the memory of a process with so many `nodes`: the `chosen` budget or the default, and a room if
+/// the node `evicts`.
+pub(super) fn apply(builder: Builder, chosen: Option<u64>, evicts: bool, nodes: u16) -> Builder {
     let read = |path: &Path| fs::read_to_string(path).ok();
-    let data_limit = getrlimit(Resource::Data).current;
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
+    let data_limit = getrlimit(Resource::Data).current.map(|limit| without_stacks(limit, cores));
     let limits = [
         (cgroup_limit(read), "the cgroup's limit"),
-        (data_limit.map(|limit| without_stacks(limit, cores)), "RLIMIT_DATA"),
+        (data_limit, "RLIMIT_DATA"),
         (machine_memory(), "the machine's memory"),
     ];
     let Some((limit, name)) = limits.into_iter().filter_map(|(it, name)| Some((it?, name))).min()
     else {
-        return match chosen {
-            Some(bytes) => builder.memory_budget(bytes),
-            None => {
-                tracing::warn!("can't tell how much memory this machine has: set --memory-budget");
-                builder
-            }
-        };
+        tracing::warn!(
+            "can't tell how much memory this machine has, so only --memory-budget and the retention limit the index"
+        );
+        return chosen.into_iter().fold(builder, Builder::memory_budget);
     };
-    let default = default_for(limit / u64::from(nodes));
-    let [limit_mb, default_mb] = [limit, default].map(|bytes| bytes / 1_000_000);
-    match chosen {
-        None => {
-            tracing::debug!("--memory-budget is {default_mb}MB, because {name} is {limit_mb}MB")
-        }
-        Some(bytes) if bytes > default => tracing::warn!(
+    let share_of = |limit: u64| default_for(limit / u64::from(nodes));
+    let default = share_of(limit);
+    let room = data_limit.map_or(default, |limit| default.min(share_of(limit) / DATA_PARTS));
+    let budget = chosen.unwrap_or(default);
+    let [limit_mb, default_mb, room_mb, budget_mb] =
+        [limit, default, room, budget].map(|bytes| bytes / 1_000_000);
+    let eviction = if evicts {
+        format!("the index has room for {room_mb}MB")
+    } else {
+        "eviction for memory is off".into()
+    };
+    tracing::info!(
+        "memory is limited to {limit_mb}MB by {name}: {eviction}, and --memory-budget is {budget_mb}MB"
+    );
+    if budget > default {
+        tracing::warn!(
             "{name} is {limit_mb}MB, so a node with a --memory-budget above {default_mb}MB may run out of memory"
-        ),
-        Some(_) => {}
+        );
     }
-    builder.memory_budget(chosen.unwrap_or(default))
+    let builder = builder.memory_budget(budget);
+    if evicts { builder.memory_room(room) } else { builder }
 }
 
 /// Unlike the other limits, `RLIMIT_DATA` counts the whole stack of a thread, however little of it is used.
@@ -67,7 +100,7 @@ fn machine_memory() -> Option<u64> {
     #[cfg(not(target_os = "linux"))]
     {
         let name = if cfg!(target_os = "macos") { "hw.memsize" } else { "hw.physmem" };
-        let mut sysctl = std::process::Command::new("sysctl");
+        let mut sysctl = Command::new("sysctl");
         let output = sysctl.env("PATH", "/usr/sbin:/sbin").args(["-n", name]).output().ok()?;
         str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
     }
@@ -76,7 +109,7 @@ fn machine_memory() -> Option<u64> {
 /// The lowest limit of the process's cgroup and its ancestors; see cgroups(7).
 ///
 /// A container without a cgroup namespace sees the host's path, but has its own group at the root of the mount. That
-/// is among the ancestors, too.
+/// is among the ancestors, too. Under cgroup v1, `memory.stat` also has the limit of the ancestors that the mount hides.
 fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let mut limits = Vec::<u64>::new();
     for line in read(Path::new("/proc/self/cgroup"))?.lines() {
@@ -85,16 +118,22 @@ fn cgroup_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
             // Above `memory.high`, the kernel all but stops a process without swap.
             ("/sys/fs/cgroup", &["memory.max", "memory.high"][..])
         } else if controllers.split(',').any(|it| it == "memory") {
-            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..])
+            ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes", "memory.stat"][..])
         } else {
             continue;
         };
         for folder in Path::new(group.trim_start_matches('/')).ancestors() {
             let texts = files.iter().filter_map(|it| read(&Path::new(root).join(folder).join(it)));
-            limits.extend(texts.filter_map(|text| text.trim().parse::<u64>().ok()));
+            limits.extend(texts.filter_map(|text| limit_in(&text)));
         }
     }
     limits.into_iter().min()
+}
+
+/// Reads a file that is either a number, or `memory.stat`.
+fn limit_in(text: &str) -> Option<u64> {
+    let field = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    field.unwrap_or(text).trim().parse().ok()
 }
 
 #[cfg(test)]
@@ -132,5 +171,10 @@ mod tests {
         assert_eq!(limit("0::/a/b\n", &files[..1]), None);
         let container = [("memory/memory.limit_in_bytes", "500\n")];
         assert_eq!(limit("5:cpu:/x\n4:memory:/docker/1f\n0::/\n", &container), Some(500));
+        let stat = "cache 7\nhierarchical_memory_limit 300\nhierarchical_memsw_limit 600\n";
+        assert_eq!(
+            limit("4:memory:/ecs/task/1f\n", &[container[0], ("memory/memory.stat", stat)]),
+            Some(300)
+        );
     }
 }

@@ -199,6 +199,15 @@ fn a_folder_with_notes_about_its_volume_and_its_retention_opens() {
 }
 
 #[test]
+fn a_folder_with_an_allowance_of_memory_keeps_everything() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, 11);
+    let node = cluster.node("a", &["--retain-age", "forever"]);
+    assert_eq!(node.api.payloads("flags"), ["blue"]);
+    assert_eq!(node.api.payloads("orders"), ["one", "two"]);
+}
+
+#[test]
 fn a_released_folder_keeps_everything() {
     let cluster = Cluster::new();
     copy_released(&cluster, "a");

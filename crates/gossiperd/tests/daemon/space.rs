@@ -108,3 +108,43 @@ fn the_memory_budget_refuses_only_new_keys_outside_small_topics() {
     node.api.expect(200, "DELETE /v1/topics/large", "");
     node.api.expect(200, "PUT /v1/topics/new/keys/k", "v");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn full_memory_evicts_old_messages_and_refuses_only_a_topic_that_keeps_all() {
+    let cluster = Cluster::new();
+    let limited =
+        ["sh", "-c", "ulimit -d 262144; TOKIO_WORKER_THREADS=1 exec \"$0\" \"$@\"", GOSSIPERD];
+    let flags = [
+        "--in-memory",
+        "--listen",
+        "127.0.0.1:0",
+        "--http",
+        "127.0.0.1:0",
+        "--retain-topic",
+        "audit:forever",
+    ];
+    let payload = "x".repeat(200_000);
+    let node = cluster.node_with(&limited, "a", &flags);
+    node.api.wait_until_ready();
+    assert!(node.logged().contains("by RLIMIT_DATA"), "{}", node.logged());
+    let fitting = node.api.metric("gossiper_memory_room_bytes") as usize / payload.len();
+    node.api.publish("small", "stays");
+    for _ in 0..fitting + 10 {
+        node.api.publish("logs", &payload);
+    }
+    wait_until("it evicts", || node.api.metric("gossiper_messages_evicted_total") > 0.0);
+    let is_refused =
+        |_: &usize| node.api.call("POST /v1/topics/audit/messages", &payload).unwrap().0 == 507;
+    let accepted = (0..fitting).find(is_refused).expect("the room ends");
+    assert!(accepted >= fitting / 2 - 1, "{accepted} of {fitting}");
+    assert_eq!(node.api.get("/v1/topics")["topics"][0]["messages"], accepted);
+    assert_eq!(node.api.payloads("small"), ["stays"]);
+    node.api.publish("logs", "goes on");
+
+    let node = cluster.node_with(&limited, "b", &[&flags[..], &["--no-memory-eviction"]].concat());
+    node.api.wait_until_ready();
+    for _ in 0..fitting + 10 {
+        node.api.publish("audit", &payload);
+    }
+}
