@@ -91,8 +91,10 @@ spec:
             preStop:
               exec: {command: [sleep, "5"]}
           resources:
-            # Clients can take up to --http-memory, 600 MB by default, besides the node's own.
+            # The node evicts old messages when its index reaches 1,346 MB of this limit. The rest
+            # covers its fixed 128 MB, and the 600 MB that --http-memory allows clients by default.
             requests: {cpu: 100m, memory: 1Gi}
+            limits: {memory: 2Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
