@@ -74,7 +74,7 @@ impl From<PublishError> for Refusal {
         };
         let code = match error {
             PublishError::NoSpace { .. } => Some(Code::NoSpace),
-            PublishError::NoMemory { .. } => Some(Code::NoMemory),
+            PublishError::NoMemory { .. } | PublishError::MemoryFull { .. } => Some(Code::NoMemory),
             PublishError::Unmet { .. } => Some(Code::ConditionFailed),
             _ => None,
         };
