@@ -38,6 +38,8 @@ impl Rollout {
             stage,
             arrival,
         });
+        // A crash during the first check must not make the agent a newcomer again. The round reports a failed write.
+        _ = self.store(service);
     }
 
     /// The arrival, if the agent has joined after the topic's revision was written, and doesn't fail with it.
