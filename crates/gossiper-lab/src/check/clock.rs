@@ -25,7 +25,7 @@ pub enum Timing {
 #[derive(Debug)]
 pub struct Timekeeper {
     timing: Cell<Timing>,
-    real: Program,
+    real: RefCell<Program>,
     /// The program in virtual time, once it has passed its rehearsal.
     rehearsed: RefCell<Option<Program>>,
 }
@@ -44,7 +44,7 @@ impl Timekeeper {
             (_, Err(why)) if why == Escape::foreign() => timing = Timing::Real,
             _ => {}
         }
-        Ok(Self { timing: timing.into(), real, rehearsed: RefCell::default() })
+        Ok(Self { timing: timing.into(), real: real.into(), rehearsed: RefCell::default() })
     }
 
     /// The clock of the last call of [`Self::play`].
@@ -63,22 +63,35 @@ impl Timekeeper {
         say: impl FnOnce(&str) -> Result<(), Error>,
         play: impl Fn(&Program) -> Result<T, Error>,
     ) -> Result<T, Error> {
+        let mut real = self.real.borrow().clone();
         if self.timing.get() == Timing::Real {
-            return play(&self.real);
+            return play(&real);
         }
-        let played =
-            self.rehearsed.take().map_or_else(|| self.real.rehearsed(), Ok).and_then(|it| {
-                let result = play(&it)?;
-                self.rehearsed.replace(Some(it));
-                Ok(result)
-            });
-        match played {
-            Err(Error::Escaped(why)) if self.timing.get() == Timing::VirtualIfPossible => {
-                self.timing.set(Timing::Real);
-                say(&format!("Your node runs in real time, because {why}."))?;
-                play(&self.real)
-            }
-            played => played,
+        let played = self.rehearsed.take().map_or_else(|| real.rehearsed(), Ok).and_then(|it| {
+            let result = play(&it)?;
+            self.rehearsed.replace(Some(it));
+            Ok(result)
+        });
+        let Err(Error::Escaped(mut why)) = played else { return played };
+        // The observed program gets into the same loop, and then names its line.
+        if why.is_busy()
+            && let Err(Error::Escaped(again)) = real.observed().rehearsed().and_then(|it| play(&it))
+            && again.is_busy()
+        {
+            why = real.busy_loop.insert(again).clone();
         }
+        if self.timing.get() != Timing::VirtualIfPossible {
+            return Err(why.into());
+        }
+        self.timing.set(Timing::Real);
+        self.real.replace(real.clone());
+        say(&format!("Your node runs in real time, because {why}."))?;
+        play(&real)
+    }
+
+    /// The program in virtual time with an observer, unless its clock is real. No process is started.
+    pub(super) fn observed(&self) -> Option<Program> {
+        let program = self.real.borrow().observed().with_clock(Clock::Virtual).ok();
+        program.filter(|_| self.timing.get() != Timing::Real)
     }
 }

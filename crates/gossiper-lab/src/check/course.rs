@@ -16,7 +16,7 @@ use super::results::{Criterion, Results, Source};
 use super::standing::{Standing, Standings};
 use super::tasks::{self, Search, Task, basic};
 use super::unknown::Optional;
-use super::{Options, Program, Timekeeper, pipe, run};
+use super::{Options, Program, Timekeeper, pipe, run, sample_code};
 use crate::process::HostError;
 use crate::testbed::Error;
 use crate::text;
@@ -241,6 +241,11 @@ fn play_samples(
             && search.is_strict
         {
             failure.severity = Severity::Error;
+        }
+        if let Outcome::Fail(failure) = &mut outcome
+            && search.published.is_some()
+        {
+            sample_code::add(check.nodes, failure);
         }
         if search.fails_fast && outcome.error().is_some() {
             samples = Some(Samples::Blocked("the check ended at the first failure"));

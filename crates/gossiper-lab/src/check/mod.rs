@@ -20,6 +20,7 @@ mod dialogue;
 mod difference;
 mod files;
 mod json;
+mod listing;
 mod pattern;
 mod pipe;
 mod report;
@@ -27,6 +28,7 @@ mod request;
 #[doc(hidden)]
 pub mod results;
 mod run;
+mod sample_code;
 mod standing;
 mod stderr;
 mod strict;

@@ -69,6 +69,10 @@ pub struct Failure {
     pub(super) is_unknown: bool,
     /// The number of the step, and of all steps; or how a rule was broken.
     pub(super) step: String,
+    /// The lines of the program that explain the failure, with their sentences.
+    pub(super) code: Vec<String>,
+    /// The lines that a case has sent to the node.
+    pub(super) sent: Vec<Vec<u8>>,
     pub(super) problem: Vec<String>,
     pub(super) transcript: Vec<String>,
     /// Lines that came after the wrong one.
@@ -243,6 +247,8 @@ impl Failure {
             complaint: None,
             is_unknown: false,
             step: text,
+            code: Vec::new(),
+            sent: Vec::new(),
             problem: messages,
             transcript: Vec::new(),
             unread: Vec::new(),
@@ -264,6 +270,7 @@ impl Failure {
             lines.extend(traceback.lines.iter().map(|line| format!("  | {line}")));
         }
         lines.push(complaint.unwrap_or(&self.step).clone());
+        lines.extend(self.code.iter().cloned());
         let mut part = |title: &str, content: &mut dyn Iterator<Item = String>| {
             let mut content = content.peekable();
             if content.peek().is_some() && !title.is_empty() {
@@ -271,7 +278,10 @@ impl Failure {
             }
             lines.extend(content.map(|line| format!("  {line}")));
         };
-        part("", &mut self.problem.iter().cloned());
+        part(
+            if self.code.is_empty() { "" } else { "The messages:" },
+            &mut self.problem.iter().cloned(),
+        );
         let earlier = self.transcript.len().saturating_sub(TRANSCRIPT_LINES_SHOWN);
         let note = (earlier > 0).then(|| format!("… {earlier} earlier"));
         let shown = self.transcript[earlier..].iter().cloned();

@@ -477,6 +477,8 @@ impl Session<'_> {
             complaint: self.complaint,
             is_unknown: false,
             step,
+            code: Vec::new(),
+            sent: self.sent,
             problem,
             transcript: self.transcript,
             unread,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::dialect::Role;
 use crate::network::DropReason;
-use crate::testbed::{self, Change, Transition};
+use crate::testbed::{self, Change, SourceLine, Transition};
 
 /// An event and its time.
 #[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
@@ -34,6 +34,7 @@ pub enum Event {
     /// A node or a client has sent a message with this JSON body. Later events name it by `id`.
     /// A `copy` is the network's duplicate of the message before it. `gossiper check` also records
     /// the `purpose` that it has judged the message by, because it knows the program's task.
+    /// For a Python program in virtual time, it adds the `source` line that has caused the message.
     Sent {
         id: u64,
         from: String,
@@ -43,6 +44,8 @@ pub enum Event {
         copy: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         purpose: Option<Role>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        source: Option<Box<SourceLine>>,
     },
     /// The receiver has got a message.
     Delivered { id: u64 },
@@ -85,7 +88,15 @@ pub enum Event {
 impl Event {
     /// A message that is no copy, and whose purpose is still open.
     pub fn sent(id: u64, from: &str, to: &str, body: String) -> Self {
-        Self::Sent { id, from: from.into(), to: to.into(), body, copy: false, purpose: None }
+        Self::Sent {
+            id,
+            from: from.into(),
+            to: to.into(),
+            body,
+            copy: false,
+            purpose: None,
+            source: None,
+        }
     }
 
     /// The saved form of a message's transition. `sent` gives the first event of message `id`.

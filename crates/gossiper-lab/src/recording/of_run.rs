@@ -198,7 +198,8 @@ fn add_messages(recording: &mut Recording, folder: &Path, focus_ms: f64) -> Resu
         let stub = || format!(r#"{{"type":{},… ({size} bytes)"#, serde_json::json!(kind));
         let body = body.map_or_else(stub, |body| body.get().to_owned());
         bytes += body.len() as u64 + 100;
-        let event = Event::Sent { id, from: src, to: dest, body, copy, purpose: None };
+        let event =
+            Event::Sent { id, from: src, to: dest, body, copy, purpose: None, source: None };
         recording.push(time(sent_ms), event);
         if let Some(ended_ms) = ended_ms {
             let cause = serde_json::from_value::<Cause>(fate.into());

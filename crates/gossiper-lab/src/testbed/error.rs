@@ -102,6 +102,11 @@ impl Escape {
         Self::new("isn't a Python file")
     }
 
+    /// Whether the program has run without waiting. An observed run then names the line of the loop.
+    pub(crate) fn is_busy(&self) -> bool {
+        ["busy loop", "without waiting", "without end"].iter().any(|it| self.0.contains(it))
+    }
+
     /// Two runs with the same seed have differed.
     pub fn differs() -> Self {
         Self::new(

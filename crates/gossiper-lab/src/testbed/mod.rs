@@ -7,6 +7,7 @@
 //!
 //! In virtual time, each node runs under the bootstrap in `python`, and does nothing between its
 //! `turns`. A program that does what the bootstrap can't control ends the run with an [`Escape`].
+//! The bootstrap can also report which lines of the program run, as `observations`.
 //!
 //! Messages travel on the `wire`, which also has the faults. It reports each step of a message, and each change of a
 //! node or of the faults, as an `event`.
@@ -18,6 +19,7 @@ mod event;
 mod host;
 mod log;
 mod node;
+pub(crate) mod observations;
 pub mod os;
 mod program;
 mod python;
@@ -31,6 +33,7 @@ pub(crate) use self::error::system;
 pub use self::error::{Error, Escape, HostError};
 pub(crate) use self::event::{Change, Event, Faults, Key, MessageEvent, Transition, key};
 pub use self::host::{Host, Output};
+pub use self::observations::SourceLine;
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};
 pub use self::program::{Clock, Program};

@@ -50,6 +50,9 @@ pub struct Program {
     may_fork: bool,
     pub(super) may_run_ahead: bool,
     pub(crate) has_races: bool,
+    pub(crate) is_observed: bool,
+    /// The busy loop because of which the program runs in real time.
+    pub(crate) busy_loop: Option<Escape>,
 }
 
 impl Program {
@@ -64,6 +67,8 @@ impl Program {
             may_fork: true,
             may_run_ahead: true,
             has_races: false,
+            is_observed: false,
+            busy_loop: None,
         }
     }
 
@@ -86,6 +91,11 @@ impl Program {
     #[must_use]
     pub fn with_races(self, has_races: bool) -> Self {
         Self { has_races, ..self }
+    }
+
+    /// The same program, whose nodes report the lines that they run. Real time ignores it.
+    pub(crate) fn observed(&self) -> Self {
+        Self { is_observed: true, ..self.clone() }
     }
 
     /// Gives each node an interpreter of its own, as on systems that can't fork.

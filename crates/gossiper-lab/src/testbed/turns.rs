@@ -4,10 +4,11 @@
 //!
 //! | pipe | message | meaning |
 //! | --- | --- | --- |
-//! | stdin | `SEED EPOCH RACES\n` | The settings, once. |
+//! | stdin | `SEED EPOCH RACES OBSERVED\n` | The settings, once. |
 //! | stdin | `END CLOSED NOW BYTES [AT BYTES]...\n` and the bytes | A turn: whether stdin ends, the time, and a batch of lines. With a [`Forecast`], later lines follow, and the node runs ahead until `END`. |
 //! | stdout | `\0gossiper:at TIME\n` | The node has run ahead to this time. |
 //! | stderr | `\0gossiper:ahead\n` | Stdout has the turn's first such mark, so the host can go on while the node works. |
+//! | stderr | `\0gossiper:seen JSON\n` | News for the node's `Observations`, anywhere in a turn. |
 //! | stderr | `\0gossiper:idle FREE TIMER POLLS\n` | All threads wait. The work lasts until `FREE`, and the next timer is due at `TIMER`. `POLLS` counts the turn's looks at the clock and at files. |
 //! | stderr | `\0gossiper:escape REASON\n` | The node has ended, because it would have left virtual time. |
 //!

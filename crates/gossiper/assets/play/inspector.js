@@ -92,7 +92,7 @@ const buttons = (key, pairs) => ({
 });
 
 function ofMessage(message) {
-  const { id, from, to, role, body, reply, request, duplicate } = message;
+  const { id, from, to, role, body, reply, request, duplicate, source } = message;
   const { trace } = state;
   const facts = [`${from} → ${to}, ${ROLES[role].name}. Sent at ${moment(message.at / 1000)}`];
   if (isHeld(message, trace.now)) facts.push(", and held.");
@@ -108,6 +108,10 @@ function ofMessage(message) {
   const json = `{"src":${JSON.stringify(from)},"dest":${JSON.stringify(to)},"body":${body}}`;
   return [
     textItem("facts", "p", {}, facts.join("")),
+    ...(source ? [
+      textItem("place", "h3", {}, `Line ${source.number} of ${source.file}`),
+      textItem("source", "pre", { class: "source", tabindex: 0 }, source.text),
+    ] : []),
     buttons(`${id} ${actions.map(([label]) => label)}`, actions),
     textItem("json", "pre", { tabindex: 0 }, indented(json)),
   ];

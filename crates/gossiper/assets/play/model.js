@@ -161,12 +161,12 @@ export class Trace {
     if (!this.values.has(value)) this.values.set(value, { at, index: this.values.size });
   }
 
-  #sent(at, { id, from, to, body, role, kind, values, duplicate, copy }) {
+  #sent(at, { id, from, to, body, role, kind, values, duplicate, copy, source }) {
     const json = parsed(body);
     // The checker's network has no latency, but a message needs some time to be seen.
     const hop = Math.max(this.network(at).latency, 2);
     const message = {
-      id, at, from, to, body, role, kind, values, duplicate, copy, hop,
+      id, at, from, to, body, role, kind, values, duplicate, copy, source, hop,
       sender: this.byName.get(from),
       receiver: this.byName.get(to),
       wantsReply: json.msg_id != null && json.in_reply_to == null && role !== "ack" && kind !== "gossiper_frame",

@@ -304,8 +304,10 @@ class Page(unittest.TestCase):
         with self.session(program, "--recording", file):
             self.page.wait_for_text("#banners", "A value never goes back to its source")
             self.page.wait_for_text("#inspector", f"{back['from']} → {back['to']}")
-            shown = json.loads(self.page.text("#inspector pre"))
+            shown = json.loads(self.page.text("#inspector pre:not(.source)"))
             self.assertEqual(shown["body"], json.loads(back["body"]))
+            self.page.wait_for_text("#inspector", f"Line {back['source']['number']} of ")
+            self.assertIn('send(peer, {"type": "gossip"', self.page.text("#inspector .source"))
 
     def test_what_a_node_prints_stays_text(self):
         page = self.page

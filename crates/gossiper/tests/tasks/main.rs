@@ -9,6 +9,7 @@ mod experiments;
 mod exports;
 mod files;
 mod grade;
+mod lines;
 mod mistakes;
 mod mutants;
 mod overview;

@@ -45,7 +45,7 @@ fn fanout() {
             (&[(draw, "candidates[:K]")], "never chose"),
             (&[(draw, "random.choices(candidates, k=K) if candidates else []")], "more than once"),
             (&[(" if peer != source]", "]")], "where it came from"),
-            (&[(PEERS, r#"body["node_ids"]"#)], "to itself; leave its own name out"),
+            (&[(PEERS, r#"body["node_ids"]"#)], "a message to itself"),
             (
                 &[(draw, "random.sample(candidates, K) if peers else []")],
                 "traceback to stderr: ValueError",
@@ -162,7 +162,7 @@ fn hybrid() {
 }
 
 #[test]
-fn a_traceback_comes_first_and_replaces_the_advice() {
+fn a_traceback_comes_first_and_replaces_the_listing() {
     let Some(python) = python() else { return };
     let dies_when_empty = [("    while True:", "    while values[-1] is not None:")];
     let (code, text) = check(
@@ -174,7 +174,7 @@ fn a_traceback_comes_first_and_replaces_the_advice() {
     let (_, failure) =
         text.split_once("FAIL  rounds: A timer makes a round").unwrap_or_else(|| panic!("{text}"));
     assert!(failure.lines().nth(1).unwrap().contains("traceback to stderr: IndexError"), "{text}");
-    assert!(code == Some(1) && !failure.contains("make one in every interval"), "{text}");
+    assert!(code == Some(1) && !failure.contains("The threads of"), "{text}");
 }
 
 #[test]
@@ -229,11 +229,11 @@ fn a_failure_hides_no_other_rule() {
         "FAIL  fanout: A value never goes back",
         "pass  fanout: A known value",
         "for each value: not reached; it builds on \"A new value goes",
-        "raise --time-limit",
+        "grows with --time-limit",
     ] {
         assert!(text.contains(says), "{says}: {text}");
     }
     // The `read` that lacks the value is later than the value.
-    let mut excerpt = text.lines().skip_while(|it| !it.contains("doesn't list it"));
+    let mut excerpt = text.lines().skip_while(|it| !it.contains("The messages:"));
     assert!(excerpt.nth(2).unwrap().contains("read_ok"), "{text}");
 }

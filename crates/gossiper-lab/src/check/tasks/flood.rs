@@ -21,9 +21,7 @@ pub(super) fn find(trace: &Trace) -> Option<Violation> {
         sent.partition(|it| it.role == Role::Reply);
     if replies.len() > 3 * (trace.messages.len() - replies.len()) {
         let text = format!("the nodes flood the network with {} replies", replies.len());
-        return Some(
-            Violation::new(text, replies.into_iter().rev()).advise("never answer a reply"),
-        );
+        return Some(Violation::new(text, replies.into_iter().rev()));
     }
     let mut alike: BTreeMap<_, Vec<&Message>> = BTreeMap::new();
     for message in others {
@@ -36,7 +34,8 @@ pub(super) fn find(trace: &Trace) -> Option<Violation> {
             let (from, to, count) = (copies[0].from, copies[0].to, copies.len());
             let span = span.as_secs_f64();
             let text = format!("{from} floods {to} with {count} equal messages in {span:.1} s");
-            Violation::new(text, copies.into_iter().rev()).advise("pause between two rounds")
+            Violation::new(text, copies.into_iter().rev())
+                .note(format!("gossiper expects a timer to pause for at least {INTERVAL_MIN:?}."))
         })
     })
 }

@@ -18,12 +18,14 @@
 //!   less than one in a million.
 //!
 //! In virtual time, the same precautions apply, and a run also repeats exactly. `schedule` then makes the
-//! whole search independent of the machine, and `replay` confirms that each failure comes back.
+//! whole search independent of the machine, and `replay` confirms that each failure comes back. A further
+//! replay observes the program, so that `code` can show the lines behind the failure.
 
 #[cfg(test)]
 mod agreement;
 pub(super) mod basic;
 mod capacity;
+mod code;
 mod dialect;
 mod flood;
 mod generate;
@@ -226,7 +228,7 @@ impl Task {
             (search.progress)(&format!("{}: waiting for the first forwards", self.name()));
             let probe = player::observe(&subject, &generate::probe(self));
             subject.forwards = forwards(&probe.trace);
-            if probe.breaches.values().any(|it| it.violation.ends_search) {
+            if probe.is_slow || probe.breaches.values().any(|it| it.violation.ends_search) {
                 evidence.add(&subject, search.seed, probe.into(), &|_| {});
             }
         }

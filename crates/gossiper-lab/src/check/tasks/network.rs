@@ -1,8 +1,9 @@
 //! Copies of a program on the testbed's host. It records all that they do in a [`Trace`].
 //!
 //! This file starts the copies, and reads their lines. `requests` sends them the clients' requests,
-//! and `transit` puts the messages between them on the testbed's wire.
+//! `reads` takes their lists, and `transit` puts the messages between them on the testbed's wire.
 
+mod reads;
 mod requests;
 mod transit;
 
@@ -13,10 +14,12 @@ use std::time::Duration;
 use gossiper_core::Instant;
 use serde_json::{Value as Json, json};
 
+pub(super) use self::requests::{Holdup, WAITS_FACTOR};
 use self::transit::Transit;
 use super::capacity::{Gauge, Terms};
+use super::code::Lead;
 use super::dialect::Dialect;
-use super::message::{End, Id, Message, Moment, Node, Role, Value};
+use super::message::{End, Id, Message, Moment, Node, Role};
 use super::rules::Violation;
 use super::scenario::Scenario;
 use super::trace::Trace;
@@ -24,6 +27,7 @@ use super::{Subject, Task, flood};
 use crate::check::stderr::Stderr;
 use crate::check::strict;
 use crate::lines;
+use crate::testbed::observations::Digest;
 use crate::testbed::{Error, Host, Output};
 use crate::verdict::Misconducts;
 
@@ -49,6 +53,8 @@ pub(super) enum Stop {
     Found,
     /// The trace is too large, or the nodes too slow, to go on.
     Full,
+    /// In real time, the nodes have kept requests waiting for too long in all.
+    Slow,
     /// Nobody needs the result any more.
     Cancelled,
 }
@@ -86,6 +92,11 @@ pub(super) struct Network<'a> {
     undisturbed: BTreeSet<Node>,
     /// When the copies got the requests that the network is waiting for.
     asked: Option<Duration>,
+    /// The sum of the long waits for answers, in real time, and the end of the last one.
+    waited: Duration,
+    counted_until: Duration,
+    /// The first request that a sleeping thread has held up.
+    pub(super) holdup: Option<Holdup>,
     bytes: usize,
     /// The size of the trace at the last search for a flood.
     searched: usize,
@@ -113,6 +124,9 @@ impl<'a> Network<'a> {
             lists: BTreeMap::new(),
             undisturbed: BTreeSet::new(),
             asked: None,
+            waited: Duration::ZERO,
+            counted_until: Duration::ZERO,
+            holdup: None,
             bytes: 0,
             searched: 0,
         };
@@ -206,8 +220,11 @@ impl<'a> Network<'a> {
         }
     }
 
-    /// Takes what is left on stderr, and drops all other output. The run can't go on afterwards.
-    pub(super) fn take_last_stderr(&mut self) {
+    /// Takes what is left on stderr and the observations, and drops all other output. The run can't go on afterwards.
+    pub(super) fn finish(&mut self) {
+        for &node in self.stderr.keys().filter(|_| self.subject.program.is_observed) {
+            self.trace.code.nodes.insert(node, std::mem::take(self.host.observations(place(node))));
+        }
         self.stderr.keys().for_each(|&node| self.host.drain_stderr(place(node)));
         while let Some((place, output)) = self.host.take() {
             if let Output::Stderr(line) = output {
@@ -234,7 +251,7 @@ impl<'a> Network<'a> {
                 }
             }
         };
-        Err(self.ended(node, text).into())
+        Err(self.ended(node, text).see([Lead::LastInput(node)]).into())
     }
 
     /// A violation with the last messages that a node was sent.
@@ -245,6 +262,9 @@ impl<'a> Network<'a> {
     }
 
     fn on_line(&mut self, node: Node, line: &[u8]) -> Played {
+        if self.subject.program.is_observed {
+            self.trace.code.last_origin = self.host.observations(place(node)).origin(line).cloned();
+        }
         let find = |dest: &str| {
             let number = dest.get(1..)?.parse().ok()?;
             let (end, max) = match dest.starts_with('c') {
@@ -265,13 +285,16 @@ impl<'a> Network<'a> {
         }
         let (parsed, to) = read.map_err(|what| {
             let sentence = Misconducts::default().note(&name, what).map(ToString::to_string);
-            Violation::new(sentence.unwrap_or_default(), [])
+            Violation::new(sentence.unwrap_or_default(), []).see([Lead::LastOutput(node)])
         })?;
         if to == FILLER {
             return Ok(());
         }
         self.stamp();
         let request = parsed.answers().ok().and_then(|number| self.open.remove(&(to, number)));
+        if let Some(request) = request {
+            self.on_answered(node, request);
+        }
         if request == Some(None) {
             return self.on_read(node, &parsed.kind, parsed.body);
         }
@@ -280,16 +303,15 @@ impl<'a> Network<'a> {
         if let Some(peer) = to.node() {
             message.role = self.dialect.role(&self.trace, (node, peer), &message);
         }
-        let id = self.trace.add(message);
+        let id = self.add_printed(message);
         self.bytes += line.len();
         match to.node() {
             None => self.bypass(id),
             // The other tasks ask for peers, but a direct message may go to every node.
             Some(peer) if peer == node && self.subject.task != Task::Failure => {
                 self.begin(id);
-                let violation =
-                    Violation::new(format!("{node} sends a message to itself"), [&self.trace[id]]);
-                return Err(violation.advise("leave its own name out of its peers").into());
+                let text = format!("{node} sends a message to itself");
+                return Err(Violation::new(text, [&self.trace[id]]).into());
             }
             Some(peer) => self.carry(id, node, peer),
         }
@@ -309,32 +331,12 @@ impl<'a> Network<'a> {
         if is_full { Err(Stop::Full) } else { Ok(()) }
     }
 
-    /// Records the answer to the `read` of a barrier, if its list has changed.
-    fn on_read(&mut self, node: Node, kind: &str, body: &str) -> Played {
-        let list =
-            body.find('[').zip(body.rfind(']')).and_then(|(start, end)| body.get(start..end));
-        let list = list.unwrap_or_default();
-        if kind == "read_ok" && self.lists.get(&node).is_some_and(|last| last == list) {
-            return Ok(());
-        }
-        self.lists.insert(node, list.to_owned());
-        let json: Json = serde_json::from_str(body).unwrap_or_default();
-        let values: Option<Vec<Value>> = match json.get("messages") {
-            Some(Json::Array(values)) => values.iter().map(Json::as_i64).collect(),
-            Some(Json::Null) => Some(Vec::new()),
-            _ => None,
-        };
-        let mut sorted = values.clone().unwrap_or_default();
-        sorted.sort_unstable();
-        let (from, to) = (End::Node(node), End::Client(1));
-        let id = self.trace.add(Message::new(from, to, body, json!({"type": kind}), sorted.into()));
-        self.bypass(id);
-        if kind == "read_ok" && values.is_some() {
-            return Ok(());
-        }
-        let text =
-            format!("{node} must answer `read` with `read_ok`, and list its values in `messages`");
-        Err(Violation::new(text, [&self.trace[id]]).into())
+    /// Adds the message that a node has just printed to the trace.
+    fn add_printed(&mut self, message: Message) -> Id {
+        let id = self.trace.add(message);
+        let code = &mut self.trace.code;
+        code.origins.extend(code.last_origin.clone().map(|origin| (id, origin)));
+        id
     }
 
     /// Writes a delivered message to its receiver, if that node runs.
@@ -351,11 +353,10 @@ impl<'a> Network<'a> {
             body = json.to_string().into();
         }
         self.undisturbed.remove(&to);
-        self.write(from, to, &body);
-    }
-
-    fn write(&mut self, from: End, to: Node, body: &str) {
-        let line = self.line(from, to, body);
+        let line = self.line(from, to, &body);
+        if self.subject.program.is_observed {
+            self.trace.code.inputs.insert(id, Digest::of(&line));
+        }
         self.host.write(place(to), &line);
     }
 

@@ -1,4 +1,4 @@
-//! Makes sure that a failure in virtual time comes back when its scenario is played again.
+//! Plays a failure in virtual time again: to make sure that it comes back, and to observe its code.
 
 use super::Subject;
 use super::capacity::Gauge;
@@ -9,9 +9,25 @@ use crate::testbed::Escape;
 /// Plays a run again, up to its breach of a rule. If the nodes act differently, something outside of
 /// virtual time decides what they do, and the search is halted.
 pub(super) fn confirm(subject: &Subject<'_>, run: &Run, rule: usize) {
-    if !subject.is_virtual() {
-        return;
+    if subject.is_virtual() && repeat(subject, run, rule).is_none() {
+        subject.halt(Escape::differs().into());
     }
+}
+
+/// The same run with the lines of the program. The observer may disturb a program, for example one that
+/// recurses deeply. Such a failure is reported without lines, so the observer never changes a verdict.
+pub(super) fn with_code(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
+    let program = &subject.is_virtual().then(|| subject.program.observed())?;
+    let (forwards, broken) = (subject.forwards.clone(), subject.broken_rules().into());
+    let mut again =
+        repeat(&Subject { program, forwards, broken, error: None.into(), ..*subject }, run, rule)?;
+    // The observer takes the errors of asyncio's tasks, which asyncio then doesn't log.
+    again.breaches.get_mut(&rule)?.stderr.clone_from(&run.breaches[&rule].stderr);
+    Some(again)
+}
+
+/// A second run that breaks the rule with the same messages.
+fn repeat(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
     let again = match run.is_judged() {
         true => {
             player::play(subject, &run.scenario, Aim::Rule(rule), &Gauge::new(run.terms), &|_| {})
@@ -21,9 +37,7 @@ pub(super) fn confirm(subject: &Subject<'_>, run: &Run, rule: usize) {
     let end = run.breaches[&rule].found;
     let is_alike = again.breaches.get(&rule).is_some_and(|it| it.found == end)
         && messages(&again, end).eq(messages(run, end));
-    if !is_alike {
-        subject.halt(Escape::differs().into());
-    }
+    is_alike.then_some(again)
 }
 
 fn messages(run: &Run, end: Moment) -> impl Iterator<Item = (End, End, &str, Moment)> {

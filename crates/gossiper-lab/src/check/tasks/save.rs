@@ -98,7 +98,8 @@ pub(super) fn recording(program: &str, trace: &Trace, kept: &[&Message], end: Mo
                     let (from, to) = (message.from.to_string(), message.to.to_string());
                     let (body, purpose) =
                         (message.body.to_string(), message.link().map(|_| message.role));
-                    Event::Sent { id, from, to, body, copy: false, purpose }
+                    let source = trace.code.line_of(message).cloned().map(Box::new);
+                    Event::Sent { id, from, to, body, copy: false, purpose, source }
                 })
             }
             Entry::Change(_) | Entry::Message(..) => continue,

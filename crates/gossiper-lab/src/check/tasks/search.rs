@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::capacity::{Gauge, Terms};
 use super::message::Node;
+use super::network::Holdup;
 use super::player::{self, Aim, Run};
 use super::rules::{self, CONDUCT};
 use super::scenario::Scenario;
@@ -39,6 +40,9 @@ pub(super) struct Evidence {
     /// Why the remaining scenarios weren't played.
     pub(super) stopped: Option<&'static str>,
     pub(super) traceback: Option<(Node, Traceback)>,
+    pub(super) holdup: Option<Holdup>,
+    /// Whether the search has ended because the nodes kept requests waiting.
+    pub(super) is_slow: bool,
 }
 
 impl Evidence {
@@ -87,6 +91,11 @@ impl Evidence {
         self.cut_short += usize::from(!run.is_complete);
         self.undecided.extend(run.undecided);
         self.traceback = self.traceback.take().or_else(|| run.traceback.clone());
+        self.holdup = self.holdup.take().or_else(|| run.holdup.clone());
+        if run.is_slow {
+            self.is_slow = true;
+            self.stopped.get_or_insert("undecided, because the nodes keep requests waiting");
+        }
         if run.scenario.cluster.size > 1 && !run.breaches.contains_key(&CONDUCT) {
             self.tested.extend((0..run.cases.len()).filter(|&it| run.cases[it] > 0));
         }

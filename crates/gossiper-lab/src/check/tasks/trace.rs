@@ -5,6 +5,7 @@ use std::ops::{Index, Range};
 use std::time::Duration;
 
 use super::Task;
+use super::code::Code;
 use super::message::{End, Id, Message, Moment, Node, Role, Value};
 use super::network::place;
 use super::scenario::{Cluster, Faults};
@@ -46,6 +47,8 @@ pub(super) struct Trace {
     pub(super) faults: Vec<(Moment, Faults)>,
     /// For each wording on a node's stderr, the lines from its first use to its last.
     pub(super) wordings: BTreeMap<Node, Vec<Range<u64>>>,
+    /// The lines of the program behind the messages. Only reports use them, and no rule.
+    pub(super) code: Code,
     /// The pushes that have arrived, but have no acknowledgement yet, by link.
     unanswered: BTreeMap<(Node, Node), Vec<Id>>,
     pushes_in_flight: usize,
@@ -127,6 +130,7 @@ impl Trace {
             barriers: Vec::new(),
             faults: vec![Default::default()],
             wordings: BTreeMap::new(),
+            code: Code::default(),
             unanswered: BTreeMap::new(),
             pushes_in_flight: 0,
         }

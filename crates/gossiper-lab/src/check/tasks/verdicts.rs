@@ -4,14 +4,21 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::code::Lead;
 use super::message::Node;
+use super::network::{Holdup, WAITS_FACTOR};
 use super::player::Run;
 use super::rules::{self, CONDUCT};
 use super::search::{self, Evidence};
-use super::{Search, Subject, save};
+use super::{Search, Subject, replay, save};
+use crate::check::listing::quote;
 use crate::check::report::{Failure, Outcome, Severity};
 use crate::text::counted;
 use crate::traceback::Traceback;
+
+const START_A_TIMER: &str = "The program starts no timer. The course's samples need none, but the task does: \
+    write a function timer() that sleeps and sends in a loop, and start it once, with \
+    threading.Thread(target=timer, daemon=True).start().";
 
 /// The result of a search.
 pub(in crate::check) struct Verdicts {
@@ -41,6 +48,9 @@ impl Verdicts {
                 ));
             }
             let Some((seed, run)) = evidence.broken.get(&rule) else {
+                if let Some(holdup) = evidence.holdup.as_ref().filter(|_| rule == CONDUCT) {
+                    return Outcome::Fail(Box::new(warning(subject, holdup)));
+                }
                 return doubt(&evidence, rule, first.is_some())
                     .map_or(Outcome::Pass { took }, Outcome::not_reached);
             };
@@ -51,6 +61,7 @@ impl Verdicts {
                 };
                 run = search::shrink(subject, rule, run, &say);
             }
+            let run = replay::with_code(subject, &run, rule).map_or(run, Rc::new);
             Outcome::Fail(Box::new(failure(
                 subject,
                 rule,
@@ -98,6 +109,13 @@ fn remark(
 ) -> String {
     let (clock, took) = (subject.program.clock().name(), took.as_secs_f64());
     let played = format!("{} in {clock} time", counted(evidence.played, "scenario"));
+    if evidence.is_slow {
+        let limit = subject.time_limit * WAITS_FACTOR;
+        return format!(
+            "The search ended after {played} ({took:.1} s): in one scenario, requests had waited for \
+their answers for {limit:?} in all. That is {WAITS_FACTOR} times --time-limit, without the waits for a CPU"
+        );
+    }
     let cut_short = match evidence.cut_short {
         0 => String::new(),
         count if has_failed => format!(", of which {count} ended early"),
@@ -121,6 +139,26 @@ pub(super) fn describe(traceback: Option<(Node, Traceback)>) -> Vec<String> {
     [format!("{node} wrote a traceback to stderr: {error}")].into_iter().chain(lines).collect()
 }
 
+/// Describes a thread that sleeps with a lock. Virtual time can't show its full harm.
+fn warning(subject: &Subject<'_>, Holdup { node, kind, waited, lines }: &Holdup) -> Failure {
+    let ([sleeper, waiter], waited) = (lines.each_ref().map(|it| it.number), waited.as_millis());
+    let text = format!(
+        "line {sleeper} sleeps while its thread holds a lock, and a `{kind}` to {node} has waited \
+         {waited} ms for that lock at line {waiter}; release the lock before the sleep"
+    );
+    let note = "In real time, a thread that takes its lock again at once can keep requests waiting \
+                for minutes. Only --strict makes this a failure.";
+    Failure {
+        severity: if subject.is_strict { Severity::Error } else { Severity::Warning },
+        notes: vec![note.to_owned()],
+        ..Failure::of_rule(
+            rules::of(subject.task)[CONDUCT].sentence,
+            text,
+            lines.each_ref().map(quote).into(),
+        )
+    }
+}
+
 /// Describes the rule that a run breaks, and saves the run.
 pub(super) fn failure(
     subject: &Subject<'_>,
@@ -142,12 +180,21 @@ pub(super) fn failure(
         )
     });
     let has_traceback = log.is_some_and(|(_, (traceback, _))| traceback.is_some());
-    let text = match violation.advice.as_str() {
-        advice if advice.is_empty() || has_traceback => violation.text.clone(),
-        advice => format!("{}; {advice}", violation.text),
-    };
-    let messages = run.trace.all(&violation.messages).map(ToString::to_string).collect();
-    let mut failure = Failure::of_rule(rule.sentence, text, messages);
+    let (trace, code) = (&run.trace, &run.trace.code);
+    let mut failure =
+        Failure::of_rule(rule.sentence, violation.text.clone(), code.excerpt(trace, violation));
+    // A traceback is the better explanation.
+    if !has_traceback && subject.fails_by(place) {
+        failure.code = code.explain(trace, violation);
+        let lacks_timer = |it: &Lead| matches!(*it, Lead::Timer(node, _) if code.lacks_timer(node));
+        if rules::of_timer(subject.task) == Some(place) && violation.leads.iter().any(lacks_timer) {
+            failure.code.push(START_A_TIMER.to_owned());
+        }
+        let busy_loop = subject.program.busy_loop.as_ref();
+        failure
+            .code
+            .extend(busy_loop.map(|why| format!("In virtual time, gossiper saw that {why}.")));
+    }
     if let Some((node, (traceback, lines))) = log {
         (failure.stderr_of, failure.stderr) = (Some(node.to_string()), lines.clone());
         failure.traceback.clone_from(traceback);

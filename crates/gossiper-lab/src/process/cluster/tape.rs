@@ -99,7 +99,7 @@ impl Tape {
         let sent = || {
             let (from, to) = (message.src.clone(), message.dest.clone());
             let body = String::from_utf8_lossy(message.body()).into();
-            Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None }
+            Event::Sent { id, from, to, body, copy: envelope.is_copy, purpose: None, source: None }
         };
         // Only the observer needs the whole body.
         if let Some(seen) = self.add(now, Event::of(*transition, id, sent), is_skipped)

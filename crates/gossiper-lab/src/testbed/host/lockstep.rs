@@ -85,8 +85,8 @@ impl Host {
                 (today.saturating_sub(self.started.elapsed()), 0)
             }
         };
-        let races = u8::from(self.program.has_races);
-        let settings = format!("{} {} {races}\n", chance.next_u64(), epoch.as_nanos());
+        let [races, observed] = [self.program.has_races, self.program.is_observed].map(u8::from);
+        let settings = format!("{} {} {races} {observed}\n", chance.next_u64(), epoch.as_nanos());
         node.stdin.push(&[settings.as_bytes()]);
         node.turns = Some(Turns::new(self.virtual_now + Duration::from_micros(start_us)));
     }
@@ -162,13 +162,15 @@ impl Host {
 
     /// Passes on what a node has printed at the present moment.
     fn pass_on(&mut self, place: usize) {
-        let (now, Some(node)) = (self.virtual_now, &mut self.slots[place].node) else { return };
+        let (now, slot) = (self.virtual_now, &mut self.slots[place]);
+        let Some(node) = &mut slot.node else { return };
         let Some(state) = &mut node.turns else { return };
         // The work has taken real time already, and a frozen node must still get its lines.
         if self.program.clock() == Clock::Paced {
             state.free = now;
         }
         let Printed { stdout, stderr, status } = state.release();
+        let stderr = slot.observations.extract(now, &stderr);
         for (pipe, bytes) in [(Pipe::Stderr, stderr), (Pipe::Stdout, stdout)] {
             bytes.chunks(READ_BYTES_MAX).for_each(|it| node.split(pipe, it, &mut self.outputs));
         }

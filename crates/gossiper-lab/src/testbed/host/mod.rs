@@ -13,6 +13,7 @@ use gossiper_core::Instant;
 
 use super::log::Log;
 use super::node::{Node, Outputs, READ_BYTES_MAX};
+use super::observations::Observations;
 use super::os::{self, Guard, Pipe, Strays};
 use super::{Clock, Error, Forecast, HostError, Program, system};
 
@@ -53,6 +54,8 @@ struct Slot {
     last_lines: String,
     /// How that node has ended, if it has exited by itself.
     exit: Option<ExitStatus>,
+    /// The reports of the node that has started last.
+    observations: Observations,
 }
 
 /// Copies of a program, by index, and their clock.
@@ -184,6 +187,7 @@ impl Host {
         self.guard.watch(node.child.id());
         self.slots[place].starts += 1;
         self.slots[place].exit = None;
+        self.slots[place].observations = Observations::default();
         if !is_real {
             self.enroll(place, &mut node);
         }
@@ -221,6 +225,11 @@ impl Host {
     pub(crate) fn exit_status(&self, place: usize) -> Option<ExitStatus> {
         let slot = &self.slots[place];
         slot.node.as_ref().map_or(slot.exit, |node| node.child.status())
+    }
+
+    /// What a node in virtual time has reported about its program, even if the node is down.
+    pub(crate) fn observations(&mut self, place: usize) -> &mut Observations {
+        &mut self.slots[place].observations
     }
 
     /// Queues a line, without its line end, until the next [`Self::flush`] or [`Self::wait`].

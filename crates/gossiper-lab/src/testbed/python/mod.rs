@@ -11,14 +11,19 @@ use super::{Escape, Script, os};
 
 const LOADER: &str = include_str!("loader.py");
 /// Each module imports only earlier ones.
-const MODULES: [(&str, &str); 8] = [
+const MODULES: [(&str, &str); 13] = [
     ("scheduler", include_str!("bootstrap/scheduler.py")),
+    ("sites", include_str!("bootstrap/sites.py")),
+    ("waits", include_str!("bootstrap/waits.py")),
     ("threads", include_str!("bootstrap/threads.py")),
     ("sources", include_str!("bootstrap/sources.py")),
     ("streams", include_str!("bootstrap/streams.py")),
     ("escapes", include_str!("bootstrap/escapes.py")),
     ("forks", include_str!("bootstrap/forks.py")),
     ("proactor", include_str!("bootstrap/proactor.py")),
+    ("census", include_str!("bootstrap/census.py")),
+    ("tracer", include_str!("bootstrap/tracer.py")),
+    ("observer", include_str!("bootstrap/observer.py")),
     ("main", include_str!("bootstrap/main.py")),
 ];
 

@@ -1,14 +1,17 @@
 //! The checker as the nodes' clients: its requests, its barriers, and how long it waits for them.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value as Json;
 
 use super::{FILLER, Network, Played, Stop, place};
 use crate::check::Task;
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{End, Id, Node, Role};
 use crate::check::tasks::rules::Violation;
 use crate::check::tasks::trace::Barrier;
+use crate::testbed::SourceLine;
 
 /// The `read`s that may fill pauses in one tick. A slow node needs a limit, or it never catches up.
 const FILLS_MAX: u32 = 16;
@@ -17,8 +20,53 @@ const FILLS_MAX: u32 = 16;
 const HANG_FACTOR: u32 = 6;
 /// The same for a copy that has spent most of its start waiting for a CPU.
 const STARVED_FACTOR: u32 = 30;
+/// A wait for an answer is long from this time on. It makes a tick five times as long.
+const LONG_WAIT: Duration = Duration::from_millis(250);
+/// A run in real time ends when its long waits add up to this many time limits.
+pub(in crate::check::tasks) const WAITS_FACTOR: u32 = 6;
+/// A shorter delay of a request isn't worth a warning.
+const HOLDUP_MIN: Duration = Duration::from_millis(5);
+
+/// A request has waited for a lock whose holder was sleeping.
+#[derive(Clone)]
+pub(in crate::check::tasks) struct Holdup {
+    pub(in crate::check::tasks) node: Node,
+    /// The type of the request.
+    pub(in crate::check::tasks) kind: String,
+    pub(in crate::check::tasks) waited: Duration,
+    /// The line that has slept, and the line that has waited for the lock.
+    pub(in crate::check::tasks) lines: [SourceLine; 2],
+}
 
 impl Network<'_> {
+    /// Notes whether an answer has had to wait for a sleeping thread. `None` is the `read` of a barrier.
+    pub(super) fn on_answered(&mut self, node: Node, request: Option<Id>) {
+        let now = self.host.now();
+        let Some(lines) = self.host.observations(place(node)).holdup(now) else { return };
+        let request = request.map(|it| &self.trace[it]);
+        let asked = request.map(|it| it.sent.at).or(self.asked);
+        if let Some(waited) = asked.map(|it| self.now() - it).filter(|&it| it >= HOLDUP_MIN) {
+            let kind = request.map_or("read", |it| it.kind()).to_owned();
+            self.holdup.get_or_insert(Holdup { node, kind, waited, lines });
+        }
+    }
+
+    /// Counts a wait that has just ended, and ends the run if the nodes have taken too long in all. Ticks slow
+    /// down with the nodes, so nothing else limits such a run. Waiting for a CPU doesn't count.
+    pub(in crate::check::tasks) fn count_wait(&mut self, since: Duration) -> Played {
+        let now = self.now();
+        if self.subject.is_virtual() || now < since + LONG_WAIT {
+            return Ok(());
+        }
+        // A wait for a request includes the waits of its barriers.
+        self.waited += now - since.max(std::mem::replace(&mut self.counted_until, now));
+        let starved: Duration = self.stderr.keys().map(|&it| self.host.starved(place(it))).sum();
+        match self.waited > starved + self.subject.time_limit * WAITS_FACTOR {
+            true => Err(Stop::Slow),
+            false => Ok(()),
+        }
+    }
+
     /// Sends a request of a client, without waiting.
     pub(in crate::check::tasks) fn request(
         &mut self,
@@ -60,7 +108,8 @@ impl Network<'_> {
             if !self.undisturbed.insert(node) && is_idle {
                 continue;
             }
-            self.write(client, node, &read(self.numbers[0]));
+            let line = self.line(client, node, &read(self.numbers[0]));
+            self.host.write(place(node), &line);
             self.open.insert((client, self.numbers[0]), None);
         }
         let reads = (client, first)..(client, u64::MAX);
@@ -73,7 +122,7 @@ impl Network<'_> {
                 self.stderr.iter().map(|(&node, it)| (node, it.wordings())).collect();
         }
         self.transit.on_barrier();
-        Ok(())
+        self.count_wait(began.at)
     }
 
     /// Waits until no request is `missing` its answer. The copies have consecutive numbers.
@@ -105,8 +154,9 @@ impl Network<'_> {
                 return Err(Stop::Full);
             }
             if waits >= if kind == "init" && is_starved { STARVED_FACTOR } else { HANG_FACTOR } {
-                let violation =
-                    self.ended(node, format!("{node} hangs: it hasn't answered `{kind}`"));
+                let violation = self
+                    .ended(node, format!("{node} hangs: it hasn't answered `{kind}`"))
+                    .see([Lead::Threads(node), Lead::LastInput(node)]);
                 return Err(
                     Violation { ends_search: true, ..violation.waited(limit * waits) }.into()
                 );

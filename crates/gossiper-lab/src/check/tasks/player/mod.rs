@@ -12,7 +12,7 @@ pub(super) use self::judging::{Aim, Breach};
 use super::capacity::{Gauge, Terms};
 use super::generate::fresh_value;
 use super::message::{End, Id, Message, Node, Role, Value};
-use super::network::{CLIENTS, Network, Played, Stop};
+use super::network::{CLIENTS, Holdup, Network, Played, Stop};
 use super::rules::rounds::{self, Reaction};
 use super::rules::{self, CONDUCT, Need};
 use super::scenario::{Pace, Scenario, Step, Traffic};
@@ -40,6 +40,9 @@ pub(super) struct Run {
     pub(super) trace: Trace,
     /// Whether the scenario was played to its end.
     pub(super) is_complete: bool,
+    /// Whether the run has ended because the nodes kept requests waiting.
+    pub(super) is_slow: bool,
+    pub(super) holdup: Option<Holdup>,
     /// The rules that the run breaks, by their place in the task's list.
     pub(super) breaches: BTreeMap<usize, Breach>,
     /// The rule that was still waiting for the nodes when the run ended.
@@ -59,6 +62,8 @@ impl Run {
             scenario: scenario.clone(),
             trace: Trace::new(subject.task, scenario.cluster.clone(), subject.time_limit),
             is_complete: false,
+            is_slow: false,
+            holdup: None,
             breaches: BTreeMap::new(),
             undecided: None,
             cases: Vec::new(),
@@ -86,7 +91,7 @@ pub(super) fn play(
         return Run::unplayed(subject, scenario);
     };
     let mut stop = player.steps(scenario).and_then(|()| player.settle()).err();
-    if matches!(stop, Some(Stop::Full)) {
+    if matches!(stop, Some(Stop::Full | Stop::Slow)) {
         // The cause of all the traffic may be a broken rule.
         stop = player.judge().err().or(stop);
     }
@@ -146,20 +151,27 @@ impl<'a> Player<'a> {
     }
 
     fn finish(mut self, scenario: &Scenario, stop: Option<Stop>) -> Run {
-        let is_complete = stop.is_none();
-        self.network.take_last_stderr();
+        let (is_complete, is_slow) = (stop.is_none(), matches!(stop, Some(Stop::Slow)));
+        self.network.finish();
         if let Some(Stop::Misconduct(violation)) = stop {
             self.record(CONDUCT, violation);
             self.undecided = None;
         }
         let (terms, cost) = (self.network.terms(), self.network.cost());
-        let Player { network: Network { trace, stderr, .. }, cases, breaches, undecided, .. } =
-            self;
+        let Player {
+            network: Network { trace, stderr, holdup, .. },
+            cases,
+            breaches,
+            undecided,
+            ..
+        } = self;
         let traceback = stderr.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
         Run {
             scenario: scenario.clone(),
             trace,
             is_complete,
+            is_slow,
+            holdup,
             breaches,
             undecided,
             cases,

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::{JUDGE_EVERY, Player};
 use crate::check::Task;
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::generate::fresh_value;
 use crate::check::tasks::message::Id;
 use crate::check::tasks::network::Played;
@@ -127,12 +128,13 @@ impl Player<'_> {
         }
         self.network.barrier()?;
         self.network.trace.beat(length, true);
+        let since = self.network.now();
         // Further ticks would send further polls, so barriers alone measure this wait.
         for _ in 0..self.trace().patience() {
             if self.network.run_until(self.network.now() + TICK, |it| {
                 unanswered(&it.trace, &polls).is_none()
             })? {
-                return Ok(());
+                return self.network.count_wait(since);
             }
             self.network.barrier()?;
         }
@@ -159,8 +161,10 @@ impl Player<'_> {
     pub(super) fn await_answers(&mut self, requests: &[Id]) -> Played {
         // A node that is still working through the requests gets more time.
         while let Some(first) = unanswered(self.trace(), requests) {
+            let since = self.network.now();
             self.wait_for(self.trace().patience(), |trace| trace[first].answer.is_some())?;
             self.expect_answers(&[first])?;
+            self.network.count_wait(since)?;
         }
         Ok(())
     }
@@ -180,7 +184,10 @@ impl Player<'_> {
             [request].into_iter().chain(stray),
         )
         .waited(TICK * self.trace().patience());
-        Err(violation.advise(format!("reply with `{}_ok`", request.kind())).into())
+        Err(violation
+            .see([Lead::Handled(request.id)])
+            .see(request.to.node().map(Lead::Threads))
+            .into())
     }
 }
 

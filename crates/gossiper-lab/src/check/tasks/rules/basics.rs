@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{Findings, Judged, Need, Rule, Violation};
 use crate::check::Task;
-use crate::check::tasks::message::{Message, Role};
+use crate::check::tasks::code::Lead;
+use crate::check::tasks::message::{Message, Role, Value};
 use crate::check::tasks::trace::Trace;
 
 /// The network checks most of this rule as it reads each line, because a run can't go on without it.
@@ -16,7 +17,6 @@ pub(super) const CONDUCT: Rule = Rule::new(
         answers_only_requests(trace)
     },
 )
-.ours("a timer pauses for at least 2 ms")
 .implied();
 
 /// A node that answers its peers' replies with its last answer floods the network, but slowly on a busy machine. The
@@ -30,7 +30,7 @@ fn answers_only_requests(trace: &Trace) -> Judged {
             message.fields["in_reply_to"].as_i64().filter(|_| message.kind() == "read_ok");
         if answered.is_some_and(|number| !asked.contains(&(to, from, number))) {
             let text = format!("{from} sends {to} a `read_ok` that {to} hasn't asked for");
-            return Err(Violation::new(text, [message]).advise("never answer a reply"));
+            return Err(Violation::new(text, [message]));
         }
     }
     Ok(())
@@ -50,17 +50,21 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
             if let Some(pair) = read.values.windows(2).find(|pair| pair[0] == pair[1]) {
                 let known = &log.values[&pair[0]];
                 let shown = trace.all(&known.arrivals).chain(trace.all(&known.repeats)).take(3);
-                let violation =
-                    Violation::new(format!("{node} lists {} twice", pair[0]), shown.chain([read]));
-                return Err(violation.advise("store a value only if it is new"));
+                return Err(Violation::new(
+                    format!("{node} lists {} twice", pair[0]),
+                    shown.chain([read]),
+                ));
             }
             if read.values.len() < known
                 && let Some((_, lost)) = log.listed.iter().find(|(_, value)| !read.has(*value))
             {
                 let earlier = trace.all(&log.reads).find(|it| it.has(*lost));
                 let text = format!("{node} has listed {lost}, but doesn't any more");
-                return Err(Violation::new(text, earlier.into_iter().chain([read]))
-                    .advise("keep every value"));
+                let cause = displacing(trace, read, *lost);
+                let lead =
+                    cause.map_or(Lead::Timer(*node, read.sent.at), |it| Lead::Handled(it.id));
+                return Err(Violation::new(text, earlier.into_iter().chain(cause).chain([read]))
+                    .see([lead, Lead::Sent(read.id)]));
             }
         }
     }
@@ -77,7 +81,7 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                 let read = trace.all(&trace.logs[&node].reads).find(|it| it.has(value));
                 return Err(Violation::new(
                     format!("{node} lists {value}, which nobody has broadcast"),
-                    read,
+                    read.and_then(|it| displacing(trace, it, value)).into_iter().chain(read),
                 ));
             }
         } else if let Some(offer) = trace.all(&known.arrivals).find(|it| is_offer(trace, it)) {
@@ -92,12 +96,20 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                     offer.kind()
                 );
                 let read = trace.logs[&node].reads.last().map(|&it| &trace[it]);
-                Violation::new(text, [offer].into_iter().chain(read))
-                    .advise("store every new value, wherever it comes from")
+                Violation::new(text, [offer].into_iter().chain(read)).see([Lead::Handled(offer.id)])
             })?;
         }
     }
     Ok(())
+}
+
+/// The input after which a `read` has lost or invented a value. The barrier before has found no change, so
+/// the input has come since then. Of several, a message with other values is the likeliest cause.
+fn displacing<'a>(trace: &'a Trace, read: &Message, lost: Value) -> Option<&'a Message> {
+    let since = trace.barriers.iter().rfind(|it| it.ended < read.sent)?.began;
+    let is_between = |it: &Message| it.delivered.is_some_and(|at| (since..read.sent).contains(&at));
+    let inputs = trace.messages.iter().filter(|it| it.to == read.from && is_between(it));
+    inputs.max_by_key(|it| (!it.has(lost), !it.values.is_empty(), it.role != Role::Reply))
 }
 
 /// Whether the receiver must store the values of a message. Gossip of a node's own design may merely

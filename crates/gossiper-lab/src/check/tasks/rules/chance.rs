@@ -94,13 +94,11 @@ fn judge_together(trace: &Trace, series: &[Series]) -> Judged {
     let who = if series.len() > 1 { "the nodes".into() } else { first.node.to_string() };
     let broken = |text: String| {
         let shown = first.choices.iter().flat_map(|choice| trace.all(&choice.messages));
-        Err(Violation::new(text, shown).advise("draw from all other nodes, and again each time"))
+        Err(Violation::new(text, shown))
     };
     if let Some(choice) = all().find(|choice| choice.peers.len() > FANOUT_MAX) {
         let text = format!("{who} sends to all {} peers", choice.peers.len());
-        return Err(
-            Violation::new(text, trace.all(&choice.messages)).advise("draw K of them, such as 2")
-        );
+        return Err(Violation::new(text, trace.all(&choice.messages)));
     }
 
     let (count, used) = (all().count(), chosen(all()));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::ledger::ledgers;
 use super::tree;
 use super::{Findings, Judged, Rule, Strikes, Violation};
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Node, names};
 use crate::check::tasks::trace::{TOO_EARLY, Trace};
 
@@ -27,18 +28,26 @@ pub(super) const LOGS: Rule = Rule::new("logs", "Each failed forward is logged t
     .repeated()
     .given(&["timeouts"]);
 
+const NAMING: &str = "A message counts as an acknowledgement if it names its forward, by `in_reply_to` or by the value.";
+
 fn acknowledges(trace: &Trace, findings: &mut Findings) -> Judged {
     for relay in tree::relays(trace) {
         for forward in relay.onward(trace).filter_map(|to| tree::forward(trace, relay.known, to)) {
-            let Some((delivered, to)) = forward.delivered.zip(forward.to.node()) else { continue };
+            let Some(delivered) = forward.delivered else { continue };
             findings.cases += 1;
             if forward.answer.is_none() {
                 findings.owes(trace, delivered, || {
-                    let text = format!("{} doesn't acknowledge a forward of {}", forward.to, relay.value);
-                    let back = trace.messages[forward.id..].iter().find(|it| (it.from, it.to) == (forward.to, forward.from));
-                    Violation::new(text, [forward].into_iter().chain(back)).instead(trace, to, delivered).advise(
-                        "reply with `broadcast_ack`, also for a known value, and name the forward by `in_reply_to` or by its value",
-                    )
+                    let text =
+                        format!("{} doesn't acknowledge a forward of {}", forward.to, relay.value);
+                    let back = trace.messages[forward.id..]
+                        .iter()
+                        .find(|it| (it.from, it.to) == (forward.to, forward.from));
+                    let violation = Violation::new(text, [forward].into_iter().chain(back))
+                        .unhandled(trace, forward);
+                    match back {
+                        Some(_) => violation.note(NAMING),
+                        None => violation,
+                    }
                 })?;
             }
         }
@@ -53,11 +62,7 @@ fn not_early(trace: &Trace, findings: &mut Findings) -> Judged {
         let last = trace.barriers.partition_point(|it| it.ended.at < began.at + TOO_EARLY);
         findings.cases +=
             usize::from(last > 0 && trace.barriers[last - 1].began.at > began.at + TOO_EARLY / 2);
-        relay.expect_none_astray(
-            trace,
-            TOO_EARLY,
-            "give each forward its own 500 ms to be acknowledged",
-        )?;
+        relay.expect_none_astray(trace, TOO_EARLY)?;
     }
     Ok(())
 }
@@ -83,7 +88,7 @@ fn not_late(trace: &Trace, findings: &mut Findings) -> Judged {
                 );
                 strikes.add(|| {
                     Violation::new(text, [awaited.push, answer, direct])
-                        .advise("each forward awaits its own acknowledgement, for 500 ms")
+                        .see([Lead::Sent(direct.id)])
                 })?;
             }
         }
@@ -124,12 +129,19 @@ fn bypasses(trace: &Trace, findings: &mut Findings) -> Judged {
                 let lost = || pushes().filter(|it| it.lost.is_some());
                 let silent: BTreeSet<Node> = lost().filter_map(|it| it.to.node()).collect();
                 let text = match silent.is_empty() {
-                    true => format!("{value} never reaches {node}, although no copy of it was lost"),
-                    false => format!("{value} never reaches {node} behind the silent {}", names(silent)),
+                    true => {
+                        format!("{value} never reaches {node}, although no copy of it was lost")
+                    }
+                    false => {
+                        format!("{value} never reaches {node} behind the silent {}", names(silent))
+                    }
                 };
-                let shown = [origin.cause].into_iter().chain(lost()).chain(pushes().filter(|it| it.lost.is_none()));
+                let shown = [origin.cause]
+                    .into_iter()
+                    .chain(lost())
+                    .chain(pushes().filter(|it| it.lost.is_none()));
                 let sender = lost().find_map(|it| it.from.node()).unwrap_or(origin.node);
-                Violation::new(text, shown).instead(trace, sender, since).advise("every node awaits each forward, and after 500 ms reaches all nodes on that side of the tree")
+                Violation::new(text, shown).overdue(trace, sender, origin.cause.sent)
             })?;
         }
     }
@@ -156,7 +168,6 @@ fn logs(trace: &Trace, findings: &mut Findings) -> Judged {
                         ledger.node, awaited.push.to
                     );
                     Violation::new(text, [awaited.push])
-                        .advise("write a line about each failed forward to stderr")
                 })?;
             }
         }

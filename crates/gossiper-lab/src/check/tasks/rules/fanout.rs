@@ -37,8 +37,7 @@ fn not_back(trace: &Trace, findings: &mut Findings) -> Judged {
             // After a second arrival, the mistake is that the node sends the value at all.
             if trace.all(&known.repeats).all(|it| it.arrived() > back.sent) {
                 let text = format!("{node} sends {value} back to {source}, where it came from");
-                return Err(Violation::new(text, [&trace[known.arrivals[0]], back])
-                    .advise("leave the source out"));
+                return Err(Violation::new(text, [&trace[known.arrivals[0]], back]));
             }
         }
     }
@@ -73,18 +72,17 @@ fn once(trace: &Trace, findings: &mut Findings) -> Judged {
             let cause = cause.rev().find(|it| it.arrived() < last.sent);
             let shown =
                 [&trace[known.arrivals[0]], &trace[known.pushes[0]], last].into_iter().chain(cause);
-            let violation =
-                Violation::new(format!("{node} knew {value}, and sends it again"), shown);
-            violation.advise("forward a value only if it is new")
+            Violation::new(format!("{node} knew {value}, and sends it again"), shown)
         };
         match twice {
             _ if known.arrivals.is_empty() => {}
-            Some([_, second]) if is_repeated(trace, known) => return Err(again(second)),
+            // Among the first K pushes, a peer may as well have been drawn twice.
+            Some(_) if is_repeated(trace, known) && known.pushes.len() > fanout => {
+                return Err(again(&trace[known.pushes[fanout]]));
+            }
             Some(twice) => {
                 let text = format!("{node} sends {value} to {} more than once", twice[0].to);
-                return Err(
-                    Violation::new(text, twice).advise("send it once to each of K different peers")
-                );
+                return Err(Violation::new(text, twice));
             }
             None if known.pushes.len() > fanout && has_sample => {
                 // Other values may still be on their way to K peers.
@@ -123,17 +121,16 @@ fn to_k_peers(trace: &Trace, findings: &mut Findings) -> Judged {
             continue;
         }
         findings.owes(trace, first.arrived(), || {
-            let broken = |text| Violation::new(text, story(trace, known)).instead(trace, node, first.arrived());
+            let broken = |text| Violation::new(text, story(trace, known)).unhandled(trace, first);
             match known.pushes.len() {
-                0 if is_relay => broken(format!("{node} doesn't send on {value}, which a peer sent it"))
-                    .advise("treat every new value like a client's"),
-                0 => broken(format!("{node} sends the new value {value} to no peer"))
-                    .advise("send it in a `gossip` to K of the other `node_ids`, or to all if there are fewer"),
+                0 if is_relay => {
+                    broken(format!("{node} doesn't send on {value}, which a peer sent it"))
+                }
+                0 => broken(format!("{node} sends the new value {value} to no peer")),
                 sent => broken(format!(
                     "{node} sends {value} to {}, but another value went to {fanout}",
                     counted(sent, "peer")
-                ))
-                .advise("leave out the node itself and the source first, then draw K peers, and send once"),
+                )),
             }
         })?;
     }

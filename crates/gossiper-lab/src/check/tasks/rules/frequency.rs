@@ -73,9 +73,7 @@ fn steady(trace: &Trace, findings: &mut Findings) -> Judged {
                     "without any input, {node} gossips {low:.1} times per second at first, then {middle:.1} times, and then {high:.1} times"
                 );
                 let shown = first.gossip.iter().take(2).chain(&third.gossip).copied();
-                return Err(Violation::new(text, shown).advise(
-                    "start one timer, once, and let only that timer schedule its next round",
-                ));
+                return Err(Violation::new(text, shown));
             }
         }
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::tree::PROMPT;
 use super::{Findings, Judged, Rule, Violation, between, count, tree};
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Id, Message, Node, Role, Value};
 use crate::check::tasks::trace::{Known, PATIENCE, Trace};
 
@@ -29,10 +30,9 @@ const PROMPT_TICKS: u32 = 3;
 const LATE_FORWARDS: usize = 4;
 
 fn along_tree(trace: &Trace, findings: &mut Findings) -> Judged {
-    let advice = "forward only to neighbors. Gossip needs another type than a forward, or a field that marks it";
     tree::relays(trace).try_for_each(|relay| {
         findings.cases += 1;
-        relay.expect_none_astray(trace, PROMPT, advice)
+        relay.expect_none_astray(trace, PROMPT)
     })
 }
 
@@ -63,9 +63,7 @@ fn at_once(trace: &Trace, findings: &mut Findings) -> Judged {
                 format!("{} holds {} back", relay.node, relay.value),
                 [relay.cause, forward],
             );
-            return Err(violation
-                .advise("forward a new value when it arrives, not on a timer")
-                .waited(limit));
+            return Err(violation.waited(limit));
         }
     }
     Ok(())
@@ -163,11 +161,10 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                 || *path == "tree" && answer.fields["hops"] != first.fields["hops"]
             {
                 let again = trace.all(&known.repeats).rev().find(|it| it.arrived() < answer.sent);
-                let violation = Violation::new(
+                return Err(Violation::new(
                     format!("{node} changes its report about {value}"),
                     [first, answer].into_iter().chain(again),
-                );
-                return Err(violation.advise("keep the first arrival for good"));
+                ));
             } else if !(*path == "tree" && by_tree || *path == "gossip" && by_gossip) {
                 let path = if by_tree { "tree" } else { "gossip" };
                 format!(
@@ -184,6 +181,13 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                 return Err(Violation::new(
                     text,
                     [answer].into_iter().chain(trace.route(known, value)),
+                )
+                .see(
+                    known
+                        .arrivals
+                        .first()
+                        .into_iter()
+                        .flat_map(|&it| [Lead::Sent(it), Lead::Handled(it)]),
                 ));
             } else {
                 continue;

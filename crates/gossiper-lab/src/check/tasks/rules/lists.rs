@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use serde_json::Value as Json;
 
 use super::{Findings, Judged, Rule, Violation};
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Value};
 use crate::check::tasks::trace::Trace;
 
@@ -47,8 +48,7 @@ fn stored_whole(trace: &Trace, findings: &mut Findings) -> Judged {
                 "{node} was sent {stored} and {left} in the same list, but `read` lists only {stored}"
             );
             let read = log.reads.last().map(|&it| &trace[it]);
-            Violation::new(text, trace.all(ids).rev().take(3).chain(read))
-                .advise("store every new value of the gossip; to limit a batch, send fewer values")
+            Violation::new(text, trace.all(ids).rev().take(3).chain(read)).see(ids.last().map(|&it| Lead::Handled(it)))
         })?;
     }
     Ok(())

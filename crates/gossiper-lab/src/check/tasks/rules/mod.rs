@@ -22,6 +22,7 @@ mod tree;
 use std::collections::BTreeMap;
 
 use super::Task;
+use super::code::Lead;
 use super::message::{Id, Message, Moment, Node};
 use super::trace::{TICK, Trace};
 use crate::text;
@@ -191,13 +192,14 @@ pub(super) fn broken_premise(
     premises.find_map(|it| broken_premise(task, it, is_broken).or(is_broken(it).then_some(it)))
 }
 
-/// How a node has broken a rule.
+/// How a node has broken a rule. It has only facts from the trace: a rule can't see the program, so any
+/// remedy would be a guess.
 #[derive(Clone, Debug)]
 pub(super) struct Violation {
     /// A description of the behavior that the checker saw.
     pub(super) text: String,
-    /// The usual remedy. It isn't shown beside a traceback, which is the better explanation.
-    pub(super) advice: String,
+    /// The work of the nodes that explains it, the likeliest cause first. Without any, the last message is wrong.
+    pub(super) leads: Vec<Lead>,
     /// The messages that show it, in the order of the trace.
     pub(super) messages: Vec<Id>,
     /// Sentences that follow the messages.
@@ -212,15 +214,32 @@ impl Violation {
             messages.into_iter().take(MESSAGES_SHOWN).map(|it| it.id).collect();
         messages.sort_unstable();
         messages.dedup();
-        Self { text, advice: String::new(), messages, notes: Vec::new(), ends_search: false }
+        Self { text, leads: Vec::new(), messages, notes: Vec::new(), ends_search: false }
     }
 
-    pub(super) fn advise(self, advice: impl Into<String>) -> Self {
-        Self { advice: advice.into(), ..self }
+    pub(super) fn see(mut self, leads: impl IntoIterator<Item = Lead>) -> Self {
+        self.leads.extend(leads);
+        self
+    }
+
+    pub(super) fn note(mut self, sentence: impl Into<String>) -> Self {
+        self.notes.push(sentence.into());
+        self
+    }
+
+    /// Says what the receiver of an input has done, in place of the message that it owes for that input.
+    pub(super) fn unhandled(self, trace: &Trace, input: &Message) -> Self {
+        let node = input.to.node().expect("only nodes owe messages");
+        self.see([Lead::Handled(input.id)]).instead(trace, node, input.arrived())
+    }
+
+    /// Says what a node has done since a moment, in place of the message that its timer owes.
+    pub(super) fn overdue(self, trace: &Trace, node: Node, since: Moment) -> Self {
+        self.see([Lead::Timer(node, since.at)]).instead(trace, node, since)
     }
 
     /// Says what a node has sent to its peers since a moment, in place of the message that is missing.
-    pub(super) fn instead(mut self, trace: &Trace, node: Node, since: Moment) -> Self {
+    fn instead(self, trace: &Trace, node: Node, since: Moment) -> Self {
         let later = &trace.messages[trace.messages.partition_point(|it| it.sent <= since)..];
         let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
         for message in
@@ -233,16 +252,15 @@ impl Violation {
             kinds.map(|(kind, count)| format!("{count} `{}`", text::cut(kind, 40))).collect();
         let sent = if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") };
         let [from, to] = [since, trace.now].map(|it| it.at.as_millis());
-        self.notes.push(format!("From {from} to {to} ms, {node} sent its peers {sent}."));
-        self
+        self.see([Lead::Threads(node)])
+            .note(format!("From {from} to {to} ms, {node} sent its peers {sent}."))
     }
 
     /// Says that the checker has given up waiting after this time.
-    pub(super) fn waited(mut self, time: std::time::Duration) -> Self {
-        self.notes.push(format!(
-            "gossiper waits {time:?} for this. If your node needs longer, raise --time-limit."
-        ));
-        self
+    pub(super) fn waited(self, time: std::time::Duration) -> Self {
+        self.note(format!(
+            "gossiper has waited {time:?} for this, a time that grows with --time-limit."
+        ))
     }
 }
 

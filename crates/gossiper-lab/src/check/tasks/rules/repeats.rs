@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::tree::{IN_TIME, confirmed, forward};
 use super::{Findings, Judged, Need, Rule, Strikes, Violation};
 use crate::check::Task;
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{End, Id, Message, Node, Value};
 use crate::check::tasks::trace::{Known, Trace};
 
@@ -96,8 +97,11 @@ fn ends(trace: &Trace, findings: &mut Findings) -> Judged {
                 "{node} keeps sending {value} to {}, although every copy arrives",
                 first.to
             );
-            let violation = Violation::new(text, spare.filter(|it| it.to == first.to));
-            return Err(violation.advise("stop once the forward has arrived"));
+            let ack = first.answer.map(|it| &trace[it]);
+            return Err(Violation::new(
+                text,
+                ack.into_iter().chain(spare.filter(|it| it.to == first.to)),
+            ));
         }
         // Only a silence after the last spare copy shows that a slow timer has stopped sending them.
         let is_within = |copy: Option<&Message>, waits: u32| {
@@ -112,7 +116,7 @@ fn ends(trace: &Trace, findings: &mut Findings) -> Judged {
             if path.len() > trace.cluster.size + 1 {
                 let text =
                     format!("{value} goes round in circles, and has reached {node} {copies} times");
-                return Err(Violation::new(text, path).advise("forward a value only if it is new"));
+                return Err(Violation::new(text, path));
             }
         }
     }
@@ -152,11 +156,11 @@ fn again(trace: &Trace, value: Value, known: &Known, push: &Message) -> Violatio
         .rev()
         .find(|it| it.arrived() < push.sent && it.sent.tick + 2 >= push.sent.tick);
     let text = format!("{} sends {value} again, although its forwards have arrived", push.from);
-    Violation::new(text, [first, push].into_iter().chain(ack).chain(repeat)).advise(match (repeat, ack) {
-        (None, Some(ack)) if ack.fields["in_reply_to"].is_null() && ack.values.is_empty() => {
-            "the acknowledgements don't say which forward they answer. Add `in_reply_to`, or the value"
-        }
-        (None, Some(_)) if trace.task == Task::Failure => "stop waiting once the acknowledgement is there",
-        _ => "forward a value only if it is new",
-    })
+    let violation = Violation::new(text, [first, push].into_iter().chain(ack).chain(repeat));
+    // A direct message is the answer to a missing acknowledgement, whatever else has arrived.
+    let is_direct = push.link().is_some_and(|(from, to)| !trace.cluster.is_link(from, to));
+    match ack.filter(|_| repeat.is_none() || is_direct) {
+        Some(ack) => violation.see([Lead::Sent(push.id), Lead::Handled(ack.id)]),
+        None => violation,
+    }
 }

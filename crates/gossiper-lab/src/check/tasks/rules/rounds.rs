@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::chance::{self, Choice, Series};
 use super::{Findings, Judged, Rule, Strikes, Violation, between, count, timer};
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Moment, Node};
 use crate::check::tasks::trace::{PATIENCE, TICK, Trace};
 use crate::text::counted;
@@ -86,7 +87,7 @@ pub(super) fn lacks(trace: &Trace, node: Node, sync: &Message) -> Violation {
         counted(log.listed_while(|it| it < sync.sent), "value")
     );
     let shown = trace.all(&log.values[&value].arrivals).take(1).chain([sync]);
-    Violation::new(text, shown).advise("send all values in every round")
+    Violation::new(text, shown).see([Lead::Sent(sync.id)])
 }
 
 fn all_values(trace: &Trace, findings: &mut Findings) -> Judged {
@@ -153,10 +154,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{node} has values and {}, and reports {reported} as `peers_contacted`",
                     counted(peers, "peer")
                 );
-                let violation = Violation::new(text, [rounds[0].1, answer]);
-                return Err(
-                    violation.advise("every round goes to K peers, or to all if there are fewer")
-                );
+                return Err(Violation::new(text, [rounds[0].1, answer]));
             }
             let known = log.listed_while(|it| it < request.sent);
             let is_round = |it: &&Message| it.sent > request.sent && it.covers >= known;
@@ -173,7 +171,7 @@ fn on_request(trace: &Trace, findings: &mut Findings) -> Judged {
                         counted(asked, "round"),
                         sent.count()
                     );
-                    Violation::new(text, [request, answer]).instead(trace, node, request.sent).advise("send one to each peer, on every `gossip_round`")
+                    Violation::new(text, [request, answer]).unhandled(trace, request)
                 })?;
                 break;
             }
@@ -217,9 +215,7 @@ fn different_peers(trace: &Trace, node: Node, fanout: usize) -> Judged {
             group.iter().take(4 * fanout).find(|it| to(it) > group.len().div_ceil(fanout.max(1)))
         {
             let text = format!("{node} draws {} more than once in one round", sync.to);
-            strikes.add(|| {
-                Violation::new(text, group.iter().copied()).advise("draw without replacement")
-            })?;
+            strikes.add(|| Violation::new(text, group.iter().copied()))?;
         }
     }
     Ok(())
@@ -281,8 +277,7 @@ fn not_empty(trace: &Trace, findings: &mut Findings) -> Judged {
                 let text = format!(
                     "{node} has no values, but sends an empty `gossip_sync` on `gossip_round`"
                 );
-                let violation = Violation::new(text, [burst.input, burst.syncs[0]]);
-                return Err(violation.advise("send only if there is a value"));
+                return Err(Violation::new(text, [burst.input, burst.syncs[0]]));
             }
         }
     }
@@ -337,9 +332,7 @@ fn no_echo(trace: &Trace, findings: &mut Findings) -> Judged {
                 let text = format!(
                     "each `gossip_sync` makes {node} send another, even without a new value, so they never end"
                 );
-                return Err(Violation::new(text, chain.into_iter().flatten().take(4)).advise(
-                    "start a round only on the timer and on `gossip_round`, and never answer an answer",
-                ));
+                return Err(Violation::new(text, chain.into_iter().flatten().take(4)));
             }
         }
     }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Findings, Judged, Need, Rule, Violation};
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value, names};
 use crate::check::tasks::trace::Trace;
 use crate::recording::Cause;
@@ -75,7 +76,7 @@ fn spreads(trace: &Trace, findings: &mut Findings, need: Need) -> Judged {
             let read = offer.to.node().and_then(|to| trace.all(&trace.logs[&to].reads).next_back());
             let text = format!("{text}, although a `{}` brings it there", offer.kind());
             return Err(Violation::new(text, origin.into_iter().chain([offer]).chain(read))
-                .advise("store every new value of the gossip"));
+                .see([Lead::Handled(offer.id)]));
         }
         let lost = trace.messages.iter().filter(is_across).find(|it| it.has(value));
         let gossip = recent()
@@ -84,9 +85,7 @@ fn spreads(trace: &Trace, findings: &mut Findings, need: Need) -> Judged {
             format!("{text}: {why}"),
             origin.into_iter().chain(lost).chain(gossip.take(3)),
         );
-        return Err(violation
-            .advise("in every interval, send all values to peers drawn from all nodes")
-            .waited(trace.time_limit));
+        return Err(violation.overdue(trace, having[0], since).waited(trace.time_limit));
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Findings, Judged, Rule, Strikes, Violation, rounds};
+use super::{Findings, Judged, Rule, Strikes, Violation, rounds, tree};
 use crate::check::tasks::message::{Message, Moment, Node, Role};
 use crate::check::tasks::trace::Trace;
 use crate::text::counted;
@@ -56,9 +56,7 @@ fn timed_rounds(trace: &Trace, findings: &mut Findings) -> Judged {
             let shown = trace.all(&log.values[&value].arrivals).take(1).chain(last);
             let violation =
                 Violation::new(format!("{node} has values, but makes no round {silence}"), shown);
-            return Err(violation
-                .instead(trace, node, last.map_or(first, |it| it.sent))
-                .advise("make one in every interval, such as each second, whatever else happens"));
+            return Err(violation.overdue(trace, node, last.map_or(first, |it| it.sent)));
         }
     }
     round_sizes(trace)
@@ -88,18 +86,14 @@ fn round_sizes(trace: &Trace) -> Judged {
         let (node, peers) = (rounds[0][0].from, counted(rounds[0].len(), "peer"));
         let text =
             format!("the timer of {node} sends to {peers}, but `gossip_round` reports {fanout}");
-        return Err(
-            Violation::new(text, rounds[0].iter().copied()).advise("let both make the same round")
-        );
+        return Err(Violation::new(text, rounds[0].iter().copied()));
     }
     let mut strikes = Strikes::out_at(WRONG_ROUNDS / 2);
     for round in rounds.iter().filter(|it| it.len() == fanout) {
         if round.iter().map(|it| it.to).collect::<BTreeSet<_>>().len() < fanout {
             let text =
                 format!("the timer of {} draws a peer more than once in one round", round[0].from);
-            strikes.add(|| {
-                Violation::new(text, round.iter().copied()).advise("draw without replacement")
-            })?;
+            strikes.add(|| Violation::new(text, round.iter().copied()))?;
         }
     }
     Ok(())
@@ -132,9 +126,10 @@ fn timed_gossip(trace: &Trace, findings: &mut Findings) -> Judged {
                 .take(1)
                 .chain(trace.all(&known.pushes).take(3))
                 .chain(last);
-            return Err(Violation::new(text, shown).instead(trace, holder, since).advise(
-                "send all values to random peers in every interval. Gossip needs another type than a forward, or a field that marks it",
-            ));
+            let violation = Violation::new(text, shown).overdue(trace, holder, since);
+            let has_late_push =
+                trace.all(&known.pushes).any(|it| it.sent.at > since.at + tree::PROMPT);
+            return Err(if has_late_push { violation.note(tree::GOSSIP_MARK) } else { violation });
         }
     }
     Ok(())

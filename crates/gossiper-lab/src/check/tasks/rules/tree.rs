@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::{Findings, Judged, Rule, Violation};
 use crate::check::Task;
+use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value};
 use crate::check::tasks::trace::{Known, Trace};
 
@@ -15,6 +16,9 @@ pub(super) const NOT_BACK: Rule = Rule::new(
     not_back,
 )
 .advice();
+
+pub(super) const GOSSIP_MARK: &str =
+    "A message counts as a forward if it has the type and the fields of the node's forwards.";
 
 /// A push this soon after the value is a forward, because no timeout can have caused it.
 pub(super) const PROMPT: Duration = Duration::from_millis(150);
@@ -71,24 +75,23 @@ impl<'a> Relay<'a> {
     }
 
     /// A push that the tree has no place for, and that came less than `limit` after the value.
-    pub(super) fn expect_none_astray(
-        &self,
-        trace: &Trace,
-        limit: Duration,
-        advice: &str,
-    ) -> Judged {
+    pub(super) fn expect_none_astray(&self, trace: &Trace, limit: Duration) -> Judged {
         let (node, value) = (self.node, self.value);
         for push in
             trace.all(&self.known.pushes).filter(|it| it.sent.at < self.cause.arrived().at + limit)
         {
-            let broken = |text| Violation::new(text, [self.cause, push]);
             if push.to.node().is_some_and(|to| !trace.cluster.is_link(node, to)) {
                 let after = (push.sent.at - self.cause.arrived().at).as_millis();
                 let text = format!(
                     "after only {after} ms, {node} sends {value} to {}, which isn't its neighbor",
                     push.to
                 );
-                return Err(broken(text).advise(advice));
+                let violation = Violation::new(text, [self.cause, push]).see([Lead::Sent(push.id)]);
+                return Err(if trace.task == Task::Hybrid {
+                    violation.note(GOSSIP_MARK)
+                } else {
+                    violation
+                });
             }
         }
         Ok(())
@@ -113,7 +116,7 @@ fn forwards(trace: &Trace, findings: &mut Findings) -> Judged {
                 let text = format!("{node} doesn't forward {value} to its neighbor {neighbor}");
                 let violation =
                     Violation::new(text, [cause].into_iter().chain(trace.all(&known.pushes)));
-                violation.instead(trace, node, cause.arrived()).advise("send it a `broadcast`")
+                violation.unhandled(trace, cause)
             })?;
         }
     }
@@ -148,8 +151,7 @@ fn not_back(trace: &Trace, findings: &mut Findings) -> Judged {
             } else {
                 continue;
             };
-            return Err(Violation::new(text, [cause, push])
-                .advise("leave out the nodes that are known to have the value"));
+            return Err(Violation::new(text, [cause, push]));
         }
     }
     Ok(())

@@ -4,4 +4,7 @@
 wait. `threads`, `sources`, and `streams` send the standard library's waits to the scheduler.
 `proactor` does that for asyncio on Windows.
 `escapes` notices what they don't cover, and `main` starts the program.
+
+In the replay of a failure, `observer` reports the lines that `tracer` has followed, and the threads
+that `census` has found. `sites` names those lines, and `waits` says what a thread is waiting for.
 """

@@ -17,7 +17,7 @@ from importlib.machinery import SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Any, NoReturn
 
-from . import escapes, forks, proactor, sources, streams, threads
+from . import escapes, forks, observer, proactor, sites, sources, streams, threads
 from .scheduler import SCHEDULER, patch
 
 # If the program or a file that it imports mentions a word, its module is imported once for all
@@ -108,7 +108,7 @@ def main(early_modules: set[str]) -> NoReturn:
     """`early_modules` were imported before the bootstrap. The arguments are MODE FILE ARGS."""
     mode, sys.argv = sys.argv[1], sys.argv[2:]
     path = os.path.join(os.getcwd(), sys.argv[0])
-    folder = os.path.dirname(os.path.realpath(path))
+    folder = sites.FILES.folder = os.path.dirname(os.path.realpath(path))
     threads.install()
     sources.install()
     streams.install()
@@ -134,7 +134,9 @@ def main(early_modules: set[str]) -> NoReturn:
     if mode == "serve":
         forks.serve()
 
-    seed, epoch, has_races = SCHEDULER.connect()
+    seed, epoch, has_races, is_observed = SCHEDULER.connect()
+    if is_observed:
+        observer.install()
     sources.begin(seed, epoch)
     if has_races:
         streams.provoke_races(seed)

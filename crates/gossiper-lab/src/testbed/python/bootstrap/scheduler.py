@@ -38,7 +38,7 @@ POLLS_ALONE = 5_000
 POLLS_MAX = 200_000
 NEVER = 2**64 - 1
 
-write = os.write
+write, real_exit = os.write, os._exit
 
 
 class Waiter:
@@ -92,7 +92,7 @@ class Scheduler:
     def escape(self, reason: str) -> NoReturn:
         """Ends a node that does what virtual time can't control. The reason follows "it"."""
         write(self.reports, f"\0gossiper:escape {reason}\n".encode(errors="replace"))
-        os._exit(1)
+        real_exit(1)
 
     def read_clock(self) -> int:
         self.count_poll()
@@ -203,7 +203,7 @@ class Scheduler:
     def take_turn(self) -> None:
         head = self.turns.readline()
         if not head:
-            os._exit(1)  # The host has ended.
+            real_exit(1)  # The host has ended.
         numbers = map(int, head.split())
         self.horizon, self.is_input_closed = next(numbers), bool(next(numbers))
         batches = [(at, self.turns.read(next(numbers))) for at in numbers]

@@ -11,14 +11,24 @@ import threading
 from collections import deque
 from collections.abc import Iterable
 from itertools import count
-from threading import Thread
+from threading import Thread, get_ident
 from typing import Any
 
+from . import sites, waits
 from .scheduler import SCHEDULER, Waiter, patch
 
 
 class Lock:
-    """A `threading.Lock`. The thread that has waited longest gets it next."""
+    """A `threading.Lock`. The thread that has waited longest gets it next.
+
+    CPython's locks aren't that fair: a thread that sleeps with a lock, and takes it again at once,
+    can keep the other threads out for minutes. So the host hears of each wait for a sleeping holder.
+    """
+
+    is_observed = False
+    # The thread that has last taken the lock, and the site at which an observed program did that.
+    holder = 0
+    taken_at: int | None = None
 
     def __init__(self) -> None:
         self._at_fork_reinit()
@@ -32,14 +42,21 @@ class Lock:
             raise ValueError("can't specify a timeout for a non-blocking call")
         if timeout != -1 and timeout < 0:
             raise ValueError("timeout value must be a non-negative number")
-        if not self._is_locked:
-            self._is_locked = True
-            return True
-        if not blocking:
+        if self._is_locked and not (blocking and self._await_release(timeout)):
             return False
+        self._is_locked, self.holder = True, get_ident()
+        if self.is_observed:
+            self.taken_at = sites.innermost()
+        return True
+
+    def _await_release(self, timeout: float) -> bool:
+        frame = self.holder not in (0, get_ident()) and sys._current_frames().get(self.holder)
+        holder = waits.describe(frame) if frame else {}
         waiter = Waiter()
         self._waiters.append(waiter)
         if SCHEDULER.wait(waiter, None if timeout == -1 else timeout):
+            if holder.get("state") == "sleeps" and holder["at"] and (site := sites.innermost()):
+                sites.report(holdup={"sleeper": holder["at"], "waiter": site})
             return True
         if waiter in self._waiters:
             self._waiters.remove(waiter)
@@ -48,6 +65,7 @@ class Lock:
     def release(self, *_: object) -> None:
         if not self._is_locked:
             raise RuntimeError("release unlocked lock")
+        self.holder = 0
         while self._waiters:
             waiter = self._waiters.popleft()
             if not waiter.is_over:
@@ -70,6 +88,7 @@ class Life:
         self.first_turn = Waiter()
         self.running = Lock()
         self.running.acquire()
+        self.running.holder = 0  # The starting thread keeps nobody waiting.
 
 
 # By the `id` of the thread, because a subclass of `Thread` may be unhashable. The oldest is first.

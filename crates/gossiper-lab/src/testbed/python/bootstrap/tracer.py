@@ -1,0 +1,156 @@
+"""Follows an observed program line by line, and groups its lines into spans.
+
+A *span* has the lines that ran for one cause: an input, or the end of a sleep. An input's span begins
+when the program decodes the input, and follows the decoded object into other threads and tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from itertools import count, islice
+from time import process_time
+from types import FrameType
+from typing import Any
+
+from .census import Census, summary
+from .scheduler import SCHEDULER
+from .sites import FILES, SITES, own_stack, quote, site_of
+
+# After this much CPU time in one turn, the program is in a loop. The host's watchdog allows 2 s.
+LOOP_SECONDS = 1.5
+# The CPU time is read once in this many lines, and a loop is watched for as many.
+LOOP_LINES = 500
+# The tracer remembers this many of the latest inputs, and of the latest outgoing bodies.
+OBJECTS_MAX = 4096
+# A message is looked for in this many items of a container, such as `(dest, body)`.
+ITEMS_MAX = 8
+# These errors end a loop, a generator, or a wait, and are no accident.
+SIGNALS = {"StopIteration", "StopAsyncIteration", "GeneratorExit", "Empty", "TimeoutError"}
+CO_VARARGS, CO_VARKEYWORDS = 4, 8
+SPAN_IDS = count()
+
+Trace = Callable[[FrameType, str, Any], Any]
+
+
+class Span:
+    def __init__(self, text: str | None = None, is_timed: bool = False) -> None:
+        self.id, self.at = next(SPAN_IDS), SCHEDULER.host_now
+        self.input, self.is_timed = text, is_timed
+        # The sites in the order of their first run, each with the error that it has raised.
+        self.lines: dict[int, str | None] = {}
+
+
+def bodies(values: Iterable[Any], depth: int = 3) -> Iterator[dict[str, Any]]:
+    """The bodies of messages among these values, also within envelopes, tuples, and objects."""
+    for value in values:
+        kind = type(value)
+        if kind is dict:
+            body = value.get("body", value)
+            if type(body) is dict and type(body.get("type")) is str:
+                yield body
+        elif depth and kind in (tuple, list):
+            yield from bodies(value[:ITEMS_MAX], depth - 1)
+        elif depth and hasattr(kind, "__dataclass_fields__") and kind.__dictoffset__:
+            yield from bodies(islice(vars(value).values(), ITEMS_MAX), depth - 1)
+
+
+def arguments(frame: FrameType) -> list[Any]:
+    code, values = frame.f_code, frame.f_locals
+    stars = bool(code.co_flags & CO_VARARGS) + bool(code.co_flags & CO_VARKEYWORDS)
+    names = code.co_varnames[: code.co_argcount + code.co_kwonlyargcount + stars]
+    return [values.get(name) for name in names if name != "self"]
+
+
+def remember(table: dict[Any, Any], key: object, value: object) -> None:
+    table[key] = value
+    if len(table) > OBJECTS_MAX:
+        del table[next(iter(table))]
+
+
+class Tracer:
+    """Only one thread runs at a time, and `span` belongs to that thread.
+
+    The tables have the `id` of a body as their key. They hold the body, so that the `id` stays its own.
+    """
+
+    def __init__(self, census: Census) -> None:
+        self.census = census
+        self.span = Span()
+        self.changed: dict[int, Span] = {}
+        self.inputs: dict[int, tuple[object, Span]] = {}
+        # The span and the stack in which the program has first passed on each outgoing body.
+        self.outgoing: dict[int, tuple[object, Span, list[int]]] = {}
+        self.last_exit: int | None = None
+        self.begin_turn()
+
+    def begin_turn(self) -> None:
+        self.countdown, self.deadline = LOOP_LINES, process_time() + LOOP_SECONDS
+        self.loop: list[tuple[int, int]] = []
+
+    def on_input(self, text: str, body: object) -> None:
+        self.span = Span(text)
+        self.changed[self.span.id] = self.span
+        remember(self.inputs, id(body), (body, self.span))
+
+    def on_call(self, frame: FrameType, _event: str, _value: object) -> Trace | None:
+        caller = frame.f_back
+        if FILES[frame.f_code.co_filename]:
+            self.follow(arguments(frame), caller)
+            return self.on_event
+        if caller and FILES[caller.f_code.co_filename]:
+            # A message may travel through the library, as in `queue.put` and `queue.get`.
+            self.follow(arguments(frame), caller)
+            frame.f_trace_lines = False
+            return self.on_library_event
+        return None
+
+    def on_library_event(self, frame: FrameType, event: str, value: Any) -> Trace:
+        if event == "return":
+            self.follow([value], frame)
+        return self.on_library_event
+
+    def on_event(self, frame: FrameType, event: str, value: Any) -> Trace:
+        span = self.span
+        if event == "line":
+            if FILES[frame.f_code.co_filename] + (frame.f_lineno or 0) not in span.lines:
+                span.lines[site_of(frame)] = None
+                self.changed[span.id] = span
+            self.countdown -= 1
+            if self.countdown < 0:
+                self.look_for_loop(frame)
+        elif event == "return":
+            if value is not None:
+                self.follow([value], frame)
+            if not (frame.f_back and FILES[frame.f_back.f_code.co_filename]):
+                self.on_exit(frame)
+        elif event == "exception" and value[0].__name__ not in SIGNALS:
+            span.lines[site_of(frame)] = summary(value[1])
+            self.changed[span.id] = span
+        return self.on_event
+
+    def follow(self, values: list[Any], frame: FrameType | None) -> None:
+        """Notices the messages among the values that a frame passes on."""
+        for body in bodies(values):
+            if known := self.inputs.get(id(body)):
+                # A timer may send a stored input again, and that is the timer's work.
+                if not self.span.is_timed or known[1].at >= self.span.at:
+                    self.span = known[1]
+            elif id(body) not in self.outgoing:
+                sites = list(map(site_of, own_stack(frame)))
+                remember(self.outgoing, id(body), (body, self.span, sites))
+
+    def on_exit(self, frame: FrameType) -> None:
+        # After a `return` within `with`, the frame is back at the `with`, which isn't a new line.
+        site = site_of(frame)
+        function = SITES[site]["function"]
+        lines = (it for it in reversed(self.span.lines) if SITES[it]["function"] == function)
+        self.last_exit = self.census.exits[frame.f_code] = next(lines, site)
+
+    def look_for_loop(self, frame: FrameType) -> None:
+        if process_time() < self.deadline:
+            self.countdown = LOOP_LINES
+            return
+        self.loop.append((len(list(own_stack(frame))), site_of(frame)))
+        if len(self.loop) > LOOP_LINES:
+            # The head of the loop is the first line of the outermost function that still moves.
+            SCHEDULER.escape(f"runs the busy loop at {quote(min(self.loop)[1])}")
