@@ -41,6 +41,24 @@ NEVER = 2**64 - 1
 write, real_exit = os.write, os._exit
 
 
+def mix(*numbers: int) -> int:
+    """The hash of a tuple of natural numbers on 64 bits, also in a browser's CPython, which has 32.
+
+    Saved failures replay only with these values.
+    """
+    return hash(numbers) if sys.hash_info.width == 64 else wide_hash(numbers)
+
+
+def wide_hash(numbers: tuple[int, ...]) -> int:
+    """CPython's variant of xxHash, from `tupleobject.c`."""
+    prime_1, prime_2, prime_5 = 11400714785074694791, 14029467366897019727, 2870177450012600261
+    mask, mixed = 2**64 - 1, prime_5
+    for number in numbers:
+        mixed = (mixed + number % (2**61 - 1) * prime_2) & mask
+        mixed = ((mixed << 31 | mixed >> 33) * prime_1) & mask
+    return ((mixed + (len(numbers) ^ prime_5 ^ 3527539) + 2**63) & mask) - 2**63
+
+
 class Waiter:
     """One wait of one thread. The thread goes on when another thread releases `gate`."""
 
@@ -97,7 +115,7 @@ class Scheduler:
     def read_clock(self) -> int:
         self.count_poll()
         if self.now == self.host_now:
-            self.now += hash((self.seed, self.now)) % JITTER
+            self.now += mix(self.seed, self.now) % JITTER
         self.now += READING
         if self.now > self.host_now + LEAD_MAX:
             self.await_host()

@@ -15,7 +15,7 @@ import time
 from time import asctime, ctime, gmtime, localtime, strftime, struct_time
 from typing import Any
 
-from .scheduler import SCHEDULER, Waiter, hide_modules, patch
+from .scheduler import SCHEDULER, Waiter, hide_modules, mix, patch
 
 # Programs write `last = 0` for "long ago", so the monotonic clock starts at one day.
 UPTIME = 86_400 * 10**9
@@ -99,7 +99,7 @@ def install() -> None:
 
 def begin(node_seed: int, epoch: int) -> None:
     ENTROPY.seed(node_seed)
-    TIME.epoch = epoch + hash((node_seed,)) % SKEW
+    TIME.epoch = epoch + mix(node_seed) % SKEW
     random.seed()
     patch(sys.modules.get("logging"), _startTime=epoch if LOGS_NANOSECONDS else epoch / 1e9)
 
