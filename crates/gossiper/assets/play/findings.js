@@ -1,6 +1,6 @@
 // The findings at the shown moment. The session computes them, so the terminal shows the same ones.
 
-import { focusedValue, state } from "./state.js";
+import { focusedValue, session, state } from "./state.js";
 
 /** The last answer, and the trace and the question that it is for. */
 let known = { found: [] };
@@ -10,7 +10,7 @@ async function request(trace, question) {
   const start = performance.now();
   nextRequest = Infinity;
   try {
-    const response = await fetch(question.path, { method: "POST", body: question.value });
+    const response = await session.fetch(question.path, { method: "POST", body: question.value });
     known = { trace, question: JSON.stringify(question), found: await response.json() };
   } catch {
     known = { found: [] };

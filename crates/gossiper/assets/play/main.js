@@ -14,7 +14,7 @@ const DRAWN_MAX = 600;
 /** The time between two updates of the texts, in ms. */
 const REFRESH = 200;
 
-let [drawn, nextRefresh] = [0, 0];
+let [drawn, nextRefresh, drawnMoment] = [0, 0, 0];
 
 function frame(wall) {
   requestAnimationFrame(frame);
@@ -22,6 +22,9 @@ function frame(wall) {
   const elapsed = Math.min(wall - drawn, 250);
   drawn = wall;
   if (!state.trace) return showBanners();
+  // A paused recording may stay open for as long as its reader edits the program, so it gets few frames.
+  if (state.trace === state.opened && !state.isPlaying && state.t === drawnMoment && wall < nextRefresh) return;
+  drawnMoment = state.t;
   const flights = () => state.trace.inFlight(state.t, DRAWN_MAX);
   const passed = advance(wall, elapsed, Number(byId("speed").value), flights());
   drawStage(wall, flights(), passed);

@@ -5,6 +5,9 @@ import { Trace } from "./model.js";
 /** The time between two requests for new entries, in ms. */
 export const POLL = 100;
 
+/** The way to the session. The static page has no server, and replaces this function. */
+export const session = { fetch: fetch.bind(window) };
+
 export const state = {
   /** The trace of the running cluster, and that of the file of `--recording`. */
   live: undefined,
@@ -95,7 +98,7 @@ export function send(line) {
   commands = commands.then(async () => {
     let text = "The session has ended.";
     try {
-      const response = await fetch("command", { method: "POST", body: line });
+      const response = await session.fetch("command", { method: "POST", body: line });
       text = response.ok ? (await response.json()).error : await response.text();
     } catch {
       // The text above says so.
@@ -107,7 +110,7 @@ export function send(line) {
 /** Fetches the entries that a trace lacks. Returns the trace, which may be a new one, and the rest of the answer. */
 async function complete(path, trace) {
   for (let requests = 1; ; requests++) {
-    const response = await fetch(`${path}?${trace?.edition ?? 0},${trace?.entries ?? 0}`);
+    const response = await session.fetch(`${path}?${trace?.edition ?? 0},${trace?.entries ?? 0}`);
     const [update, ...rest] = await response.json();
     if (update.head) trace = new Trace(update.head);
     Object.assign(trace, { edition: update.edition, run: update.run, since: update.since / 1000 });
