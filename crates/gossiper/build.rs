@@ -1,10 +1,12 @@
-//! Finds the files that the program includes, and sets the size of its stack on Windows.
+//! Finds the files that the program includes, and sets the size of its stack on Windows and in a browser.
 
 use std::path::Path;
 use std::{env, io, io::Write as _};
 
-/// The main thread's stack on Linux and macOS. Windows would give it an eighth of that.
+/// The main thread's stack on Linux and macOS. The other systems would give it an eighth of that.
 const STACK_BYTES: usize = 8 << 20;
+/// The program's memory in the static page, without that of the nodes.
+const PAGE_BYTES_MAX: usize = 512 << 20;
 
 fn main() -> io::Result<()> {
     let mut cargo = io::stdout();
@@ -21,6 +23,10 @@ fn main() -> io::Result<()> {
         let is_msvc = env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|it| it == "msvc");
         let flag = if is_msvc { "/STACK:" } else { "-Wl,--stack," };
         writeln!(cargo, "cargo::rustc-link-arg-bins={flag}{STACK_BYTES}")?;
+    }
+    if env::var("CARGO_CFG_TARGET_FAMILY").is_ok_and(|it| it == "wasm") {
+        writeln!(cargo, "cargo::rustc-link-arg-bins=-zstack-size={STACK_BYTES}")?;
+        writeln!(cargo, "cargo::rustc-link-arg-bins=--max-memory={PAGE_BYTES_MAX}")?;
     }
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! `gossiper check`: plays cases to a node program, and checks the rules of the tasks.
 
+#[cfg(target_family = "wasm")]
+pub(crate) mod page;
 pub(crate) mod progress;
 
 use std::fs;
@@ -17,11 +19,10 @@ use gossiper_lab::testbed::{Strays, is_executable};
 use gossiper_lab::text::{counted, cut};
 
 use self::progress::Progress;
-use crate::cli::seconds;
 use crate::exit::{self, Failure, bad, crash};
+use crate::flags::{ClockArgs, seconds};
 use crate::program;
 use crate::program::source::Language;
-use crate::test::ClockArgs;
 
 /// The text of a file with cases. `build.rs` finds their folder.
 macro_rules! cases {
@@ -278,6 +279,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             published: Some(&published.cases),
             rerun: None,
             folder: Some(&folder),
+            listener: &|_| {},
             progress: &|text| progress.set(text),
         };
         let results = check::search_tasks(&files, &program, &options, scope, search, out);

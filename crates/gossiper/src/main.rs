@@ -1,24 +1,40 @@
-//! The command line of gossiper.
+//! The command line of gossiper. The build for the static page has only `check` and `play`.
+#![cfg_attr(target_family = "wasm", allow(dead_code, reason = "the page has no terminal"))]
 
 mod check;
+#[cfg(any(unix, windows))]
 mod cli;
+#[cfg(any(unix, windows))]
 mod compare;
+#[cfg(any(unix, windows))]
 mod examples;
 mod exit;
+mod flags;
+#[cfg(any(unix, windows))]
 mod grade;
+#[cfg(any(unix, windows))]
 mod node;
+#[cfg(target_family = "wasm")]
+mod page;
 mod play;
 mod program;
+#[cfg(any(unix, windows))]
 mod serve;
+#[cfg(any(unix, windows))]
 mod sim;
+#[cfg(any(unix, windows))]
 mod test;
 
-use std::io::{IsTerminal as _, Write as _, stdin, stdout};
-use std::process::ExitCode;
+#[cfg(target_family = "wasm")]
+use self::page::main;
 
-use clap::{CommandFactory as _, Parser as _};
+#[cfg(any(unix, windows))]
+fn main() -> std::process::ExitCode {
+    use std::io::{IsTerminal as _, Write as _, stdin, stdout};
+    use std::process::ExitCode;
 
-fn main() -> ExitCode {
+    use clap::{CommandFactory as _, Parser as _};
+
     let mut args = gossiper_lab::testbed::os::arguments();
     if args.len() < 2 {
         if stdin().is_terminal() {

@@ -101,6 +101,7 @@ pub fn search_tasks(
     let nodes = &Timekeeper::new(&program.command, search.timing)?;
     let check = Check { program, nodes, options, scope, search, deafness: &OnceCell::new() };
     let mut log = Log::new(out);
+    log.listener = search.listener;
     (log.progress, log.layout) = (search.progress, search.layout);
     let is_overview = search.published.is_some() && scope.task.is_none() && !scope.samples_only;
     log.standings = is_overview.then(Standings::default);

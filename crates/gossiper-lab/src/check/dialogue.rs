@@ -1,7 +1,6 @@
 //! A dialogue with one plain process on the testbed's host, for cases and samples.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::process::ExitStatus;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -9,6 +8,7 @@ use serde::de::IgnoredAny;
 
 use super::stderr::Stderr;
 use crate::lines::flaw;
+use crate::testbed::os::ExitStatus;
 use crate::testbed::{Host, HostError, Output, Program};
 
 /// The printed lines that are kept while the dialogue waits for something else, and their bytes.

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use super::case::{Case, CaseFile};
 use super::report::{Conclusion, Detail, Outcome, Summary};
-use super::results::{Criterion, Results, Start};
+use super::results::{Criterion, News, Results, Start};
 use super::standing::{Standing, Standings};
 use super::{Options, Program, run};
 use crate::process::HostError;
@@ -57,6 +57,7 @@ pub(super) struct Log<'a> {
     out: &'a mut dyn Write,
     /// A callback that reports what the check is waiting for.
     pub(super) progress: &'a dyn Fn(&str),
+    pub(super) listener: &'a dyn Fn(News<'_>),
     pub(super) layout: Layout,
     /// `None` unless the report ends with the standing of each task.
     pub(super) standings: Option<Standings>,
@@ -81,6 +82,7 @@ impl<'a> Log<'a> {
         Self {
             out,
             progress: &|_| {},
+            listener: &|_| {},
             layout: Layout::default(),
             standings: None,
             first_failure: None,
@@ -150,7 +152,10 @@ impl<'a> Log<'a> {
         outcome: &Outcome,
     ) -> Result<(), HostError> {
         let name = &criterion.name;
-        self.results.rulings.push(outcome.ruling(criterion.clone()));
+        let ruling = outcome.ruling(criterion.clone());
+        let lines = if let Outcome::Fail(failure) = outcome { failure.lines() } else { Vec::new() };
+        (self.listener)(News::Ruling(&ruling, &lines));
+        self.results.rulings.push(ruling);
         self.results.summary.add(path, name, outcome);
         if outcome.error().is_some() {
             self.rate(task, Standing::NotSolved);
@@ -173,6 +178,7 @@ impl<'a> Log<'a> {
     }
 
     pub(super) fn remark(&mut self, path: &Path, remark: &str) -> Result<(), HostError> {
+        (self.listener)(News::Remark(remark));
         self.write(path, |out| writeln!(out, "        {remark}"))
     }
 

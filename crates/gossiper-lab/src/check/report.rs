@@ -261,7 +261,7 @@ impl Failure {
     }
 
     /// The description of a failure.
-    fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let complaint = self.complaint.as_ref().map(|complaint| &complaint.text);
         let mut lines = Vec::new();
         if let Some(traceback) = &self.traceback {

@@ -74,6 +74,15 @@ pub enum Start {
     Failed,
 }
 
+/// A part of the report, at the moment at which it is written.
+#[derive(Clone, Copy, Debug)]
+pub enum News<'a> {
+    /// A ruling, with the lines that describe its failure.
+    Ruling(&'a Ruling, &'a [String]),
+    /// A line about the whole check.
+    Remark(&'a str),
+}
+
 /// All results of a check.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub struct Results {

@@ -103,7 +103,7 @@ impl Escape {
     }
 
     /// Whether the program has run without waiting. An observed run then names the line of the loop.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub fn is_busy(&self) -> bool {
         ["busy loop", "without waiting", "without end"].iter().any(|it| self.0.contains(it))
     }
 

@@ -2,7 +2,6 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
-use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -151,11 +150,12 @@ impl Program {
                 return Err(escape.into());
             }
         };
-        let (forked, spawned) = thread::scope(|scope| {
-            let spawned = scope.spawn(|| rehearse(program.clone().without_forks()));
-            (rehearse(program.clone()), spawned.join().unwrap_or_else(|it| resume_unwind(it)))
+        let mut spawned = None;
+        let forked = thread::scope(|scope| {
+            os::spawn(scope, || spawned = Some(rehearse(program.clone().without_forks())));
+            rehearse(program.clone())
         });
-        if forked? != spawned? {
+        if Some(forked?) != spawned.transpose()? {
             return Err(Escape::differs().into());
         }
         Ok(program)

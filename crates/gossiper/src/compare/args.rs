@@ -8,9 +8,8 @@ use gossiper_lab::compare::{Design, LOAD, Setting};
 use gossiper_lab::network::LATENCY_MS_MAX;
 use gossiper_lab::topology::Topology;
 
-use crate::cli::{seconds, seconds_or_zero};
 use crate::exit;
-use crate::test::ClockArgs;
+use crate::flags::{ClockArgs, seconds, seconds_or_zero};
 
 /// Most nodes in a cluster: each is a process.
 const NODES_MAX: u64 = 500;

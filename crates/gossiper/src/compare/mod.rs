@@ -16,8 +16,9 @@ use gossiper_lab::text::counted;
 pub(crate) use self::args::CompareArgs;
 use self::args::RUNS_MAX;
 use self::runner::Job;
-use crate::cli::{command_line, note};
+use crate::cli::command_line;
 use crate::exit::{self, Failure, bad, crash};
+use crate::flags::note;
 
 /// By default, at most this many runs take place at a time, with at most this many nodes in all.
 const JOBS: usize = 8;

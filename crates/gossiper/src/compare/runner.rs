@@ -18,7 +18,7 @@ use gossiper_lab::testbed::{Program, Strays};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::exit::{Failure, crash};
-use crate::test::ClockArgs;
+use crate::flags::ClockArgs;
 
 /// A cluster has the machine to itself for this long after its broadcasts should have ended.
 const SETTLING: Duration = Duration::from_millis(300);

@@ -25,8 +25,8 @@ use self::row::{Grade, Grader, Row};
 use self::submission::Submission;
 use crate::check::progress::Progress;
 use crate::check::{self, SearchArgs, TaskArg};
-use crate::cli::{positive, seconds};
 use crate::exit::{self, Failure, bad, crash};
+use crate::flags::{positive, seconds};
 
 /// Check the submissions of a class, and print a table of files and rules
 ///
@@ -127,7 +127,7 @@ pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
 
 /// Prints a note that may contain the names of students' files.
 fn note(text: &str) {
-    crate::cli::note(&cut(text, usize::MAX));
+    crate::flags::note(&cut(text, usize::MAX));
 }
 
 /// Returns a row for each submission, in their order.

@@ -149,11 +149,16 @@ impl Journal {
 
     /// The update for a page that has the first `known` entries of this edition.
     pub(super) fn update(&self, edition: u64, known: usize) -> Update<'_> {
+        self.update_within(REPLY_BYTES_MAX, edition, known)
+    }
+
+    /// Like [`Self::update`], with about this many bytes at most.
+    pub(super) fn update_within(&self, bytes_max: usize, edition: u64, known: usize) -> Update<'_> {
         let is_new = edition != self.edition;
         let rest = self.entries.get(if is_new { 0 } else { known }..).unwrap_or_default();
         let mut bytes = 0;
         let fits = |json: &&RawValue| {
-            let fits = bytes < REPLY_BYTES_MAX;
+            let fits = bytes < bytes_max;
             bytes += json.get().len();
             fits
         };

@@ -10,6 +10,8 @@ mod command;
 mod experiment;
 mod findings;
 mod journal;
+#[cfg(target_family = "wasm")]
+pub(crate) mod page;
 mod prompt;
 mod session;
 mod shape;
@@ -33,10 +35,9 @@ use self::journal::Journal;
 use self::prompt::Prompt;
 use self::session::{Inputs, Print, Session};
 use self::shape::Shape;
-use crate::cli::StrategyArg;
 use crate::exit::{self, Failure, bad};
+use crate::flags::{ClockArgs, StrategyArg};
 use crate::program;
-use crate::test::ClockArgs;
 
 /// The lines of a script that are read before their turn.
 const LINES_AHEAD: usize = 1024;

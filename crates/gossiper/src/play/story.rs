@@ -14,7 +14,7 @@ use gossiper_lab::recording::Cause;
 use gossiper_lab::text;
 
 use super::shape::is_tree;
-use crate::cli::StrategyArg;
+use crate::flags::StrategyArg;
 
 /// How long a node is asked for a value that was sent to it.
 const LOOK: Duration = Duration::from_secs(2);

@@ -10,7 +10,8 @@ use gossiper_lab::simulation::{BROADCASTS_MAX, Crash, NODES_MAX, Partition, RATE
 use gossiper_lab::topology::Topology;
 use gossiper_maelstrom::Strategy;
 
-use crate::cli::{TIMES, duration, duration_or_zero, positive, times_and_codes};
+use crate::cli::{TIMES, times_and_codes};
+use crate::flags::{duration, duration_or_zero, positive};
 
 const CLUSTER: &str = "Cluster and network";
 const LOAD: &str = "Load";

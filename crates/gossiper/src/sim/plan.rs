@@ -11,7 +11,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::table::{figure, told, whole};
 use super::{Failure, SimArgs, bad, exit_code, print, read, write_report};
-use crate::cli::{command_line, note};
+use crate::cli::command_line;
+use crate::flags::note;
 
 /// Plays a plan, and prints the results.
 pub(super) fn run(args: &SimArgs, path: &Path) -> Result<u8, Failure> {

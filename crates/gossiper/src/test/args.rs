@@ -9,9 +9,8 @@ use gossiper_lab::load::{RATE_HZ_MAX, Workload};
 use gossiper_lab::network::{Distribution, LATENCY_MS_MAX};
 use gossiper_lab::topology::Topology;
 
-use super::ClockArgs;
 use super::challenge::{ChallengeArg, WorkloadArg};
-use crate::cli::{seconds, seconds_or_zero};
+use crate::flags::{ClockArgs, seconds, seconds_or_zero};
 use crate::{exit, program};
 
 /// Most nodes: each is a process.

@@ -2,7 +2,6 @@
 
 mod args;
 mod challenge;
-mod clock;
 mod folder;
 mod kills;
 mod memory;
@@ -31,11 +30,10 @@ use gossiper_maelstrom::Settings;
 use self::args::TargetArg;
 pub(crate) use self::args::TestArgs;
 use self::challenge::{ChallengeArg, WorkloadArg};
-pub(crate) use self::clock::ClockArgs;
 use self::folder::Folder;
 use self::progress::Progress;
-use crate::cli::note;
 use crate::exit::{self, Failure, bad, crash};
+use crate::flags::note;
 use crate::program;
 
 /// Maelstrom's defaults. A challenge may have others.

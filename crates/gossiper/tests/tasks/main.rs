@@ -131,8 +131,21 @@ impl Drop for Folder {
 /// Checks a variant of a program in the repository.
 fn check(python: &str, file: &str, changes: Changes<'_>, args: &[&str]) -> (Option<i32>, String) {
     with_variant(python, file, changes, |program| {
+        keep_for_site(program, args);
         gossiper(&[&["check", program], args].concat(), "")
     })
+}
+
+/// Copies a variant for `.ci/site release`, which checks it in a browser too.
+fn keep_for_site(program: &str, args: &[&str]) {
+    let task = args.iter().find(|it| TASKS.contains(it));
+    let Some((folder, task)) = std::env::var_os("GOSSIPER_KEEP_VARIANTS").zip(task) else { return };
+    let file = PathBuf::from(shlex::split(program).unwrap().pop().unwrap());
+    let name = file.parent().unwrap().file_name().unwrap().display();
+    // The page passes no arguments to a program.
+    let own: Vec<_> = args.iter().take_while(|it| !it.starts_with('-')).collect();
+    let text = format!("import sys; sys.argv += {own:?}\n{}", fs::read_to_string(&file).unwrap());
+    fs::write(Path::new(&folder).join(format!("{task}-{name}.py")), text).unwrap();
 }
 
 /// Calls `run` with the command for a variant of a program in the repository.

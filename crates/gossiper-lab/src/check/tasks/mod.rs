@@ -58,7 +58,7 @@ pub use self::rerun::Rerun;
 use self::search::Evidence;
 use self::trace::Trace;
 use self::verdicts::{Verdicts, describe};
-use super::results::{Criterion, Source};
+use super::results::{Criterion, News, Source};
 use super::{Case, Layout, Options, Timing};
 use crate::testbed::{Clock, Error, Program};
 
@@ -103,6 +103,8 @@ pub struct Search<'a> {
     /// A callback that reports what the check is waiting for. It gets an empty text before each
     /// line of results.
     pub progress: &'a dyn Fn(&str),
+    /// A callback that gets the report as data.
+    pub listener: &'a dyn Fn(News<'_>),
 }
 
 impl Default for Search<'_> {
@@ -119,6 +121,7 @@ impl Default for Search<'_> {
             rerun: None,
             folder: None,
             progress: &|_| {},
+            listener: &|_| {},
         }
     }
 }

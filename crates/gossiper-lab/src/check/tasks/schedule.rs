@@ -64,7 +64,7 @@ pub(super) fn play_all<T>(
                     break;
                 }
                 let (sender, place) = (sender.clone(), next);
-                scope.spawn(move || {
+                testbed::os::spawn(scope, move || {
                     // The receiver outlives these threads.
                     let say = |what: &str| drop(sender.send(Event::Waits(place, what.to_owned())));
                     let play = || {

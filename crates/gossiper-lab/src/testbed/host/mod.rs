@@ -5,7 +5,6 @@ mod real;
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::{Duration, Instant as WallClock};
 
@@ -14,7 +13,7 @@ use gossiper_core::Instant;
 use super::log::Log;
 use super::node::{Node, Outputs, READ_BYTES_MAX};
 use super::observations::Observations;
-use super::os::{self, Guard, Pipe, Strays};
+use super::os::{self, ExitStatus, Guard, Pipe, Strays};
 use super::{Clock, Error, Forecast, HostError, Program, system};
 
 /// Bytes that may wait for a node that doesn't read its stdin.

@@ -1,7 +1,7 @@
-//! All of the workbench that depends on the operating system. It has a side for Unix, and one for
-//! Windows. Both export the same names, and a reader of the other modules needn't know which.
+//! All of the workbench that depends on the operating system. It has a side for Unix, one for Windows,
+//! and one for a browser. All export the same names, and a reader of the other modules needn't know which.
 //!
-//! | file on each side | what it provides |
+//! | file on the native sides | what it provides |
 //! | --- | --- |
 //! | `child` | A process that is killed together with its descendants. |
 //! | `poller` | Waits until a pipe may be ready. It may also name pipes that aren't. |
@@ -15,13 +15,20 @@
 //! The rest is optional, and works only on Linux: `ForkServer::start` may fail, and `usage` may know
 //! nothing.
 
+#[cfg(any(unix, windows))]
+mod native;
 #[cfg_attr(unix, path = "unix/mod.rs")]
 #[cfg_attr(windows, path = "windows/mod.rs")]
+#[cfg_attr(target_family = "wasm", path = "browser/mod.rs")]
 mod side;
 
 use std::time::Duration;
 
+#[cfg(any(unix, windows))]
+pub(crate) use self::native::{ExitStatus, spawn};
 pub(crate) use self::side::free_memory;
+#[cfg(target_family = "wasm")]
+pub use self::side::worker;
 pub use self::side::{
     BROWSER_OPENER, JAVA_FLAGS, PYTHON_NAMES, Strays, allow_files_for, arguments, create_script,
     interrupts, is_executable, is_installed, join_program, link_folder, memory_below, quote,
@@ -31,9 +38,9 @@ pub(super) use self::side::{
     Child, ForkServer, Guard, IGNORES_CASE, PAUSE_REFUSAL, Poller, RUNS_SCRIPTS, Reader,
     SPLITS_SCRIPT_ARGUMENTS, START_TIME_MAX, Writer, memory, start_advice, usage,
 };
+#[cfg(target_family = "wasm")]
+pub(crate) use self::side::{ExitStatus, spawn};
 
-/// The exit code after a second interrupt.
-const INTERRUPTED: i32 = 130;
 const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
 
 /// A new process, and its pipes.
@@ -51,17 +58,6 @@ pub(crate) enum Pipe {
     Stdin,
     Stdout,
     Stderr,
-}
-
-impl Pipe {
-    /// The poller's name for this pipe of the child at `place`.
-    fn token(self, place: usize) -> mio::Token {
-        mio::Token(place * PIPES.len() + self as usize)
-    }
-
-    fn of_token(mio::Token(token): mio::Token) -> (usize, Self) {
-        (token / PIPES.len(), PIPES[token % PIPES.len()])
-    }
 }
 
 /// The figures of a process since its start.

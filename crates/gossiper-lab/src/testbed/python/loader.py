@@ -22,7 +22,11 @@ try:
         setattr(package, name, module)
         source = os.environ.pop("GOSSIPER_MODULE_" + name.upper())
         exec(compile(source, "<gossiper " + name + ">", "exec"), vars(module))
-    package.main.main(early_modules)
+    # A browser can copy the memory, but not a stack. So each of its copies calls `start` itself.
+    is_image = sys.argv[1] == "image"
+    start = package.main.prepare(early_modules)
+    if not is_image:
+        start()
 except Exception as error:
     # The program's own errors don't get here, and it must not be blamed for the bootstrap's.
     reason = "runs on a Python that gossiper can't control: " + repr(error)[:200]

@@ -20,7 +20,7 @@ pub(super) use self::request::typo;
 use self::request::{REQUESTS, value};
 use super::experiment::{EXPERIMENTS, Experiment};
 use super::shape::Shape;
-use crate::cli::{StrategyArg, duration};
+use crate::flags::{StrategyArg, duration};
 
 /// The commands besides those of the network's [rules](Rule::COMMANDS).
 const COMMANDS: [&str; 25] = [

@@ -6,8 +6,8 @@ use gossiper_lab::testbed::{Clock, Error, Host, Program};
 
 use super::transcript::Transcript;
 use super::{Session, Shared};
-use crate::cli::note;
 use crate::exit::{Failure, crash};
+use crate::flags::note;
 use crate::play::PlayArgs;
 
 /// A host for the nodes. If they run in real time, the text says why, after "because". `saved` is

@@ -9,8 +9,8 @@ use gossiper_lab::text;
 
 use super::table::{Listing, table};
 use super::{Lane, Session, Shared};
-use crate::cli::StrategyArg;
 use crate::exit;
+use crate::flags::StrategyArg;
 use crate::play::command::{Names, Pick};
 use crate::play::shape::picture;
 

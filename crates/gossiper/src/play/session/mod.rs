@@ -33,8 +33,8 @@ use super::journal::Journal;
 use super::shape::Shape;
 use super::story::Story;
 use super::{PlayArgs, node_command, replay};
-use crate::cli::StrategyArg;
 use crate::exit::{self, Failure, bad, crash};
+use crate::flags::StrategyArg;
 
 /// The recording keeps this many characters of each printed line.
 const SAID_CHARS_MAX: usize = 1000;
@@ -210,10 +210,20 @@ impl<'a> Session<'a> {
 
     /// Runs commands until there are none left, or one of a script fails. Returns the exit code.
     /// With the page, the session outlasts its script.
-    pub(super) fn run(mut self, inputs: &Inputs<'_>) -> Result<u8, Failure> {
+    pub(super) fn run(self, inputs: &Inputs<'_>) -> Result<u8, Failure> {
+        self.run_with(inputs, || {})
+    }
+
+    /// Like [`Self::run`], and calls `serve` before each step.
+    pub(super) fn run_with(
+        mut self,
+        inputs: &Inputs<'_>,
+        mut serve: impl FnMut(),
+    ) -> Result<u8, Failure> {
         let outlasts = self.is_script && self.args.web;
         let mut has_lines = true;
         loop {
+            serve();
             if inputs.is_stopped.swap(false, Ordering::Relaxed) {
                 self.ready_by = None;
                 self.waits.clear();

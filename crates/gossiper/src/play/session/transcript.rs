@@ -5,7 +5,7 @@ use std::time::Instant;
 use clap::ValueEnum as _;
 use gossiper_lab::network::Distribution;
 
-use crate::cli::StrategyArg;
+use crate::flags::StrategyArg;
 use crate::play::PlayArgs;
 
 /// Further commands are not written down.

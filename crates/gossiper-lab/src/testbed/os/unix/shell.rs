@@ -8,7 +8,8 @@ use std::{env, fs, io};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
-use crate::testbed::os::{INTERRUPTED, command_line};
+use crate::testbed::os::command_line;
+use crate::testbed::os::native::INTERRUPTED;
 
 /// The program that shows an address in the user's browser.
 pub const BROWSER_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };

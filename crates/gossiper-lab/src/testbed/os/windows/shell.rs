@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io, process};
 
-use crate::testbed::os::INTERRUPTED;
+use crate::testbed::os::native::INTERRUPTED;
 
 /// The program that shows an address in the user's browser.
 pub const BROWSER_OPENER: &str = "explorer";

@@ -12,6 +12,7 @@ import sys
 import threading
 import traceback
 import warnings
+from collections.abc import Callable
 from contextlib import suppress
 from importlib.machinery import SourceFileLoader
 from types import CodeType, ModuleType
@@ -104,8 +105,11 @@ def flush(*files: Any) -> None:
             file.flush()
 
 
-def main(early_modules: set[str]) -> NoReturn:
-    """`early_modules` were imported before the bootstrap. The arguments are MODE FILE ARGS."""
+def prepare(early_modules: set[str]) -> Callable[[], NoReturn]:
+    """Does the work that all nodes can share, and returns the function that starts a node.
+
+    `early_modules` were imported before the bootstrap. The arguments are MODE FILE ARGS.
+    """
     mode, sys.argv = sys.argv[1], sys.argv[2:]
     path = os.path.join(os.getcwd(), sys.argv[0])
     folder = sites.FILES.folder = os.path.dirname(os.path.realpath(path))
@@ -133,7 +137,10 @@ def main(early_modules: set[str]) -> NoReturn:
     gc.freeze()
     if mode == "serve":
         forks.serve()
+    return lambda: start(path, compiled)
 
+
+def start(path: str, compiled: dict[bytes, CodeType]) -> NoReturn:
     seed, epoch, has_races, is_observed = SCHEDULER.connect()
     if is_observed:
         observer.install()

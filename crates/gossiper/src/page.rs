@@ -1,0 +1,29 @@
+//! The command line of the build for the static page. The page's worker is its only caller.
+
+use std::io::{Write as _, stdout};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use crate::{check, exit, play};
+
+#[derive(Parser)]
+enum Command {
+    Check(check::CheckArgs),
+    Play(play::PlayArgs),
+    /// Print a saved run as the page reads it; the site's build does that for its opening animation
+    Recording {
+        file: PathBuf,
+    },
+}
+
+pub(crate) fn main() -> ExitCode {
+    exit::with(match Command::parse() {
+        Command::Check(args) => check::page::run(&args),
+        Command::Play(args) => play::page::run(&args),
+        Command::Recording { file } => play::page::recording(&file)
+            .and_then(|json| stdout().write_all(json.as_bytes()).map_err(exit::crash))
+            .map(|()| 0),
+    })
+}
