@@ -57,13 +57,18 @@ export default [
     },
   },
   {
-    ignores: ["clients/javascript/src/**", "crates/**"],
+    ignores: ["clients/javascript/src/**", "crates/**", "site/src/**"],
     languageOptions: { globals: globals.node },
   },
   {
     // The client runs in Node and in browsers.
     files: ["clients/javascript/src/**"],
     languageOptions: { globals: globals["shared-node-browser"] },
+  },
+  {
+    // The site's tests and tools run in Node, and pass functions to the browser.
+    files: ["site/**"],
+    languageOptions: { globals: globals.browser },
   },
   {
     // The scripts of a page are concatenated. Each names what it shares in `global` comments.

@@ -1,0 +1,55 @@
+// The types of what TypeScript can't see: JSPI, and the modules that tools/bundle.js provides.
+
+declare namespace WebAssembly {
+  const Suspending: new (call: (...values: any[]) => unknown) => Function;
+  function promising(call: Function): (...values: number[]) => Promise<number>;
+}
+
+declare module "*.py" {
+  const text: string;
+  export default text;
+}
+
+declare module "built:*.wasm" {
+  const bytes: Uint8Array<ArrayBuffer>;
+  export default bytes;
+}
+
+declare module "built:files.json" {
+  type Name = "python" | "library" | "gossiper" | "worker" | "intro" | "sandbox" | "stage";
+  const files: Record<Name, { url: string; bytes: number }>;
+  export default files;
+}
+
+declare module "play:main.js";
+
+declare module "play:report.js" {
+  type Child = Node | string | null | undefined | Child[];
+  export function el<Tag extends keyof HTMLElementTagNameMap>(tag: Tag, props?: object, ...children: Child[]): HTMLElementTagNameMap[Tag];
+  export function icon(paths: string[], props?: object): SVGElement;
+  export function count(number: number, noun: string): string;
+  export function startTheme(): void;
+  export function setTheme(name: string): void;
+  export function onTheme(listener: () => void): void;
+}
+
+declare module "play:state.js" {
+  interface Trace {
+    now: number;
+    nodes: { name: string; stderr: { at: number; line: string }[] }[];
+    messages: { at: number; role: string }[];
+    byId: Map<number | undefined, { source?: { number: number } }>;
+  }
+  export const state: {
+    trace?: Trace;
+    t: number;
+    isPlaying: boolean;
+    isFollowing: boolean;
+    selection?: { id?: number };
+  };
+  export const session: { fetch(url: string, options?: { method?: string; body?: string }): Promise<Response> };
+  export function change(changes: Partial<typeof state>): void;
+  export function onRefresh(listener: () => void): void;
+  export function send(line: string): void;
+  export function showOpened(): void;
+}

@@ -1,0 +1,1 @@
+"""The parts of a system that CPython for wasm lacks. They know nothing of virtual time."""

@@ -1,0 +1,66 @@
+// Connects the page of `gossiper play` to the show that page/theater.js has put on the frame.
+
+import { el } from "play:report.js";
+import { change, onRefresh, send, session, showOpened, state } from "play:state.js";
+import { LINES_SHOWN_MAX } from "../limits.js";
+import { button, byId, inputById } from "../page/dom.js";
+import { cut } from "../page/report.js";
+
+/** The keys that hold, step, drop, and go to the present need a live cluster. */
+const LIVE_KEYS = /^[hsdl]$/i;
+
+export const frame = /** @type {HTMLIFrameElement & { show: import("../page/theater.js").Show }} */ (frameElement);
+const { show } = frame;
+
+/** Calls a function once the trace is on the stage. @param {() => void} start */
+function onShown(start) {
+  let isShown = false;
+  onRefresh(() => {
+    if (!isShown) queueMicrotask(start);
+    isShown = true;
+  });
+}
+
+function rewind() {
+  const first = state.trace?.messages.find((it) => it.role !== "client");
+  change({ t: Math.max(0, (first?.at ?? 0) - 1), isPlaying: true });
+}
+
+function startIntro() {
+  const isCalm = matchMedia("(prefers-reduced-motion: reduce)").matches;
+  onShown(() => {
+    rewind();
+    change({ t: state.t + 50, isPlaying: !isCalm });
+  });
+  onRefresh(() => state.t >= (state.trace?.now ?? 0) && rewind());
+  byId("nodes").inert = byId("canvas").inert = true;
+  byId("theater").append(byId("pause"));
+}
+
+function startFailure() {
+  inputById("speed").value = "400";
+  byId("now").after(el("div", { class: "group" }, button("From the start", rewind), button("To the failure", showOpened)));
+  onShown(() => {
+    let { selection } = state;
+    onRefresh(() => {
+      if (selection === state.selection) return;
+      selection = state.selection;
+      show.onLine?.(state.trace?.byId.get(selection?.id)?.source?.number);
+    });
+  });
+}
+
+function startLive() {
+  onShown(() => show.command && send(show.command));
+  byId("now").after(button("Save", () => show.onSave?.()));
+  onRefresh(() => {
+    const lines = (state.trace?.nodes ?? []).flatMap(({ name, stderr }) => stderr.slice(-LINES_SHOWN_MAX).map((it) => ({ ...it, name })));
+    const latest = lines.sort((one, other) => one.at - other.at).slice(-LINES_SHOWN_MAX);
+    show.onStderr?.(latest.map(({ name, line }) => `${name}  ${cut(line)}`).join("\n"));
+  });
+}
+
+session.fetch = show.fetch;
+document.body.dataset.mode = show.mode;
+addEventListener("keydown", (event) => show.mode !== "live" && LIVE_KEYS.test(event.key) && event.stopPropagation(), true);
+({ intro: startIntro, failure: startFailure, live: startLive })[show.mode]();

@@ -1,0 +1,101 @@
+// The worker. It runs one job at a time, and talks to the page through the port in its first message.
+
+import gate from "built:gate.wasm";
+import trampoline from "built:trampoline.wasm";
+import { Clock } from "../machine/clock.js";
+import { Refusal } from "../machine/errors.js";
+import { FileSystem, HOME, LIBRARY } from "../machine/files.js";
+import { Launcher, makeBaseImage } from "../machine/launcher.js";
+import { Machine, Pool } from "../machine/machine.js";
+import { encode, messageOf } from "../text.js";
+import { runWorkbench } from "./workbench.js";
+
+/** @import { Downloads, Ending, FromWorker, Image, Job, Request, ToWorker } from "../protocol.js" */
+/** @import { Functions } from "./devices.js" */
+
+/** The time between two signs of life, in ms. */
+const PULSE = 100;
+
+/** @type {(message: FromWorker) => void} */
+let post;
+/** @type {Awaited<ReturnType<typeof boot>>} */
+let runtime;
+/** @type {Request[]} */
+let requests = [];
+let isStopped = false;
+let lastPulse = 0;
+const loop = new MessageChannel();
+
+/** Gives a sign of life, and lets the page's messages in. A timer would be slowed down in a hidden tab. @returns {Promise<void> | void} */
+function pulse() {
+  if (isStopped) throw new Error("stopped");
+  if (Math.abs(Date.now() - lastPulse) < PULSE) return;
+  lastPulse = Date.now();
+  post({ kind: "alive" });
+  return new Promise((resume) => {
+    loop.port1.onmessage = () => resume();
+    loop.port2.postMessage(null);
+  });
+}
+
+/** @param {Uint8Array<ArrayBuffer>} bytes */
+const unpack = (bytes) => new Response(new Response(bytes).body?.pipeThrough(new DecompressionStream("gzip"))).bytes();
+
+/** @param {Downloads} downloads @param {Image} [image] */
+async function boot(downloads, image) {
+  const [python, gossiper, library] = await Promise.all([
+    unpack(downloads.python).then(WebAssembly.compile),
+    unpack(downloads.gossiper).then(WebAssembly.compile),
+    unpack(downloads.library),
+  ]);
+  const pool = new Pool({ python, gate: new WebAssembly.Module(gate), trampoline: new WebAssembly.Module(trampoline) });
+  image ??= await makeBaseImage(new Machine(pool, new FileSystem({ [LIBRARY]: library }), new Clock(false), pulse));
+  return { gossiper, library, pool, image };
+}
+
+/** @param {Job} job @returns {Promise<Ending>} */
+async function run({ command, task, seed, code: text }) {
+  [isStopped, requests] = [false, []];
+  const code = encode(text);
+  const files = new FileSystem({ [LIBRARY]: runtime.library, [`${HOME}/main.py`]: code });
+  const machine = new Machine(runtime.pool, files, new Clock(command === "play"), pulse);
+  const launcher = new Launcher(machine, runtime.image);
+  /** @type {Ending} */
+  let ending = { kind: "stopped", reason: "" };
+  /** @type {Functions} */
+  const functions = {
+    prepare: (args, environment) => launcher.prepare(args, environment),
+    fork: (args) => launcher.fork(args),
+    status: (id) => machine.processes.get(id)?.exitCode,
+    cpu: (id) => machine.processes.get(id)?.cpuTime,
+    kill: (id) => machine.kill(id),
+    request: () => requests.shift(),
+    answer: (id, status, body) => post({ kind: "answer", id, status, body }),
+    news: (news) => post({ kind: "news", news }),
+    end: (kind, reason) => void (ending = { kind, reason }),
+  };
+  const args = [command, "main.py", `--seed=${seed}`, "--virtual", command === "check" ? `--task=${task}` : "--web"];
+  try {
+    await runWorkbench(runtime.gossiper, { args, code, machine, functions });
+  } catch (error) {
+    if (!isStopped) ending = { kind: error instanceof Refusal ? "refused" : "crashed", reason: messageOf(error) };
+  }
+  for (const id of machine.processes.keys()) machine.kill(id);
+  if (machine.hasThreads) post({ kind: "news", news: { kind: "threads" } });
+  return ending;
+}
+
+/** @param {ToWorker} message */
+async function handle(message) {
+  if (message.kind === "boot") {
+    runtime = await boot(message.downloads, message.image);
+    post({ kind: "booted", image: runtime.image });
+  } else if (message.kind === "run") post({ kind: "ended", ending: await run(message.job) });
+  else if (message.kind === "request") requests.push(message.request);
+  else isStopped = true;
+}
+
+self.onmessage = ({ ports: [port] }) => {
+  post = (message) => port.postMessage(message);
+  port.onmessage = ({ data }) => handle(data).catch((error) => post({ kind: "broken", reason: messageOf(error) }));
+};

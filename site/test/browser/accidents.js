@@ -1,0 +1,56 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { example, expectVerdict, page, slowTest, user } from "./support.js";
+
+const MERGE = 'merge([body["message"]])';
+const atBroadcast = (line) => example("rounds", [MERGE, `${MERGE}\n            ${line}`]);
+
+async function expectRecovery() {
+  await expectVerdict("rounds", "1 / 0", "fail", /ZeroDivisionError/);
+  // Firefox reports the forced end of a worker as an error.
+  user.errors = user.errors.filter((it) => it.message !== "uncaught exception: undefined");
+}
+
+export function accidents() {
+  test("a syntax error is marked", async () => {
+    await expectVerdict("rounds", "import sys\nif sys\n", "fail", /can’t read.*SyntaxError/s);
+    await user.sees(".marked", "if sys");
+  });
+
+  test("a program that the page can't run gets a reason, and no verdict", async () => {
+    for (const [code, reason] of [
+      ["import numpy", /no module numpy/],
+      ["import signal; signal.setitimer(0, 1)", /signal.setitimer/],
+      ["import subprocess; subprocess.run('true')", /another process/],
+      ["data = bytearray(200 << 20)", /128 MiB of memory/],
+      ["open('log', 'w').truncate(1 << 30)", /96 MiB/],
+      [example("rounds", ["in sys.stdin", "in open(0)"]), /stdin a second time/],
+    ]) assert.deepEqual((await expectVerdict("rounds", code, "refused", reason)).rules, {});
+  });
+
+  test("Stop ends even a loop within C code", async () => {
+    await user.paste("any(iter(int, 1))");
+    await page.click("#check");
+    await user.sees("#verdict-texts", "waiting for the answers");
+    await page.click("#stop");
+    assert.equal((await user.verdict()).kind, "stopped");
+    await expectRecovery();
+  });
+
+  slowTest("an endless loop in the search is marked", async () => {
+    await expectVerdict("rounds", atBroadcast("while len(values) > 4: pass"), "endless", /busy loop at main\.py:\d+/);
+    await user.sees(".marked", "while len(values) > 4");
+  });
+
+  test("an endless loop in a sample is marked", async () => {
+    await expectVerdict("fanout", example("starter", ["reply(messages=values)", "while True: pass"]), "fail", /Show line/);
+    await user.sees(".marked", "while True: pass");
+  });
+
+  slowTest("a loop within C code is ended and explained", async () => {
+    await expectVerdict("rounds", "any(iter(int, 1))", "endless", /built-in function/);
+    await expectRecovery();
+  });
+
+  slowTest("endless output is ended", () => expectVerdict("rounds", "while True: print('x' * 9999)", "fail", /sample/i));
+}

@@ -1,0 +1,74 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { inOldBrowser, page, user } from "./support.js";
+
+const shown = () => user.text(".cm-content");
+
+export function editing() {
+  test("the page opens on a moving cluster and on the starter", async () => {
+    await user.sees("#values", "at 7 of 7 nodes", await user.stage());
+    assert.match(await shown(), /A starter.*press Check/);
+    await (await user.stage()).click("#pause");
+  });
+
+  test("a solution and a dropped file replace the draft only on request, and that can be undone", async () => {
+    await user.paste("mine = 1");
+    await page.click("#solution");
+    assert.match(await shown(), /Task 1/);
+    await user.paste("changed = 1");
+    page.once("dialog", (question) => question.dismiss());
+    await page.click("#task-rounds");
+    assert.equal(await shown(), "changed = 1");
+    page.once("dialog", (question) => question.accept());
+    await page.click("#leave");
+    assert.equal(await shown(), "mine = 1");
+    await page.$eval(".cm-content", (editor) => {
+      const dataTransfer = { files: [new File(["dropped = 2"], "main.py")] };
+      editor.dispatchEvent(Object.assign(new Event("drop", { bubbles: true, cancelable: true }), { dataTransfer }));
+    });
+    await user.sees("#guest:not([hidden])", "your file main.py");
+    await page.click("#adopt");
+    assert.equal(await shown(), "dropped = 2");
+    await user.pressWithControl("z");
+    assert.equal(await shown(), "mine = 1");
+  });
+
+  test("too much code is refused, and the keyboard can leave the editor", async () => {
+    await user.paste("x".repeat(200_000));
+    assert.match(await user.text("#notice"), /128 KiB/);
+    await page.keyboard.press("Escape");
+    await page.keyboard.press("Tab");
+    assert.equal(await page.evaluate(() => document.activeElement.id), "check");
+    await page.click("#notice button");
+  });
+
+  test("an old browser is told how to install gossiper, and drafts reach a new tab and come back", async () => {
+    await user.paste("first = 1");
+    await inOldBrowser("", async (other) => {
+      assert.match(await other.text("#unsupported:not([hidden])"), /JSPI.*pipx install/s);
+      assert.equal(await other.text(".cm-content"), "first = 1");
+      await other.paste("second = 2");
+      await other.page.setViewport({ width: 360, height: 700 });
+      assert.ok(await other.page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+    });
+    await user.sees(".cm-content", "second = 2");
+  });
+
+  test("a shared program leaves the draft alone, and runs only after a click", async () => {
+    await page.click("#task-hybrid");
+    await user.paste("raise KeyError('shared')");
+    await page.click("#share");
+    await user.sees("#sharing[open]", "gives your solution away");
+    const link = await page.$eval("#link", (it) => it.value);
+    await page.keyboard.press("Escape");
+    await user.paste("draft = 3");
+    await page.click("#task-fanout");
+    await page.evaluate((url) => location.assign(url), link);
+    await user.sees("#guest:not([hidden])", "comes from a link");
+    assert.ok(await page.$("#verdict[hidden]"));
+    await user.pressWithControl("Enter");
+    assert.match((await user.verdict()).text, /KeyError: 'shared'/);
+    await page.click("#leave");
+    assert.equal(await shown(), "draft = 3");
+  });
+}

@@ -1,0 +1,44 @@
+// One browser and one tab for all tests, because Python's start takes longer than most tests.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { readText, ROOT } from "../../tools/paths.js";
+import { startBrowser, Visitor } from "../../tools/visitor.js";
+
+export const site = await startBrowser();
+export const page = await site.browser.newPage();
+export const user = new Visitor(page);
+await page.goto(site.url);
+await user.sees("#loading[hidden]");
+
+/** A test that only `.ci/site release` runs. */
+export const slowTest = process.env.SITE_SLOW ? test : test.skip;
+
+/** An example with replacements, each of which is a pair of texts. */
+export function example(name, ...changes) {
+  return changes.reduce((code, [old, fresh]) => {
+    assert.ok(code.includes(old), old);
+    return code.replace(old, fresh);
+  }, readText(ROOT, `examples/${name}.py`));
+}
+
+export async function expectVerdict(task, code, kind, pattern) {
+  const verdict = await user.check(task, code);
+  assert.equal(verdict.kind, kind, await user.text("#output"));
+  assert.match(verdict.text, pattern);
+  return verdict;
+}
+
+/** Opens a second tab. Its browser seems to lack JSPI, so it loads no Python. */
+export async function inOldBrowser(fragment, use) {
+  const other = new Visitor(await site.browser.newPage());
+  try {
+    await other.page.evaluateOnNewDocument(() => delete WebAssembly.Suspending);
+    await other.page.goto(site.url + fragment);
+    await use(other);
+    assert.deepEqual(other.errors, []);
+  } finally {
+    await other.page.close();
+    await page.bringToFront();
+  }
+}

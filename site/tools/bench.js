@@ -1,0 +1,64 @@
+// Measures the built site on Linux: its download, and the CPU time and the memory of the whole browser.
+//
+//   node site/tools/bench.js [MUTANTS_OF_EACH_SOLUTION]
+
+import { readdirSync, readFileSync } from "node:fs";
+import { loadavg } from "node:os";
+import { basename, join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { PUBLIC, readText } from "./paths.js";
+import { mutants, solutions } from "./programs.js";
+import { startBrowser, Visitor } from "./visitor.js";
+
+const TICKS_PER_SECOND = 100;
+
+/** A process may end at any time. @param {string} id @param {string} file */
+function readProc(id, file) {
+  try {
+    return readText("/proc", id, file);
+  } catch {
+    return "";
+  }
+}
+
+/** The CPU seconds, and the proportional set size in MB, of a process group. @param {number | undefined} group */
+function usage(group) {
+  let [seconds, megabytes] = [0, 0];
+  for (const id of readdirSync("/proc").filter(Number)) {
+    const fields = readProc(id, "stat").replace(/.*\) /, "").split(" ").map(Number);
+    if (fields[2] !== group) continue;
+    seconds += fields.slice(11, 15).reduce((sum, ticks) => sum + ticks) / TICKS_PER_SECOND;
+    megabytes += (Number(/^Pss:\s+(\d+)/m.exec(readProc(id, "smaps_rollup"))?.[1] ?? 0) * 1024) / 1e6;
+  }
+  return { seconds, megabytes };
+}
+
+/** @param {string[]} urls */
+function download(urls) {
+  const names = new Set(urls.map((url) => (url.endsWith("/") ? "index.html" : basename(url))));
+  return `${([...names].reduce((sum, name) => sum + gzipSync(readFileSync(join(PUBLIC, name))).length, 0) / 1e6).toFixed(2)} MB`;
+}
+
+const programs = [...solutions().filter(({ name }) => name.startsWith("example")), ...mutants(process.argv[2] ?? "9")];
+const site = await startBrowser();
+try {
+  const user = new Visitor(await site.browser.newPage());
+  /** @param {string} name @param {() => Promise<unknown>} work */
+  const measure = async (name, work) => {
+    const before = usage(site.browser.process()?.pid);
+    await work();
+    const { seconds, megabytes } = usage(site.browser.process()?.pid);
+    console.log(`${name}: ${(seconds - before.seconds).toFixed(1)} s, then ${megabytes.toFixed(0)} MB`);
+    return seconds - before.seconds;
+  };
+  await measure("the empty browser", () => new Promise((done) => setTimeout(done, 10_000)));
+  await measure("cold start", () => user.page.goto(site.url).then(() => user.sees("#loading[hidden]")));
+  const early = site.requests.filter((url) => !/\.bin|worker|sandbox/.test(url));
+  console.log(`download with gzip: ${download(early)} until the cluster moves, ${download(site.requests)} in all`);
+  const times = [];
+  for (const { name, task, code } of programs) times.push(await measure(name, () => user.check(task, code)));
+  const median = times.sort((one, other) => one - other)[times.length >> 1];
+  console.log(`median of ${times.length} checks: ${median.toFixed(1)} s, in ${await site.browser.version()}, at a load of ${loadavg()[1]}`);
+} finally {
+  await site.close();
+}

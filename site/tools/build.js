@@ -1,0 +1,72 @@
+// Builds the site into target/site/public.
+
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { trampolineIn } from "../src/machine/cpython.js";
+import { bundle, PLAY } from "./bundle.js";
+import { compressed, gate, intro, library, licenses, sha256, workbench } from "./parts.js";
+import { PUBLIC, PYODIDE, readText, ROOT, SITE } from "./paths.js";
+
+/** The pages load only the site's files, and can't turn a text into HTML. CodeMirror adds its styles inline. */
+const POLICY = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; " +
+  "frame-src 'self'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+
+/** @type {Map<string, string | Uint8Array>} */
+const site = new Map();
+
+/** The name gets a hash, so that no cache mixes the files of two versions. @param {string} name @param {string | Uint8Array} content */
+function add(name, content) {
+  const url = name.replace(".", `-${sha256(content).toString("hex", 0, 5)}.`);
+  site.set(url, content);
+  return { url, bytes: Buffer.byteLength(content) };
+}
+
+/** @param {string} policy */
+const policyTag = (policy) => `<meta http-equiv="Content-Security-Policy" content="${policy}">`;
+
+/** @param {string} text @param {Record<string, string>} replacements */
+function filled(text, replacements) {
+  for (const [old, fresh] of Object.entries(replacements)) {
+    if (!text.includes(old)) throw new Error(`the page no longer has ${old}`);
+    text = text.replaceAll(old, fresh);
+  }
+  return text;
+}
+
+async function sandboxPage() {
+  const script = await bundle("worker/sandbox.js");
+  const policy = `default-src 'none'; script-src 'sha256-${sha256(script).toString("base64")}' 'wasm-unsafe-eval'; worker-src blob:`;
+  return `<!doctype html><meta charset="utf-8">${policyTag(policy)}<title>Sandbox</title><script>${script}</script>\n`;
+}
+
+const stagePage = async () => filled(readText(PLAY, "page.html"), {
+  "<title>": `${policyTag(POLICY)}\n<title>`,
+  "play.css": add("stage.css", await bundle("stage/stage.css")).url,
+  "main.js": add("stage.js", await bundle("stage/main.js")).url,
+});
+
+const program = workbench();
+const trampoline = Buffer.from(trampolineIn(readText(PYODIDE, "pyodide.asm.mjs")), "hex");
+const files = {
+  // For a name that ends in .gz, some hosts would let the browser unpack the file.
+  python: add("python.bin", await compressed(readFileSync(join(PYODIDE, "pyodide.asm.wasm")))),
+  library: add("library.bin", await compressed(await library())),
+  gossiper: add("gossiper.bin", await compressed(program)),
+  worker: add("worker.js", await bundle("worker/main.js", { "gate.wasm": await gate(), "trampoline.wasm": trampoline })),
+  intro: add("intro.json", await intro(program)),
+  sandbox: add("sandbox.html", await sandboxPage()),
+  stage: add("stage.html", await stagePage()),
+};
+site.set("licenses.txt", await licenses());
+site.set("index.html", filled(readText(SITE, "src/page/index.html"), {
+  "{{policy}}": POLICY,
+  "{{version}}": /^version = "(.*)"/m.exec(readText(ROOT, "Cargo.toml"))?.[1] ?? "",
+  "{{logo}}": add("logo.svg", readText(SITE, "src/page/logo.svg")).url,
+  "{{style}}": add("page.css", await bundle("page/page.css")).url,
+  "{{script}}": add("page.js", await bundle("page/main.js", { "files.json": JSON.stringify(files) })).url,
+}));
+
+rmSync(PUBLIC, { recursive: true, force: true });
+mkdirSync(PUBLIC, { recursive: true });
+for (const [name, content] of site) writeFileSync(join(PUBLIC, name), content);
+console.log(`The site is in ${PUBLIC}`);
