@@ -285,3 +285,11 @@ def test_the_javascript_client_installs_under_its_scope_and_under_the_old_name(u
         """
         output = shell('node --input-type=module --eval "$PROGRAM"', PROGRAM=program).stdout
         assert output == f"{name}\n"
+
+
+def test_the_site_has_every_file_that_its_page_names():
+    if not any(PACKAGES.glob("gossiper-site-*")):
+        pytest.skip("packaging/build had PROGRAMS, but no SITE")
+    shell(f"tar -xf {package('gossiper-site-*')} --strip-components 1")
+    shell(r"grep -ohE '[a-z]+-[0-9a-f]{10}\.[a-z]+' *.html page-*.js >names; xargs ls <names")
+    shell("grep -q 'Mozilla Public License' licenses.txt")
