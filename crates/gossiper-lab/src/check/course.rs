@@ -330,6 +330,9 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     let say = |line: &str| Ok(log.remark(heading, line)?);
     let verdicts = check.nodes.play(say, |program| task.search(program, options, search))?;
     log.on_searched(check.nodes.clock());
+    if verdicts.is_slow {
+        log.on_undecided();
+    }
     let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
     if is_guess && failures.peek().is_some() {
         log.rate(task.name(), Standing::NotSolved);

@@ -122,6 +122,12 @@ impl<'a> Log<'a> {
         self.results.clock = clock;
     }
 
+    /// Records that a search has given up, because the nodes keep requests waiting.
+    pub(super) fn on_undecided(&mut self) {
+        self.results.is_undecided = true;
+        self.note("The check is undecided, because the nodes keep requests waiting.");
+    }
+
     pub(super) fn rate(&mut self, task: &str, standing: Standing) {
         self.standings.iter_mut().for_each(|it| it.raise(task, standing));
     }

@@ -94,6 +94,8 @@ pub struct Results {
     /// The clock of the last search. Samples always run in real time.
     pub clock: Clock,
     pub start: Start,
+    /// Whether a search has given up on slow nodes. Passed samples then make no pass.
+    pub is_undecided: bool,
 }
 
 impl Results {
@@ -101,8 +103,8 @@ impl Results {
         let has = |status| self.rulings.iter().any(|it| it.status == status);
         match (has(Status::Fail), has(Status::Pass) || has(Status::Warning)) {
             (true, _) => Verdict::Fail,
-            (false, true) => Verdict::Pass,
-            (false, false) => Verdict::Unknown,
+            (false, true) if !self.is_undecided => Verdict::Pass,
+            (false, _) => Verdict::Unknown,
         }
     }
 }

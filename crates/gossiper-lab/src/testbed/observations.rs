@@ -232,7 +232,7 @@ impl Observations {
     }
 
     /// The line that has caused an output: the innermost call that the fewest types of messages pass. If all
-    /// calls are common, the handler has already returned, and its last line is the cause.
+    /// calls also send `init_ok`, the handler has already returned, and its last line is the cause.
     pub(crate) fn cause(&self, origin: &Origin) -> Option<Site> {
         let calls = origin.candidates.iter().copied();
         let call = calls.min_by_key(|site| self.kinds.get(site).map(BTreeSet::len));
@@ -240,7 +240,10 @@ impl Observations {
             let earlier = self.span(origin.span)?.lines.iter().take(origin.after);
             earlier.map(|it| it.0).rfind(|&it| !self.is_common(it))
         };
-        call.filter(|&it| !self.is_common(it)).or_else(last).or(call)
+        let is_shared = |site: &Site| {
+            self.kinds.get(site).is_some_and(|it| it.len() > 1 && it.contains("init_ok"))
+        };
+        call.filter(|it| !is_shared(it)).or_else(last).or(call)
     }
 
     /// Whether a line runs for any input, like those that read, dispatch, and reply.

@@ -109,7 +109,7 @@ function ofMessage(message) {
   return [
     textItem("facts", "p", {}, facts.join("")),
     ...(source ? [
-      textItem("place", "h3", {}, `Line ${source.number} of ${source.file}`),
+      textItem("place", "p", {}, `Line ${source.number} of ${source.file} has sent it:`),
       textItem("source", "pre", { class: "source", tabindex: 0 }, source.text),
     ] : []),
     buttons(`${id} ${actions.map(([label]) => label)}`, actions),

@@ -106,9 +106,10 @@ impl Grader<'_> {
             results.rulings.iter().find(|it| it.status == status).map(|it| it.reason.clone())
         };
         let (verdict, reason) = match results.verdict() {
-            Verdict::Unknown => {
-                (if is_error { Grade::Error } else { Grade::NotStarted }, results.skipped.clone())
-            }
+            Verdict::Unknown => (
+                if is_error || results.is_undecided { Grade::Error } else { Grade::NotStarted },
+                results.skipped.clone(),
+            ),
             Verdict::Fail => (Grade::Fail, first(Status::Fail).unwrap_or_default()),
             Verdict::Pass => first(Status::Warning)
                 .map_or((Grade::Pass, String::new()), |it| (Grade::Warning, it)),

@@ -143,8 +143,8 @@ fn sleeping_with_a_lock_is_a_warning_only_if_requests_wait_for_it() {
 fn nodes_that_keep_requests_waiting_end_a_search_in_real_time_as_undecided() {
     let slow = [(
         "reply(message, messages=values)",
-        "time.sleep(bool(peers)); reply(message, messages=values)",
+        "time.sleep(2 * bool(peers)); reply(message, messages=values)",
     )];
     let says = ["undecided, because the nodes keep requests waiting", "6 times --time-limit"];
-    expect("rounds", &slow, &["--real-time", "--time-limit=3s"], 2, &says);
+    expect("rounds", &slow, &["--real-time", "--time-limit=5s"], 2, &says);
 }

@@ -273,7 +273,10 @@ fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
         &["--task", "fanout", "--no-shrink", "--fail-fast"],
     );
     assert_eq!(code, Some(1), "{text}");
-    assert!(text.contains("send it in a `gossip` to K of the other `node_ids`"), "{text}");
+    assert!(
+        text.contains("to no peer") && text.contains("ran these lines for the `broadcast`"),
+        "{text}"
+    );
     let (code, text) =
         check(&python, "examples/starter.py", &[], &["--task", "fanout", "--samples"]);
     assert_eq!(code, Some(0), "{text}");

@@ -14,7 +14,7 @@ use super::player::{self, Breach, Run};
 use super::rules::{CONDUCT, Violation};
 use super::scenario::{Cluster, Faults, Pace, Scenario, Step, Traffic};
 use super::trace::Trace;
-use super::{Subject, Task, verdicts};
+use super::{Subject, Task, replay, verdicts};
 use crate::check::Options;
 use crate::check::report::{Failure, Outcome};
 use crate::check::results::{Criterion, Source};
@@ -66,6 +66,7 @@ pub(in crate::check) fn judge(
         false => "The scenario: three nodes get no topology, and n1 gets one value.".into(),
     });
     run.breaches.insert(CONDUCT, breach);
+    let run = replay::with_code(&subject, &run, CONDUCT).unwrap_or(run);
     let failure = verdicts::failure(&subject, CONDUCT, &run, 0, None);
     Ok((Outcome::Fail(Box::new(Failure { name: SENTENCE.into(), notes, ..failure })), Vec::new()))
 }

@@ -9,7 +9,8 @@ use crate::testbed::Escape;
 /// Plays a run again, up to its breach of a rule. If the nodes act differently, something outside of
 /// virtual time decides what they do, and the search is halted.
 pub(super) fn confirm(subject: &Subject<'_>, run: &Run, rule: usize) {
-    if subject.is_virtual() && repeat(subject, run, rule).is_none() {
+    let found = |run: &Run| run.breaches.get(&rule).map(|it| it.found);
+    if subject.is_virtual() && repeat(subject, run, rule).and_then(|it| found(&it)) != found(run) {
         subject.halt(Escape::differs().into());
     }
 }
@@ -21,12 +22,12 @@ pub(super) fn with_code(subject: &Subject<'_>, run: &Run, rule: usize) -> Option
     let (forwards, broken) = (subject.forwards.clone(), subject.broken_rules().into());
     let mut again =
         repeat(&Subject { program, forwards, broken, error: None.into(), ..*subject }, run, rule)?;
-    // The observer takes the errors of asyncio's tasks, which asyncio then doesn't log.
-    again.breaches.get_mut(&rule)?.stderr.clone_from(&run.breaches[&rule].stderr);
+    // The first run has the true stderr: the observer takes the errors that asyncio would log.
+    again.breaches.insert(rule, run.breaches[&rule].clone());
     Some(again)
 }
 
-/// A second run that breaks the rule with the same messages.
+/// A second run that has the same messages up to the breach of a rule.
 fn repeat(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
     let again = match run.is_judged() {
         true => {
@@ -35,8 +36,7 @@ fn repeat(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
         false => player::observe(subject, &run.scenario),
     };
     let end = run.breaches[&rule].found;
-    let is_alike = again.breaches.get(&rule).is_some_and(|it| it.found == end)
-        && messages(&again, end).eq(messages(run, end));
+    let is_alike = messages(&again, end).eq(messages(run, end));
     is_alike.then_some(again)
 }
 

@@ -28,6 +28,8 @@ pub(in crate::check) struct Verdicts {
     pub(in crate::check) rules: Vec<Outcome>,
     /// A sentence about the whole search.
     pub(in crate::check) remark: String,
+    /// Whether the search has given up on slow nodes before it has found a failure.
+    pub(in crate::check) is_slow: bool,
 }
 
 impl Verdicts {
@@ -73,6 +75,7 @@ impl Verdicts {
         let rules = (0..rules.len()).map(outcome).collect();
         Self {
             rules,
+            is_slow: evidence.is_slow && first.is_none(),
             remark: remark(subject, &evidence, first.is_some(), search, took),
             traceback: describe(evidence.traceback),
         }

@@ -26,6 +26,7 @@ pub(in crate::check::tasks) enum Aim {
 }
 
 /// A violation, and the state of the run when it was found.
+#[derive(Clone)]
 pub(in crate::check::tasks) struct Breach {
     pub(in crate::check::tasks) violation: Violation,
     pub(in crate::check::tasks) found: Moment,

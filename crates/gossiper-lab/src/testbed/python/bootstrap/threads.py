@@ -22,7 +22,7 @@ class Lock:
     """A `threading.Lock`. The thread that has waited longest gets it next.
 
     CPython's locks aren't that fair: a thread that sleeps with a lock, and takes it again at once,
-    can keep the other threads out for minutes. So the host hears of each wait for a sleeping holder.
+    can keep the others out for minutes. So the host hears of each wait for a sleeping holder.
     """
 
     is_observed = False

@@ -1,7 +1,7 @@
 """Follows an observed program line by line, and groups its lines into spans.
 
-A *span* has the lines that ran for one cause: an input, or the end of a sleep. An input's span begins
-when the program decodes the input, and follows the decoded object into other threads and tasks.
+A *span* has the lines that ran for one cause: an input, or the end of a sleep. An input's span
+begins when the program decodes the input, and follows that object into other threads and tasks.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ def remember(table: dict[Any, Any], key: object, value: object) -> None:
 class Tracer:
     """Only one thread runs at a time, and `span` belongs to that thread.
 
-    The tables have the `id` of a body as their key. They hold the body, so that the `id` stays its own.
+    The key of each table is the `id` of a body. The table holds the body, so no `id` is reused.
     """
 
     def __init__(self, census: Census) -> None:
