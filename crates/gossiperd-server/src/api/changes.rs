@@ -173,7 +173,11 @@ fn refuse(line: &Line, error: PublishError, stored: usize, all: usize) -> Refusa
         line.number
     );
     let mut refusal = Refusal::from(error);
-    // A status below 500 would promise that nothing was changed.
+    // A client would repeat a 503 at another node, where the condition may still hold.
+    if stored > 0 && refusal.status == StatusCode::PRECONDITION_FAILED {
+        return Refusal::new(StatusCode::CONFLICT, reason);
+    }
+    // Any other status below 500 would promise that nothing was changed.
     if stored > 0 && refusal.status.is_client_error() {
         return unavailable(reason);
     }
