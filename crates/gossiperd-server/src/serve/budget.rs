@@ -60,7 +60,10 @@ pub(super) fn apply(builder: Builder, chosen: Option<u64>, evicts: bool, nodes: 
     let share_of = |limit: u64| default_for(limit / u64::from(nodes));
     let default = share_of(limit);
     let room = data_limit.map_or(default, |limit| default.min(share_of(limit) / DATA_PARTS));
-    let budget = chosen.unwrap_or(default);
+    // A limit that only `memory.stat` shows must not refuse keys that releases up to 0.6.0 accept.
+    let visible = cgroup_limit(|path| read(path).filter(|_| !path.ends_with("memory.stat")));
+    let for_keys = [visible, data_limit, machine_memory()].into_iter().flatten().min();
+    let budget = chosen.or(for_keys.map(share_of)).unwrap_or(default);
     let [limit_mb, default_mb, room_mb, budget_mb] =
         [limit, default, room, budget].map(|bytes| bytes / 1_000_000);
     let eviction = if evicts {
