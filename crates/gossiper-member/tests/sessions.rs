@@ -1,5 +1,7 @@
 //! A simulated year of presence at one whole node, with the default retention and without a restart.
 
+#![allow(clippy::print_stdout, reason = "the long run shows its progress")]
+
 use std::sync::mpsc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

@@ -1,6 +1,8 @@
 use std::path::Path;
 use std::time::Instant;
 
+use gossiper_core::{NodeId, RumorId};
+
 use super::*;
 use gossiper_member::log::write::Writer;
 use gossiper_member::model::retention::{Retention, Retentions};

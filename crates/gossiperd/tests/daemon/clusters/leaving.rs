@@ -103,7 +103,7 @@ fn a_cluster_of_the_released_version_upgrades_leaves_and_rolls_back() {
 }
 
 #[test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+#[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
 fn a_cluster_of_an_older_release_upgrades_leaves_and_rolls_back() {
     upgrade_leave_and_roll_back("0.5.0");
 }

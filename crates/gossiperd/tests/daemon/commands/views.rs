@@ -137,7 +137,7 @@ fn watch_resumes_at_released_nodes() {
 }
 
 #[test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+#[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
 fn watch_gets_everything_from_nodes_of_an_older_release() {
     assert!(watch_without_renewals(&daemon_of("0.5.0")).iter().all(|&count| count > 0));
 }

@@ -57,7 +57,7 @@ fn an_author_does_not_lock_out_an_older_release() {
 }
 
 #[test]
-#[ignore = "needs version 0.1.0; .ci/older-releases builds it"]
+#[ignore = "needs version 0.5.0; .ci/older-releases builds it"]
 fn repeating_a_value_of_an_older_release_keeps_the_last_different_one() {
     let cluster = Cluster::new();
     let mut node = cluster.node_of(&daemon_of("0.5.0"), "a", &["--retain-count=10"]);
