@@ -87,7 +87,8 @@ async fn join(
         .admit(Admission::secrets(secrets))
         .advertise(args.advertise.iter().map(|host| host.trim().to_owned()));
     let builder = in_zone(args.retention.apply(builder)?, args.zone.as_ref());
-    let builder = budget::apply(builder, args.memory_budget, !args.no_memory_eviction, 1);
+    let (builder, log_memory) =
+        budget::apply(builder, args.memory_budget, !args.no_memory_eviction, 1);
     let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
     let started = start(builder, args.data.clone(), endpoint, http).await;
     let (gossiper, router) =
@@ -98,6 +99,7 @@ async fn join(
     let seeds = Vec::from_iter(args.join.iter().flat_map(|seeds| seeds.0.clone()));
     seeds.iter().for_each(|address| note_mix_up(args, &address.to_string()));
     gossiper.join(seeds)?;
+    log_memory();
     note_small_buffers();
     let (name, bound, http) = (&args.name, bound.join(" and "), http.url());
     let mut line = format!("{name} listens for nodes on {bound} and serves {http}");
@@ -212,9 +214,10 @@ async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Start
             .admit(Admission::secret(secret.clone()))
             .advertise([bound.to_string()]);
         let builder = in_zone(builder, args.zone.iter().cycle().nth(number.into()));
-        let builder = budget::apply(builder, None, true, args.nodes);
+        let (builder, log_memory) = budget::apply(builder, None, true, args.nodes);
         let data = args.data.as_ref().map(|folder| folder.join(&name));
         let (gossiper, router) = start(builder, data.clone(), endpoint, &http).await?;
+        log_memory();
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);
         if let Some(redis) = &mut redis {
             redis.serve(gossiper.clone());

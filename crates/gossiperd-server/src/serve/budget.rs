@@ -40,8 +40,13 @@ pub fn fit_allocator() {
 }
 
 /// Gives a node its part of the memory of a process with so many `nodes`: the `chosen` budget or the default, and a room if
-/// the node `evicts`.
-pub(super) fn apply(builder: Builder, chosen: Option<u64>, evicts: bool, nodes: u16) -> Builder {
+/// the node `evicts`. Call the returned function once the node runs: it logs the limit, and a failed start prints only its error.
+pub(super) fn apply(
+    builder: Builder,
+    chosen: Option<u64>,
+    evicts: bool,
+    nodes: u16,
+) -> (Builder, Box<dyn FnOnce() + Send>) {
     let read = |path: &Path| fs::read_to_string(path).ok();
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let data_limit = getrlimit(Resource::Data).current.map(|limit| without_stacks(limit, cores));
@@ -55,7 +60,7 @@ pub(super) fn apply(builder: Builder, chosen: Option<u64>, evicts: bool, nodes: 
         tracing::warn!(
             "can't tell how much memory this machine has, so only --memory-budget and the retention limit the index"
         );
-        return chosen.into_iter().fold(builder, Builder::memory_budget);
+        return (chosen.into_iter().fold(builder, Builder::memory_budget), Box::new(|| {}));
     };
     let share_of = |limit: u64| default_for(limit / u64::from(nodes));
     let default = share_of(limit);
@@ -71,16 +76,18 @@ pub(super) fn apply(builder: Builder, chosen: Option<u64>, evicts: bool, nodes: 
     } else {
         "eviction for memory is off".into()
     };
-    tracing::info!(
-        "memory is limited to {limit_mb}MB by {name}: {eviction}, and --memory-budget is {budget_mb}MB"
-    );
+    let log = move || {
+        tracing::info!(
+            "memory is limited to {limit_mb}MB by {name}: {eviction}, and --memory-budget is {budget_mb}MB"
+        )
+    };
     if budget > default {
         tracing::warn!(
             "{name} is {limit_mb}MB, so a node with a --memory-budget above {default_mb}MB may run out of memory"
         );
     }
     let builder = builder.memory_budget(budget);
-    if evicts { builder.memory_room(room) } else { builder }
+    (if evicts { builder.memory_room(room) } else { builder }, Box::new(log))
 }
 
 /// Unlike the other limits, `RLIMIT_DATA` counts the whole stack of a thread, however little of it is used.
