@@ -52,6 +52,8 @@ pub(crate) struct Span {
     pub(crate) is_timed: bool,
     /// The lines in the order of their first run, each with the error that it has raised.
     lines: Vec<(Site, Option<String>)>,
+    /// The lines that have read the input, before the span began.
+    reading: Vec<Site>,
 }
 
 /// The state of the program when it has made a line of output.
@@ -184,7 +186,7 @@ impl Observations {
                 let message: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
                 let kind = message["body"]["type"].as_str().unwrap_or_default();
                 let lines = if kind == "init" { &mut self.for_init } else { &mut self.for_others };
-                lines.extend(span.lines.iter().map(|it| it.0));
+                lines.extend(span.lines.iter().map(|it| it.0).chain(span.reading.drain(..)));
                 span.kind = Some(kind.to_owned());
                 self.inputs.insert(Digest::of(text.as_bytes()), span.id);
             }

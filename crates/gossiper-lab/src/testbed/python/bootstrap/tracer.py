@@ -38,6 +38,8 @@ class Span:
         self.input, self.is_timed = text, is_timed
         # The sites in the order of their first run, each with the error that it has raised.
         self.lines: dict[int, str | None] = {}
+        # The sites that have read the input, before the program decoded it.
+        self.reading: list[int] = []
 
 
 def bodies(values: Iterable[Any], depth: int = 3) -> Iterator[dict[str, Any]]:
@@ -88,7 +90,9 @@ class Tracer:
         self.loop: list[tuple[int, int]] = []
 
     def on_input(self, text: str, body: object) -> None:
-        self.span = Span(text)
+        earlier, self.span = self.span, Span(text)
+        if not (earlier.input or earlier.is_timed):
+            self.span.reading = list(earlier.lines)
         self.changed[self.span.id] = self.span
         remember(self.inputs, id(body), (body, self.span))
 
