@@ -60,7 +60,7 @@ pub struct Ruling {
     pub saved: Option<PathBuf>,
 }
 
-/// What a program has done with `init`, which tells a node from a module or a test beside it.
+/// A program's reaction to `init`, which tells a node from a module or a test beside it.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub enum Start {
     /// The check has no result.

@@ -226,7 +226,7 @@ impl Host {
         slot.node.as_ref().map_or(slot.exit, |node| node.child.status())
     }
 
-    /// What a node in virtual time has reported about its program, even if the node is down.
+    /// The reports of a node in virtual time about its program, even if the node is down.
     pub(crate) fn observations(&mut self, place: usize) -> &mut Observations {
         &mut self.slots[place].observations
     }

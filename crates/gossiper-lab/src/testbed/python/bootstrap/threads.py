@@ -88,7 +88,7 @@ class Life:
         self.first_turn = Waiter()
         self.running = Lock()
         self.running.acquire()
-        self.running.holder = 0  # The starting thread keeps nobody waiting.
+        self.running.holder = 0  # The starting thread keeps no request waiting.
 
 
 # By the `id` of the thread, because a subclass of `Thread` may be unhashable. The oldest is first.
