@@ -31,7 +31,7 @@ mod tests;
 use listing::{Listed, Listing, find_all};
 use resumption::{Guess, Seen, Tally};
 
-/// How many entries of the journal it looks at while it holds the log's lock.
+/// How many entries of the journal a feed reads while holding the log's lock.
 const ENTRIES_AT_ONCE: usize = if cfg!(test) { 2 } else { 256 };
 
 /// Another node may end a TTL this much later, and a watcher may have lagged by as much when it left.
@@ -132,12 +132,12 @@ pub(crate) struct Feed {
     view: View,
     prefix: Arc<str>,
     phase: Phase,
-    /// It has looked at the messages up to this position, and at the journal before this entry.
+    /// The feed has handled the messages up to this position, and the journal's entries before `serial`.
     after: Position,
     serial: Serial,
     /// If the journal entry `serial` clears many keys, the last of those keys that the feed has handled.
     within: Option<Arc<str>>,
-    /// It only moves while nothing is wanted or ready. `None` while it lists all ended keys.
+    /// The mark only moves while `wanted` and `ready` are empty. It is `None` while the feed lists all ended keys.
     mark: Option<Mark>,
     wanted: VecDeque<Wanted>,
     ready: VecDeque<Yield>,

@@ -1,4 +1,5 @@
-//! Rule 6: waits for the values of the peers that have forgotten messages.
+//! Rule 6 of [the parent module](super): before a node gives up on messages that a peer has forgotten, the node waits
+//! for that peer's values.
 
 use std::time::Instant;
 
