@@ -288,8 +288,8 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
-    for seed in SEEDS_BEFORE_ACCIDENTS.into_iter().chain([910_293, 2_000_745, 2_002_493, 2_007_221])
-    {
+    let later = [910_293, 2_000_745, 2_002_493, 2_007_221, 3_000_521];
+    for seed in SEEDS_BEFORE_ACCIDENTS.into_iter().chain(later) {
         assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
     }
 }

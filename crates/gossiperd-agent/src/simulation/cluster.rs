@@ -9,7 +9,7 @@ use gossiperd_api::rollout::stage::{Roster, SetId};
 use gossiperd_api::rollout::{Claim, Ledger, Revision};
 
 use super::facts::{Evidence, Facts};
-use super::{Files, KEYS, STAGES};
+use super::{Files, Judged, KEYS, STAGES};
 use crate::agent::StageRecord;
 
 fn id(files: &Files) -> SetId {
@@ -141,6 +141,17 @@ impl Cluster {
 
     fn is_good_everywhere(&self, revision: &SetId) -> bool {
         STAGES.iter().all(|stage| self.record_of(stage).good.iter().any(|it| it.0 == *revision))
+    }
+
+    /// A revision that an agent calls undone loses its proofs everywhere, so the topic must really have returned.
+    pub(super) fn judge_undos(&self, report: &Report) -> Judged {
+        let undone = &report.rollout.undone;
+        let mut kept =
+            self.shared.revisions.iter().filter(|it| !self.facts.maybe_undone.contains(*it));
+        match kept.find(|it| !undone.is_empty() && undone.contains_key(&id(it))) {
+            Some(files) => Err(format!("rule 2: it undoes a revision without a return: {files:?}")),
+            None => Ok(()),
+        }
     }
 
     /// The files that `gossiperd rollback` would write.

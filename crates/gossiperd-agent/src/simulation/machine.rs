@@ -280,6 +280,7 @@ impl Machine {
                 Request::Step(output) => {
                     process.due = now + output.grace.as_secs().max(1);
                     if let Some(status) = output.status.filter(|_| self.partition.is_none()) {
+                        cluster.judge_undos(&status.report)?;
                         self.publish(status, process, cluster);
                     }
                     return self.checker.on_step(self.partition.is_none(), cluster);

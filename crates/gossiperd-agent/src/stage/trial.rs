@@ -200,6 +200,8 @@ impl Trial {
         runs.version = runs.version.max(version);
         *good = Some(Tried { set: runs.set.clone(), version, ..Tried::default() });
         (*base, *fallback) = (Some(runs.set.clone()), None);
+        // What the topic had while the machine waited may be older than this revision, which then doesn't undo it.
+        self.wanted = None;
     }
 
     /// Says whether the service runs exactly the folder's revision.
