@@ -263,6 +263,15 @@ impl Keys {
         self.values.from(start).map(|(_, Named(key, value))| (key, value))
     }
 
+    /// The same values, up to the last key with a prefix.
+    pub(crate) fn values_within<'a>(
+        &'a self,
+        start: Bound<&str>,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
+        self.values.within(start, prefix).map(|(key, Named(_, value))| (key, value))
+    }
+
     /// The tombstones from a key on, sorted by key.
     pub(crate) fn tombstones<'a>(
         &'a self,

@@ -172,8 +172,8 @@ pub(crate) struct Messages {
     /// The offsets at which the upper half of the places has grown.
     carries: Vec<Offset>,
     names: Names,
-    /// The index of the slot that was last looked for. The next one usually comes soon after it.
-    hint: Cell<usize>,
+    /// The offset that was last looked for, and its slot's index at that time. The next one usually comes soon after it.
+    hint: Cell<(Offset, usize)>,
     /// The messages that can't be read from their places, by offset.
     pub(crate) damaged: BTreeMap<Offset, Repair>,
     /// The messages that were removed, until the writer takes them.
@@ -237,15 +237,17 @@ impl Messages {
 
     /// The index of the first slot from an offset on.
     fn search(&self, offset: Offset) -> usize {
-        let hint = self.hint.get();
+        let (last, hint) = self.hint.get();
+        // Offsets seldom have gaps. This guess depends on no other slot, so the processor can load several slots at once.
+        let guess = hint.wrapping_add(offset.0.wrapping_sub(last.0) as usize);
+        if self.slots.get(guess).is_some_and(|slot| slot.offset == offset) {
+            return guess;
+        }
         let Some(near) = self.slots.get(hint).filter(|slot| slot.offset <= offset) else {
             return self.slots.partition_point(|slot| slot.offset < offset);
         };
         // Offsets rise by at least one, so the slot is no further from the hint than its offset is.
         let furthest = hint.saturating_add((offset.0 - near.offset.0) as usize);
-        if self.slots.get(furthest).is_some_and(|slot| slot.offset == offset) {
-            return furthest;
-        }
         let (mut low, mut high) = (hint, furthest.min(self.slots.len()));
         while low < high {
             let middle = low.midpoint(high);
@@ -256,7 +258,7 @@ impl Messages {
 
     fn at(&self, offset: Offset) -> Option<usize> {
         let at = self.search(offset);
-        self.hint.set(at);
+        self.hint.set((offset, at));
         self.slots.get(at).filter(|slot| slot.offset == offset && !slot.is_gone()).map(|_| at)
     }
 

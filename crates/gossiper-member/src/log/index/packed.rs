@@ -207,11 +207,30 @@ impl<C: Chunk> Packed<C> {
         &'a self,
         start: Bound<&C::Key>,
     ) -> impl Iterator<Item = (&'a C::Key, &'a C::Value)> + use<'a, C> {
-        let start = self.seek_start(start);
-        self.chunks().iter().enumerate().skip(start.chunk).flat_map(move |(number, chunk)| {
+        self.between(self.seek_start(start), Spot { chunk: self.chunks().len(), at: 0 })
+    }
+
+    fn between(&self, start: Spot, end: Spot) -> impl Iterator<Item = (&C::Key, &C::Value)> {
+        let chunks = self.chunks().iter().enumerate().take(end.chunk + 1).skip(start.chunk);
+        chunks.flat_map(move |(number, chunk)| {
             let first = if number == start.chunk { start.at } else { 0 };
-            (first..chunk.count()).map(|at| (chunk.key(at), &chunk.values()[at]))
+            let end = if number == end.chunk { end.at } else { chunk.count() };
+            (first..end).map(|at| (chunk.key(at), &chunk.values()[at]))
         })
+    }
+
+    /// The entries from a key on, up to the last key with a prefix. The iterator reads no key, which would often
+    /// miss the processor's cache.
+    pub(crate) fn within<'a>(
+        &'a self,
+        start: Bound<&str>,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&'a str, &'a C::Value)> + use<'a, C>
+    where
+        C: Chunk<Key = str>,
+    {
+        let end = self.seek(|key| key < prefix || key.starts_with(prefix));
+        self.between(self.seek_start(start), end)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&C::Key, &C::Value)> {
@@ -427,6 +446,10 @@ mod tests {
             let after = || model.range::<str, _>((Bound::Excluded(&*key), Bound::Unbounded));
             let expected = after().map(|(key, value)| (key.as_str(), value));
             assert!(names.from(Bound::Excluded(&key)).eq(expected));
+            for prefix in key.char_indices().map(|(end, _)| &key[..end]).chain([&*key]) {
+                let expected = after().filter(|it| it.0.starts_with(prefix)).map(|it| it.1);
+                assert!(names.within(Bound::Excluded(&key), prefix).map(|it| it.1).eq(expected));
+            }
             assert_eq!(set.count_after(&key), after().count());
             let before = model.range(..key.clone()).rev().map(|(_, value)| value);
             assert!(set.back_from(&key).map(|it| &it.1).eq(before));

@@ -127,8 +127,9 @@ impl Listing {
                     let keys = index.keys(&topic).filter(|_| self.lists_ended);
                     let all = keys
                         .iter()
-                        .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())));
-                    let last = walk(all, prefix, budget, |key, tombstone, budget| {
+                        .flat_map(|it| it.tombstones(start_of(prefix, after.as_deref())))
+                        .take_while(|(key, _)| key.starts_with(prefix));
+                    let last = walk(all, budget, |key, tombstone, budget| {
                         if self.is_news(tombstone, index) {
                             let ending = tombstone.ending(&index.messages);
                             ended.push_back(Yield::Ended {
@@ -151,18 +152,13 @@ impl Listing {
                 }
                 Walk::Values { topic, after } => {
                     let keys = index.keys(&topic);
-                    let all =
-                        keys.iter().flat_map(|it| it.values(start_of(prefix, after.as_deref())));
-                    let last = walk(
-                        all.map(|(key, it)| (&**key, it)),
-                        prefix,
-                        budget,
-                        |_, value, budget| {
-                            if value.since <= self.end && self.is_needed(value, index) {
-                                want(&topic, value, budget, values);
-                            }
-                        },
-                    );
+                    let start = start_of(prefix, after.as_deref());
+                    let all = keys.iter().flat_map(|it| it.values_within(start, prefix));
+                    let last = walk(all, budget, |_, value, budget| {
+                        if value.since <= self.end && self.is_needed(value, index) {
+                            want(&topic, value, budget, values);
+                        }
+                    });
                     match last {
                         Some(key) => Walk::Values { topic, after: Some(key) },
                         None => Walk::From(Excluded(topic)),
@@ -250,14 +246,13 @@ pub(super) fn next_topic(
     next.map_or(Walk::Done, |first| Walk::From(Included(first.into())))
 }
 
-/// Visits the keys with a prefix. Returns the last one if the budget ends before they do.
+/// Visits keys. Returns the last one if the budget ends before they do.
 fn walk<'a, T>(
     keys: impl Iterator<Item = (&'a str, T)>,
-    prefix: &str,
     budget: &mut Budget,
     mut visit: impl FnMut(&str, T, &mut Budget),
 ) -> Option<Arc<str>> {
-    for (key, state) in keys.take_while(|(key, _)| key.starts_with(prefix)) {
+    for (key, state) in keys {
         budget.look();
         visit(key, state, budget);
         if budget.is_spent() {
