@@ -10,11 +10,13 @@ import { Machine } from "../machine/machine.js";
 import { encode, messageOf } from "../text.js";
 import { runWorkbench } from "./workbench.js";
 
-/** @import { Downloads, Ending, FromWorker, Job, Request, ToWorker } from "../protocol.js" */
+/** @import { Downloads, Ending, FromWorker, Job, News, Request, ToWorker } from "../protocol.js" */
 /** @import { Functions } from "./devices.js" */
 
 /** The time between two signs of life, in ms. */
 const PULSE = 100;
+/** The time between two reports of progress, in ms. The checker has hundreds, and the page would draw each one. */
+const PROGRESS_EVERY = 500;
 
 /** @type {(message: FromWorker) => void} */
 let post;
@@ -24,6 +26,7 @@ let runtime;
 const requests = [];
 let isStopped = false;
 let lastPulse = 0;
+let lastProgress = 0;
 const loop = new MessageChannel();
 
 /** Gives a sign of life, and lets the page's messages in. A timer would be slowed down in a hidden tab. @returns {Promise<void> | void} */
@@ -36,6 +39,15 @@ function pulse() {
     loop.port1.onmessage = () => resume();
     loop.port2.postMessage(null);
   });
+}
+
+/** @param {News} news */
+function tell(news) {
+  if (news.kind === "progress") {
+    if (!news.text || Math.abs(Date.now() - lastProgress) < PROGRESS_EVERY) return;
+    lastProgress = Date.now();
+  }
+  post({ kind: "news", news });
 }
 
 /** @param {Blob} file */
@@ -70,7 +82,7 @@ async function run({ command, task, seed, code: text }) {
     kill: (id) => machine.kill(id),
     request: () => requests.shift(),
     answer: (id, status, body) => post({ kind: "answer", id, status, body }),
-    news: (news) => post({ kind: "news", news }),
+    news: tell,
     end: (kind, reason) => void (ending = { kind, reason }),
   };
   const args = [command, "main.py", `--seed=${seed}`, "--virtual", command === "check" ? `--task=${task}` : "--web"];
@@ -79,7 +91,7 @@ async function run({ command, task, seed, code: text }) {
   } catch (error) {
     if (!isStopped) ending = { kind: error instanceof Refusal ? "refused" : "crashed", reason: messageOf(error) };
   }
-  if (machine.hasThreads) post({ kind: "news", news: { kind: "threads" } });
+  if (machine.hasThreads) tell({ kind: "threads" });
   return ending;
 }
 
