@@ -5,12 +5,15 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { loadavg } from "node:os";
 import { basename, join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { gzipSync } from "node:zlib";
 import { PUBLIC, readText } from "./paths.js";
 import { mutants, solutions } from "./programs.js";
 import { startBrowser, Visitor } from "./visitor.js";
 
 const TICKS_PER_SECOND = 100;
+/** The time between two samples of the memory, and the pause after pasting a program, in ms. */
+const PAUSE = 400;
 
 /** A process may end at any time. @param {string} id @param {string} file */
 function readProc(id, file) {
@@ -46,17 +49,24 @@ try {
   /** @param {string} name @param {() => Promise<unknown>} work */
   const measure = async (name, work) => {
     const before = usage(site.browser.process()?.pid);
-    await work();
+    let peak = 0;
+    const sampler = setInterval(() => (peak = Math.max(peak, usage(site.browser.process()?.pid).megabytes)), PAUSE);
+    await work().finally(() => clearInterval(sampler));
     const { seconds, megabytes } = usage(site.browser.process()?.pid);
-    console.log(`${name}: ${(seconds - before.seconds).toFixed(1)} s, then ${megabytes.toFixed(0)} MB`);
+    console.log(`${name}: ${(seconds - before.seconds).toFixed(1)} s, up to ${Math.max(peak, megabytes).toFixed(0)} MB, then ${megabytes.toFixed(0)} MB`);
     return seconds - before.seconds;
   };
-  await measure("the empty browser", () => new Promise((done) => setTimeout(done, 10_000)));
+  await measure("the empty browser", () => sleep(10_000));
   await measure("cold start", () => user.page.goto(site.url).then(() => user.sees("#loading[hidden]")));
   const early = site.requests.filter((url) => !/\.bin|worker|sandbox/.test(url));
   console.log(`download with gzip: ${download(early)} until the cluster moves, ${download(site.requests)} in all`);
   const times = [];
-  for (const { name, task, code } of programs) times.push(await measure(name, () => user.check(task, code)));
+  for (const { name, task, code } of programs) {
+    await user.page.click(`#task-${task}`);
+    await user.paste(code);
+    await sleep(PAUSE);
+    times.push(await measure(name, () => user.page.click("#check").then(() => user.verdict())));
+  }
   const median = times.sort((one, other) => one - other)[times.length >> 1];
   console.log(`median of ${times.length} checks: ${median.toFixed(1)} s, in ${await site.browser.version()}, at a load of ${loadavg()[1]}`);
 } finally {
