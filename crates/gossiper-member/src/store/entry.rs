@@ -193,6 +193,9 @@ pub struct Span {
 }
 
 impl Span {
+    /// Copying this many bytes is cheaper than sharing them, which also allocates.
+    const COPIED_MAX: usize = 512;
+
     /// Reads two entries of one segment, and everything between them.
     pub fn read(disk: &dyn Read, first: Location, last: Location) -> io::Result<Self> {
         // The file could be reused at any moment. As the header is read first, an entry that is already
@@ -225,6 +228,7 @@ impl Span {
             return Err(damaged(location));
         }
         let (entry, is_alone) = (&bytes[ENTRY_HEADER as usize..], bytes.len() == self.bytes.len());
-        Ok(if is_alone { self.bytes.slice_ref(entry) } else { Bytes::copy_from_slice(entry) })
+        let is_shared = is_alone && entry.len() > Self::COPIED_MAX;
+        Ok(if is_shared { self.bytes.slice_ref(entry) } else { Bytes::copy_from_slice(entry) })
     }
 }

@@ -81,26 +81,29 @@ impl Log {
     /// memory. Errors are left to that.
     pub fn read_ahead<'a>(&self, found: impl Iterator<Item = &'a mut Found>) {
         let Some(disk) = &self.0.disk else { return };
-        let mut on_disk = Vec::from_iter(found.filter_map(|found| match *found {
+        let on_disk = Vec::from_iter(found.filter_map(|found| match *found {
             Found::Disk { location, form, .. } => Some((location, form, found)),
             Found::Memory(_) => None,
         }));
         // A watcher with a prefix gets its values by name, which is any order on the disk.
-        on_disk.sort_unstable_by_key(|it| it.0);
-        let mut previous: Option<Span> = None;
-        for run in on_disk.chunk_by_mut(|it, next| it.0.is_just_before(next.0)) {
+        let mut sorted = Vec::from_iter(on_disk.iter().map(|it| it.0).zip(0..on_disk.len()));
+        sorted.sort_unstable_by_key(|it| it.0);
+        let (mut spans, mut span_of) = (Vec::<Span>::new(), vec![None; on_disk.len()]);
+        for run in sorted.chunk_by(|it, next| it.0.is_just_before(next.0)) {
             let (first, last) = (run[0].0, run[run.len() - 1].0);
-            let span = match &previous {
+            let span = match spans.last() {
                 Some(previous) => previous.read_next(&**disk, first, last),
                 None => Span::read(&**disk, first, last),
             };
             let Ok(span) = span else { continue };
-            let span = previous.insert(span);
-            for (location, form, found) in run {
-                if let Ok(Entry { id, record, .. }) = span.entry(*location).and_then(Entry::decode)
-                {
-                    **found = Found::Memory(Stored { id, record: form.apply(record) });
-                }
+            run.iter().for_each(|it| span_of[it.1] = Some(spans.len()));
+            spans.push(span);
+        }
+        // The copies are made in the reader's order, so that the reader finds them side by side in memory.
+        for ((location, form, found), span) in on_disk.into_iter().zip(span_of) {
+            let entry = span.map(|it| spans[it].entry(location).and_then(Entry::decode));
+            if let Some(Ok(Entry { id, record, .. })) = entry {
+                *found = Found::Memory(Stored { id, record: form.apply(record) });
             }
         }
     }

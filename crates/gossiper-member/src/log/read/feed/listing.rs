@@ -27,6 +27,10 @@ pub(super) fn find_all(index: &Index, listed: &Listed) -> Option<Vec<(Position, 
     // The index finds rising positions faster.
     let mut rising = Vec::from_iter(listed.iter().map(|it| it.1).zip(0..listed.len()));
     rising.sort_unstable_by_key(|it| it.0);
+    // In this short loop, the processor loads many slots at once.
+    for &(position, _) in &rising {
+        index.messages.slot(index.messages.offset_at(position))?;
+    }
     let mut found = vec![None; listed.len()];
     for (position, at) in rising {
         found[at] = Some((position, index.messages.find_visible(position)?));
