@@ -1,7 +1,7 @@
 """Gives three daemons ordinary work, so that an instrumented build records which code is hot.
 
 The compiler favors what runs often here. The work covers publishing, subscribing, keys, the Redis
-protocol, a restart, and catching up, all without TLS.
+protocol, a restart, catching up, and the start of views, all without TLS.
 """
 
 import argparse
@@ -205,6 +205,13 @@ async def recover(nodes: list[Node], scale: int) -> None:
             pass
 
 
+async def start_views(nodes: list[Node], scale: int) -> None:
+    """Each view begins with all values. A restarted node reads those from its disk."""
+    for options in "", "&prefix=key-&renewals=false":
+        async with streams(nodes * 4, f"topic=flags&from=latest{options}", 180 * scale):
+            pass
+
+
 def free_ports(stack: AsyncExitStack) -> list[int]:
     kinds = socket.SOCK_DGRAM, socket.SOCK_STREAM, socket.SOCK_STREAM
     sockets = [stack.enter_context(socket.socket(type=kind)) for kind in kinds]
@@ -231,6 +238,7 @@ async def train(program: Path, folder: Path, scale: int) -> None:
         await publish_messages(nodes, scale)
         await change_keys(nodes, scale)
         await recover(nodes, scale)
+        await start_views(nodes, scale)
 
 
 if __name__ == "__main__":
