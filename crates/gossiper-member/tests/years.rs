@@ -138,7 +138,9 @@ fn memory_and_the_work_of_a_start_follow_what_is_kept() {
         [memory, start.count_total, disk.used() as u64]
     };
     let (young, old) = (costs(12), costs(72));
-    assert!(old[0] < young[0] + 100_000, "memory: {young:?}, then {old:?}");
+    // The memory rises and falls by megabytes as segments fill and are compacted, so one moment doesn't show its level.
+    let level = [16, 20].map(|it| costs(it)[0]).into_iter().fold(young[0], u64::max);
+    assert!(old[0] < level + 100_000, "memory: up to {level}, then {old:?}");
     // It varies with how full the newest file is.
     assert!(old[1] < 2 * young[1] && old[2] < 2 * young[2], "start: {young:?}, then {old:?}");
 }
