@@ -76,7 +76,8 @@ def url(prefix):
 
 def test_the_checksums_cover_all_packages():
     checked = shell(f"cd {PACKAGES}; sha256sum --check --strict SHA256SUMS").stdout
-    assert len(checked.splitlines()) == len(list(PACKAGES.iterdir())) - 1 == 6
+    sites = len(list(PACKAGES.glob("gossiper-site-*")))
+    assert len(checked.splitlines()) == len(list(PACKAGES.iterdir())) - 1 == 6 + sites
 
 
 def test_the_training_of_a_release_build_fits_the_daemon(prefix):
