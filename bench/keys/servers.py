@@ -227,7 +227,7 @@ class NatsServer(Cluster):
 
 
 class SyncingNatsServer(NatsServer):
-    """Syncs each put, as the other servers do. This needs NATS 2.10 or later."""
+    """Syncs each put separately. This needs NATS 2.10 or later."""
 
     name = "syncing NATS"
     settings = NatsServer.settings + "\njetstream { sync_interval: always }"

@@ -42,6 +42,11 @@ trait Cluster {
         server: u16,
         got: mpsc::UnboundedSender<()>,
     ) -> Result<impl Future<Output = ()> + Send + use<Self>>;
+
+    /// Removes what ended subscribers have left at the servers, so that it doesn't slow the next measurement.
+    async fn remove_subscribers(&self) -> Result {
+        Ok(())
+    }
 }
 
 trait Publisher: Send + 'static {
@@ -243,6 +248,8 @@ async fn delay_ms(cluster: &(impl Cluster + 'static), time: Duration) -> Result<
         };
         delays.push(tokio::try_join!(all, publisher.publish(Bytes::from_static(&[b'x'; 100])))?.0);
     }
+    subscribers.shutdown().await;
+    cluster.remove_subscribers().await?;
     Ok(Spread::of(delays).median())
 }
 

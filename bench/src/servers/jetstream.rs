@@ -1,5 +1,5 @@
-//! A stream with three replicas in files. Publishers share a connection to its leader, which is
-//! JetStream's best case. By default, it acknowledges without waiting for a disk.
+//! A stream with three replicas in files. Publishers share a connection to its leader, which saves
+//! a hop. By default, JetStream acknowledges without waiting for a disk.
 
 use std::time::Duration;
 use std::{env, fs};
@@ -32,7 +32,7 @@ impl JetStream {
         Self::start_with(0, "").await
     }
 
-    /// Starts servers that sync each write, as gossiperd does. This needs NATS 2.10 or later.
+    /// Starts servers that answer when two of them have synced their Raft logs, as of NATS 2.15.
     pub(super) async fn start_syncing() -> Result<Option<Self>> {
         fs::write(env::temp_dir().join("syncing.conf"), "jetstream { sync_interval: always }")?;
         Self::start_with(3, "-c syncing.conf").await
@@ -103,6 +103,15 @@ impl Cluster for JetStream {
                 _ = got.send(());
             }
         })
+    }
+
+    async fn remove_subscribers(&self) -> Result {
+        let stream = self.leader.get_stream("t").await?;
+        let mut names = stream.consumer_names();
+        while let Some(name) = names.next().await {
+            stream.delete_consumer(&name?).await?;
+        }
+        Ok(())
     }
 }
 
