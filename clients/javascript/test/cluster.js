@@ -91,6 +91,12 @@ class Server {
     rmSync(this.flags.at(-1), { recursive: true });
   }
 
+  /** On a busy machine, the node's threads go on for a while after the signal. */
+  async pause() {
+    this.process.kill("SIGSTOP");
+    await waitUntil(() => readFileSync(`/proc/${this.process.pid}/stat`, "utf8").includes(") T "));
+  }
+
   async kill() {
     this.process.kill("SIGKILL");
     await this.ended;

@@ -59,7 +59,7 @@ test("clients leave a hung node", async (cluster) => {
   const nodes = await cluster.nodes(2);
   const impatient = () => cluster.client(nodes, { idleTimeout: 500, timeout: 1000 }).topic("t");
   const messages = await impatient().messages().ready();
-  nodes[0].process.kill("SIGSTOP");
+  await nodes[0].pause();
   await impatient().publish("x");
   assert.deepEqual(await take(messages, 1), ["x"]);
 });
@@ -72,7 +72,7 @@ test("an acknowledgement doesn't keep a reader at a hung node", async (cluster) 
   const messages = await client.messages("t", { reader: "r" }).ready();
   await direct.publish("x");
   assert.deepEqual(await take(messages, 1), ["x"]);
-  nodes[0].process.kill("SIGSTOP");
+  await nodes[0].pause();
   await direct.publish("y");
   assert.deepEqual(await take(messages, 1), ["y"]);
 });

@@ -123,7 +123,7 @@ test("a view starts from its cache without a node", async (cluster) => {
   await waitUntil(() => view.has("k"));
   await view.close();
   await topic.remove("gone");
-  node.process.kill("SIGSTOP");
+  await node.pause();
   const cached = await topic.view({ cache });
   assert.deepEqual([cached.entry("k"), cached.size, cached.isCurrent], [view.entry("k"), 2, false]);
   node.process.kill("SIGCONT");

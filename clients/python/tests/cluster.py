@@ -3,6 +3,7 @@
 import os
 import random
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -60,6 +61,11 @@ class Server:
     def start(self) -> None:
         self.process = subprocess.Popen(self._command)
         wait_until(self._answers)
+
+    def pause(self) -> None:
+        """On a busy machine, the node's threads go on for a while after the signal."""
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
 
     def kill(self) -> None:
         self.process.kill()

@@ -1,7 +1,6 @@
 """Nodes and proxies that die, hang, restart, or lose answers."""
 
 import json
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler
 from itertools import islice
@@ -66,7 +65,7 @@ def test_restarts_before_the_first_message_lose_nothing(cluster: Cluster) -> Non
 def test_clients_leave_a_hung_node(cluster: Cluster) -> None:
     nodes = cluster.nodes(2)
     with cluster.client(*nodes, idle_timeout=0.5, timeout=1).messages("t") as messages:
-        nodes[0].process.send_signal(signal.SIGSTOP)
+        nodes[0].pause()
         cluster.client(*nodes, timeout=1).topic("t").publish("x")
         assert take(messages, 1) == ["x"]
 
@@ -79,7 +78,7 @@ def test_an_acknowledgement_does_not_keep_a_reader_at_a_hung_node(cluster: Clust
     with client.messages("t", reader="r") as messages:
         direct.publish("x")
         assert take(messages, 1) == ["x"]
-        nodes[0].process.send_signal(signal.SIGSTOP)
+        nodes[0].pause()
         direct.publish("y")
         assert take(messages, 1) == ["y"]
 

@@ -70,7 +70,7 @@ def test_idle_views_share_a_thread_and_still_notice_a_silent_node(cluster, monke
     wait_until(lambda: len(absorbed) == 3)
     assert len({thread for _, thread in absorbed}) == 1
     views.pop().close()
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     wait_until(lambda: all("no answer" in (view.problem or "") for view in views))
     node.process.send_signal(signal.SIGCONT)
     wait_until(lambda: all(view.is_current for view in views))

@@ -143,7 +143,7 @@ def test_a_view_starts_from_its_cache_without_a_node(cluster):
         topic.set("k", b"\xff", ttl=600)
         wait_until(lambda: "k" in view)
     topic.remove("gone")
-    node.process.send_signal(signal.SIGSTOP)
+    node.pause()
     with topic.view(cache=cache) as cached:
         assert cached.entries() == view.entries() and not cached.is_current
         assert cached.entry("k").id == view.entry("k").id
