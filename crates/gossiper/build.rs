@@ -5,8 +5,9 @@ use std::{env, io, io::Write as _};
 
 /// The main thread's stack on Linux and macOS. The other systems would give it an eighth of that.
 const STACK_BYTES: usize = 8 << 20;
-/// The program's memory in the static page, without that of the nodes.
-const PAGE_BYTES_MAX: usize = 512 << 20;
+/// The program's memory in the static page, without that of the nodes. Only a flood needs much of it: the checker then
+/// holds several runs of up to 200,000 messages.
+const PAGE_BYTES_MAX: usize = 2 << 30;
 
 fn main() -> io::Result<()> {
     let mut cargo = io::stdout();

@@ -15,7 +15,7 @@ import { runWorkbench } from "./workbench.js";
 
 /** The time between two signs of life, in ms. */
 const PULSE = 100;
-/** The time between two reports of progress, in ms. The checker has hundreds, and the page would draw each one. */
+/** The time between two reports of progress within a phase, in ms. The checker has hundreds, and the page would draw each one. */
 const PROGRESS_EVERY = 500;
 
 /** @type {(message: FromWorker) => void} */
@@ -26,7 +26,7 @@ let runtime;
 const requests = [];
 let isStopped = false;
 let lastPulse = 0;
-let lastProgress = 0;
+let lastProgress = { phase: "", at: 0 };
 const loop = new MessageChannel();
 
 /** Gives a sign of life, and lets the page's messages in. A timer would be slowed down in a hidden tab. @returns {Promise<void> | void} */
@@ -44,8 +44,9 @@ function pulse() {
 /** @param {News} news */
 function tell(news) {
   if (news.kind === "progress") {
-    if (!news.text || Math.abs(Date.now() - lastProgress) < PROGRESS_EVERY) return;
-    lastProgress = Date.now();
+    const [phase, at] = [news.text.replace(/\d+|;.*| \(.*/g, ""), Date.now()];
+    if (!phase || (phase === lastProgress.phase && Math.abs(at - lastProgress.at) < PROGRESS_EVERY)) return;
+    lastProgress = { phase, at };
   }
   post({ kind: "news", news });
 }
