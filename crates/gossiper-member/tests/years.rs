@@ -137,10 +137,10 @@ fn memory_and_the_work_of_a_start_follow_what_is_kept() {
         let start = measure(|| assert_eq!(Host::start(&disk, 100).log.restored().count(), 101));
         [memory, start.count_total, disk.used() as u64]
     };
-    let (young, old) = (costs(12), costs(72));
     // The memory rises and falls by megabytes as segments fill and are compacted, so one moment doesn't show its level.
-    let level = [16, 20].map(|it| costs(it)[0]).into_iter().fold(young[0], u64::max);
-    assert!(old[0] < level + 100_000, "memory: up to {level}, then {old:?}");
+    let peak = |ages: [u64; 3]| ages.map(costs).into_iter().max().unwrap();
+    let (young, old) = (peak([12, 16, 20]), peak([70, 72, 74]));
+    assert!(old[0] < young[0] + 100_000, "memory: {young:?}, then {old:?}");
     // It varies with how full the newest file is.
     assert!(old[1] < 2 * young[1] && old[2] < 2 * young[2], "start: {young:?}, then {old:?}");
 }
