@@ -200,7 +200,7 @@ impl Trial {
         runs.version = runs.version.max(version);
         *good = Some(Tried { set: runs.set.clone(), version, ..Tried::default() });
         (*base, *fallback) = (Some(runs.set.clone()), None);
-        // What the topic had while the machine waited may be older than this revision, which then doesn't undo it.
+        // The machine may have waited for an older revision. Inheriting a newer one is no return, and undoes nothing.
         self.wanted = None;
     }
 
