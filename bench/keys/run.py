@@ -91,7 +91,6 @@ def main() -> None:
 
     if "keys" in options.only:
         for count in options.keys:
-            # With a sync for each put, loading more keys would take many minutes.
             may_sync = options.nats and count <= trials.LOADED_MAX
             syncing = [SyncingNatsServer(find(options.nats))] if may_sync else []
             run(f"{count:,} keys", trials.keys, [*all_kinds(), *syncing], rounds, count)

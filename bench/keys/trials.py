@@ -15,7 +15,7 @@ Row = tuple[str, list[list[float]]]
 
 IN_FLIGHT = 32
 REQUESTS = 2000
-# A watch of more keys would make the run too long.
+# With more keys, a watch or a sync for each put would make the run too long.
 LOADED_MAX = 100_000
 
 
