@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { EXPORTS, trampolineIn } from "../src/machine/cpython.js";
 import { bundle, PLAY } from "./bundle.js";
+import { buildManual } from "./manual.js";
 import { compressed, gate, intro, library, licenses, sha256, workbench } from "./parts.js";
 import { PUBLIC, PYODIDE, readText, ROOT, SITE } from "./paths.js";
 import { withOnlyExports } from "./wasm.js";
@@ -70,4 +71,5 @@ site.set("index.html", filled(readText(SITE, "src/page/index.html"), {
 rmSync(PUBLIC, { recursive: true, force: true });
 mkdirSync(PUBLIC, { recursive: true });
 for (const [name, content] of site) writeFileSync(join(PUBLIC, name), content);
+await buildManual(join(PUBLIC, "manual"));
 console.log(`The site is in ${PUBLIC}`);

@@ -293,4 +293,5 @@ def test_the_site_has_every_file_that_its_page_names():
         pytest.skip("packaging/build had PROGRAMS, but no SITE")
     shell(f"tar -xf {package('gossiper-site-*')} --strip-components 1")
     shell(r"grep -ohE '[a-z]+-[0-9a-f]{10}\.[a-z]+' *.html page-*.js >names; xargs ls <names")
-    shell("grep -q 'Mozilla Public License' licenses.txt")
+    shell("grep -q 'Mozilla Public License' licenses.txt && grep -q '^minisearch ' licenses.txt")
+    shell("ls manual/index.html manual/sections-*.json manual/repository/examples/fanout-py.html")

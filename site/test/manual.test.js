@@ -1,0 +1,181 @@
+// Builds the manual, checks its links, and uses it in a browser. These tests need no built workbench.
+
+import assert from "node:assert/strict";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { after, before, describe, test } from "node:test";
+import { pathToFileURL } from "node:url";
+import { buildManual } from "../tools/manual.js";
+import { addressOf } from "../tools/manual/addresses.js";
+import { readText, ROOT, SITE } from "../tools/paths.js";
+import { serve } from "../tools/server.js";
+import { startBrowser, Visitor } from "../tools/visitor.js";
+
+const TASKS = ["fanout", "rounds", "failure", "hybrid"];
+/** The files of the site that the manual links back to. */
+const OUTSIDE = ["index.html", "licenses.txt"];
+/** The front page, and a page that only the notices in old data folders name. */
+const UNLISTED = ["README.md", "upgrading.md"];
+const BASE = "https://site.invalid/any/path/";
+
+const scratch = mkdtempSync(join(tmpdir(), "gossiper-manual-"));
+process.on("exit", () => rmSync(scratch, { recursive: true }));
+const site = join(scratch, "site");
+await buildManual(join(site, "manual"));
+
+const filesIn = (folder) => readdirSync(folder, { recursive: true }).filter((it) => statSync(join(folder, it)).isFile());
+const valuesOf = (names, html) => Array.from(html.matchAll(new RegExp(`<[^<>]*\\s(?:${names})=(["'])(.*?)\\1`, "g")), (it) => it[2]);
+
+/** Returns what is wrong with the links of a built site, and with the further links, which are relative to the site. */
+function deadLinks(folder, further = []) {
+  const files = new Map(filesIn(folder).map((file) => [file, file.endsWith(".html") ? readText(folder, file) : ""]));
+  const ids = new Map([...files].map(([file, html]) => [file, new Set(valuesOf("id", html))]));
+  const links = [...files].flatMap(([file, html]) => valuesOf("href|src|data-sections", html).map((link) => [file, link]));
+  return [...links, ...further.map((link) => ["index.html", link])].filter(([file, link]) => {
+    if (/^(https?|mailto):/.test(link)) return false;
+    const url = new URL(link, BASE + file);
+    const target = (url.origin + url.pathname).replace(BASE, "");
+    return !OUTSIDE.includes(target) && !(url.hash ? ids.get(target)?.has(decodeURIComponent(url.hash.slice(1))) : ids.has(target));
+  }).map((pair) => pair.join(": "));
+}
+
+/** Builds the manual of a repository with these files, and returns the site's folder. */
+async function siteOf(files) {
+  const root = mkdtempSync(join(scratch, "repository-"));
+  for (const [path, text] of Object.entries(files)) {
+    mkdirSync(dirname(join(root, path)), { recursive: true });
+    writeFileSync(join(root, path), text);
+  }
+  await buildManual(join(root, "site/manual"), root);
+  return join(root, "site");
+}
+
+describe("the built manual", () => {
+  test("no link, anchor, or search result is dead, also among the workbench's links", () => {
+    const source = filesIn(join(SITE, "src/page")).map((file) => readText(SITE, "src/page", file)).join("\n");
+    const fromWorkbench = Array.from(source.matchAll(/["'`](manual\/[^"'`]*)/g), (it) => it[1]);
+    const sections = JSON.parse(readText(site, filesIn(site).find((file) => file.startsWith("manual/sections-"))));
+    assert.deepEqual(deadLinks(site, [...fromWorkbench, ...sections.map((it) => `manual/${it.address}`)]), []);
+  });
+
+  test("every page in docs is in the navigation", () => {
+    const listed = valuesOf("href", /<nav id="chapters".*?<\/nav>/s.exec(readText(site, "manual/index.html"))[0]);
+    const pages = filesIn(join(ROOT, "docs")).filter((file) => /^[^.]+\.md$/.test(file) && !UNLISTED.includes(file));
+    const missing = pages.filter((file) => !listed.includes(addressOf(`docs/${file.replace(/\.md$/, "")}`, ".html")));
+    assert.deepEqual(missing, [], `list these pages in docs/README.md: ${missing.join(", ")}`);
+  });
+
+  test("no page loads a file from elsewhere, or has an id twice", () => {
+    for (const file of filesIn(site).filter((it) => it.endsWith(".html"))) {
+      const html = readText(site, file);
+      assert.doesNotMatch(html, /<(?!a\s)[^<>]*\s(src|href)=["']?(\w+:|\/)/, file);
+      assert.deepEqual(valuesOf("id", html).filter((id, at, ids) => ids.indexOf(id) !== at), [], file);
+    }
+  });
+
+  test("each task's section leads to its tab in the workbench", () => {
+    for (const page of ["start", "four-tasks"]) {
+      const links = valuesOf("href", readText(site, `manual/learn/${page}.html`)).filter((it) => it.includes("#task="));
+      assert.deepEqual(links, TASKS.map((task) => `../../index.html#task=${task}`));
+    }
+  });
+
+  test("a link to a missing file, or out of the repository, stops the build", async () => {
+    for (const link of ["gone.md", "../../site"]) {
+      await assert.rejects(siteOf({ "docs/README.md": `# Front\n\n[a](${link})` }), { message: new RegExp(`^docs/README.md links to ${link},`) });
+    }
+  });
+
+  test("odd names and texts stay whole, and a wrong anchor is noticed", async () => {
+    const code = "```\n<script>{{ a }}</script>\n````\n";
+    const folder = await siteOf({
+      "docs/README.md": "# <b>A</b> & `<i>`\n\n{% raw {{ x }} [a](../.ci/a%20b.py) [b](../.ci) [c](b.md#größe-1) [d](b.md#none)",
+      "docs/b.md": "# B\n\n## Größe\n\n## Größe\n",
+      ".ci/a b.py": code,
+      ".ci/.secret": "",
+    });
+    assert.deepEqual(deadLinks(folder), ["manual/index.html: b.html#none"]);
+    assert.match(readText(folder, "manual/index.html"), /<title>A &amp; &lt;i&gt; .*\{% raw \{\{ x \}\}/s);
+    assert.deepEqual(filesIn(join(folder, "manual/repository")).sort(), ["dot-ci/a-b-py.html", "dot-ci/a-b-py.txt", "dot-ci/index.html"]);
+    assert.equal(readText(folder, "manual/repository/dot-ci/a-b-py.txt"), code);
+    assert.match(readText(folder, "manual/repository/dot-ci/a-b-py.html"), /```\n&lt;script&gt;\{\{ a \}\}&lt;\/script&gt;\n````\n<\/code>/);
+  });
+});
+
+describe("the manual in a browser", () => {
+  let started, host, page, reader;
+  const statuses = new Set();
+
+  before(async () => {
+    [started, host] = [await startBrowser(), await serve(0, site)];
+    host.server.on("request", (_request, response) => response.on("finish", () => statuses.add(response.statusCode)));
+    page = await started.browser.newPage();
+    reader = new Visitor(page);
+  });
+  after(() => started.close().finally(() => host.server.close()));
+
+  const open = (address) => page.goto(`${host.url}manual/${address}`);
+  const follow = (selector) => Promise.all([page.waitForNavigation(), page.click(selector)]);
+
+  /** Types as a reader would, and returns the addresses of the results. */
+  async function search(text) {
+    await open("daemon/recipes/presence.html");
+    await page.keyboard.type(`/${text}`);
+    await reader.sees("#found-count", "section");
+    return (await page.$$eval("#found a", (links) => links.map((it) => it.href))).map((it) => it.replace(`${host.url}manual/`, ""));
+  }
+
+  test("the navigation begins with learning, and leads from page to page", async () => {
+    await open("");
+    assert.deepEqual(await page.$$eval("#chapters p", (all) => all.map((it) => it.textContent)), ["Learn gossip", "Use the daemon", "Change gossiper"]);
+    await follow("[rel=next]");
+    assert.equal(page.url(), `${host.url}manual/learn/start.html`);
+    await follow("#chapters a[href='four-tasks.html']");
+    assert.equal(await reader.text("#chapters [aria-current]"), await reader.text("h1"));
+  });
+
+  test("an example is shown as it is in the repository", async () => {
+    await open("repository/index.html");
+    await follow("article a[href$='fanout-py.html']");
+    assert.equal(await reader.text("article pre"), readText(ROOT, "examples/fanout.py"));
+  });
+
+  test("the search finds titles, names, flags, beginnings, misspelled words, and questions", async () => {
+    const cases = {
+      "virtual time": /^learn\/virtual-time/, "check_acks": /^(learn|repository\/PROTOCOL)/, "--retain-total": /^daemon\//,
+      "troublesh": /^daemon\/troubleshooting/, "invalidaton": /^daemon\/recipes\/cache-invalidation/,
+      "how do I rotate the secret?": /^daemon\/operations/,
+    };
+    for (const [text, best] of Object.entries(cases)) assert.match((await search(text))[0], best, text);
+    await search("check_acks");
+    assert.match(await reader.text("#found mark"), /^check_acks/);
+    assert.deepEqual(await search("<zzqqzzqq>"), []);
+  });
+
+  test("the keyboard opens a result at its section", async () => {
+    const [, second] = await search("conditional writes");
+    await page.keyboard.press("ArrowDown");
+    await page.keyboard.press("ArrowDown");
+    await Promise.all([page.waitForNavigation(), page.keyboard.press("Enter")]);
+    assert.equal(page.url(), `${host.url}manual/${second}`);
+  });
+
+  test("on a phone, no page is wider than the screen, and the contents are one tap away", async () => {
+    await page.setViewport({ width: 360, height: 700 });
+    for (const address of ["learn/start.html", "daemon/api.html", "repository/index.html", "repository/examples/fanout-py.html"]) {
+      await open(address);
+      assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), address);
+    }
+    await follow("#to-contents");
+    assert.equal(page.url(), `${host.url}manual/index.html`);
+  });
+
+  test("a page that is opened as a file says that the search needs a server", async () => {
+    await page.goto(pathToFileURL(join(site, "manual/index.html")).href);
+    await page.type("#query", "gossip");
+    await reader.sees("#found-count", "needs a web server");
+  });
+
+  test("no script has failed, and no file was missing", () => assert.deepEqual([reader.errors, [...statuses]], [[], [200]]));
+});

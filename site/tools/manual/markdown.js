@@ -1,0 +1,73 @@
+// Reads Markdown as GitHub does, and renders it with the links of the site.
+
+import { posix } from "node:path";
+import GithubSlugger from "github-slugger";
+import highlighter from "highlight.js";
+import MarkdownIt from "markdown-it";
+import { between, WORKBENCH } from "./addresses.js";
+
+/** @import { Token } from "markdown-it" */
+
+/** In the pages for learners, such a heading gets a link to the task's tab in the workbench. */
+const TASK_HEADING = /^\d-(fanout|rounds|failure|hybrid)$/;
+/** Code of this length fits into a line on a phone. */
+const UNBROKEN_CHARACTERS = 24;
+/** @type {Record<string, string>} */
+const LINK_ATTRIBUTES = { link_open: "href", image: "src" };
+
+export const markdown = new MarkdownIt({
+  html: true,
+  highlight: (code, language) => (highlighter.getLanguage(language) ? highlighter.highlight(code, { language }).value : ""),
+});
+
+/** The language of a source file, for highlighting. @param {string} path @param {string} code */
+export function languageOf(path, code) {
+  const name = posix.extname(path).slice(1) || /^#!.*?\b(bash|sh|python|node)/.exec(code)?.[1] || "";
+  return highlighter.getLanguage(name) ? name : "text";
+}
+
+/** A line of text without its markup. @param {Token} inline */
+export const plain = (inline) => (inline.children ?? [])
+  .map(({ type, content }) => (type.endsWith("break") ? " " : type === "text" || type === "code_inline" ? content : "")).join("");
+
+/** `at` is the index of the heading's first token. @param {Token[]} tokens */
+export const headings = (tokens) => tokens.flatMap((token, at) =>
+  token.type === "heading_open" ? [{ at, tag: token.tag, id: token.attrGet("id") ?? "", text: plain(tokens[at + 1]) }] : []);
+
+/** @param {Token[]} tokens */
+const linkTokens = (tokens) => tokens.flatMap((token) => token.children ?? []).filter((token) => token.type in LINK_ATTRIBUTES);
+
+/** The targets of links and images, as they are written. @param {Token[]} tokens */
+export const linksIn = (tokens) => linkTokens(tokens).map((token) => token.attrGet(LINK_ATTRIBUTES[token.type]) ?? "");
+
+markdown.core.ruler.push("anchors", ({ tokens }) => {
+  const slugger = new GithubSlugger();
+  for (const { at, text } of headings(tokens)) tokens[at].attrSet("id", slugger.slug(text));
+});
+
+// Eleventy passes a page's data as `env`. While the pages are still being collected, there is none.
+markdown.core.ruler.push("addresses", ({ tokens, env }) => {
+  for (const token of linkTokens(tokens)) {
+    const attribute = LINK_ATTRIBUTES[token.type];
+    const address = env.links?.[token.attrGet(attribute) ?? ""];
+    if (address) token.attrSet(attribute, between(env.address, address));
+  }
+});
+
+const { rules } = markdown.renderer;
+rules.heading_close = (tokens, at, _options, { address }) => {
+  const id = markdown.utils.escapeHtml(tokens[at - 2].attrGet("id") ?? "");
+  const task = address.startsWith("learn/") && TASK_HEADING.exec(id)?.[1];
+  const anchor = `<a class="anchor" href="#${id}" aria-label="Link to this section"></a></${tokens[at].tag}>\n`;
+  return task ? `${anchor}<p><a class="task" href="${between(address, WORKBENCH)}#task=${task}">Open this task in the workbench</a></p>\n` : anchor;
+};
+
+// A browser would break a flag such as `--retain-total` after any dash.
+rules.code_inline = (tokens, at) =>
+  `<code${tokens[at].content.length <= UNBROKEN_CHARACTERS ? ' class="unbroken"' : ""}>${markdown.utils.escapeHtml(tokens[at].content)}</code>`;
+
+// What is wider than the screen scrolls by itself, also with the keyboard.
+rules.table_open = () => '<div class="table" tabindex="0"><table>\n';
+rules.table_close = () => "</table></div>\n";
+const fence = /** @type {NonNullable<typeof rules.fence>} */ (rules.fence);
+rules.fence = (...call) => fence(...call).replace("<pre>", '<pre tabindex="0">');
