@@ -145,8 +145,8 @@ fn only_an_upload_beyond_the_limits_of_a_batch_is_written_key_by_key() {
 }
 
 #[test]
-#[ignore = "needs the latest release; .ci/run builds it"]
-fn an_upload_to_the_released_node_works_with_a_warning() {
+#[ignore = "needs version 0.6.0; .ci/older-releases builds it"]
+fn an_upload_to_a_node_of_an_older_release_works_with_a_warning() {
     let cluster = Cluster::new();
     let node = cluster.node_of(&daemon_of("0.6.0"), "a", &[]);
     set(&node, "old", "1");
