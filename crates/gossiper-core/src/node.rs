@@ -33,9 +33,9 @@ const BACKLOG_MAX: usize = 1 << 20;
 /// outputs. At the time that [`next_wakeup`](Self::next_wakeup) returns, it calls `handle` with
 /// [`Input::Wakeup`].
 ///
-/// Five files implement the protocol as methods of this type: `receive.rs` handles messages,
-/// `spread.rs` decides where a new value goes, `tend.rs` maintains the links to the neighbors,
-/// `rounds.rs` compares with other nodes, and `unshared.rs` repeats what only this node has.
+/// Several files implement the protocol as methods of this type. Begin with these four:
+/// `receive.rs` handles messages, `spread.rs` decides where a new value goes, `tend.rs` maintains
+/// the links to the neighbors, and `rounds.rs` compares with other nodes.
 #[derive(Debug)]
 pub struct Node {
     pub(crate) me: NodeId,
@@ -376,6 +376,17 @@ impl Node {
     #[must_use]
     pub fn awaited(&self) -> Awaited {
         Awaited { forwards: self.links.values().map(|link| link.awaited()).sum() }
+    }
+
+    /// Returns the numbers of the plain messages that have carried the payload with this key to
+    /// `peer`, and still await an acknowledgement. If a peer's acknowledgement names a payload
+    /// instead of a number, the host passes on a [`Message::Ack`] for each of these numbers.
+    #[must_use]
+    pub fn awaited_forwards(&self, peer: NodeId, key: &[u8]) -> Vec<MessageId> {
+        match (self.links.get(&peer), self.store.find(key)) {
+            (Some(link), Some(value)) => link.plain.carrying(value).collect(),
+            _ => Vec::new(),
+        }
     }
 
     /// All other members that are up, sorted.

@@ -11,6 +11,9 @@ use crate::requests::Desk;
 use crate::session::Settings;
 use crate::translate;
 
+/// A number that the node never gives to a message, because it counts up from 0.
+const NO_MESSAGE: MessageId = MessageId(u64::MAX);
+
 /// The sender of a message, and the way for an answer to reach it.
 #[derive(Clone, Copy, Debug)]
 struct Sender<'a> {
@@ -115,6 +118,12 @@ impl Running {
             return self.refuse(sender, &error, out);
         }
         match envelope.body() {
+            Ok(Body::BroadcastAck | Body::BroadcastOk)
+                if envelope.in_reply_to.is_none()
+                    && envelope.acknowledged_values().next().is_some() =>
+            {
+                self.receive_ack_of_value(now, envelope, sender, out)
+            }
             Ok(body) if is_for_core(&body, sender) => {
                 self.receive(now, envelope, body, sender, out)
             }
@@ -155,6 +164,34 @@ impl Running {
             Ok(None) => debug!("{} sends a stray answer", shortened(sender.name)),
             Err(error) => self.refuse(sender, &error, out),
         }
+    }
+
+    /// Handles an acknowledgement that names a value. It counts for the sender's forwards of that value.
+    fn receive_ack_of_value(
+        &mut self,
+        now: Instant,
+        envelope: &Envelope<'_>,
+        sender: Sender<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        let (node, from) = (&mut self.desk.node, sender.id.unwrap_or(NodeId::GUEST));
+        let mut forwards: Vec<MessageId> = envelope
+            .acknowledged_values()
+            .flat_map(|value| node.awaited_forwards(from, value.key().as_bytes()))
+            .collect();
+        if forwards.is_empty() {
+            // Even a late acknowledgement shows that a suspected neighbor is alive.
+            forwards.push(NO_MESSAGE);
+        }
+        for of in forwards {
+            let (dialect, message) = (envelope.dialect, Message::Ack { of });
+            node.handle(
+                now,
+                Input::Received { from, id: None, dialect, message },
+                &mut self.outbox,
+            );
+        }
+        self.carry_out(sender.name, out);
     }
 
     /// Answers a request. The answer is numbered and written first, whatever else the request

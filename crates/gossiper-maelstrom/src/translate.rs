@@ -41,7 +41,8 @@ pub(crate) fn to_core(
             Some(of) => Message::Ack { of },
             None => {
                 let kind = body.kind();
-                return Err(BodyError::Malformed(format!("{kind} lacks in_reply_to")));
+                let why = format!("{kind} names no forward: add in_reply_to, message, or value");
+                return Err(BodyError::Malformed(why));
             }
         },
         Body::GossipSyncOk { new_count } => match in_reply_to {

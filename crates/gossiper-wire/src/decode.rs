@@ -6,6 +6,7 @@ use crate::envelope::{Envelope, mismatch};
 use crate::error::{BodyError, excerpt};
 use crate::field::Field;
 use crate::typed::{Fanout, Milliseconds, Summary, Typed};
+use crate::value::Value;
 
 impl<'a> Envelope<'a> {
     /// A field that must be there. A `null` is a value like any other.
@@ -22,6 +23,13 @@ impl<'a> Envelope<'a> {
             None | Some("null") => Ok(None),
             Some(_) => self.required(field).map(Some),
         }
+    }
+
+    /// The values in the fields `message` and `value`. Some programs put one there to say which
+    /// forward they acknowledge, instead of its number in `in_reply_to`.
+    pub fn acknowledged_values(&self) -> impl Iterator<Item = Value<'a>> {
+        let texts = [Field::Message, Field::Value].map(|field| self.field(field));
+        texts.into_iter().flatten().filter_map(Value::read)
     }
 
     /// The rumor's name. A program that does not speak the dialect may mean anything by `id`.

@@ -36,6 +36,11 @@ impl Plain {
         self.sent.remove(place).map(|sent| (sent.at, sent.value))
     }
 
+    /// The numbers of the messages with this value.
+    pub(crate) fn carrying(&self, value: ValueIx) -> impl Iterator<Item = MessageId> {
+        self.sent.iter().filter(move |sent| sent.value == value).filter_map(|sent| sent.id)
+    }
+
     pub(crate) fn values(&self) -> impl Iterator<Item = ValueIx> {
         self.sent.iter().map(|sent| sent.value)
     }
