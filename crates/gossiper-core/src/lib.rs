@@ -5,21 +5,79 @@
 //! carries out what it then finds in the [`Outbox`], and calls again at [`Node::next_wakeup`]. The
 //! host can be a process, a simulator, or a test.
 //!
-//! ```
-//! use gossiper_core::{Config, Input, Instant, Node, NodeId, Outbox, Output, Payload};
+//! # A host for three nodes
 //!
-//! let members = [NodeId(0), NodeId(1)];
-//! let mut node = Node::new(NodeId(0), &members, Config::default(), 1, 42, Instant::START);
-//! let mut outbox = Outbox::default();
-//! node.handle(Instant::START, Input::Broadcast(Payload::new(b"hello")), &mut outbox);
-//! let sent = outbox.drain().filter(|output| matches!(output, Output::Send { .. }));
-//! assert_eq!(sent.count(), 1, "the only peer gets it");
+//! This host is a simulator in one loop. Its network takes 10 ms per message, and loses the first
+//! message. So the value reaches all nodes only because the host also wakes each node when the node
+//! asks for that.
+//!
 //! ```
+//! use std::collections::VecDeque;
+//! use std::time::Duration;
+//!
+//! use gossiper_core::{Config, Input, Instant, Node, NodeId, Outbox, Output, Payload, Topology};
+//!
+//! let members = [NodeId(0), NodeId(1), NodeId(2)];
+//! let mut outbox = Outbox::default();
+//! let mut nodes = members.map(|id| {
+//!     // A real host counts its node's starts in `incarnation`, and draws the seed at random.
+//!     let (incarnation, seed) = (1, id.0);
+//!     let mut node = Node::new(id, &members, Config::default(), incarnation, seed, Instant::START);
+//!     node.handle(Instant::START, Input::Topology(Topology::computed(id)), &mut outbox);
+//!     node
+//! });
+//!
+//! // The inputs on their way, in the order of arrival. The first is the application's broadcast.
+//! let hello = Input::Broadcast(Payload::new(b"hello"));
+//! let mut in_flight = VecDeque::from([(Instant::START, NodeId(1), hello)]);
+//! let mut has_lost_one = false;
+//! let mut delivered = Vec::new();
+//!
+//! while delivered.len() < members.len() {
+//!     // 1. Wait for whatever comes first: an input, or the time at which a node wants to be woken.
+//!     let wakeups = members.iter().zip(&nodes).filter_map(|(&id, it)| Some((it.next_wakeup()?, id)));
+//!     let (wake_at, sleeper) = wakeups.min().expect("a hybrid node always plans a gossip round");
+//!     let (now, id, input) = match in_flight.front() {
+//!         Some(&(arrival, ..)) if arrival <= wake_at => in_flight.pop_front().unwrap(),
+//!         _ => (wake_at, sleeper, Input::Wakeup),
+//!     };
+//!
+//!     // 2. Give the input and the time to the node.
+//!     let node = &mut nodes[id.0 as usize];
+//!     node.handle(now, input, &mut outbox);
+//!
+//!     // 3. Carry out what the node has put into the outbox.
+//!     for output in outbox.drain() {
+//!         match output {
+//!             Output::Send { .. } if !has_lost_one => has_lost_one = true,
+//!             Output::Send { to, id: number, dialect, message } => {
+//!                 let input = Input::Received { from: id, id: Some(number), dialect, message };
+//!                 in_flight.push_back((now + Duration::from_millis(10), to, input));
+//!             }
+//!             Output::Deliver { place } => {
+//!                 assert_eq!(node.payload(place), Some(&b"hello"[..]));
+//!                 delivered.push(id);
+//!             }
+//!             // These are worth a line in the host's log.
+//!             Output::Undelivered { .. } | Output::Missed { .. } => {}
+//!         }
+//!     }
+//! #   assert!(now < Instant::START + Duration::from_secs(10), "the nodes never repair the loss");
+//! }
+//!
+//! delivered.sort();
+//! assert_eq!(delivered, members, "each node delivers the value once");
+//! ```
+//!
+//! A host with a real network has the same loop for a single node. It waits for a packet until
+//! `next_wakeup`, and encodes each [`Message`] in a format of its choice. The crate
+//! `gossiper-maelstrom` does so with JSON lines.
 //!
 //! # How a value spreads
 //!
-//! - **Eager push.** A new value goes to the node's neighbors in a tree. The host gives the tree as
-//!   a [`Topology`], or all nodes compute the same one from the member list.
+//! - **Eager push.** A new value goes to the node's neighbors in a tree. The host gives the tree
+//!   with [`Topology::new`], or lets all nodes compute the same one with [`Topology::computed`].
+//!   Until the host does either, a node with the default settings pushes to random peers.
 //! - **Acknowledgement and fallback.** If a neighbor doesn't acknowledge in time, the node bypasses
 //!   it.
 //! - **Gossip rounds.** Now and then, a node compares what it holds with a random peer.

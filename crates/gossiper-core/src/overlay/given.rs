@@ -43,6 +43,18 @@ impl Topology {
         Self { me, has_cycle: has_cycle(&links), links, hops: BTreeMap::new(), is_whole: false }
     }
 
+    /// Asks the node `me` to compute its tree from the member list. Nodes with the same member list
+    /// compute the same shallow tree, and adapt it when members join, leave, or fall silent.
+    ///
+    /// This is the usual choice for [`Strategy::Hybrid`](crate::Strategy::Hybrid), which pushes to
+    /// random peers until it gets a topology. The strategies without a tree have no use for it:
+    /// `Gossip` ignores every topology, and `Flood` would find no neighbors here.
+    #[must_use]
+    pub fn computed(me: NodeId) -> Self {
+        // A node replaces every topology that isn't a tree with the computed one.
+        Self::own_links(me, &[], true)
+    }
+
     /// Creates a topology from the links of `me` alone. If the whole topology has a cycle, a node
     /// needs no more than that, and in a large cluster, the whole would take too much memory on
     /// every node.

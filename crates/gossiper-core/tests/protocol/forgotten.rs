@@ -100,7 +100,7 @@ fn a_digest_is_answered_with_what_is_held_and_what_is_forgotten() {
     let held = [1, 3, 5, 11, 13].map(|sequence| (id(sequence), 100));
     bench.node.restore(held, &[digest(&[(1, 7), (11, 13)])]);
     bench.give(Input::Unreadable(2));
-    bench.give(Input::Topology(Topology::own_links(NodeId(0), &[], true)));
+    bench.give(Input::Topology(Topology::computed(NodeId(0))));
     // This one is on its way to all neighbors.
     bench.give(Input::Broadcast(Payload::kept(100)));
     let mut answer = |beyond: &[(u64, u64)]| {

@@ -22,7 +22,7 @@ pub(crate) fn cluster(count: usize, network: Network, seed: u64) -> Cluster {
 }
 
 fn compute_tree(cluster: &mut Cluster, place: usize) {
-    let topology = Topology::own_links(NodeId(place as u64), &[], true);
+    let topology = Topology::computed(NodeId(place as u64));
     cluster.input(place, Input::Topology(topology));
 }
 

@@ -192,7 +192,7 @@ impl Node {
             cx,
         };
         // A topology with a cycle makes the nodes compute a tree.
-        node.run_core(core::Input::Topology(Topology::own_links(me, &[], true)));
+        node.run_core(core::Input::Topology(Topology::computed(me)));
         let members = past.members.iter().filter(|it| !it.has_left && it.number != me);
         if members.clone().count() < MESH_UPTO {
             members.for_each(|member| node.on_member(Event::Known(member.number)));
