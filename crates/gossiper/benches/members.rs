@@ -9,11 +9,10 @@
 //! The node is [`gossiper_maelstrom::Session`], whole: it reads lines and writes lines. Time is
 //! virtual and its neighbors are played: every 110 ms each sends a push with values of its own and
 //! the acknowledgement of all that has come from the node, evenly spread. So only the node's own
-//! work is measured. Three places in a cluster, each with 25 and with 200 members:
+//! work is measured. Two places in a cluster, each with 25 and with 200 members:
 //!
 //! - *relay*: the first member, which passes on what each of its 24 neighbors sends to all others.
 //! - *leaf*: the last member, which gets everything from one.
-//! - *straight*: any member where there is no pace: each of the others pushes to it.
 //!
 //! and two loads: pushes of one value, where the links are all that counts, and of forty. A node
 //! that knows 1,000 values at first and one that knows 1,000,000 take turns, and a ratio is the
@@ -81,7 +80,7 @@ fn report(is_trial: bool, named: &[String]) -> Result<(), Failure> {
         "µs a line"
     );
     let named: Vec<&String> = named.iter().filter(|name| !name.starts_with('-')).collect();
-    for place in [Place::Relay, Place::Leaf, Place::Straight] {
+    for place in [Place::Relay, Place::Leaf] {
         for members in [25, 200] {
             for a_push in [1, 40] {
                 let label = format!("{}/{members}/{a_push}", place.name());
@@ -118,7 +117,6 @@ fn report(is_trial: bool, named: &[String]) -> Result<(), Failure> {
 enum Place {
     Relay,
     Leaf,
-    Straight,
 }
 
 impl Place {
@@ -126,7 +124,6 @@ impl Place {
         match self {
             Self::Relay => "relay",
             Self::Leaf => "leaf",
-            Self::Straight => "straight",
         }
     }
 }
@@ -180,10 +177,7 @@ struct Bench {
 impl Bench {
     /// A node that knows `known` values, the same number from each member.
     fn start(load: Load, known: u64) -> Result<Self, Failure> {
-        let mut config = Config::default();
-        if load.place == Place::Straight {
-            config.pace = Duration::ZERO;
-        }
+        let config = Config::default();
         let names: Vec<String> = (0..load.members).map(|place| format!("n{place:03}")).collect();
         let my_place = if load.place == Place::Leaf { load.members - 1 } else { 0 };
         let me = names[my_place].clone();
@@ -252,7 +246,6 @@ impl Bench {
         match self.load.place {
             Place::Relay => 24,
             Place::Leaf => 1,
-            Place::Straight => self.peers.len(),
         }
     }
 

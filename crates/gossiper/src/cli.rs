@@ -26,7 +26,7 @@ pub(crate) fn times_and_codes() -> String {
 
 /// The top of the help. The first command writes the files that the others name.
 const FIRST_STEPS: &str = "  \
-  gossiper examples                 Write a starter and solutions, in Python
+  gossiper examples                 Write starters and solutions, in Python and Rust
   gossiper check examples/starter.py --task fanout
                                     See what the starter lacks for task 1
   gossiper play examples/fanout.py  Run five nodes; then type: n1 broadcast 42
@@ -146,12 +146,15 @@ pub(crate) enum Command {
 /// {"src":"c","dest":"n","body":{"type":"broadcast","msg_id":2,"message":42}}
 /// {"src":"c","dest":"n","body":{"type":"read","msg_id":3}}
 ///
-/// If the `topology` is a tree, a value spreads along it, and each hop is
-/// acknowledged. If it has cycles, all nodes compute the same tree, and values
-/// travel along that in batches. Without a topology, a value goes to random
-/// peers. A neighbor that doesn't acknowledge is bypassed. At regular intervals,
-/// a node compares its values with a few random peers, and both get what they
-/// lack.
+/// With the default strategy, a value spreads along the `topology` if that is a
+/// tree. If the topology has cycles, all nodes compute the same tree from
+/// `node_ids`. Each hop is acknowledged, and a silent neighbor is bypassed.
+/// Without a topology, a value goes to random peers.
+///
+/// In a gossip round, a node compares its values with a few random peers, and
+/// both sides get what they lack. Another program gets a list of all values.
+/// Without a tree, a round takes place in every interval. With a tree, the node
+/// skips most rounds while its neighbors answer or no new value arrives.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, after_help = TIMES, after_long_help = times_and_codes())]
 pub(crate) struct NodeArgs {
@@ -167,24 +170,26 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "K", default_value_t = 2, value_parser = positive)]
     pub(crate) fanout: usize,
 
-    /// Time between two gossip rounds, at least 1ms
+    /// Shortest time between two timed gossip rounds, at least 1ms
     ///
     /// A shorter interval repairs losses sooner, but an idle cluster sends more messages. A `configure`
-    /// message changes it later.
+    /// message changes it later. The strategies tree and flood have no timed rounds.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
     pub(crate) gossip_interval: Duration,
 
     /// How long to wait for a neighbor's acknowledgement before bypassing it, at least 1ms
     ///
     /// Choose at least twice the round-trip time between two nodes. If it is shorter, nodes send
-    /// needless messages; if it is longer, they repair losses later.
+    /// needless messages; if it is longer, they repair losses later. Between gossiper nodes, and on a
+    /// computed tree, the node waits longer if it has measured long round trips.
     #[arg(long, value_name = "TIME", default_value = "500ms", value_parser = duration)]
     pub(crate) ack_timeout: Duration,
 
-    /// Time between two pushes to a neighbor; 0s means to send each value to all nodes at once
+    /// Time between two pushes to a neighbor under load; with 0s, no value waits
     ///
-    /// This applies if the nodes compute the tree. Values that arrive in between share one message, so
-    /// a longer time saves messages and delays values. 0s is the fastest, for n-1 messages per value.
+    /// This applies between gossiper nodes, on a given tree and on a computed tree. Values that arrive
+    /// in between share one message, so a longer time saves messages and delays values. After a
+    /// pause, the first four pushes leave at once.
     #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = duration_or_zero)]
     pub(crate) pace: Duration,
 

@@ -56,8 +56,8 @@ impl Row {
 fn strategies() -> Vec<Row> {
     let mut fanout = Row::new("gossip, fanout 4", Topology::Grid, Strategy::Gossip);
     fanout.node.fanout = 4;
-    let mut straight = Row::new("hybrid, pace 0", Topology::Grid, Strategy::Hybrid);
-    straight.node.pace = std::time::Duration::ZERO;
+    let mut unpaced = Row::new("hybrid, pace 0", Topology::Grid, Strategy::Hybrid);
+    unpaced.node.pace = std::time::Duration::ZERO;
     vec![
         Row::new("flood on the grid", Topology::Grid, Strategy::Flood),
         Row::new("tree, given", Topology::Tree4, Strategy::Tree),
@@ -66,7 +66,7 @@ fn strategies() -> Vec<Row> {
         fanout,
         Row::new("hybrid, given tree", Topology::Tree4, Strategy::Hybrid),
         Row::new("hybrid", Topology::Grid, Strategy::Hybrid),
-        straight,
+        unpaced,
     ]
 }
 

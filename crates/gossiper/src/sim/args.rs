@@ -273,9 +273,10 @@ pub(crate) struct SimArgs {
     )]
     pub(super) ack_timeout: Option<Duration>,
 
-    /// Time between two pushes to a neighbor, for hybrid; 0s means at once [default: 100ms]
+    /// Time between two pushes to a neighbor under load, for tree and hybrid [default: 100ms]
     ///
-    /// If the topology is a tree, hybrid doesn't wait.
+    /// Values that arrive in between share one message. With 0s, no value waits. The pace doesn't
+    /// change the tree.
     #[arg(
         long,
         value_name = "TIME",

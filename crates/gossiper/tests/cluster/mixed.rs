@@ -67,8 +67,6 @@ fn messages_max(plan: &Plan, values: usize) -> f64 {
                 Strategy::Flood => 2.0 * links.len() as f64,
                 Strategy::Gossip => config.fanout as f64,
                 Strategy::Tree if place == 0 => 2.0 * others,
-                // Only a client's value goes directly to all.
-                Strategy::Hybrid if config.pace.is_zero() => 2.0 * others / NODES as f64,
                 // To its uplink.
                 Strategy::Tree | Strategy::Hybrid => 2.0,
             },

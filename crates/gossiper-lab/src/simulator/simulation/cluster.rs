@@ -214,7 +214,7 @@ impl Cluster {
         let mut started = Node::sharing(id, members, config, incarnation, seed, at);
         let topology = match &self.told {
             Told::Nothing => None,
-            Told::HasCycle => Some(core::Topology::own_links(id, &[], true)),
+            Told::HasCycle => Some(core::Topology::computed(id)),
             Told::OwnLinks => {
                 let links = self.scenario.links_of(node);
                 Some(core::Topology::own_links(id, &links, true))

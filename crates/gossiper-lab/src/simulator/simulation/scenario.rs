@@ -27,7 +27,8 @@ pub const WHOLE_TREE_NODES_MAX: usize = 2_000;
 /// Most nodes that flood to all others. They send the square of their number of messages per value.
 pub const FLOOD_ALL_NODES_MAX: usize = 2_000;
 
-/// Most nodes of hybrid with a pace of 0, where each one watches a link to every other.
+/// This limit applies to no scenario, because the pace doesn't change the overlay. It stays for
+/// programs that name it.
 pub const STRAIGHT_NODES_MAX: usize = 2_000;
 
 /// The longest time in a scenario: ten days, as in a plan of faults.
@@ -120,13 +121,6 @@ impl Scenario {
             return refuse(format!(
                 "to flood from everyone to everyone is for {FLOOD_ALL_NODES_MAX} nodes at most: \
                  take grid"
-            ));
-        }
-        let is_straight = self.config.strategy == Strategy::Hybrid && self.config.pace.is_zero();
-        if is_straight && nodes > STRAIGHT_NODES_MAX {
-            return refuse(format!(
-                "at a pace of 0 every node pushes straight to all others, and that is for \
-                 {STRAIGHT_NODES_MAX} nodes at most"
             ));
         }
         let bits = (nodes as u64).saturating_mul(self.broadcasts.len() as u64);

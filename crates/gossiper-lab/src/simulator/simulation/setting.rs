@@ -50,7 +50,7 @@ pub enum Paths {
     Given,
     /// The neighbors in a tree that every node computes from the member list.
     Computed,
-    /// All other nodes.
+    /// All other nodes. No protocol of the core has this overlay, so no setting has it.
     Straight,
     /// Random peers.
     Random,
@@ -149,7 +149,6 @@ impl Paths {
             Strategy::Flood => Self::Links,
             Strategy::Gossip => Self::Random,
             _ if is_tree => Self::Given,
-            Strategy::Hybrid if config.pace.is_zero() => Self::Straight,
             Strategy::Tree | Strategy::Hybrid => Self::Computed,
         }
     }
@@ -300,17 +299,17 @@ mod tests {
     }
 
     #[test]
-    fn the_overlay_follows_from_protocol_topology_and_pace() {
-        let straight = Config { pace: Duration::ZERO, ..Config::default() };
+    fn the_overlay_follows_from_protocol_and_topology_at_any_pace() {
+        let unpaced = Config { pace: Duration::ZERO, ..Config::default() };
         for (strategy, topology, config, paths) in [
             (Strategy::Flood, Topology::Grid, Config::default(), Paths::Links),
             (Strategy::Gossip, Topology::Line, Config::default(), Paths::Random),
             (Strategy::Tree, Topology::Line, Config::default(), Paths::Given),
             (Strategy::Tree, Topology::Grid, Config::default(), Paths::Computed),
-            (Strategy::Tree, Topology::Total, straight.clone(), Paths::Computed),
+            (Strategy::Tree, Topology::Total, unpaced.clone(), Paths::Computed),
             (Strategy::Hybrid, Topology::Grid, Config::default(), Paths::Computed),
-            (Strategy::Hybrid, Topology::Line, straight.clone(), Paths::Given),
-            (Strategy::Hybrid, Topology::Grid, straight, Paths::Straight),
+            (Strategy::Hybrid, Topology::Line, unpaced.clone(), Paths::Given),
+            (Strategy::Hybrid, Topology::Grid, unpaced, Paths::Computed),
         ] {
             let setting = setting(strategy, topology, config);
             assert_eq!(setting.overlay, paths, "{strategy:?} {topology}");

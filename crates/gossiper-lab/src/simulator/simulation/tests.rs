@@ -266,11 +266,10 @@ fn times_beyond_ten_days_are_refused_and_a_flood_waits_for_no_round() {
 }
 
 #[test]
-fn straight_to_all_is_for_few_nodes() {
+fn a_pace_of_zero_allows_a_large_cluster() {
     let usual = scenario(Strategy::Hybrid, Topology::Grid, STRAIGHT_NODES_MAX + 1);
     let config = Config { pace: Duration::ZERO, ..usual.config.clone() };
-    let refusal = Scenario { config, ..usual }.check().unwrap_err();
-    assert!(refusal.to_string().contains("straight to all"), "{refusal}");
+    Scenario { config, ..usual }.check().unwrap();
 }
 
 proptest! {

@@ -112,7 +112,7 @@ impl Scenario {
         if self.topology == Topology::Total && !is_tree {
             // A node that floods assumes that all nodes are its neighbors.
             let is_flood = self.config_of(node).strategy == Strategy::Flood;
-            return (!is_flood).then(|| Links::own_links(id, &[], true));
+            return (!is_flood).then(|| Links::computed(id));
         }
         let ids = |near: Vec<usize>| near.into_iter().map(|other| NodeId(other as u64)).collect();
         let mut links: Vec<Vec<NodeId>> =
@@ -218,7 +218,7 @@ impl Scenario {
     /// half a message per round and node. Otherwise, a node sends a message to `fanout` peers in
     /// each round, and gets an answer from those that don't compare digests.
     pub fn idle_messages_max(&self) -> u64 {
-        if self.is_thrifty() && self.configs().all(|config| !config.pace.is_zero()) {
+        if self.is_thrifty() {
             let rounds = self.idle_ms() / self.interval_ms().max(1) + 1;
             return (rounds * self.nodes as u64).div_ceil(2);
         }
