@@ -4,6 +4,7 @@
 //! there costs only one row of the table.
 
 mod parts;
+mod receipt;
 mod row;
 mod submission;
 mod table;
@@ -79,7 +80,8 @@ pub(crate) struct GradeArgs {
 
 pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
     let task = Task::from(args.task);
-    let submissions = submission::find(&args.paths).map_err(bad)?;
+    let mut submissions = submission::find(&args.paths).map_err(bad)?;
+    let receipts = receipt::remove(&mut submissions);
     let criteria = check::criteria(task).map_err(crash)?;
     let out = args.out.join(task.name());
     let failed = |path: &Path, error| {
@@ -108,8 +110,8 @@ pub(crate) fn run(args: &GradeArgs) -> Result<u8, Failure> {
     let rows = parts::rows(submissions, |some| grade_all(&grader, some, jobs));
 
     // If one output fails, the others still keep the results.
-    let mut written =
-        io::stdout().write_all(table::text(&criteria, &rows, &out).as_bytes()).map_err(crash);
+    let table = table::text(&criteria, &rows, receipts, &out);
+    let mut written = io::stdout().write_all(table.as_bytes()).map_err(crash);
     for (path, text) in
         [(&args.json, table::json(task, &rows)), (&args.csv, table::csv(&criteria, &rows))]
     {

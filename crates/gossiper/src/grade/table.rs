@@ -26,7 +26,7 @@ fn score(row: &Row) -> (usize, usize) {
 }
 
 /// The file comes last in each row, so that the columns line up whatever its name is.
-pub(super) fn text(criteria: &[Criterion], rows: &[Row], out: &Path) -> String {
+pub(super) fn text(criteria: &[Criterion], rows: &[Row], receipts: usize, out: &Path) -> String {
     let letters = || ('a'..='z').take(criteria.len());
     let file = |row: &Row| cut(&row.file, FILE_CHARS_MAX);
     let mut text = String::new();
@@ -57,6 +57,9 @@ pub(super) fn text(criteria: &[Criterion], rows: &[Row], out: &Path) -> String {
     let reasons: String = reasons.map(|row| format!("{}: {}\n", file(row), row.reason)).collect();
     if !reasons.is_empty() {
         text += &format!("\n{reasons}");
+    }
+    if receipts > 0 {
+        text += &format!("\n{} of a learning platform got no row.", counted(receipts, "receipt"));
     }
     let passed =
         rows.iter().filter(|row| matches!(row.verdict, Grade::Pass | Grade::Warning)).count();

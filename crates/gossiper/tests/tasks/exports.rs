@@ -39,7 +39,7 @@ fn a_file_that_cannot_run_gets_a_row_that_says_what_to_do() {
             "{text}"
         );
     }
-    for (path, says) in [class[0], class[5], ("ed", "cargo build"), ("group/hal", "hal/main.py")] {
+    for (path, says) in [class[0], class[5], ("ed", "Cargo.toml:1"), ("group/hal", "hal/main.py")] {
         for command in ["check", "play", "test"] {
             let (_, text) = gossiper_in(&folder.0, &[command, &format!("class/{path}")], "");
             assert!(text.contains(says) && !text.contains("chmod"), "{command}: {text}");
@@ -116,4 +116,35 @@ fn no_student_vanishes_from_the_folder_of_a_section() {
     let expected = class
         .map(|(name, _, verdict)| format!("{} {verdict}", name.trim_end_matches("/essay.pdf")));
     assert_eq!(verdicts(&rows), expected, "{text}");
+}
+
+#[test]
+fn a_receipt_beside_its_submission_gets_no_row() {
+    let (folder, node) = (Folder::new(), example("fanout"));
+    let (receipt, pasted) =
+        ("Name: Ann (ann)\r\nAssignment: Fanout\r\n", format!("Name: Di\n{node}"));
+    let class = [
+        ("ann_1.txt", receipt, None),
+        ("ann_1_main.py", &*node, Some("pass")),
+        ("bob_1.txt", receipt, Some("error")),
+        ("bob_10.TXT", receipt, None),
+        ("bob_10_work.zip", "", Some("error")),
+        ("cy_1.txt", receipt, Some("error")),
+        ("cy_1_notes.txt", receipt, Some("error")),
+        ("di_1.txt", &pasted, Some("error")),
+        ("di_1_main.py", &node, Some("pass")),
+        ("ed_1.txt", receipt, None),
+        ("ed_1_work/main.py", &node, Some("pass")),
+    ];
+    for (name, text, _) in class {
+        folder.write(&format!("class/{name}"), text);
+    }
+    let (_, text, rows) = grade(&folder, &["--samples"]);
+    let expected = class.iter().filter_map(|(name, _, it)| Some(format!("{name} {}", (*it)?)));
+    assert_eq!(verdicts(&rows), Vec::from_iter(expected), "{text}");
+    assert!(text.contains("3 receipts") && text.contains("3 of 8 submissions passed"), "{text}");
+
+    let args = ["grade", "class/ann_1.txt", "class/ann_1_main.py", "--task", "fanout", "--samples"];
+    let (code, text) = gossiper_in(&folder.0, &args, "");
+    assert!(code == Some(0) && text.contains("1 receipt "), "{text}");
 }
