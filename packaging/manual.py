@@ -14,7 +14,7 @@ FOLDERS = ("docs", "deploy", "examples", "plans")
 
 def left_out(folder: str, names: list[str]) -> set[str]:
     tests = {"tests"} if Path(folder) == ROOT / "docs" else set()
-    return {"__pycache__", "node_modules", *tests}.intersection(names)
+    return {"__pycache__", "node_modules", "store", "target", *tests}.intersection(names)
 
 
 def copy_manual(destination: Path) -> None:

@@ -9,17 +9,27 @@ const STACK_BYTES: usize = 8 << 20;
 /// holds several runs of up to 200,000 messages.
 const PAGE_BYTES_MAX: usize = 2 << 30;
 
+/// The files and folders that the program includes: a variable's name, a link, and the original.
+///
+/// The published crate has a copy in place of each link. Cargo would leave out a folder that contains
+/// a `Cargo.toml`, so the parts of the example package have links of their own. Git for Windows checks
+/// a link out as a text file, and then the originals are needed.
+const INCLUDED: [(&str, &str, &str); 5] = [
+    ("EXAMPLES", "python", "../../examples"),
+    ("CASES", "cases", "../../cases"),
+    ("RUST_MANIFEST", "rust/manifest.toml", "../../examples/rust/Cargo.toml"),
+    ("RUST_LOCK", "rust/lock.toml", "../../examples/rust/Cargo.lock"),
+    ("RUST_SRC", "rust/src", "../../examples/rust/src"),
+];
+
 fn main() -> io::Result<()> {
     let mut cargo = io::stdout();
     writeln!(cargo, "cargo::rerun-if-changed=build.rs")?;
-    // `python` and the files in `cases` are links to the repository's, so that the published crate has
-    // copies. Git for Windows checks a link out as a text file, and then the originals are needed.
-    let (examples, cases) = match Path::new("python").is_dir() {
-        true => ("python", "cases"),
-        false => ("../../examples", "../../cases"),
-    };
-    writeln!(cargo, "cargo::rustc-env=GOSSIPER_EXAMPLES={examples}")?;
-    writeln!(cargo, "cargo::rustc-env=GOSSIPER_CASES={cases}")?;
+    let has_links = Path::new("python").is_dir();
+    for (variable, link, original) in INCLUDED {
+        let path = if has_links { link } else { original };
+        writeln!(cargo, "cargo::rustc-env=GOSSIPER_{variable}={path}")?;
+    }
     if env::var_os("CARGO_CFG_WINDOWS").is_some() {
         let is_msvc = env::var("CARGO_CFG_TARGET_ENV").is_ok_and(|it| it == "msvc");
         let flag = if is_msvc { "/STACK:" } else { "-Wl,--stack," };

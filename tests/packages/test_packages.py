@@ -126,6 +126,7 @@ def test_a_student_checks_an_example_with_the_wheel_alone(tmp_path):
         pipx install {package("gossiper_cli-*.whl")}
         PATH=$PIPX_BIN_DIR:{Path(sys.executable).parent}:/usr/bin:/bin
         gossiper examples
+        test -f examples/rust/Cargo.toml -a -f examples/rust/src/bin/hybrid.rs
         gossiper check examples/fanout.py --task fanout
         if gossiper check examples/starter.py --task fanout; then exit 1; fi
         """,

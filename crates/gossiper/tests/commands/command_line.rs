@@ -259,6 +259,22 @@ fn the_examples_are_written_out_and_replace_no_file() {
             assert_eq!(fs::read(copy).unwrap(), fs::read(original).unwrap());
         }
     }
+    let package = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/rust");
+    let sources =
+        ["src", "src/bin"].into_iter().flat_map(|it| fs::read_dir(package.join(it)).unwrap());
+    let sources = sources.map(|it| it.unwrap().path()).filter(|it| it.is_file());
+    for original in sources.chain(["Cargo.toml", "Cargo.lock"].map(|it| package.join(it))) {
+        let copy = folder.join("rust").join(original.strip_prefix(&package).unwrap());
+        assert_eq!(fs::read(copy).unwrap(), fs::read(original).unwrap());
+    }
+    for (flags, path) in [(&["--starter"][..], ""), (&["--starter", "--rust"], "rust/src/bin")] {
+        let only = folder.join(flags.concat());
+        assert!(
+            gossiper(&[&["examples", only.to_str().unwrap()], flags].concat()).status.success()
+        );
+        assert_eq!(fs::read_dir(&only).unwrap().count(), 1);
+        assert_eq!(fs::read_dir(only.join(path)).unwrap().count(), 1);
+    }
     fs::write(folder.join("starter.py"), "my work").unwrap();
     write();
     assert_eq!(fs::read(folder.join("starter.py")).unwrap(), b"my work");

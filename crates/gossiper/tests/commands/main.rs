@@ -7,6 +7,9 @@ mod fixture;
 #[cfg(unix)]
 mod fixture_path;
 mod node_process;
+#[path = "../rust_examples/mod.rs"]
+mod rust_examples;
+mod rust_nodes;
 mod saved_files;
 mod simulate;
 #[path = "../skip/mod.rs"]

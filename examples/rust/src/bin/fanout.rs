@@ -1,0 +1,83 @@
+//! Task 1, fanout: push each new value to K random peers.
+//!
+//! Every node that learns a value tells K others, so the value spreads like an epidemic, and
+//! reaches most of N nodes in about log N hops. No node is special, and none needs a topology.
+//!
+//! But each node pushes only once. A node that no peer happens to choose never gets the value, even
+//! on a perfect network: with K = 2, that is a fifth of a large cluster. Task 2 closes that gap.
+
+use gossip::{Network, Node, Sender, Value, Values};
+use serde::{Deserialize, Serialize};
+
+/// The number of peers that get each new value. A larger K misses fewer nodes, and costs up to
+/// K × N messages per value.
+const K: usize = 2;
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Message {
+    /// A client gives this node a value.
+    Broadcast { message: Value },
+    /// A peer pushes a value, which has traveled over `hops` links before this one.
+    Gossip {
+        message: Value,
+        #[serde(default)]
+        hops: u32,
+    },
+    /// A client asks for all values.
+    Read,
+    /// This task needs no topology, but `gossiper test` and `gossiper play` send one.
+    Topology,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+enum Reply {
+    BroadcastOk,
+    ReadOk { messages: Vec<Value> },
+    TopologyOk,
+}
+
+#[derive(Default)]
+struct Fanout {
+    values: Values,
+}
+
+impl Node for Fanout {
+    type Message = Message;
+
+    fn handle(&mut self, net: &Network, from: &Sender, message: Message) {
+        match message {
+            Message::Broadcast { message: value } => {
+                net.reply(from, Reply::BroadcastOk);
+                self.learn(net, &value, &from.name, 0);
+            }
+            Message::Gossip { message: value, hops } => {
+                self.learn(net, &value, &from.name, hops.saturating_add(1));
+            }
+            Message::Read => net.reply(from, Reply::ReadOk { messages: self.values.to_vec() }),
+            Message::Topology => net.reply(from, Reply::TopologyOk),
+        }
+    }
+}
+
+impl Fanout {
+    fn learn(&mut self, net: &Network, value: &Value, source: &str, hops: u32) {
+        // Only the first copy is pushed on. Otherwise, the value would circle forever.
+        if !self.values.insert(value) {
+            return;
+        }
+        // The source has the value already, so a push to the source would be wasted.
+        let mut candidates: Vec<&String> =
+            net.peers.iter().filter(|peer| *peer != source).collect();
+        // Each value gets a new choice. With fixed peers, every value would miss the same nodes.
+        fastrand::shuffle(&mut candidates);
+        for peer in candidates.into_iter().take(K) {
+            net.send(peer, Message::Gossip { message: value.clone(), hops });
+        }
+    }
+}
+
+fn main() {
+    gossip::run(Fanout::default());
+}
