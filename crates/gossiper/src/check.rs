@@ -311,7 +311,7 @@ fn exit_code(verdict: Verdict) -> u8 {
 fn unjudged(words: &[&Path], task: Option<TaskArg>) -> Option<String> {
     let (first, rest) = words.split_first()?;
     let task = task.map_or("TASK", |task| Task::from(task).name());
-    if first.is_dir() {
+    if first.is_dir() && !program::is_rust(first) {
         return Some(format!(
             "To judge the files in a folder, run: gossiper grade --task {task} FOLDER"
         ));
@@ -319,6 +319,7 @@ fn unjudged(words: &[&Path], task: Option<TaskArg>) -> Option<String> {
     // In `/usr/bin/python3 main.py`, the second file is a true argument.
     let is_alike = |other: &&&Path| match Language::of(first) {
         Some(_) => other.is_file() && Language::of(other).is_some(),
+        None if program::is_rust(first) => program::is_rust(other),
         None => {
             is_executable(first) && is_executable(other) && first.extension() == other.extension()
         }

@@ -1,7 +1,9 @@
 //! Finds the node program on the command line.
 
 pub(crate) mod build;
+mod cargo;
 pub(crate) mod source;
+mod store;
 
 use std::convert::Infallible;
 use std::ffi::OsString;
@@ -9,7 +11,9 @@ use std::fs;
 use std::path::{self, Path};
 
 use clap::Command;
-use gossiper_lab::testbed::os;
+use gossiper_lab::testbed::{as_typed, os};
+
+use self::cargo::Rust;
 
 /// Stands before a flag that is for the node. No argument of a process can contain it.
 const GUARD: char = '\0';
@@ -121,22 +125,42 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
             )
         })?,
     };
-    startable(command)
+    // A saved run may name the command of a node. Its source may have changed since then.
+    startable(as_typed(&command).to_vec())
 }
 
-/// Completes a command that begins with a file in the current folder, or with a source file.
+/// Completes a command that begins with a file in the current folder, with a source file, or with a
+/// Cargo package. Builds the program if necessary.
 pub(crate) fn startable(mut command: Vec<String>) -> Result<Vec<String>, String> {
     // In `ruby ruby/main.rb`, the first word doesn't name the folder.
     let is_local =
         Path::new(&command[0]).metadata().is_ok_and(|it| !it.is_dir() || command.len() == 1);
+    let is_path = command[0].contains(path::is_separator);
+    if let Some(rust) = Rust::of(Path::new(&command[0])).filter(|_| is_path || is_local) {
+        rust.build()?;
+        return Ok([own_command("run")?, command].concat());
+    }
     // The system looks for names without a slash only in PATH.
-    if !command[0].contains(path::is_separator) && is_local {
+    if !is_path && is_local {
         command[0] = format!("./{}", command[0]);
     }
     if let Some(launcher) = source::launcher(Path::new(&command[0]))? {
         command.splice(..0, launcher);
     }
     Ok(command)
+}
+
+/// Builds the program of a command from [`startable`] again, if it is compiled from a source.
+pub(crate) fn rebuild(command: &[String]) -> Result<(), String> {
+    match as_typed(command) {
+        typed if typed.len() < command.len() => startable(typed[..1].to_vec()).map(drop),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a path names a Cargo package, or a source file in one.
+pub(crate) fn is_rust(path: &Path) -> bool {
+    Rust::of(path).is_some()
 }
 
 /// The command that starts this program's own node.

@@ -38,7 +38,7 @@ pub use self::host::{Host, Output};
 pub use self::observations::SourceLine;
 pub(crate) use self::os::free_memory;
 pub use self::os::{Strays, allow_files_for, is_executable, is_installed};
-pub use self::program::{Clock, Program};
+pub use self::program::{Clock, Program, as_typed};
 pub use self::remedy::remedy;
 pub use self::script::{BYTE_ORDER_MARK, Script};
 pub use self::turns::Forecast;

@@ -181,6 +181,17 @@ impl Program {
     }
 }
 
+/// A command as the user has typed it. A source that must be compiled starts through the hidden command
+/// `run` of this process's program, and this function leaves those two words out.
+#[doc(hidden)]
+pub fn as_typed(command: &[String]) -> &[String] {
+    let is_own = |program: &str| std::env::current_exe().is_ok_and(|own| own == Path::new(program));
+    match command {
+        [program, run, _, ..] if run == "run" && is_own(program) => &command[2..],
+        _ => command,
+    }
+}
+
 /// A hash of the lines that one node prints, and of their times.
 fn rehearse(program: Program) -> Result<u64, Error> {
     let names: Vec<String> = (1..=9).map(|number| format!("n{number}")).collect();

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use gossiper_lab::testbed::as_typed;
 use gossiper_lab::text::cut;
 
 use crate::program;
@@ -40,7 +41,7 @@ pub(super) fn all(programs: &[String], args: &[String]) -> Result<Vec<Contender>
     let mut contenders: Vec<Contender> = Vec::new();
     for (command, name) in commands.into_iter().zip(&short) {
         let is_ambiguous = short.iter().filter(|&other| other == name).count() > 1;
-        let full = if is_ambiguous { command.join(" ") } else { name.clone() };
+        let full = if is_ambiguous { as_typed(&command).join(" ") } else { name.clone() };
         let mut name = cut(full.trim_start_matches("./"), NAME_CHARS_MAX);
         if contenders.iter().any(|other| other.name == name) {
             name = format!("{name} #{}", contenders.len() + 1);
@@ -57,7 +58,7 @@ fn short_name(command: &[String]) -> String {
         let file = path.file_name().filter(|_| path.is_file());
         file.map_or_else(|| word.clone(), |file| file.to_string_lossy().into_owned())
     };
-    command.iter().map(short).collect::<Vec<_>>().join(" ")
+    as_typed(command).iter().map(short).collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -77,10 +78,10 @@ mod tests {
 
     #[test]
     fn names_are_short_and_differ() {
-        assert_eq!(names(&["src/main.rs", "a", "a"], &[]), ["main.rs", "a", "a #3"]);
+        assert_eq!(names(&["fixture/README.md", "a", "a"], &[]), ["README.md", "a", "a #3"]);
         assert_eq!(
-            names(&["src/test/mod.rs", "src/sim/mod.rs"], &[]),
-            ["src/test/mod.rs", "src/sim/mod.rs"]
+            names(&["fixture/README.md", "tests/tasks/README.md"], &[]),
+            ["fixture/README.md", "tests/tasks/README.md"]
         );
     }
 }

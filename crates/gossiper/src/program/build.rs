@@ -1,10 +1,9 @@
 //! `gossiper run`: starts a node from a source file that must be compiled first.
 //!
 //! Every node starts through this command, and all of them share one build in `store/build`. So the command
-//! of a node names its source, and a restart in `gossiper play` picks up an edit.
+//! of a node names its source. This file builds single files, and `cargo.rs` builds Rust.
 
 use std::fs::{self, File};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{self, Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,12 +13,13 @@ use gossiper_lab::testbed::{BYTE_ORDER_MARK, os};
 use gossiper_lab::text::cut;
 use memchr::memmem;
 
+use super::cargo::Rust;
 use super::source::Language;
+use super::store::{self, BUILDS};
 use crate::exit::{Failure, crash};
 
 /// The error for a Java file that is only a part of a program.
 pub(crate) const NO_MAIN: &str = "no class has a method `main`";
-const BUILDS: &str = "store/build";
 /// The compiler's output is shown up to this many lines, and this many characters in each.
 const ERRORS_SHOWN: (usize, usize) = (30, 300);
 /// Dozens of JVMs run at once, so each does without its threads for collecting and optimizing. Their
@@ -35,7 +35,9 @@ pub(crate) struct RunArgs {
 }
 
 pub(crate) fn run(RunArgs { file_and_args }: &RunArgs) -> Result<u8, Failure> {
-    let mut command = command(&file_and_args[0], false).map_err(crash)?;
+    let file = &file_and_args[0];
+    let command = Rust::of(file).map_or_else(|| command(file, false), |rust| rust.command());
+    let mut command = command.map_err(crash)?;
     command.args(&file_and_args[1..]);
     os::replace_process(&mut command).map_err(|error| {
         crash(format!("cannot start {}: {error}", command.get_program().display()))
@@ -52,10 +54,7 @@ pub(super) fn command(file: &Path, is_forced: bool) -> Result<Command, String> {
 }
 
 fn build(file: &Path, language: Language, tool: &str, is_forced: bool) -> io::Result<Command> {
-    let (file, mut hasher) = (path::absolute(file)?, DefaultHasher::new());
-    file.hash(&mut hasher);
-    let folder = path::absolute(BUILDS)?.join(format!("{:016x}", hasher.finish()));
-    fs::create_dir_all(&folder)?;
+    let (file, folder) = (path::absolute(file)?, store::folder(file)?);
     let lock = File::create(folder.join("lock"))?;
     lock.lock()?;
     // `built` has the source of the last build, and exists only while that build is complete.

@@ -58,7 +58,7 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
         note(&format!("gossiper test doesn't have Maelstrom's {flag}, so your nodes get it"));
     }
     let config = config(args, seed)?;
-    let name = program.command.join(" ");
+    let name = testbed::as_typed(&program.command).join(" ");
     let hosted_program = match program.in_memory {
         Some(_) => testbed::Program::new(program.command.clone()),
         None => args.clock.program(program.command.clone(), &name)?,
@@ -159,8 +159,8 @@ impl Program {
         let Some(command) = program::named(args.bin.as_ref(), &args.program, &args.args)? else {
             return Self::own(args, seed);
         };
-        let shown =
-            command.join(" ") + if args.clock.is_virtual() { ", in virtual time" } else { "" };
+        let shown = testbed::as_typed(&command).join(" ")
+            + if args.clock.is_virtual() { ", in virtual time" } else { "" };
         Ok(Self { command, shown, in_memory: None })
     }
 

@@ -16,6 +16,10 @@ mod mutants;
 mod overview;
 mod page;
 mod rerun;
+mod rust;
+#[cfg(unix)]
+#[path = "../rust_examples/mod.rs"]
+mod rust_examples;
 mod samples;
 #[path = "../skip/mod.rs"]
 mod skip;

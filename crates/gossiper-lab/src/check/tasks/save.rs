@@ -57,7 +57,7 @@ pub(super) fn write(
     recording.save(path)?;
 
     let file = os::quote(&path.display().to_string());
-    let program = os::quote(&os::join_program(command));
+    let program = os::quote(&os::join_program(crate::testbed::as_typed(command)));
     Ok([
         format!("Watch this run: gossiper play --web --recording {file} {program}"),
         format!("Run it again: gossiper check --rerun {file} {program}"),

@@ -254,6 +254,7 @@ impl Session<'_> {
     pub(super) fn restart(&mut self, nodes: Nodes, shape: Shape) -> Result<String, String> {
         let names = nodes.names();
         let links = shape.links(&names)?;
+        crate::program::rebuild(&self.cluster.config().command)?;
         self.tell_tracebacks(true);
         let faults = self.cluster.faults();
         let was_sound = faults == Faults { latency: faults.latency, ..Faults::default() };
