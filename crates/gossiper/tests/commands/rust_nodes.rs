@@ -103,7 +103,8 @@ fn any_body() -> impl Strategy<Value = Value> {
     let fields = proptest::collection::vec((select(fields), values), 0..4);
     (select(Vec::from_iter(kinds.split_whitespace())), fields, any::<[bool; 2]>()).prop_map(
         |(kind, fields, [has_id, is_reply])| {
-            let ids = [("msg_id", has_id), ("in_reply_to", is_reply)];
+            // A push has no reply in the protocol, so it never asks for one.
+            let ids = [("msg_id", has_id && kind != "gossip"), ("in_reply_to", is_reply)];
             let ids = ids.into_iter().filter(|it| it.1).map(|it| (it.0, json!(0)));
             Value::from_iter(fields.into_iter().chain(ids).chain([("type", json!(kind))]))
         },
@@ -111,7 +112,7 @@ fn any_body() -> impl Strategy<Value = Value> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 8, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 8, max_shrink_iters: 0, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn each_request_gets_one_reply_and_no_other_message_gets_any(
