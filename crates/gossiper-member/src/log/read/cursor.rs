@@ -12,7 +12,7 @@ use super::doubt::{self, Doubt};
 use super::feed::{Feed, Known, Watch};
 use super::frontier::Frontier;
 use super::notices::Forewarning;
-use super::scan::{Look, View, Wants};
+use super::scan::{Look, READ_BYTES, View, Wants};
 use crate::format::bookmark::{Bookmark, Read};
 use crate::format::epochs::Epochs;
 use crate::log::index::journal::{Ending, Serial};
@@ -153,7 +153,7 @@ impl Cursor {
         let mut cursor = Self {
             log,
             epochs,
-            view: View { selection, wants: Wants::All, covered: Progress::default() },
+            view: View::new(selection, Wants::All),
             after: Position::START,
             ready: VecDeque::new(),
             history_end: Some(newest),
@@ -187,6 +187,21 @@ impl Cursor {
     /// moving to another node, so it gets each notice in its place instead of in advance.
     pub fn stay_at_node(&mut self) {
         self.forewarning.is_off = true;
+    }
+
+    /// Reads about this many bytes at once from now on, but at least one message, and no more than by default.
+    pub fn limit_reads(&mut self, bytes: usize) {
+        self.view.read_bytes = bytes.clamp(1, READ_BYTES);
+        if let Some(feed) = &mut self.feed {
+            feed.limit_reads(self.view.read_bytes);
+        }
+    }
+
+    /// The memory of its queues, without the messages in them. Once it has yielded all that it has read, only a watcher of
+    /// many topics holds more than a few hundred bytes, and only until it has listed their keys.
+    pub fn queue_bytes(&self) -> usize {
+        self.ready.capacity() * size_of::<Yield>()
+            + self.feed.as_ref().map_or(0, |feed| feed.queue_bytes())
     }
 
     fn watch(&mut self, watch: Watch) {
@@ -280,6 +295,7 @@ impl Cursor {
                 return Step::Yield(Yield::Live);
             }
             if let Some(next) = self.ready.pop_front() {
+                free_if_drained(&mut self.ready);
                 return Step::Yield(self.hand_over(next));
             }
             if self.doubt.settle(&self.log) {
@@ -296,11 +312,7 @@ impl Cursor {
                 Look::Removed(upto) => self.truncate(upto),
                 _ if self.history_end.take().is_some() => return Step::Yield(Yield::Live),
                 Look::Closed => return Step::Closed,
-                Look::Nothing(news) => {
-                    // Thousands of subscribers may be waiting, each after a long history.
-                    self.ready.shrink_to(4);
-                    return Step::Wait(news);
-                }
+                Look::Nothing(news) => return Step::Wait(news),
             }
         }
     }
@@ -325,6 +337,7 @@ impl Cursor {
         }
         match next {
             Next::Messages(messages) => {
+                self.ready.reserve(messages.len());
                 for (position, stored) in messages {
                     self.after = self.after.max(position);
                     self.ready.push_back(Yield::Message(position, stored));
@@ -475,6 +488,14 @@ impl Cursor {
         }
         let (kept, spent) = frontier.kept_and_spent();
         Reached { kept, spent, is_ahead }
+    }
+}
+
+/// Frees the capacity that a long read has left in a queue. Thousands of subscribers may wait for their clients, each
+/// after such a read. A watcher can hold its last event back.
+pub(super) fn free_if_drained<T>(queue: &mut VecDeque<T>) {
+    if queue.len() <= 1 {
+        queue.shrink_to(4);
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::cursor::{Step, Yield};
+use super::cursor::{Step, Yield, free_if_drained};
 use super::scan::{Look, View, Wants};
 use crate::format::bookmark::Bookmark;
 use crate::format::meaning::Meaning;
@@ -19,7 +19,6 @@ use crate::log::index::keys::{EndReason, Key, Tombstone};
 use crate::log::index::sleepers::{Moment, Sleep};
 use crate::log::{Log, Next, Stored};
 use crate::model::numbers::Position;
-use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 use crate::model::time::LogTime;
 
@@ -177,7 +176,7 @@ impl Feed {
         listing.resumes = guess.map(|guess| (guess, begin));
         Self {
             log,
-            view: View { selection, wants: Wants::Changes, covered: Progress::default() },
+            view: View::new(selection, Wants::Changes),
             prefix: watch.prefix,
             phase: Phase::Listing(Box::new(listing)),
             after: begin.position,
@@ -192,6 +191,18 @@ impl Feed {
             synced: watch.skips_renewals.then_some(Position::START),
             _watching: (watching, news),
         }
+    }
+
+    pub(super) fn limit_reads(&mut self, bytes: usize) {
+        self.view.read_bytes = bytes;
+    }
+
+    /// See [`Cursor::queue_bytes`](super::cursor::Cursor::queue_bytes).
+    pub(super) fn queue_bytes(&self) -> usize {
+        let listing = if let Phase::Listing(it) = &self.phase { it.queue_bytes() } else { 0 };
+        self.ready.capacity() * size_of::<Yield>()
+            + (self.wanted.capacity() + self.owed.capacity()) * size_of::<Wanted>()
+            + listing
     }
 
     /// The watcher knows of all keys that have ended up to this position.
@@ -236,6 +247,7 @@ impl Feed {
             if self.has_ready()
                 && let Some(next) = self.ready.pop_front()
             {
+                free_if_drained(&mut self.ready);
                 let is_through = self.ready.is_empty() && self.wanted.is_empty();
                 if let (true, Phase::Live, Some(mark)) = (is_through, &self.phase, &mut self.mark) {
                     mark.position = self.after;
@@ -247,9 +259,9 @@ impl Feed {
             }
             if let Phase::Listing(listing) = &mut self.phase {
                 self.log.let_others_in();
-                let (index, selection) = (self.log.lock(), &self.view.selection);
+                let (index, view) = (self.log.lock(), &self.view);
                 let mut listed = Listed::new();
-                if !listing.step(&index, selection, &self.prefix, &mut self.ready, &mut listed) {
+                if !listing.step(&index, view, &self.prefix, &mut self.ready, &mut listed) {
                     self.phase = listing.tally().map_or(Phase::Closing, Phase::Tallying);
                 }
                 let loads_now = self.ready.is_empty() && !listed.is_empty();
@@ -260,8 +272,8 @@ impl Feed {
                 }
             } else if let Phase::Tallying(tally) = &mut self.phase {
                 self.log.let_others_in();
-                let (index, selection) = (self.log.lock(), &self.view.selection);
-                if !tally.step(&index, selection, &self.prefix, &mut self.ready, &mut self.wanted) {
+                let (index, view) = (self.log.lock(), &self.view);
+                if !tally.step(&index, view, &self.prefix, &mut self.ready, &mut self.wanted) {
                     self.ready.push_back(Yield::Resumed(tally.digest));
                     self.phase = Phase::Closing;
                 }
@@ -284,6 +296,7 @@ impl Feed {
             message.map(|message| found.push(message)).is_some()
         });
         if found.len() < count {
+            free_if_drained(&mut self.wanted);
             self.extend_run(&index);
         }
         (!found.is_empty()).then_some(Step::Load(found))
@@ -306,7 +319,10 @@ impl Feed {
             drop(index);
             let (prefix, skips_renewals) = (self.prefix.clone(), self.synced.is_some());
             let watch = Watch { known: Known::Something, prefix, away: None, skips_renewals };
-            *self = Self::new(log, self.view.selection.clone(), watch);
+            *self = Self {
+                view: self.view.clone(),
+                ..Self::new(log, self.view.selection.clone(), watch)
+            };
             return None;
         }
         self.serial = self.serial.max(index.journal.first());
@@ -346,9 +362,6 @@ impl Feed {
             self.phase = Phase::Live;
             return Some(Step::Yield(Yield::Live));
         }
-        // Thousands of watchers may be waiting, each after a long list.
-        self.ready.shrink_to(4);
-        self.wanted.shrink_to(4);
         self.sleep = sleep;
         match look {
             Look::Closed => Some(Step::Closed),
@@ -469,6 +482,7 @@ impl Feed {
         match next {
             Next::Messages(messages) => {
                 self.wanted.drain(..messages.len());
+                self.ready.reserve(messages.len());
                 for (position, stored) in messages {
                     self.take_change(position, stored);
                 }
@@ -479,6 +493,8 @@ impl Feed {
             }
             Next::Removed(_) | Next::Repairing(_) => {}
         }
+        free_if_drained(&mut self.wanted);
+        free_if_drained(&mut self.ready);
     }
 
     fn take_change(&mut self, position: Position, stored: Stored) {

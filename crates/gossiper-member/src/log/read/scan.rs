@@ -18,8 +18,8 @@ use crate::model::numbers::Position;
 use crate::model::progress::Progress;
 use crate::model::selection::Selection;
 
-/// About how many bytes a subscriber reads at once.
-const READ_BYTES: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
+/// About how many bytes a subscriber reads at once, unless it asks for less.
+pub(super) const READ_BYTES: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
 /// How many messages it looks at while it holds the log's lock.
 const SCAN_MAX: usize = if cfg!(test) { 100 } else { 8_192 };
 
@@ -43,6 +43,14 @@ pub(crate) struct View {
     pub(crate) wants: Wants,
     /// The messages that it has read at other nodes.
     pub(crate) covered: Progress,
+    /// About how many bytes it reads at once.
+    pub(crate) read_bytes: usize,
+}
+
+impl View {
+    pub(crate) fn new(selection: Selection, wants: Wants) -> Self {
+        Self { selection, wants, covered: Progress::default(), read_bytes: READ_BYTES }
+    }
 }
 
 /// Which messages of the selected topics count.
@@ -179,7 +187,7 @@ impl Log {
     /// Looks for messages of a topic that became visible after a position.
     pub fn look(&self, topic: &str, mut after: Position) -> Look {
         let selection = Selection::Topic(topic.into());
-        self.scan(&View { selection, wants: Wants::All, covered: Progress::default() }, &mut after)
+        self.scan(&View::new(selection, Wants::All), &mut after)
     }
 
     /// Looks for messages after a position, and moves that past unwanted ones in front of them.
@@ -197,7 +205,7 @@ impl Log {
         loop {
             let (sources, mut index) = (self.sources(), self.lock());
             let elsewhere = ReadElsewhere::new(&view.covered, &index, &sources);
-            match (Scan { view, index: &index, elsewhere }).next(after, READ_BYTES) {
+            match (Scan { view, index: &index, elsewhere }).next(after, view.read_bytes) {
                 Stretch::Found(found) => return Look::Found(found),
                 Stretch::Notice(notice) => {
                     drop((sources, index));

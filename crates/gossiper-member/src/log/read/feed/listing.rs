@@ -1,6 +1,7 @@
 //! The first part of a watcher's feed: the keys that have ended, and the values.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 use std::sync::Arc;
 
@@ -10,14 +11,13 @@ use crate::log::index::Index;
 use crate::log::index::entry::record_bytes;
 use crate::log::index::keys::{Tombstone, Value};
 use crate::log::index::messages::OVERHEAD_BYTES;
+use crate::log::read::scan::View;
 use crate::log::{Found, Yield};
 use crate::model::numbers::Position;
 use crate::model::selection::{Selection, Stem};
 
 /// How many topics and keys a step looks at, while it holds the log's lock.
 const LOOKS_MAX: usize = if cfg!(test) { 3 } else { 4_096 };
-/// About how many bytes a step hands to the watcher.
-const BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
 
 /// The values of one step, and the positions of their messages. The positions hold only until the log's lock is released.
 pub(super) type Listed = VecDeque<(Wanted, Position)>;
@@ -38,6 +38,9 @@ pub(super) fn find_all(index: &Index, listed: &Listed) -> Option<Vec<(Position, 
     found.into_iter().collect()
 }
 
+/// A topic and the position of its next value. The lowest position comes first.
+type Turn = Reverse<(Position, Arc<str>)>;
+
 /// How much a step may still do.
 pub(super) struct Budget {
     looks: usize,
@@ -45,8 +48,8 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn new() -> Self {
-        Self { looks: LOOKS_MAX, bytes: BYTES_MAX }
+    pub(super) fn new(view: &View) -> Self {
+        Self { looks: LOOKS_MAX, bytes: view.read_bytes }
     }
 
     pub(super) fn is_spent(&self) -> bool {
@@ -94,7 +97,7 @@ pub(super) struct Listing {
     pub(super) resumes: Option<(Guess, Mark)>,
     walk: Walk,
     /// The position of the next value of each topic that the walk has passed.
-    turns: BTreeMap<Position, Arc<str>>,
+    turns: BinaryHeap<Turn>,
 }
 
 impl Listing {
@@ -105,15 +108,19 @@ impl Listing {
             mark,
             resumes: None,
             walk: Walk::From(Unbounded),
-            turns: BTreeMap::new(),
+            turns: BinaryHeap::new(),
         }
+    }
+
+    pub(super) fn queue_bytes(&self) -> usize {
+        self.turns.capacity() * size_of::<Turn>()
     }
 
     /// Lists some more. Returns `false` if it had nothing left.
     pub(super) fn step(
         &mut self,
         index: &Index,
-        selection: &Selection,
+        view: &View,
         prefix: &str,
         ended: &mut VecDeque<Yield>,
         values: &mut Listed,
@@ -121,8 +128,8 @@ impl Listing {
         if matches!(self.walk, Walk::Done) && self.turns.is_empty() {
             return false;
         }
+        let (selection, budget) = (&view.selection, &mut Budget::new(view));
         let stems = selection.stems();
-        let budget = &mut Budget::new();
         while !budget.is_spent() {
             budget.look();
             self.walk = match self.walk.clone() {
@@ -169,7 +176,7 @@ impl Listing {
                     }
                 }
                 Walk::Done => {
-                    let Some((since, topic)) = self.turns.pop_first() else { break };
+                    let Some(Reverse((since, topic))) = self.turns.pop() else { break };
                     let keys = index.keys(&topic);
                     let next_after = |position| keys.and_then(|it| it.next_since(position));
                     // The value may have been replaced since the last step.
@@ -226,7 +233,7 @@ impl Listing {
     /// Notes the position of a topic's next value.
     fn take_turn(&mut self, topic: Arc<str>, next: Option<Position>) {
         if let Some(since) = next.filter(|&it| it <= self.end) {
-            self.turns.insert(since, topic);
+            self.turns.push(Reverse((since, topic)));
         }
     }
 }

@@ -17,10 +17,10 @@ use crate::log::Yield;
 use crate::log::index::Index;
 use crate::log::index::age::Second;
 use crate::log::index::keys::{EndReason, Key, Keys, Tombstone, Value};
+use crate::log::read::scan::View;
 use crate::model::message_id::MessageId;
 use crate::model::numbers::{Position, Version};
 use crate::model::progress::Progress;
-use crate::model::selection::Selection;
 use crate::model::time::LogTime;
 
 /// The changes that a watcher has seen.
@@ -95,12 +95,13 @@ impl Tally {
     pub(super) fn step(
         &mut self,
         index: &Index,
-        selection: &Selection,
+        view: &View,
         prefix: &str,
         ended: &mut VecDeque<Yield>,
         values: &mut VecDeque<Wanted>,
     ) -> bool {
-        let (stems, mut budget) = (selection.stems(), Budget::new());
+        let (selection, mut budget) = (&view.selection, Budget::new(view));
+        let stems = selection.stems();
         while !budget.is_spent() {
             budget.look();
             let (topic, after) = match self.last.take() {

@@ -7,6 +7,7 @@ use super::listing::Listing;
 use crate::format::bookmark::Bookmark;
 use crate::format::meaning::{HOUR_MS, Meaning};
 use crate::log::index::changes::fixture::{Fixture, value};
+use crate::log::read::scan::{View, Wants};
 use crate::log::{Begin, Cursor, EndReason, Known, Step, Stored, Watch, Yield};
 use crate::model::random::Random;
 use crate::model::retention::Retention;
@@ -177,7 +178,8 @@ fn the_first_values_take_no_step_for_tombstones_or_replaced_values() {
     let (index, selection) = (log.log().lock(), Selection::Topic("t".into()));
     let mut listing = Listing::new(index.newest, false, None);
     let (mut ended, mut values) = (VecDeque::new(), VecDeque::new());
-    let steps = (0..).take_while(|_| listing.step(&index, &selection, "", &mut ended, &mut values));
+    let view = View::new(selection, Wants::Changes);
+    let steps = (0..).take_while(|_| listing.step(&index, &view, "", &mut ended, &mut values));
     assert!(steps.count() <= 2);
     assert_eq!((ended.len(), values.len()), (0, 1));
 }

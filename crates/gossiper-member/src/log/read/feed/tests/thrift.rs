@@ -240,3 +240,26 @@ fn a_watcher_never_reads_what_it_has_slept_through() {
         assert_eq!(events(&log, &mut cursor), "mine/k:Removed");
     }
 }
+
+#[test]
+fn a_subscriber_reads_no_more_than_it_asks_for_and_keeps_no_queue_between_two_reads() {
+    let mut log = Fixture::new(Retention::default());
+    (0..300).for_each(|key| _ = log.set(&key.to_string(), "1"));
+    let selection = || Selection::Topic("t".into());
+    let mut cursors = [Begin::Start, Begin::Latest, Begin::LatestAgain]
+        .map(|begin| Cursor::new(log.log().clone(), selection(), begin));
+    (300..600).for_each(|key| _ = log.set(&key.to_string(), "1"));
+    for cursor in &mut cursors {
+        cursor.limit_reads(2_000);
+        let (mut count, mut batch, mut largest) = (0, 0, 0);
+        while let Some(event) = next(&log, cursor) {
+            let is_message = usize::from(matches!(event, Yield::Message(..)));
+            (count, batch) = (count + is_message, batch + is_message);
+            if !cursor.has_ready() {
+                largest = largest.max(std::mem::take(&mut batch));
+                assert!(cursor.queue_bytes() < 700, "{} bytes", cursor.queue_bytes());
+            }
+        }
+        assert!(count == 600 && (10..=20).contains(&largest), "{count}, {largest}");
+    }
+}
