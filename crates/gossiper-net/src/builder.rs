@@ -204,7 +204,8 @@ impl Builder {
     }
 
     /// How many bytes the messages of all topics may have together. Beyond this limit, the node evicts the
-    /// oldest messages of the largest topics. Other nodes may still have those messages. On disk, plan for
+    /// oldest messages of the largest topics, but spares the newest messages of all topics, which get about a
+    /// tenth of the space. Other nodes may still have the evicted messages. On disk, plan for
     /// 1.5 times this limit, plus 230 bytes per message, plus 80 MB.
     ///
     /// [Pinned](crate::Usage) data, such as the newest value of each key, counts toward the limit but is

@@ -22,7 +22,7 @@ pub enum HandOverError {
     /// The node has no connection.
     #[error("no other member is reachable")]
     Alone,
-    /// No member has confirmed this many messages. They may have less space, a shorter retention, or no disk, or be
+    /// No member has confirmed this many messages. They may have less space or memory, a shorter retention, or no disk, or be
     /// leaving, too.
     #[error("no reachable member has {0} of this node's messages")]
     Missing(usize),
@@ -57,7 +57,9 @@ impl Gossiper {
     /// hand-over of another node. So several nodes can leave at once. That ends if the call fails or is canceled.
     ///
     /// A message is handed over if a connected member keeps it as durably as this node, or has removed it under
-    /// retention settings that are no lower. Eviction from a full volume doesn't count. A member of version 0.5 or
+    /// retention settings that are no lower. An eviction for memory counts if the member's
+    /// [room](crate::Builder::memory_room) was at most a twentieth smaller than this node's room and index, and this node
+    /// may evict the message, too. Eviction from a full volume, or by version 0.7.0, doesn't count. A member of version 0.5 or
     /// earlier doesn't say whether it is leaving or has a disk. One of version 0.4.0 or earlier counts if it has received
     /// as many messages as this node, and still has one of the oldest messages of each topic.
     ///

@@ -64,7 +64,7 @@ pub enum Guarantee {
     Unrepeated,
     /// A repeated request is one message.
     Idempotent,
-    /// A limit frees no more than it must, from the largest topics, and leaves messages half of the total.
+    /// A limit frees no more than it must, from the largest topics, spares the newest messages, and leaves messages half of the total.
     Frugal,
     /// Only a topic that may have lost messages reports a loss, and only to clients that haven't read those.
     Isolated,

@@ -179,6 +179,26 @@ fn a_machine_that_evicts_too_much_or_nothing_for_memory_is_found() {
     assert_only_sabotage_breaks(&scenario, &[Guarantee::Frugal, Guarantee::Expires]);
 }
 
+#[test]
+fn a_machine_that_evicts_for_memory_may_leave_only_beside_an_equal_room() {
+    for (room, is_refused) in [(8_000, false), (4_000, true)] {
+        let mut scenario = with_workloads(&[(10_000, 0, Does::HandOver)]);
+        (scenario.machines, scenario.topics) = (vec![Kind::Plain; 2], vec![Keep::Forever; 2]);
+        (scenario.memory, scenario.incidents) = (vec![vec![8_000], vec![room]], Vec::new());
+        // Each machine has its own messages first, so the two evict different ones.
+        scenario.publishes = Vec::from_iter((0..2).map(|machine| Publish {
+            machine,
+            count: 100,
+            ..scenario.publishes[0].clone()
+        }));
+        let outcome = play(&scenario);
+        assert_eq!(outcome.breaches, []);
+        assert_eq!(outcome.limits.0.get("leave refused") > Some(&0), is_refused, "{room}");
+        let breaches = play_sabotaged(&scenario, Some(Guarantee::HandedOver)).breaches;
+        assert_eq!(breaches.iter().any(|it| it.guarantee == Guarantee::HandedOver), is_refused);
+    }
+}
+
 /// The same with these acts, each with its time and its machine.
 fn with_workloads(acts: &[(u64, usize, Does)]) -> Scenario {
     let acts = acts.iter().map(|&(at_ms, machine, does)| Act { at_ms, machine, does }).collect();

@@ -22,7 +22,7 @@ use crate::format::identity::Identity;
 use crate::format::member;
 use crate::format::packet::Packet;
 use crate::format::packet::{
-    Custody, Headroom, Inventory, Searched, Size, put_predecessor, take_predecessor,
+    Custody, Evicted, Headroom, Inventory, Searched, Size, put_predecessor, take_predecessor,
 };
 use crate::format::record::Record;
 use crate::format::source::Source;
@@ -338,6 +338,7 @@ impl Encoder {
                 }
                 inventory.headrooms.iter().for_each(|it| put_with(out, 7, |out| it.put(out)));
                 put_with(out, 8, |out| put_digest(out, &inventory.unaccounted));
+                inventory.evicted.iter().for_each(|it| put_with(out, 9, |out| it.put(out)));
             }
             &Packet::Need(is_needed) => put_numbers(out, NEED, [is_needed.into()]),
             Packet::Flood { origin, number, question } => {
@@ -523,6 +524,7 @@ impl Decoder {
                 let (previews, awaited, unaccounted) = (digests(4)?, digests(5)?, digests(8)?);
                 let custody = take_each(reader.clone(), 6, Custody::take)?.pop();
                 let headrooms = take_each(reader.clone(), 7, Headroom::take)?;
+                let evicted = take_each(reader.clone(), 9, Evicted::take)?;
                 let sizes = take_each(reader, 3, Size::take)?;
                 Packet::Audited {
                     query,
@@ -534,6 +536,7 @@ impl Decoder {
                         custody,
                         unaccounted,
                         headrooms,
+                        evicted,
                     },
                 }
             }

@@ -5,6 +5,7 @@ use gossiper_core::{Frame, NodeId, RumorId, StreamDigest};
 use super::attempts::{Aged, Rest};
 use super::attribution::Attribution;
 use super::census::{Census, Tally};
+use super::codec::{put_digest, take_digest};
 use super::fields::{Malformed, Reader, put_number};
 use super::identity::Identity;
 use super::member::Member;
@@ -210,6 +211,34 @@ pub struct Inventory {
     pub unaccounted: Vec<StreamDigest>,
     /// Each topic, in the order of the question. Versions up to 0.5 don't say.
     pub headrooms: Vec<Headroom>,
+    /// Those of the unaccounted messages for which full memory is the only other reason. Versions up to 0.7 don't say.
+    pub evicted: Vec<Evicted>,
+}
+
+/// Messages that a member has evicted for memory, unless its present retention settings have removed them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Evicted {
+    /// The member's room at that time, in bytes. In doubt, this is the smallest of several rooms.
+    pub room: u64,
+    /// Whether the member may instead have given these messages up before they arrived.
+    pub may_be_missed: bool,
+    /// The messages.
+    pub rumors: Vec<StreamDigest>,
+}
+
+impl Evicted {
+    /// Appends its numbers.
+    pub fn put(&self, out: &mut Vec<u8>) {
+        put_number(out, self.room);
+        put_number(out, self.may_be_missed.into());
+        put_digest(out, &self.rumors);
+    }
+
+    /// Reads what [`put`](Self::put) writes.
+    pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
+        let (room, may_be_missed) = (reader.number()?, reader.number()? != 0);
+        Ok(Self { room, may_be_missed, rumors: take_digest(reader)? })
+    }
 }
 
 /// How durably a member keeps its messages. The least durable way comes first.
@@ -243,6 +272,9 @@ pub struct Headroom {
     pub bytes: u64,
     /// The age of the message that a limit removes next, or 0 in an empty topic.
     pub oldest_ms: u64,
+    /// The node's room in memory, if that room would evict an old message that the topic got in addition. Versions up to
+    /// 0.7 don't say.
+    pub full_room: Option<u64>,
 }
 
 impl Headroom {
@@ -251,12 +283,15 @@ impl Headroom {
         put_number(out, self.bytes);
         put_number(out, self.oldest_ms);
         Capacity::put(Some(self.limits), out);
+        self.full_room.into_iter().for_each(|room| put_number(out, room));
     }
 
     /// Reads what [`put`](Self::put) writes.
     pub fn take(mut reader: Reader) -> Result<Self, Malformed> {
         let (bytes, oldest_ms) = (reader.number()?, reader.number()?);
-        Ok(Self { bytes, oldest_ms, limits: Capacity::take_numbers(reader)? })
+        let limits = Capacity::take_numbers(&mut reader)?;
+        let full_room = (!reader.is_empty()).then(|| reader.number()).transpose()?;
+        Ok(Self { limits, bytes, oldest_ms, full_room })
     }
 }
 
@@ -301,11 +336,11 @@ impl Capacity {
     }
 
     /// Reads what [`put`](Self::put) writes.
-    pub fn take(reader: Reader) -> Result<Option<Self>, Malformed> {
-        if reader.is_empty() { Ok(None) } else { Self::take_numbers(reader).map(Some) }
+    pub fn take(mut reader: Reader) -> Result<Option<Self>, Malformed> {
+        if reader.is_empty() { Ok(None) } else { Self::take_numbers(&mut reader).map(Some) }
     }
 
-    fn take_numbers(mut reader: Reader) -> Result<Self, Malformed> {
+    fn take_numbers(reader: &mut Reader) -> Result<Self, Malformed> {
         let (age_ms, count) = (reader.number()?, reader.number()?);
         Ok(Self { age_ms, count, bytes: reader.number()?, total: reader.number()? })
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use gossiper_core::{NodeId, RumorId};
 
 use super::{AUDITED_MAX, Audited, Departure};
-use crate::format::packet::Size;
+use crate::format::packet::{Evicted, Headroom, Size};
 use crate::log::{Log, Removable};
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
@@ -55,6 +55,7 @@ pub enum HandOverStep {
 ///
 /// A message is handed over if a peer that stays keeps it as durably as this node, or has removed it under retention
 /// settings that are no lower. A peer's preview is a copy only of a preview, because subscribers never get previews.
+/// An eviction for memory counts like such a removal if the peer's room was [about as large](Log::equal_room) as this node's.
 /// If the peer can't say why a message is gone, the message counts only if those settings would remove it now.
 /// Peers of version 0.5 and earlier say too little for this rule, so they may lack only the [edge](Log::edge) of a topic.
 ///
@@ -145,6 +146,28 @@ struct OpenTopic {
 struct Lacks {
     awaited: IdSet,
     unaccounted: IdSet,
+    /// By the two other fields of [`Evicted`].
+    evicted: BTreeMap<(u64, bool), IdSet>,
+}
+
+impl Lacks {
+    fn add(&mut self, answer: Audited) {
+        answer.awaited.into_iter().for_each(|id| self.awaited.add(id));
+        answer.unaccounted.into_iter().for_each(|id| self.unaccounted.add(id));
+        for Evicted { room, may_be_missed, rumors } in answer.evicted {
+            let ids = self.evicted.entry((room, may_be_missed)).or_default();
+            rumors.iter().for_each(|rumors| _ = ids.add_all(rumors));
+        }
+    }
+
+    /// Whether the peer has evicted a message from a room of at least this size. If the peer may have missed the message
+    /// instead, such a room must evict the message now.
+    fn has_evicted(&self, message: &Removable, peer: &Headroom, least: u64) -> bool {
+        let would_evict = peer.full_room >= Some(least) && message.would_be_next(peer);
+        self.evicted.range((least, false)..).any(|(&(_, may_be_missed), ids)| {
+            ids.contains(message.id) && (would_evict || !may_be_missed)
+        })
+    }
 }
 
 impl HandOver {
@@ -240,9 +263,7 @@ impl HandOver {
                 }
                 self.has_older_peer |= answer.custody.is_none();
                 self.has_newer_peer |= answer.custody.is_some();
-                let lacks = self.lacks.entry(self.peers[peer]).or_default();
-                answer.awaited.into_iter().for_each(|id| lacks.awaited.add(id));
-                answer.unaccounted.into_iter().for_each(|id| lacks.unaccounted.add(id));
+                self.lacks.entry(self.peers[peer]).or_default().add(answer);
                 self.ask_messages(peer + 1, part, is_last)
             }
             (Asking::Messages { peer, part, is_last }, None) => {
@@ -383,21 +404,25 @@ impl HandOver {
         self.ask(number, Vec::new(), topics)
     }
 
-    /// Takes the messages out of `part` that a peer has removed under limits that are no lower.
+    /// Takes the messages out of `part` that a peer has removed under limits that are no lower, including its room.
     fn accept_removals(&self, peer: NodeId, answer: &Audited, part: &mut Vec<OpenTopic>) {
-        let Some(Lacks { awaited, unaccounted }) = self.lacks.get(&peer) else { return };
+        let Some(lacks @ Lacks { awaited, unaccounted, .. }) = self.lacks.get(&peer) else {
+            return;
+        };
         for (at, OpenTopic { topic, messages }) in part.iter_mut().enumerate() {
             if answer.custody.is_some() && !Bug::LeaveComparesOnlySizes.is_back() {
                 let own = self.log.size(topic).capacity;
                 let headroom = answer.headrooms.get(at);
                 let headroom =
                     headroom.filter(|peer| own.is_some_and(|own| peer.limits.is_at_least(own)));
-                let mut is_beyond_limits = false;
+                let (equal_room, mut is_beyond_limits) = (self.log.equal_room(topic), false);
                 messages.retain(|it| {
                     is_beyond_limits |= headroom.is_some_and(|peer| it.exceeds(peer));
                     let has_expired = headroom.is_some() && !unaccounted.contains(it.id)
                         || is_beyond_limits && !it.is_short_lived;
-                    awaited.contains(it.id) || !(has_expired || it.is_passed)
+                    let is_evicted = (headroom.zip(equal_room))
+                        .is_some_and(|(peer, least)| lacks.has_evicted(it, peer, least));
+                    awaited.contains(it.id) || !(has_expired || is_evicted || it.is_passed)
                 });
             } else if answer.sizes.get(at).is_some_and(|&it| has_cut_alike(&self.log, topic, it)) {
                 messages.retain(|it| awaited.contains(it.id) || !self.edge.contains_key(&it.id));

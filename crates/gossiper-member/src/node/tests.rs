@@ -16,6 +16,7 @@ use crate::model::time::LogTime;
 mod bare;
 mod channels;
 pub(super) mod cluster;
+mod evicting;
 mod hearsay;
 mod holds;
 mod leaving;

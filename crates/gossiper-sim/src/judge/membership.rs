@@ -57,7 +57,15 @@ impl Judge<'_> {
         let mut own = folder.kept.iter().filter(|it| *it.1 <= began).map(|it| *it.0);
         // Members compare ids, and a restored snapshot can have used one twice.
         let has_twin = |number: usize| !self.published[number].twins.is_empty();
-        let lost = own.find(|&it| !is_held(it) && !has_expired(it) && !has_twin(it));
+        let is_evicted = |number: usize| {
+            let topic = self.published[number].topic;
+            peers().any(|(peer, _)| {
+                self.keeps_as_long(peer, machine, topic)
+                    && self.has_evicted_alike(peer, machine, number)
+            })
+        };
+        let lost =
+            own.find(|&it| !is_held(it) && !has_expired(it) && !is_evicted(it) && !has_twin(it));
         self.check(Guarantee::HandedOver, lost.is_none(), || {
             format!("machine {machine} leaves with the only copy of message {}", lost.unwrap_or(0))
         });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::topics::may_be_spared;
 use super::{Guarantee, Judge, OVERHEAD};
 use crate::scenario::Kind;
 
@@ -36,6 +37,25 @@ impl Judge<'_> {
         })
     }
 
+    /// Whether a peer has evicted a message from a room that is about as large as a machine's room and index. If the message
+    /// has never reached the peer, the peer's present room must be as large, and must have cut the topic.
+    pub(super) fn has_evicted_alike(&self, peer: usize, machine: usize, number: usize) -> bool {
+        let (own, peer) = (&self.nodes[machine], &self.nodes[peer]);
+        let index = own.folder.kept.keys().map(|&it| self.footprint(machine, it).0).sum();
+        let Some(needed) = own.room.map(|room| room.max(index)) else { return false };
+        let has_cut_topic = || {
+            peer.folder
+                .evicted_from
+                .keys()
+                .any(|&it| self.published[it].topic == self.published[number].topic)
+        };
+        let room = match peer.folder.evicted_from.get(&number) {
+            None => peer.room.filter(|_| !peer.folder.has_had(number) && has_cut_topic()),
+            room => room.copied(),
+        };
+        room >= Some(needed - needed / 20)
+    }
+
     /// A node is about to lose these messages, although they haven't expired.
     pub(super) fn check_room(&mut self, machine: usize, evicted: &[usize]) {
         let Some(&room) = self.scenario.rooms_of(machine).iter().min() else { return };
@@ -61,7 +81,10 @@ impl Judge<'_> {
             format!("machine {machine} evicted until at most {left} of {room} bytes of memory were in use")
         });
         let sure = |sizes: &[u64]| sizes.iter().sum::<u64>() - sizes.iter().max().unwrap_or(&0);
-        let largest = topics.values().map(|it| sure(&it.1)).max().unwrap_or(0);
+        // A node that has started beyond its room shares more than that room.
+        let space = self.scenario.rooms_of(machine).iter().copied().fold(left, u64::max);
+        let unspared = topics.values().filter(|it| !may_be_spared(it.1.iter().sum(), space));
+        let largest = unspared.map(|it| sure(&it.1)).max().unwrap_or(0);
         let small = evicted.iter().map(|&number| self.published[number].topic).find(|topic| {
             let (count, bytes) = self.acts_in(*topic, |_| true);
             topics[topic].0 + TIMELINE_BYTES + last + count as u64 * ACT_BYTES + bytes < largest
@@ -71,6 +94,12 @@ impl Judge<'_> {
                 "machine {machine} evicted from topic {}, although another takes more memory",
                 small.unwrap_or(0)
             )
+        });
+        // Pinned data and idempotency keys can leave the history only a small part of the room.
+        let space = room.saturating_sub(acts + self.scenario.topics.len() as u64 * TOPIC_BYTES);
+        let overhead = acts + self.scenario.topics.len() as u64 * TIMELINE_BYTES;
+        self.check_newest(machine, evicted, space, overhead, |judge, it| {
+            judge.footprint(machine, it).1
         });
     }
 }

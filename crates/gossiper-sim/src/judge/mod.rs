@@ -103,6 +103,8 @@ pub(super) struct Folder {
     removed: BTreeMap<usize, u64>,
     /// When each of them first went.
     first_removed: BTreeMap<usize, u64>,
+    /// Those that it has evicted for memory, each with the largest room that has evicted it.
+    evicted_from: BTreeMap<usize, u64>,
     /// Messages that it may have stored and removed within a single write, and when it last evicted such a message.
     unseen: BTreeSet<usize>,
     unseen_at: u64,
@@ -152,6 +154,8 @@ pub(super) struct Node {
     /// Until when its disk counts as faulty, and until when its log may outgrow the volume or the memory.
     pub(super) faulty_until: u64,
     pub(super) full_until: u64,
+    /// How much memory its index may take since its last start.
+    pub(super) room: Option<u64>,
     /// Whether it has ever lacked room when it removed messages.
     was_short: bool,
     /// Until when it was leaving, and whether it goes because a hand-over has allowed that.

@@ -182,6 +182,7 @@ impl Judge<'_> {
             self.check_eviction(machine, &gone, shortage);
         }
         let is_full = self.now < self.nodes[machine].full_until;
+        let room = self.nodes[machine].room.filter(|_| shortage == Some("full memory"));
         let mut evicted = 0;
         for (number, expiry) in gone {
             let (folder, message) = (&mut self.nodes[machine].folder, &mut self.published[number]);
@@ -189,6 +190,13 @@ impl Judge<'_> {
             evicted += usize::from(expiry.is_none());
             // After a crash, a removed message can come back for a moment.
             let is_repeated = folder.removed.insert(number, self.now).is_some();
+            if let Some(room) = room {
+                folder
+                    .evicted_from
+                    .entry(number)
+                    .and_modify(|it| *it = room.max(*it))
+                    .or_insert(room);
+            }
             folder.first_removed.entry(number).or_insert(self.now);
             message.removed_at.get_or_insert(self.now);
             message.is_evicted |= is_full;

@@ -20,6 +20,11 @@ struct Share {
     largest: u64,
 }
 
+/// Whether a topic of this size may consist of the newest messages of a space, which get about a tenth of it.
+pub(super) fn may_be_spared(bytes: u64, space: u64) -> bool {
+    bytes <= space / 8
+}
+
 impl Judge<'_> {
     /// A node is about to lose the messages in `gone`, each with the limit that lets it expire, if any does.
     pub(super) fn check_eviction(
@@ -79,7 +84,12 @@ impl Judge<'_> {
             (kept + last + acts) * 100 >= most * (100 - SLACK_PERCENT),
             || format!("machine {machine} evicted messages until {kept} of {most} bytes were left"),
         );
-        let largest = old.iter().map(|(&topic, it)| (it.bytes - it.largest, topic)).max();
+        let acts = self.act_bytes();
+        self.check_newest(machine, evicted, most.saturating_sub(acts), acts, |judge, number| {
+            judge.published[number].bytes + OVERHEAD
+        });
+        let unspared = old.iter().filter(|(_, it)| !may_be_spared(it.bytes, most));
+        let largest = unspared.map(|(&topic, it)| (it.bytes - it.largest, topic)).max();
         let Some((bytes, large)) = largest else { return };
         let mut victims = evicted.iter().map(|&number| self.published[number].topic);
         let small = victims.find(|topic| {
@@ -88,6 +98,28 @@ impl Judge<'_> {
         self.check(Guarantee::Frugal, small.is_none(), || {
             let small = small.unwrap_or_default();
             format!("machine {machine} evicted from topic {small}, although {large} is larger")
+        });
+    }
+
+    /// A node must not evict the newest messages, which get about a tenth of the `space`. Besides the messages that it
+    /// `weighs`, at most `overhead` bytes can be newer.
+    pub(super) fn check_newest(
+        &mut self,
+        machine: usize,
+        evicted: &[usize],
+        space: u64,
+        overhead: u64,
+        weighs: impl Fn(&Self, usize) -> u64,
+    ) {
+        let Some(&last) = evicted.iter().max_by_key(|&&it| self.published[it].at) else { return };
+        // Any message that has arrived since then may seem newer.
+        let since = self.published[last].at.saturating_sub(2 * self.tolerance_ms(0));
+        let kept = self.nodes[machine].folder.kept.iter();
+        let rivals = kept.filter(|it| *it.1 >= since || self.scenario.is_exotic());
+        let weight = |number| weighs(self, number) * (1 + u64::from(self.may_double(number)));
+        let newer = overhead + rivals.map(|it| weight(*it.0)).sum::<u64>();
+        self.check(Guarantee::Frugal, newer > space / 14, || {
+            format!("machine {machine} evicted message {last}, although at most {newer} of {space} bytes are newer")
         });
     }
 

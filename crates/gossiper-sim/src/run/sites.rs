@@ -85,6 +85,7 @@ impl Run<'_> {
                 site.starts += 1;
                 self.judge.check(Guarantee::Starts, true, String::new);
                 self.judge.on_start(place, site.ahead);
+                self.judge.nodes[place].room = site.setup.memory_room;
                 self.tell(place, format_args!("starts"));
                 self.install(place, machine);
             }

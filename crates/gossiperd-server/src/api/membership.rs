@@ -48,8 +48,8 @@ fn refusal(error: HandOverError) -> Refusal {
     let advice = match error {
         HandOverError::Alone => "start another member",
         _ => {
-            "make sure that a member is up that isn't leaving, and has a disk, enough space, and \
-             --retain limits that are no lower,"
+            "make sure that a member is up that isn't leaving, and has a disk, enough space, as much \
+             memory as this node, and --retain limits that are no lower,"
         }
     };
     let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");

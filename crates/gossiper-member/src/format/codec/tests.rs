@@ -131,9 +131,10 @@ fn packet() -> impl Strategy<Value = Packet> {
             let capacity = (query % 2 == 0).then_some(Capacity { age_ms: query, count, bytes, total: u64::MAX });
             let (previews, awaited) = (lacking.iter().take(1).cloned().collect(), lacking.iter().skip(1).cloned().collect());
             let custody = [None, Some(Custody::Leaving), Some(Custody::Memory), Some(Custody::Disk)][count as usize % 4];
-            let headrooms = Vec::from_iter(capacity.map(|limits| Headroom { limits, bytes, oldest_ms: count }));
+            let headrooms = Vec::from_iter(capacity.map(|limits| Headroom { limits, bytes, oldest_ms: count, full_room: (count % 2 == 0).then_some(bytes) }));
+            let evicted = lacking.iter().map(|it| Evicted { room: bytes, may_be_missed: count % 2 == 0, rumors: vec![it.clone()] }).collect();
             let unaccounted = lacking.iter().skip(count as usize % 3).cloned().collect();
-            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, sizes: vec![Size { count, bytes, capacity }] } }
+            Packet::Audited { query, inventory: Inventory { lacking, previews, awaited, custody, unaccounted, headrooms, evicted, sizes: vec![Size { count, bytes, capacity }] } }
         }),
         1 => (any::<(u64, u64)>(), -1_i64 << 40..1).prop_map(|((elder, secret), ms)| {
             Packet::Identity(Identity::infer([NodeId(elder)], [Fingerprint(secret)], ms))

@@ -41,6 +41,20 @@ impl Weights {
         if self.is_forever { 0 } else { self.history(topic, life, victim) }
     }
 
+    /// The memory of one lasting message.
+    pub(super) fn of_message(self, topic: &Topic, item: Item) -> u64 {
+        MESSAGE_BYTES
+            + topic.keys().map_or(0, |_| EARLIER_BYTES)
+            + u64::from(topic.is_request(item.position)) * REQUEST_BYTES
+            + self.payloads(1, item.bytes())
+    }
+
+    /// The memory that a topic frees with its last evictable message.
+    pub(super) fn of_timeline(topic: &Topic) -> u64 {
+        // Keys keep the timeline after its last other message has gone.
+        if topic.keys().is_some() { 0 } else { TIMELINE_BYTES }
+    }
+
     fn history(self, topic: &Topic, life: Life, victim: Option<Item>) -> u64 {
         let Some(sums) = topic.timeline_of(life).map(|it| it.sums()) else { return 0 };
         let count = sums.evictable_count - u64::from(victim.is_some());
@@ -53,10 +67,8 @@ impl Weights {
             Life::Long => topic.request_count() - usize::from(is_request),
             Life::Short => 0,
         };
-        // Keys keep the timeline after its last other message has gone.
-        let extra = if topic.keys().is_some() { count * EARLIER_BYTES } else { TIMELINE_BYTES };
-        count * MESSAGE_BYTES
-            + extra
+        count * (MESSAGE_BYTES + topic.keys().map_or(0, |_| EARLIER_BYTES))
+            + Self::of_timeline(topic)
             + requests as u64 * REQUEST_BYTES
             + self.payloads(count, bytes)
     }

@@ -12,7 +12,6 @@ use tokio::sync::futures::OwnedNotified;
 use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
-use crate::model::progress::Progress;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::time::{LogTime, Now};
@@ -35,7 +34,9 @@ mod lock;
 pub(super) mod losses;
 pub(super) mod messages;
 mod names;
+mod newest;
 pub(super) mod origins;
+pub(super) mod other_removals;
 pub(super) mod outline;
 mod overflow;
 pub(super) mod packed;
@@ -62,6 +63,7 @@ use load::{Expiry, Loader};
 use lock::Lock;
 use losses::Losses;
 use messages::{Form, Found, Freed, Messages, Stored};
+use other_removals::OtherRemovals;
 use outline::{BlockNumber, Outline};
 use overflow::Overflow;
 use room::Room;
@@ -131,8 +133,7 @@ pub(crate) struct Index {
     pub(crate) nearly_full: Option<NearlyFull>,
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
-    /// Covers the messages that a full volume, other settings, or an earlier release may have removed.
-    pub(crate) other_removals: Progress,
+    pub(crate) other_removals: OtherRemovals,
     /// When retention last ran.
     pub(crate) retained_at: LogTime,
     /// Wakes the subscribers that wait for a damaged message.

@@ -134,6 +134,14 @@ impl Index {
         let history = sum.history + self.attempts.usage().bytes;
         Load { pinned: sum.keys + sum.rest, forever: sum.forever, history }
     }
+
+    /// The room, if it is full, and would evict an old message that a topic got in addition.
+    pub(crate) fn room_that_cuts(&mut self, name: &str) -> Option<u64> {
+        let (room, load) = (self.room?, self.load());
+        let is_full = load.history + load.history / 20 >= room.allowance(load);
+        (is_full && !self.retentions.keeps_any_count(name) && self.has_fair_memory(name))
+            .then_some(room.bytes)
+    }
 }
 
 impl Log {
@@ -141,6 +149,14 @@ impl Log {
     pub(crate) fn room(&self) -> Option<(Room, Load)> {
         let index = self.lock();
         Some((index.room?, index.load()))
+    }
+
+    /// The smallest room in which a peer's eviction hands over this node's messages of a topic: a twentieth less than this
+    /// node's room, or than its index if that is larger. `None` if this node never evicts those messages for memory.
+    pub(crate) fn equal_room(&self, topic: &str) -> Option<u64> {
+        let index = self.lock();
+        let own = index.room?.bytes.max(index.load().total());
+        (!index.retentions.keeps_any_count(topic)).then_some(own - own / 20)
     }
 
     pub(crate) fn set_room(&self, room: Room) {

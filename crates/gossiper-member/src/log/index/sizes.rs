@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use super::age::Second;
 use super::footprint::Weights;
-use super::timeline::Item;
+use super::newest::Newest;
+use super::timeline::{Item, Timeline};
 use super::topic::{Life, Topic};
 use crate::model::numbers::Position;
 
@@ -35,6 +36,22 @@ impl Scale {
         match self {
             Self::Records => topic.evictable_bytes_of(life) - victim.map_or(0, |it| it.bytes()),
             Self::Memory => weights.evictable(topic, life, victim),
+        }
+    }
+
+    /// The part of that size for one lasting message.
+    pub(super) fn of_message(self, topic: &Topic, weights: Weights, item: Item) -> u64 {
+        match self {
+            Self::Records => item.bytes(),
+            Self::Memory => weights.of_message(topic, item),
+        }
+    }
+
+    /// The part of that size that belongs to no single message.
+    pub(super) fn of_timeline(self, topic: &Topic) -> u64 {
+        match self {
+            Self::Records => 0,
+            Self::Memory => Weights::of_timeline(topic),
         }
     }
 }
@@ -83,7 +100,7 @@ impl Histogram {
 }
 
 /// A topic as [`Sizes`] knows it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Measure {
     pinned: u64,
     /// In the order of [`Life::ALL`].
@@ -91,13 +108,15 @@ pub(super) struct Measure {
 }
 
 /// The messages of one kind in a topic that aren't pinned.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Evictable {
     bytes: u64,
     /// The same without the message that eviction takes next, if the topic knows which that is.
     remainder: u64,
     /// The age of that message.
     age: Age,
+    /// The time of the newest message. `None` for short-lived messages, and if `bytes` is 0.
+    newest: Option<Second>,
 }
 
 /// Older messages come first.
@@ -107,8 +126,11 @@ impl Measure {
     pub(super) fn of(topic: &Topic, weights: Weights, scale: Scale) -> Self {
         let evictable = Life::ALL.map(|life| {
             let victim = topic.known_victim(life);
+            let bytes = scale.size(topic, weights, life, None);
+            let timeline = topic.timeline().filter(|_| life == Life::Long && bytes > 0);
             Evictable {
-                bytes: scale.size(topic, weights, life, None),
+                bytes,
+                newest: timeline.and_then(Timeline::newest_time),
                 remainder: scale.size(topic, weights, life, victim),
                 age: victim.map(|item| item.age_order()).unwrap_or_default(),
             }
@@ -126,21 +148,31 @@ pub(super) struct Sizes {
     pub(super) pinned: Histogram,
     /// In the order of [`Life::ALL`].
     evictable: [Ranking; 2],
+    pub(super) newest: Newest,
 }
 
 impl Sizes {
-    pub(super) fn add(&mut self, name: &Arc<str>, measure: Measure) {
-        self.pinned.add(measure.pinned);
-        for (ranking, part) in self.evictable.iter_mut().zip(measure.evictable) {
-            ranking.add(name, part);
+    /// A topic has changed. A topic that is new has had the default measure.
+    pub(super) fn replace(&mut self, name: &Arc<str>, before: Measure, after: Measure) {
+        self.pinned.remove(before.pinned);
+        self.pinned.add(after.pinned);
+        for life in Life::ALL {
+            let [before, after] = [before, after].map(|it| it.evictable[life as usize]);
+            self.evictable[life as usize].replace(name, before, after);
+            if life == Life::Long {
+                self.newest.on_turnover(before.bytes.abs_diff(after.bytes));
+            }
         }
     }
 
-    pub(super) fn remove(&mut self, name: &Arc<str>, measure: Measure) {
-        self.pinned.remove(measure.pinned);
-        for (ranking, part) in self.evictable.iter_mut().zip(measure.evictable) {
-            ranking.remove(name, part);
-        }
+    /// Takes a topic's lasting messages out of their ranking. The topic must not change until the caller
+    /// [puts it back](Self::put_back).
+    pub(super) fn set_aside(&mut self, name: &Arc<str>, measure: Measure) {
+        self.evictable[Life::Long as usize].remove(name, measure.evictable[Life::Long as usize]);
+    }
+
+    pub(super) fn put_back(&mut self, name: &Arc<str>, measure: Measure) {
+        self.evictable[Life::Long as usize].add(name, measure.evictable[Life::Long as usize]);
     }
 
     pub(super) fn of(&self, life: Life) -> &Ranking {
@@ -154,9 +186,21 @@ pub(super) struct Ranking {
     histogram: Histogram,
     by_size: BTreeSet<(u64, Age, Arc<str>)>,
     by_remainder: BTreeSet<(Reverse<u64>, Arc<str>)>,
+    by_newest: BTreeSet<(Second, Arc<str>)>,
 }
 
 impl Ranking {
+    fn replace(&mut self, name: &Arc<str>, before: Evictable, after: Evictable) {
+        self.remove(name, before);
+        self.add(name, after);
+        if before.newest != after.newest {
+            if let Some(time) = before.newest {
+                self.by_newest.remove(&(time, name.clone()));
+            }
+            self.by_newest.extend(after.newest.map(|time| (time, name.clone())));
+        }
+    }
+
     fn add(&mut self, name: &Arc<str>, part: Evictable) {
         if part.bytes > 0 {
             self.histogram.add(part.bytes);
@@ -185,13 +229,18 @@ impl Ranking {
 
     /// The topics whose next victim may lie wholly above a size.
     pub(super) fn wholly_above(&self, size: u64) -> Vec<Arc<str>> {
-        let large = self.by_remainder.iter().take_while(|(remainder, _)| remainder.0 >= size);
+        let large = self.remainders().take_while(|&(remainder, _)| remainder >= size);
         large.map(|(_, name)| name.clone()).collect()
     }
 
-    /// The most that any topic has without its next victim. The [fair size](Self::fair_size) has last been above this.
-    pub(super) fn largest_remainder(&self) -> u64 {
-        self.by_remainder.first().map_or(0, |(remainder, _)| remainder.0)
+    /// Each topic with its size without its next victim, the largest first.
+    pub(super) fn remainders(&self) -> impl Iterator<Item = (u64, &Arc<str>)> {
+        self.by_remainder.iter().map(|(remainder, name)| (remainder.0, name))
+    }
+
+    /// Each topic with the time of its newest message, the latest first.
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = &(Second, Arc<str>)> {
+        self.by_newest.iter().rev()
     }
 
     /// The sizes above this one that any topic has.

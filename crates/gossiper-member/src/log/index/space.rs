@@ -3,6 +3,9 @@
 //! Messages can be evicted, and [pinned](Pinned) data can't. Both are shared by max-min fairness: the
 //! largest topics give way, and a topic below the [fair size](super::sizes::Histogram::fair_size) is left alone.
 //!
+//! Beside very many topics, the fair size is a few messages, and a burst would be gone before its readers have seen it. So
+//! eviction spares the [newest](super::newest) messages of the whole log, which take about a tenth of the space.
+//!
 //! Short-lived messages are ranked apart, because very many small channels would otherwise push out the history
 //! of every larger topic. They get the space that other messages leave, and at least [a share](SHORT_LIVED_PARTS).
 
@@ -11,9 +14,11 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::iter::Sum;
 use std::mem;
 use std::ops::{AddAssign, SubAssign};
+use std::sync::Arc;
 
 use super::age::Second;
-use super::sizes::{Ranking, Scale};
+use super::newest::Newest;
+use super::sizes::{Measure, Ranking, Scale};
 use super::topic::{Life, Topic};
 use super::{Freed, Index, Log};
 use crate::format::meaning::Meaning;
@@ -102,6 +107,21 @@ pub(crate) struct NearlyFull {
     pub(crate) margin: Margin,
     /// From which size on a topic is about to lose messages, for each kind of message.
     pub(crate) evicts_from: [u64; 2],
+}
+
+/// The topics that an eviction has set aside, because they have only the newest messages left.
+#[derive(Default)]
+struct Spared {
+    newest: Newest,
+    topics: Vec<(Arc<str>, Measure)>,
+    bytes: u64,
+}
+
+impl Spared {
+    /// Whether eviction must leave a topic alone whose lasting messages have this size.
+    fn includes(&self, topic: &Topic, size: u64) -> bool {
+        self.bytes + size <= self.newest.spared_max() && self.newest.has_all_of(topic)
+    }
 }
 
 impl Log {
@@ -197,7 +217,7 @@ impl Log {
     }
 
     /// Evicts the oldest messages of the largest topics, until all together have at most `max` bytes.
-    /// It frees less than one message more than it must.
+    /// It spares the newest messages, and frees less than one message more than it must.
     pub(crate) fn shrink(&self, scale: Scale, max: u64) -> Freed {
         let now = self.sources().log_time();
         let mut index = self.lock();
@@ -232,40 +252,102 @@ impl Index {
         let pinned = held.iter().map(|it| it.pinned.bytes()).sum::<u64>().min(total / 2);
         let free = (total - pinned).saturating_sub(held.iter().map(|it| it.evictable).sum());
         let own = self.topics.get(name).map_or(0, |it| it.evictable_bytes_of(Life::Long));
-        free.max(self.ranking(Scale::Records, Life::Long).largest_remainder().saturating_sub(own))
+        free.max(self.last_fair_size(Scale::Records).saturating_sub(own))
+    }
+
+    /// Whether the lasting messages of a topic take about as much memory as eviction lets any topic keep.
+    pub(super) fn has_fair_memory(&mut self, name: &str) -> bool {
+        let weights = self.topics.weights(name);
+        let own = self.topics.get(name).map_or(0, |it| weights.evictable(it, Life::Long, None));
+        self.last_fair_size(Scale::Memory) <= own + own / 20
+    }
+
+    /// The most that any topic which isn't spared has without its next victim. The fair size has last been above this.
+    fn last_fair_size(&mut self, scale: Scale) -> u64 {
+        let newest = self.topics.sizes(scale).newest;
+        let ranking = self.topics.known_sizes(scale).expect("they were just built").of(Life::Long);
+        let is_spared = |name: &str| self.topics.get(name).is_some_and(|it| newest.has_all_of(it));
+        ranking.remainders().find(|(_, name)| !is_spared(name)).map_or(0, |it| it.0)
     }
 
     /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.
     fn shrink(&mut self, scale: Scale, life: Life, max: u64, now: LogTime) -> u64 {
-        let fair = self.ranking(scale, life).fair_size(max);
+        let mut spared = Spared::default();
+        if life == Life::Long && self.ranking(scale, life).bytes() > max {
+            spared.newest = self.newest_messages(scale, max);
+        }
+        // A topic that is spared leaves less for the others, so the fair size falls.
+        let mut before = u64::MAX;
+        while let bytes = self.ranking(scale, life).bytes()
+            && bytes + spared.bytes > max
+            && bytes < mem::replace(&mut before, bytes)
+        {
+            self.cut_to_fair_size(scale, life, max, &mut spared, now);
+        }
+        for (name, measure) in spared.topics {
+            self.topics.sizes(scale).put_back(&name, measure);
+        }
+        let bytes = self.ranking(scale, life).bytes();
+        debug_assert!(bytes <= max, "each round evicts a message, or spares a topic");
+        bytes
+    }
+
+    fn cut_to_fair_size(
+        &mut self,
+        scale: Scale,
+        life: Life,
+        max: u64,
+        spared: &mut Spared,
+        now: LogTime,
+    ) {
+        let fair = self.ranking(scale, life).fair_size(max - spared.bytes);
         // First, each topic loses the messages that lie wholly above the fair size.
         for name in self.ranking(scale, life).wholly_above(fair) {
             self.count_steps(1);
+            if self.spare(&name, scale, spared) {
+                continue;
+            }
             let weights = self.topics.weights(&name);
             self.change_topic(&name, now, |topic, fx| {
                 while scale.size(topic, weights, life, None) > fair
                     && let Some(oldest) = topic.oldest_evictable(life, fx)
                     && scale.size(topic, weights, life, Some(oldest)) >= fair
+                    && !spared.includes(topic, scale.size(topic, weights, life, None))
                 {
                     topic.evict_oldest(life, fx);
                 }
             });
+            self.spare(&name, scale, spared);
         }
         // The others are above it by a part of one message. Only the oldest of those must go.
         let oldest_of = |ranking: &Ranking, size| Some(Reverse((ranking.oldest_of(size)?, size)));
         let ranking = self.ranking(scale, life);
         let mut turns: BinaryHeap<_> =
             ranking.sizes_above(fair).filter_map(|size| oldest_of(ranking, size)).collect();
-        while self.ranking(scale, life).bytes() > max
+        while self.ranking(scale, life).bytes() + spared.bytes > max
             && let Some(Reverse(((_, name), size))) = turns.pop()
         {
             self.count_steps(1);
-            self.change_topic(&name, now, |topic, fx| topic.evict_oldest(life, fx));
+            if !self.spare(&name, scale, spared) {
+                self.change_topic(&name, now, |topic, fx| topic.evict_oldest(life, fx));
+            }
             let next = oldest_of(self.ranking(scale, life), size);
             turns.extend(next.filter(|Reverse(((_, next), _))| *next != name));
         }
-        let bytes = self.ranking(scale, life).bytes();
-        debug_assert!(bytes <= max, "no topic is above the fair size");
-        bytes
+    }
+
+    /// Sets a topic aside if eviction must spare it. Returns whether it has.
+    fn spare(&mut self, name: &Arc<str>, scale: Scale, spared: &mut Spared) -> bool {
+        let (topic, weights) =
+            (self.topics.get(name).expect("it is ranked"), self.topics.weights(name));
+        let size = scale.size(topic, weights, Life::Long, None);
+        if !spared.includes(topic, size) {
+            return false;
+        }
+        let measure = Measure::of(topic, weights, scale);
+        self.topics.sizes(scale).set_aside(name, measure);
+        spared.topics.push((name.clone(), measure));
+        spared.bytes += size;
+        true
     }
 }

@@ -99,6 +99,11 @@ impl Item {
         self.bits & (Self::IS_DECIDING | Self::IS_EXPIRED) == Self::IS_DECIDING
     }
 
+    /// Whether it loses its bytes as soon as retention passes it.
+    pub(crate) fn frees_bytes(&self) -> bool {
+        self.role() == Role::Ordinary || self.has(Self::IS_EXPIRED)
+    }
+
     /// The size of its record.
     pub(crate) fn bytes(&self) -> u64 {
         (self.bits & Self::BYTES_MAX).into()
@@ -315,6 +320,11 @@ impl Timeline {
     /// The message that retention passes next.
     pub(crate) fn oldest(&self) -> Option<Item> {
         self.runs.iter().map(|run| run[0]).min_by_key(Item::age_order)
+    }
+
+    /// The time of the newest message that retention hasn't passed.
+    pub(crate) fn newest_time(&self) -> Option<Second> {
+        self.runs.iter().map(|run| run[run.len() - 1].time).max()
     }
 
     /// Takes the [`oldest`](Self::oldest) message out of its run.

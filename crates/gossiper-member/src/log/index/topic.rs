@@ -415,6 +415,15 @@ impl Topic {
         Some(item)
     }
 
+    /// The messages that stay for as long as retention hasn't passed this one: the message itself, unless it has a role that
+    /// keeps it, and the previous value that it has replaced.
+    pub(crate) fn freed_with(&self, item: Item) -> impl Iterator<Item = Item> {
+        let history = self.changes().filter(|_| item.has(Item::IS_VALUE)).map(Changes::history);
+        let previous = history.and_then(|it| it.replaced_by(item.position));
+        let previous = previous.and_then(|it| self.timeline()?.get(it.value.position).copied());
+        previous.into_iter().chain(item.frees_bytes().then_some(item))
+    }
+
     fn remove(&mut self, victim: Victim, fx: &mut Effects<'_>) {
         let Contents { timeline, changes, cut, .. } = &mut **self.contents.get_or_insert_default();
         match (victim, changes) {
@@ -438,8 +447,7 @@ impl Topic {
             return Some((Victim::ShortLived, self.short_lived()?.oldest()?));
         }
         if let Some(oldest) = self.timeline()?.oldest() {
-            let frees_bytes = oldest.role() == Role::Ordinary || oldest.has(Item::IS_EXPIRED);
-            let freed = self.replaced_by(oldest).or(frees_bytes.then_some(oldest));
+            let freed = self.replaced_by(oldest).or(oldest.frees_bytes().then_some(oldest));
             return freed.map(|item| (Victim::Oldest, item));
         }
         // Previews have replaced these.

@@ -339,14 +339,20 @@ impl Topics {
     }
 
     /// The topics by size. The first call looks at all of them.
-    pub(super) fn sizes(&mut self, scale: Scale) -> &Sizes {
+    pub(super) fn sizes(&mut self, scale: Scale) -> &mut Sizes {
         self.sizes[scale as usize].get_or_insert_with(|| {
             let mut sizes = Sizes::default();
             for (name, scheduled) in &self.by_name {
-                sizes.add(name, Measure::of(&scheduled.topic, scheduled.weights, scale));
+                let measure = Measure::of(&scheduled.topic, scheduled.weights, scale);
+                sizes.replace(name, Measure::default(), measure);
             }
             sizes
         })
+    }
+
+    /// The same if they are built.
+    pub(super) fn known_sizes(&self, scale: Scale) -> Option<&Sizes> {
+        self.sizes[scale as usize].as_ref()
     }
 
     /// From now on, it keeps track of the topics whose notes are out of date.
@@ -459,8 +465,7 @@ impl Index {
                 && let after = Measure::of(topic, *weights, scale)
                 && after != before
             {
-                sizes.remove(&name, before);
-                sizes.add(&name, after);
+                sizes.replace(&name, before, after);
             }
         }
         topics.discards.revision += u64::from(fx.has_lost);

@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use gossiper_core::RumorId;
 
-use crate::format::packet::{Capacity, Headroom, Size};
+use crate::format::packet::{Capacity, Evicted, Headroom, Size};
 use crate::log::Log;
 use crate::log::index::Index;
 use crate::log::index::timeline::{Item, Role, Sums, Timeline};
 use crate::log::index::topic::{EDGE_MS, Life, Topic};
 use crate::model::numbers::Offset;
 use crate::model::progress::Progress;
+use crate::model::ranges::digests_of;
 use crate::model::retention::{Margin, Retention};
 use crate::model::time::LogTime;
 
@@ -31,8 +32,12 @@ impl Removable {
     /// Whether a peer's limits would remove this message at once if the peer had it. They would then remove all older
     /// messages of the topic, too.
     pub(crate) fn exceeds(&self, peer: &Headroom) -> bool {
-        let is_oldest = self.age_ms.saturating_add_signed(EDGE_MS) >= peer.oldest_ms;
-        !self.is_short_lived && is_oldest && self.bytes > peer.bytes
+        self.would_be_next(peer) && self.bytes > peer.bytes
+    }
+
+    /// Whether it is about as old as the message of its topic that a peer removes next, or older.
+    pub(crate) fn would_be_next(&self, peer: &Headroom) -> bool {
+        !self.is_short_lived && self.age_ms.saturating_add_signed(EDGE_MS) >= peer.oldest_ms
     }
 }
 
@@ -55,12 +60,13 @@ impl Log {
     pub(crate) fn headroom(&self, name: &str) -> Headroom {
         let (now, mut index) = (self.log_time(), self.lock());
         let (limits, in_total) = (capacity(&index, name), index.headroom_in_total(name));
+        let full_room = index.room_that_cuts(name);
         let timeline = index.topics.get(name).and_then(Topic::timeline);
         let limited = timeline.map(Timeline::sums).unwrap_or_default().limited;
         let has_place = (limited.count as u64) < limits.count;
         let in_topic = if has_place { limits.bytes.saturating_sub(limited.bytes) } else { 0 };
         let oldest_ms = timeline.and_then(Timeline::oldest).map_or(0, |it| age_ms(&it, now));
-        Headroom { limits, bytes: in_topic.min(in_total), oldest_ms }
+        Headroom { limits, bytes: in_topic.min(in_total), oldest_ms, full_room }
     }
 
     fn log_time(&self) -> LogTime {
@@ -72,10 +78,24 @@ impl Log {
     /// Besides the log's own [other removals](Index::other_removals), those are the messages that it has given up, because
     /// it doesn't know why its peers had removed them.
     pub(crate) fn unaccounted(&self) -> Progress {
-        let Index { other_removals, losses, .. } = &*self.lock();
-        let missed = losses.topics().values().map(|topic| &topic.lost);
-        let all = missed.chain([other_removals, losses.unattributed(), &losses.crowd().lost]);
-        all.flat_map(Progress::ids).copied().collect()
+        let index = self.lock();
+        let missed = index.missed();
+        index.other_removals.marks().chain([&missed]).flat_map(Progress::ids).copied().collect()
+    }
+
+    /// Those of some removed messages that no full volume, other settings, or earlier release can have removed, but full
+    /// memory can.
+    pub(crate) fn evicted_among(&self, ids: impl Iterator<Item = RumorId>) -> Vec<Evicted> {
+        let (index, mut groups) = (self.lock(), BTreeMap::<_, Vec<_>>::new());
+        let missed = index.missed();
+        for id in ids {
+            if let Some(room) = index.other_removals.room_of(id) {
+                groups.entry((room, missed.covers(id))).or_default().push(id);
+            }
+        }
+        let evicted =
+            |((room, may_be_missed), ids)| Evicted { room, may_be_missed, rumors: digests_of(ids) };
+        groups.into_iter().map(evicted).collect()
     }
 
     /// Those of some messages that retention can remove, by topic, the newest first. It never removes the newest change

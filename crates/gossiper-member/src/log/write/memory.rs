@@ -36,11 +36,12 @@ impl Writer {
         if load.pinned + load.history.min(allowance) > bytes {
             tracing::warn!(
                 "the index takes {} bytes of memory, but has room for only {bytes}: the node keeps its history, and \
-                 evicts as much as it takes in; give it more memory, or keep fewer messages",
+                 evicts as much as it takes in; give it more memory and restart it, or keep fewer messages",
                 load.total()
             );
         }
         self.log.set_room(room);
+        self.narrow_other_removals();
         self.log.limit_hidden(
             (bytes / ROOM_PER_HIDDEN_MESSAGE).max(1).try_into().unwrap_or(usize::MAX),
             usize::MAX,
@@ -86,12 +87,12 @@ impl Writer {
         }
         if !evicted.is_empty() {
             self.note_eviction();
-            self.mark_other_removals();
+            self.mark_memory_eviction(room.bytes);
             if self.warned_of_memory.is_none_or(|at| now >= at + WARNS_EVERY) {
                 self.warned_of_memory = Some(now);
                 tracing::warn!(
                     "the index has filled its {} bytes of memory, so the oldest messages of the largest topics are \
-                     evicted: give the node more memory, or keep fewer messages",
+                     evicted: give the node more memory and restart it, or keep fewer messages",
                     room.bytes
                 );
             }

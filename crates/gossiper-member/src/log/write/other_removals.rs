@@ -1,9 +1,4 @@
-//! Remembers which messages may be gone for another reason than the present retention settings.
-//!
-//! A peer that leaves may drop its copy of a message that retention has removed here, but not of one that a full volume, full memory, or
-//! lower limits have removed. The log doesn't record why each message went. Instead, it marks how far it had come with each
-//! publisher at the last eviction, change of the settings, or run of an earlier release. Only retention can have removed a
-//! message beyond that mark.
+//! Sets the marks of [`OtherRemovals`], and keeps them in notes.
 
 use std::io;
 
@@ -12,25 +7,28 @@ use bytes::Bytes;
 use super::Writer;
 use super::notes::EPOCHS;
 use crate::format::attribution::{Extent, take_progress};
-use crate::format::fields::{Reader, put_number};
+use crate::format::fields::{Malformed, Reader, put_bytes, put_number};
 use crate::format::meaning::hash;
+use crate::log::index::other_removals::OtherRemovals;
 use crate::model::progress::Progress;
 
-/// The note with the mark. A new segment repeats the notes in the order of their names, so this one sorts before
+/// The note with all marks, if the latest is from an eviction for memory. It sorts before [`MARK`].
+const MARKS: &str = "gone for memory";
+/// The note with the latest mark, which is all that version 0.7 and earlier read. A new segment repeats the notes in the order of their names, so this one sorts before
 /// [`RETENTION`], and that one before [`EPOCHS`].
 const MARK: &str = "gone otherwise";
 /// The note with three hashes: of the retention settings, and of the last two values of the note with the epochs. Every
 /// start changes the epochs, and earlier releases leave this note as it is.
 const RETENTION: &str = "kept under";
-/// Ends the note [`RETENTION`]. Version 0.6 writes that note without this suffix, and lets the history outgrow the noted
-/// allowance of memory.
-const KEEPS_ALLOWANCE: &[u8] = &[1];
+/// Ends the note [`RETENTION`], with one byte for each note that the release keeps up to date. Version 0.6 writes no suffix,
+/// and lets the history outgrow the noted allowance of memory. Version 0.7 writes one byte, and ignores [`MARKS`].
+const KEEPS_ALLOWANCE_AND_MARKS: &[u8] = &[1, 1];
 
 impl Writer {
     /// At a start, before anything expires or another epoch begins.
     pub(super) fn load_other_removals(&mut self) -> io::Result<()> {
-        let [noted, epochs, mark] =
-            [RETENTION, EPOCHS, MARK].map(|name| self.note(name).cloned().unwrap_or_default());
+        let [noted, epochs, mark, marks] = [RETENTION, EPOCHS, MARK, MARKS]
+            .map(|name| self.note(name).cloned().unwrap_or_default());
         let mut hashes = noted.chunks_exact(8);
         let has_same_settings = hashes.next() == Some(&self.settings_hash()[..]);
         let has_earlier_release_run = !hashes.any(|it| it == hash(&epochs).to_le_bytes());
@@ -38,16 +36,28 @@ impl Writer {
             self.forget_share();
         }
         let is_unchanged = has_same_settings && !has_earlier_release_run;
-        if !is_unchanged || hashes.remainder() != KEEPS_ALLOWANCE {
+        if !is_unchanged || hashes.remainder().is_empty() {
             self.forget_allowance();
         }
-        if is_unchanged {
-            self.log.lock().other_removals =
-                take_progress(Reader(mark)).map_err(io::Error::other)?;
-        } else {
+        if !is_unchanged {
             self.mark_other_removals();
+            return Ok(());
         }
+        let latest = take_progress(Reader(mark)).map_err(io::Error::other)?;
+        let mut marks = decode(Reader(marks)).map_err(io::Error::other)?;
+        let explain_latest = marks.by_room.last().is_some_and(|(_, it)| it.covers_all(&latest));
+        if !explain_latest || hashes.remainder() != KEEPS_ALLOWANCE_AND_MARKS {
+            self.set_note(MARKS, Bytes::new());
+            marks = OtherRemovals { unexplained: latest, by_room: Vec::new() };
+        }
+        self.log.lock().other_removals = marks;
         Ok(())
+    }
+
+    /// At a start with a room. The notes follow at the next eviction.
+    pub(super) fn narrow_other_removals(&mut self) {
+        let mut index = self.log.lock();
+        index.other_removals = index.narrowed_removals();
     }
 
     /// Comes before each change of the note with the epochs. A crash in between leaves either value.
@@ -55,26 +65,67 @@ impl Writer {
         let [old, new] = [old_epochs, new_epochs].map(|epochs| hash(epochs).to_le_bytes());
         self.set_note(
             RETENTION,
-            [&self.settings_hash()[..], &old, &new, KEEPS_ALLOWANCE].concat().into(),
+            [&self.settings_hash()[..], &old, &new, KEEPS_ALLOWANCE_AND_MARKS].concat().into(),
         );
     }
 
     /// Any message that the log has had may be gone for another reason than the present settings.
     pub(super) fn mark_other_removals(&mut self) {
-        let held = self.order.held();
-        let mark = Progress::from_iter(held.iter().filter_map(Extent::of).map(|it| it.last));
-        let mut note = Vec::new();
-        for number in mark.ids().iter().flat_map(|id| [id.origin.0, id.incarnation, id.sequence]) {
-            put_number(&mut note, number);
-        }
-        self.set_note(MARK, Bytes::from(note));
-        self.log.lock().other_removals = mark;
+        let mark = self.mark();
+        self.set_note(MARKS, Bytes::new());
+        self.set_note(MARK, encode_mark(&mark).into());
+        self.log.lock().other_removals = OtherRemovals { unexplained: mark, by_room: Vec::new() };
+    }
+
+    /// Any message that the log has had may have been evicted from a room of this size.
+    pub(super) fn mark_memory_eviction(&mut self, room: u64) {
+        let mark = self.mark();
+        let latest = encode_mark(&mark);
+        let mut index = self.log.lock();
+        index.other_removals.on_evicted(room, mark);
+        let marks = encode(&index.other_removals);
+        drop(index);
+        self.set_note(MARKS, marks.into());
+        self.set_note(MARK, latest.into());
+    }
+
+    fn mark(&self) -> Progress {
+        self.order.held().iter().filter_map(Extent::of).map(|it| it.last).collect()
     }
 
     /// If a later version prints the settings differently, they only count as changed.
     fn settings_hash(&self) -> [u8; 8] {
         hash(format!("{:?}", self.retentions).as_bytes()).to_le_bytes()
     }
+}
+
+fn encode_mark(mark: &Progress) -> Vec<u8> {
+    let mut note = Vec::new();
+    for number in mark.ids().iter().flat_map(|id| [id.origin.0, id.incarnation, id.sequence]) {
+        put_number(&mut note, number);
+    }
+    note
+}
+
+fn encode(marks: &OtherRemovals) -> Vec<u8> {
+    let mut note = Vec::new();
+    put_bytes(&mut note, &encode_mark(&marks.unexplained));
+    for (room, mark) in &marks.by_room {
+        put_number(&mut note, *room);
+        put_bytes(&mut note, &encode_mark(mark));
+    }
+    note
+}
+
+fn decode(mut note: Reader) -> Result<OtherRemovals, Malformed> {
+    let mut marks = OtherRemovals::default();
+    if !note.is_empty() {
+        marks.unexplained = take_progress(Reader(note.bytes()?))?;
+    }
+    while !note.is_empty() {
+        marks.by_room.push((note.number()?, take_progress(Reader(note.bytes()?))?));
+    }
+    Ok(marks)
 }
 
 #[cfg(test)]

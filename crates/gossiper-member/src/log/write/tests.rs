@@ -22,6 +22,7 @@ use crate::store::faulty::Faulty;
 
 mod damage;
 mod expired;
+mod newest;
 mod purge;
 mod space;
 

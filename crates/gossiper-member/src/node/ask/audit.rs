@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use gossiper_core::{NodeId, RumorId, StreamDigest};
 use tokio::sync::oneshot;
 
-use crate::format::packet::{Custody, Headroom, Inventory, Packet, Size};
+use crate::format::packet::{Custody, Evicted, Headroom, Inventory, Packet, Size};
 use crate::log::write::commit::Task;
 use crate::model::bugs::Bug;
 use crate::model::id_set::IdSet;
@@ -34,6 +34,8 @@ pub struct Audited {
     pub unaccounted: Vec<RumorId>,
     /// See [`Inventory::headrooms`].
     pub headrooms: Vec<Headroom>,
+    /// See [`Inventory::evicted`].
+    pub evicted: Vec<Evicted>,
 }
 
 /// Both sides of the query.
@@ -114,17 +116,33 @@ impl Audits {
         };
         let sizes = topics.iter().take(AUDITED_MAX).map(size).collect();
         let headrooms = topics.iter().take(AUDITED_MAX).map(|it| cx.log.headroom(it)).collect();
-        let (custody, unaccounted) = (Some(self.custody), unaccounted_among(cx, intact));
-        let inventory =
-            Inventory { lacking, previews, awaited, sizes, custody, unaccounted, headrooms };
+        let (custody, (unaccounted, evicted)) = (Some(self.custody), causes_of(cx, intact));
+        let inventory = Inventory {
+            lacking,
+            previews,
+            awaited,
+            sizes,
+            custody,
+            unaccounted,
+            headrooms,
+            evicted,
+        };
         cx.batch.tasks.push(Task::StoreHidden);
         cx.batch.packets.push((from, Packet::Audited { query, inventory }));
     }
 
     pub(in crate::node) fn on_answer(&mut self, query: u64, inventory: Inventory) {
         let Some((_, answer)) = self.open.remove(&query) else { return };
-        let Inventory { lacking, previews, awaited, sizes, custody, unaccounted, headrooms } =
-            inventory;
+        let Inventory {
+            lacking,
+            previews,
+            awaited,
+            sizes,
+            custody,
+            unaccounted,
+            headrooms,
+            evicted,
+        } = inventory;
         let [lacking, previews, awaited, unaccounted] = [lacking, previews, awaited, unaccounted]
             .map(|it| ids_of(&it).take(AUDITED_MAX).collect());
         _ = answer.send(Audited {
@@ -135,15 +153,19 @@ impl Audits {
             custody,
             unaccounted,
             headrooms,
+            evicted,
         });
     }
 }
 
-/// See [`Inventory::unaccounted`]. The log's records end with a stream, so nothing is known about a retired one.
-fn unaccounted_among(cx: &Context, lacking: Vec<RumorId>) -> Vec<StreamDigest> {
+/// See [`Inventory::unaccounted`] and [`Inventory::evicted`]. The log's records end with a stream, so nothing is known about
+/// a retired one.
+fn causes_of(cx: &Context, lacking: Vec<RumorId>) -> (Vec<StreamDigest>, Vec<Evicted>) {
     if lacking.is_empty() {
-        return Vec::new();
+        return (Vec::new(), Vec::new());
     }
     let (unaccounted, held) = (cx.log.unaccounted(), IdSet::from_iter(&cx.core.held()));
-    digests_of(lacking.into_iter().filter(|&id| unaccounted.covers(id) || !held.contains(id)))
+    let evicted = cx.log.evicted_among(lacking.iter().copied().filter(|&id| held.contains(id)));
+    let is_unaccounted = |&id: &RumorId| unaccounted.covers(id) || !held.contains(id);
+    (digests_of(lacking.into_iter().filter(is_unaccounted)), evicted)
 }

@@ -222,7 +222,7 @@ fn a_removal_counts_exactly_if_no_limit_of_the_peer_is_lower() {
         let (mut hand_over, custody) = (leaving(&writer), Some(Custody::Disk));
         hand_over.begin(vec![NodeId(2)], now().at);
         hand_over.on_answer(Some(Audited { custody, ..lacks(&[2]) }), now().at);
-        let headrooms = vec![Headroom { limits, bytes: 1_000, oldest_ms: 0 }];
+        let headrooms = vec![Headroom { limits, bytes: 1_000, oldest_ms: 0, full_room: None }];
         let answer = Audited { custody, headrooms, sizes: vec![size], ..lacks(&[]) };
         let step = hand_over.on_answer(Some(answer), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{limits:?}");
@@ -240,7 +240,7 @@ fn a_removal_with_an_unknown_cause_counts_only_if_the_limits_would_repeat_it() {
         hand_over.begin(vec![NodeId(2)], now().at);
         let answer = Audited { custody, unaccounted: vec![id(2)], ..lacks(&[2]) };
         hand_over.on_answer(Some(answer), now().at);
-        let headrooms = vec![Headroom { limits, bytes, oldest_ms }];
+        let headrooms = vec![Headroom { limits, bytes, oldest_ms, full_room: None }];
         let step =
             hand_over.on_answer(Some(Audited { custody, headrooms, ..lacks(&[]) }), now().at);
         assert_eq!(step == HandOverStep::Recheck(SETTLES_IN), counts, "{bytes}, {oldest_ms}");

@@ -48,17 +48,21 @@ pub(in crate::node) struct Cluster {
     pub(in crate::node) skews_s: Vec<i64>,
     /// The settings of the next node that starts.
     pub(in crate::node) retentions: Retentions,
+    pub(in crate::node) room: Option<u64>,
     wires: BTreeMap<(usize, usize), VecDeque<Packet>>,
     /// How many bytes of messages and values each node has sent to each other one.
     pub(in crate::node) carried: BTreeMap<(usize, usize), usize>,
     /// Packets for which this returns `true` are lost.
     pub(in crate::node) loses: Box<dyn FnMut(&Packet) -> bool>,
+    /// Changes each packet on its way.
+    pub(in crate::node) alters: fn(&mut Packet),
 }
 
 impl Host {
-    fn start(at: usize, disk: Faulty, retentions: Retentions, now: Now) -> Self {
+    fn start(at: usize, disk: Faulty, retentions: Retentions, room: Option<u64>, now: Now) -> Self {
         let boxed = Box::new(disk.clone());
         let mut writer = Writer::open(boxed, FILE_BYTES, retentions, 1, now).unwrap();
+        writer.set_memory_room(room);
         let past = Past::load(&mut writer, &format!("n{at}"), at as u64, now.time).unwrap();
         let log = writer.log().clone();
         let ((send, stored), (report, reports)) = (mpsc::channel(), mpsc::channel());
@@ -80,15 +84,17 @@ impl Cluster {
 
     pub(in crate::node) fn retaining(size: usize, retentions: Retentions) -> Self {
         let hosts = (0..size)
-            .map(|at| Host::start(at, Faulty::new(1, usize::MAX), retentions.clone(), now()));
+            .map(|at| Host::start(at, Faulty::new(1, usize::MAX), retentions.clone(), None, now()));
         Self {
             hosts: hosts.collect(),
             now: now(),
             skews_s: vec![0; size],
             retentions,
+            room: None,
             wires: BTreeMap::new(),
             carried: BTreeMap::new(),
             loses: Box::new(|_| false),
+            alters: |_| {},
         }
     }
 
@@ -119,6 +125,7 @@ impl Cluster {
         sends.extend(host.stored.try_iter());
         for (to, mut packet) in sends {
             self.read_records(at, &mut packet);
+            (self.alters)(&mut packet);
             let to = (0..self.hosts.len()).find(|&other| self.number(other) == to).unwrap();
             let sources = self.sources_of(at, to, &packet);
             if let Some(wire) = self.wires.get_mut(&(at, to)).filter(|_| !(self.loses)(&packet)) {
@@ -216,7 +223,7 @@ impl Cluster {
             self.disconnect(at, peer);
         }
         self.advance(STEP);
-        self.hosts[at] = Host::start(at, disk, self.retentions.clone(), self.now);
+        self.hosts[at] = Host::start(at, disk, self.retentions.clone(), self.room, self.now);
     }
 
     /// Lets time pass in which no node runs.

@@ -21,7 +21,7 @@ fn depart(cluster: &mut Cluster, at: usize) -> Departure {
 }
 
 /// Whether one peer confirms everything in one round.
-fn may_leave(cluster: &mut Cluster, at: usize, peer: usize) -> bool {
+pub(super) fn may_leave(cluster: &mut Cluster, at: usize, peer: usize) -> bool {
     let (departure, log) = (depart(cluster, at), cluster.hosts[at].log.clone());
     let mut hand_over = HandOver::new(log, departure, HandOver::PATIENCE, cluster.now.at);
     let mut step = hand_over.begin(vec![cluster.number(peer)], cluster.now.at);

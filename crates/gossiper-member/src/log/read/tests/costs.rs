@@ -249,7 +249,13 @@ fn the_total_limit_looks_only_at_the_topics_that_it_shrinks() {
     add(&mut writer, (1..=count).map(|it| (id(1, it), format!("t.{}", 9_999 - it))));
     let log = writer.log().clone();
     let cost = steps(&log, || assert_eq!(writer.tick(now()).beyond_total, Vec::from_iter(0..10)));
-    assert_eq!(cost, 10);
+    assert!(
+        cost < count + count / 5,
+        "it searches the last second for the newest messages: {cost}"
+    );
+    add(&mut writer, (count + 1..=count + 10).map(|it| (id(1, it), format!("t.{}", 9_999 - it))));
+    let cost = steps(&log, || assert_eq!(writer.tick(now()).beyond_total, Vec::from_iter(10..20)));
+    assert_eq!(cost, 10, "the result of that search lasts");
 }
 
 #[test]

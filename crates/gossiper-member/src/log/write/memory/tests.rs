@@ -121,7 +121,7 @@ fn the_longest_histories_give_way_whatever_their_payloads_take_on_disk() {
     node.flood("b", 2_000);
     assert!((ROOM - 500..ROOM + 500).contains(&node.load().total()), "{:?}", node.load());
     assert!(node.count("files") == 50 && node.count("a").abs_diff(node.count("b")) <= 1);
-    assert!(!node.writer.log().unaccounted().is_empty(), "an eviction is no hand-over");
+    assert!(!node.writer.log().unaccounted().is_empty(), "retention doesn't explain an eviction");
 }
 
 #[test]
@@ -247,6 +247,30 @@ fn a_history_that_has_grown_during_a_rollback_survives_the_next_upgrade() {
     node.crash(Some(ROOM));
     node.tick();
     assert_eq!(node.count("a"), count);
+}
+
+#[test]
+fn what_version_0_7_may_have_evicted_has_no_room_but_later_evictions_of_its_messages_have() {
+    let mut node = Node::new(Some(ROOM));
+    let rooms = |node: &Node, sequence| {
+        let id = RumorId { origin: NodeId(1), incarnation: 7, sequence };
+        Vec::from_iter(node.writer.log().evicted_among([id].into_iter()).iter().map(|it| it.room))
+    };
+    node.flood("a", 2_000);
+    let first_kept = 2_001 - node.count("a");
+    node.crash(Some(ROOM));
+    assert_eq!(rooms(&node, first_kept - 1), [ROOM]);
+    // Version 0.7 reads this note, keeps the one with the rooms, and writes a shorter suffix.
+    assert!(node.writer.note("gone otherwise").is_some());
+    let hashes = node.writer.note("kept under").unwrap().slice(..25);
+    node.writer.set_note("kept under", hashes);
+    node.tick();
+    node.crash(Some(ROOM));
+    node.flood("a", 10);
+    for _ in 0..2 {
+        assert!(rooms(&node, first_kept - 1).is_empty() && rooms(&node, first_kept) == [ROOM]);
+        node.crash(Some(ROOM));
+    }
 }
 
 #[test]
