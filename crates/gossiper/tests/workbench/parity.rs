@@ -1,4 +1,6 @@
-//! The same plan with processes and in virtual time gives the same verdict and similar figures.
+//! The same plan with processes and in virtual time gives the same verdict and the same operations.
+//!
+//! The figures of real processes depend on the machine's speed, so benches/parity.rs compares them.
 
 use serde_json::Value;
 
@@ -41,37 +43,14 @@ fn operations(run: &Finished) -> Vec<(Value, Value)> {
     begun
 }
 
-/// Real processes need time to answer, which changes which messages share a frame. So figures may
-/// differ by a quarter and 50 ms: two pushes, and the delay of a slow machine.
-fn expect_near(runs: &[Finished; 2], pointer: &str, slack: f64) {
-    let [real, played] = runs.each_ref().map(|run| {
-        let figure = run.results().pointer(pointer).and_then(Value::as_f64);
-        figure.unwrap_or_else(|| panic!("no {pointer} in {run}"))
-    });
-    let most = real.max(played) * 0.25 + slack;
-    assert!((real - played).abs() <= most, "{pointer}: {real} for real and {played} in memory");
-}
-
 #[test]
-fn one_plan_has_the_same_verdict_and_figures_in_both_hosts() {
+fn one_plan_has_the_same_verdict_and_operations_in_both_hosts() {
     let faults = [&[][..], &["--nemesis", "partition,loss", "--nemesis-interval", "2"]];
-    for runs in faults.map(in_both_hosts) {
-        let [real, played] = &runs;
+    for [real, played] in &faults.map(in_both_hosts) {
         assert_eq!((real.code, played.code), (Some(0), Some(0)), "{real}\n{played}");
         // Processes are late, and delays are never caught up.
         let (real, played) = (operations(real), operations(played));
         assert!(!real.is_empty() && played.starts_with(&real));
-        // Figures measure time, and the run says so if they are off. Fewer operations also share
-        // the same periodic messages.
-        if runs[0].was_late() || 10 * real.len() < 9 * played.len() {
-            eprintln!("skipped the figures: the machine didn't keep the schedule");
-            continue;
-        }
-        expect_near(&runs, "/net/servers/msgs_per_op", 0.0);
-        expect_near(&runs, "/net/servers/bytes_per_op", 0.0);
-        expect_near(&runs, "/stable_latency_ms/0.5", 50.0);
-        expect_near(&runs, "/propagation_ms/0.5", 50.0);
-        expect_near(&runs, "/ideal_ms/0.5", 50.0);
     }
 }
 
