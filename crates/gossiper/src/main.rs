@@ -12,6 +12,7 @@ mod exit;
 mod flags;
 #[cfg(any(unix, windows))]
 mod grade;
+mod http;
 #[cfg(any(unix, windows))]
 mod node;
 #[cfg(target_family = "wasm")]

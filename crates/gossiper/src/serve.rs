@@ -3,20 +3,17 @@
 use std::fmt::{Display, Write as _};
 use std::fs::{self, File};
 use std::io::{Write as _, stderr, stdout};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Component, MAIN_SEPARATOR, Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
-use std::thread;
 
 use clap::Args;
 use serde::Deserialize;
-use tiny_http::{Header, Method, Request, Response, Server};
 
 use crate::exit::{self, Failure};
+use crate::http::{self, Answer, Request, TEXT};
 
-/// The number of requests that are answered at the same time. A browser can load a report while it
-/// downloads a large file.
-const THREADS: usize = 4;
+const HTML: &str = "text/html; charset=utf-8";
 
 /// Show the reports of your runs in a browser
 ///
@@ -50,20 +47,16 @@ fn serve(args: &ServeArgs) -> Result<u8, Failure> {
             "cannot open the folder {shown}: {error}. `gossiper test` creates `store` where it runs"
         ))
     })?;
-    let server = Server::http((Ipv4Addr::LOCALHOST, args.port)).map_err(|error| {
+    let server = TcpListener::bind((Ipv4Addr::LOCALHOST, args.port)).map_err(|error| {
         let port = args.port;
         exit::bad(format!("cannot listen on port {port}: {error}. Choose another one with --port"))
     })?;
-    let address = format!("http://{}/", server.server_addr());
+    let address = format!("http://{}/", server.local_addr().map_err(exit::crash)?);
     let _ = writeln!(stdout(), "The runs in {shown} are at {address}\nCtrl-C stops the server.");
     if args.open {
         open(&address);
     }
-    thread::scope(|scope| {
-        let work = || server.incoming_requests().for_each(|request| answer(request, &store));
-        (1..THREADS).for_each(|_| drop(scope.spawn(work)));
-        work();
-    });
+    http::serve(&server, &[], move |request| answer(request, &store));
     Err(exit::crash("the server has stopped"))
 }
 
@@ -76,27 +69,18 @@ fn open(address: &str) {
     }
 }
 
-fn answer(request: Request, store: &Path) {
-    // If the browser has hung up, there is nothing left to do.
-    let _ = if !matches!(request.method(), Method::Get | Method::Head) {
-        request.respond(Response::from_string("only GET").with_status_code(405))
-    } else {
-        match find(store, request.url()) {
-            Some(path) if path == store => request.respond(page("Runs", &runs(store))),
-            Some(path) if path.is_dir() => request.respond(page("Files", &files(store, &path))),
-            Some(path) => match File::open(&path) {
-                Ok(file) => request.respond(
-                    Response::from_file(file)
-                        .with_chunked_threshold(usize::MAX)
-                        .with_header(content_type(&path)),
-                ),
-                Err(error) => {
-                    request.respond(Response::from_string(error.to_string()).with_status_code(403))
-                }
-            },
-            None => request.respond(Response::from_string("no such file").with_status_code(404)),
-        }
-    };
+fn answer(request: &Request, store: &Path) -> Answer {
+    if !matches!(&*request.method, "GET" | "HEAD") {
+        return Answer::new(405, TEXT, "only GET");
+    }
+    match find(store, &request.url) {
+        Some(path) if path == store => page("Runs", &runs(store)),
+        Some(path) if path.is_dir() => page("Files", &files(store, &path)),
+        Some(path) => File::open(&path)
+            .and_then(|file| Answer::file(content_type(&path), file))
+            .unwrap_or_else(|error| Answer::new(403, TEXT, error.to_string())),
+        None => Answer::new(404, TEXT, "no such file"),
+    }
 }
 
 /// The file or folder of a URL, if it is in the store.
@@ -111,13 +95,12 @@ fn find(store: &Path, url: &str) -> Option<PathBuf> {
     path.starts_with(store).then_some(path)
 }
 
-fn content_type(path: &Path) -> Header {
-    let value = match path.extension().and_then(|extension| extension.to_str()) {
-        Some("html") => "text/html; charset=utf-8",
+fn content_type(path: &Path) -> &'static str {
+    match path.extension().and_then(|extension| extension.to_str()) {
+        Some("html") => HTML,
         Some("json") => "application/json",
-        _ => "text/plain; charset=utf-8",
-    };
-    Header::from_bytes("Content-Type", value).expect("the types are valid headers")
+        _ => TEXT,
+    }
 }
 
 /// The colors are those of the reports.
@@ -132,13 +115,13 @@ const STYLE: &str = "\
     @media(max-width:40rem){th{display:none}td{padding:0}td:nth-child(2n){text-align:right}\
     tr:has(td){display:grid;grid-template-columns:auto 1fr;gap:.2rem 1rem;padding:.6rem 0}}";
 
-fn page(title: &str, content: &str) -> Response<std::io::Cursor<Vec<u8>>> {
+fn page(title: &str, content: &str) -> Answer {
     let html = format!(
         "<!doctype html><html lang=en><meta charset=utf-8>\
          <meta name=viewport content=\"width=device-width\"><title>{title} · gossiper</title>\
          <style>{STYLE}</style><h1>{title}</h1>{content}</html>"
     );
-    Response::from_string(html).with_header(content_type(Path::new("page.html")))
+    Answer::new(200, HTML, html)
 }
 
 /// The parts of `results.json` that the list needs.

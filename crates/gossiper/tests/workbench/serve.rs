@@ -78,3 +78,28 @@ fn the_server_lists_the_runs_and_serves_their_files_and_no_others() {
     assert_eq!(server.ask("DELETE", "/latest/net.jsonl").0, 405);
     assert!(run.join("net.jsonl").exists());
 }
+
+#[test]
+fn a_large_file_arrives_whole_and_its_head_has_only_the_length() {
+    let scratch = Scratch::new();
+    fs::create_dir(scratch.path().join("store")).unwrap();
+    let text: String = (0..1_000_000).map(|line| format!("{line}\n")).collect();
+    scratch.file("store/net.jsonl", &text);
+    let server = Server::start(&scratch);
+
+    let (status, head) = server.ask("HEAD", "/net.jsonl");
+    assert!(status == 200 && head.ends_with("\r\n\r\n"), "{head:.300}");
+    assert!(head.contains(&format!("Content-Length: {}\r\n", text.len())), "{head}");
+    assert!(server.ask("GET", "/net.jsonl").1 == head + &text);
+}
+
+#[test]
+fn silent_connections_and_endless_headers_hold_up_no_other_request() {
+    let scratch = Scratch::new();
+    fs::create_dir(scratch.path().join("store")).unwrap();
+    let server = Server::start(&scratch);
+
+    let _silent = [(); 8].map(|()| TcpStream::connect(&server.address).unwrap());
+    assert_eq!(server.ask("GET", &"/a".repeat(50_000)).0, 400);
+    assert_eq!(server.ask("GET", "/").0, 200);
+}

@@ -2,7 +2,6 @@
 
 mod assets;
 mod guard;
-mod http;
 pub(super) mod routes;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -12,11 +11,25 @@ use std::thread;
 
 pub(super) use self::guard::Origin;
 use self::guard::{Source, admit};
-use self::http::{Answer, Request, TEXT, answer};
 use self::routes::{Reply, Routed, Routes};
 use super::journal::Journal;
 use super::session::{Click, Shared};
 use crate::exit::{Failure, bad, crash};
+use crate::http::{self, Answer, Headers, Request, TEXT};
+
+/// The page loads only its own files, can't be framed, and has no way to turn a text into HTML.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+    img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types 'none'";
+
+const HEADERS: Headers = &[
+    ("Content-Security-Policy", POLICY),
+    ("X-Content-Type-Options", "nosniff"),
+    ("Cross-Origin-Resource-Policy", "same-origin"),
+    ("Cross-Origin-Opener-Policy", "same-origin"),
+    ("Referrer-Policy", "same-origin"),
+    ("Cache-Control", "no-store"),
+];
 
 /// A port that doesn't answer yet.
 pub(super) struct Listener {
@@ -68,7 +81,9 @@ impl Listener {
     ) {
         let routes = Routes { shared, opened, clicks };
         let site = Site { secret: self.secret, forwarded: self.forwarded, routes };
-        thread::spawn(move || http::serve(&self.server, move |request| site.route(request)));
+        thread::spawn(move || {
+            http::serve(&self.server, HEADERS, move |request| site.route(request))
+        });
     }
 }
 
@@ -80,7 +95,7 @@ impl Site {
         let path = match admit(&self.secret, self.forwarded.as_ref(), &request.url, source, !is_get)
         {
             Ok(path) => path,
-            Err(why) => return answer(403, TEXT, why),
+            Err(why) => return Answer::new(403, TEXT, why),
         };
         let reply = match self.routes.route(&request.method, path, &request.body) {
             Routed::Reply(reply) => reply,
@@ -88,6 +103,6 @@ impl Site {
                 .recv()
                 .map_or_else(|_| Reply::plain(503, "the session has ended"), Reply::of_command),
         };
-        answer(reply.status, reply.content_type, reply.text)
+        Answer::new(reply.status, reply.content_type, reply.text)
     }
 }

@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::assets;
-use super::http::TEXT;
+use crate::http::TEXT;
 use crate::play::journal::Journal;
 use crate::play::session::{Click, Shared};
 
