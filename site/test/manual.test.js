@@ -10,7 +10,7 @@ import { buildManual } from "../tools/manual.js";
 import { addressOf } from "../tools/manual/addresses.js";
 import { readText, ROOT, SITE } from "../tools/paths.js";
 import { serve } from "../tools/server.js";
-import { startBrowser, Visitor } from "../tools/visitor.js";
+import { IS_FIREFOX, startBrowser, Visitor } from "../tools/visitor.js";
 
 const TASKS = ["fanout", "rounds", "failure", "hybrid"];
 /** The files of the site that the manual links back to. */
@@ -171,7 +171,7 @@ describe("the manual in a browser", () => {
     assert.equal(page.url(), `${host.url}manual/index.html`);
   });
 
-  test("a page that is opened as a file says that the search needs a server", async () => {
+  test("a page that is opened as a file says that the search needs a server", { skip: IS_FIREFOX && "Puppeteer lets Firefox fetch files" }, async () => {
     await page.goto(pathToFileURL(join(site, "manual/index.html")).href);
     await page.type("#query", "gossip");
     await reader.sees("#found-count", "needs a web server");

@@ -66,7 +66,7 @@ rules.heading_close = (tokens, at, _options, { address }) => {
 rules.code_inline = (tokens, at) =>
   `<code${tokens[at].content.length <= UNBROKEN_CHARACTERS ? ' class="unbroken"' : ""}>${markdown.utils.escapeHtml(tokens[at].content)}</code>`;
 
-// What is wider than the screen scrolls by itself, also with the keyboard.
+// A table or a listing that is wider than the screen scrolls by itself, also with the keyboard.
 rules.table_open = () => '<div class="table" tabindex="0"><table>\n';
 rules.table_close = () => "</table></div>\n";
 const fence = /** @type {NonNullable<typeof rules.fence>} */ (rules.fence);
