@@ -107,7 +107,7 @@ struct Init {
 }
 
 /// Hands one line to the node. Fails if the line isn't a message.
-fn receive(node: &mut impl Node, net: &mut Network, line: &[u8]) -> serde_json::Result<()> {
+fn receive<N: Node>(node: &mut N, net: &mut Network, line: &[u8]) -> serde_json::Result<()> {
     let Envelope { src, dest, body } = serde_json::from_slice(line)?;
     let Ids { msg_id, in_reply_to } = Ids::deserialize(&body)?;
     // A reply is never answered. Otherwise, two nodes could send each other errors forever.
@@ -115,23 +115,25 @@ fn receive(node: &mut impl Node, net: &mut Network, line: &[u8]) -> serde_json::
     let from = Sender { name: src, dest, request };
 
     let kind = body["type"].as_str().unwrap_or_default();
-    let outcome = match kind {
+    if kind != "init" && net.name.is_empty() {
+        net.refuse(&from, NOT_READY, "the first message must be init");
+        return Ok(());
+    }
+    let parsed = match kind {
         "init" => Init::deserialize(&body).map(|init| start(net, &from, init)),
-        _ if net.name.is_empty() => {
-            net.refuse(&from, NOT_READY, "the first message must be init");
-            Ok(())
-        }
-        _ => Deserialize::deserialize(&body).map(|message| node.handle(net, &from, message)),
+        _ => N::Message::deserialize(&body).map(|message| node.handle(net, &from, message)),
     };
-    if let Err(error) = outcome {
-        let text = error.to_string();
-        let is_unknown = text.starts_with(&format!("unknown variant `{kind}`"));
-        if request.is_some() {
-            net.refuse(&from, if is_unknown { NOT_SUPPORTED } else { MALFORMED }, &text);
-        } else if !is_unknown || in_reply_to.is_none() {
-            // The sender awaits no answer, so only this note can reveal a misspelled field.
-            eprintln!("skipped a message from {}: {text}", from.name);
-        }
+    let Err(error) = parsed else { return Ok(()) };
+
+    // Serde's error says whether the type is unknown, or one of the other fields is wrong.
+    let text = error.to_string();
+    let is_unknown = text.starts_with(&format!("unknown variant `{kind}`"));
+    let is_unwanted_reply = is_unknown && in_reply_to.is_some();
+    if request.is_some() {
+        net.refuse(&from, if is_unknown { NOT_SUPPORTED } else { MALFORMED }, &text);
+    } else if !is_unwanted_reply {
+        // The sender awaits no answer, so only this note can reveal a misspelled field.
+        eprintln!("skipped a message from {}: {text}", from.name);
     }
     Ok(())
 }

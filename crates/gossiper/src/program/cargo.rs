@@ -16,7 +16,7 @@ use super::store::{self, BUILDS};
 
 const MANIFEST: &str = "Cargo.toml";
 
-/// A package's folder, its manifest, or the source file of one of its programs.
+/// A package's folder, its folder of sources, its manifest, or the source file of one of its programs.
 pub(super) struct Rust<'a> {
     named: &'a Path,
     /// The nearest manifest.
@@ -57,16 +57,15 @@ impl<'a> Rust<'a> {
     /// `None` if the path has nothing to do with Cargo, or if the system can start it by its `#!` line.
     pub(super) fn of(named: &'a Path) -> Option<Self> {
         let path = path::absolute(named).ok()?;
-        let manifest = if path.is_dir() {
-            path.join(MANIFEST)
-        } else if path.ends_with(MANIFEST) {
-            path
-        } else if path.extension()? == "rs" && Script::read(&path)?.interpreter().is_none() {
-            path.ancestors().map(|folder| folder.join(MANIFEST)).find(|it| it.is_file())?
+        let is_rust = if path.is_dir() {
+            path.join(MANIFEST).is_file() || path.ends_with("src") || path.ends_with("src/bin")
+        } else if path.extension()? == "rs" {
+            Script::read(&path)?.interpreter().is_none()
         } else {
-            return None;
+            path.ends_with(MANIFEST) && path.is_file()
         };
-        manifest.is_file().then_some(Self { named, manifest })
+        let mut manifests = path.ancestors().map(|folder| folder.join(MANIFEST));
+        Some(Self { named, manifest: is_rust.then(|| manifests.find(|it| it.is_file()))?? })
     }
 
     /// The command that starts the last build. Without one, this builds the program.

@@ -104,7 +104,7 @@ fn several_programs_are_listed_unless_one_is_the_default() {
     folder.write("two/src/lib.rs", "");
     folder.write("two/src/bin/no.rs", &prints("no"));
     folder.write("two/src/bin/yes.rs", &prints("yes"));
-    for (name, count) in [(".", 3), ("two", 2), ("two/src/lib.rs", 2)] {
+    for (name, count) in [(".", 3), ("two", 2), ("two/src/bin", 2), ("two/src/lib.rs", 2)] {
         let (code, text) = check(&folder, name);
         assert!(code == Some(254) && text.contains("\n  two/src/bin/yes.rs"), "{name}: {text}");
         assert_eq!(text.matches("\n  ").count(), count, "{name}: {text}");

@@ -21,13 +21,14 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 enum Message {
     /// A client names the neighbors of every node.
     Topology { topology: HashMap<String, Vec<String>> },
-    /// A value from a client, or from a peer after `hops` earlier links.
+    /// A value from a client or a peer. `hops` counts its earlier links, for the reader of a trace.
     Broadcast {
         message: Value,
         #[serde(default)]
         hops: u32,
     },
-    /// A neighbor has received the forward with this number.
+    /// A neighbor has received the forward with this number. A node that doesn't tell peers from
+    /// clients says so with `broadcast_ok`.
     #[serde(alias = "broadcast_ok")]
     BroadcastAck { in_reply_to: MessageId },
     /// A client asks for the timeouts since its last question.
@@ -100,6 +101,7 @@ impl Node for Failure {
                 self.bypass_overdue(net);
                 let timed_out = self.total.timeouts - self.reported.timeouts;
                 let direct_sent = self.total.direct_messages - self.reported.direct_messages;
+                // As in the course's example, `pending` includes the forwards that have timed out.
                 let pending = self.pending.len() + timed_out;
                 self.reported = self.total;
                 net.reply(from, Reply::CheckAcksOk { pending, timed_out, direct_sent });

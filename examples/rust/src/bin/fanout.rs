@@ -18,7 +18,8 @@ const K: usize = 2;
 enum Message {
     /// A client gives this node a value.
     Broadcast { message: Value },
-    /// A peer pushes a value, which has traveled over `hops` links before this one.
+    /// A peer pushes a value. The algorithm doesn't need `hops`, but in a trace, that count of the
+    /// earlier links shows how short the paths are.
     Gossip {
         message: Value,
         #[serde(default)]

@@ -108,6 +108,9 @@ impl Node for Hybrid {
 
     /// Runs a gossip round, once per second.
     fn tick(&mut self, net: &Network) {
+        if self.values.is_empty() {
+            return;
+        }
         // Any peer may be chosen. Gossip between neighbors alone couldn't get past a dead node.
         let mut candidates: Vec<&String> = net.peers.iter().collect();
         fastrand::shuffle(&mut candidates);
@@ -125,7 +128,8 @@ impl Hybrid {
         }
         self.arrivals.insert(value.clone(), arrival);
         // A value from gossip goes along the tree too. If this node has missed the value, the nodes
-        // behind it have as well, and they needn't wait for rounds of their own.
+        // behind it have as well, and they needn't wait for rounds of their own. Those nodes report
+        // "tree", because an arrival describes only the last link.
         for neighbor in self.neighbors.iter().filter(|neighbor| *neighbor != source) {
             net.send(neighbor, Message::Broadcast { message: value.clone(), hops: arrival.hops });
         }
