@@ -8,12 +8,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use super::note;
 use super::submission::Submission;
 
 /// A larger file is no receipt.
 const BYTES_MAX: u64 = 64 << 10;
-/// One of these stands between a receipt's stem and the rest of the submission's path.
-const SEPARATORS: [char; 6] = ['_', '-', ' ', '.', '/', '\\'];
+/// One of these stands between a receipt's stem and the rest of the submission's path. A hyphen
+/// and a space don't, because `ann-marie.py` isn't Ann's.
+const SEPARATORS: [char; 4] = ['_', '.', '/', '\\'];
 
 /// Removes each receipt whose stem begins the name of a submission beside it. Returns their number.
 pub(super) fn remove(submissions: &mut Vec<Submission>) -> usize {
@@ -26,9 +28,12 @@ pub(super) fn remove(submissions: &mut Vec<Submission>) -> usize {
         let mut similar = works.range(stem.clone()..).map_while(|it| it.strip_prefix(&stem));
         similar.any(|rest| rest.is_empty() || rest.starts_with(SEPARATORS))
     };
-    let (before, mut is_text) = (submissions.len(), is_text.into_iter());
-    submissions.retain(|it| !(is_text.next() == Some(true) && has_work(&it.file)));
-    before - submissions.len()
+    let mut is_text = is_text.into_iter();
+    let receipts =
+        submissions.extract_if(.., |it| is_text.next() == Some(true) && has_work(&it.file));
+    let note =
+        |it: &Submission| note(&format!("{} is a receipt, and gets no row", it.file.display()));
+    receipts.inspect(note).count()
 }
 
 fn reads_like_a_receipt(file: &Path) -> bool {
@@ -47,23 +52,23 @@ fn is_form(text: &str) -> bool {
     lines().any(|line| line.contains(": ")) && !lines().any(is_code)
 }
 
+/// Every node has braces somewhere. A fragment without them is recognized by its statements.
 fn is_code(line: &str) -> bool {
-    // A second upload is named `main(1).py`, which is no call.
-    let is_call = |(at, _): (usize, &str)| {
-        let arguments = &line[at + 1..];
-        line[..at].ends_with(|it: char| it.is_ascii_alphanumeric() || it == '!')
-            && !arguments.trim_start_matches(|it: char| it.is_ascii_digit()).starts_with(").")
+    let is_statement = |text: &str| {
+        // `x = f(1)` is a call, but `Task 1(a)` and `Ann Lee (alee)` aren't.
+        let callee = text.split_once('(').and_then(|(before, _)| before.rsplit("= ").next());
+        callee.is_some_and(|it| !it.is_empty() && !it.contains(' ')) && text.ends_with([')', ';'])
+            || ["#!", "import ", "def ", "require "].iter().any(|word| text.starts_with(word))
     };
-    line.contains(['{', '}'])
-        || line.match_indices('(').any(is_call)
-        || ["#!", "import ", "def ", "require "].iter().any(|word| line.starts_with(word))
+    let value = line.split_once(": ").map(|(_, value)| value);
+    line.contains(['{', '}']) || is_statement(line) || value.is_some_and(is_statement)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const RECEIPT: &str = "Name: Ann Lee (alee)\r\nAssignment: Fanout\r\n\r\nComments:\r\nK = 2 works.\r\n\r\n\
+    const RECEIPT: &str = "Name: Ann Lee (alee)\r\nAssignment: Task 1(a)\r\nComments:\r\nK = 2 takes O(log n)\r\n\r\n\
                            Files:\r\n\tOriginal filename: main(1).py\r\n";
 
     #[test]

@@ -135,6 +135,8 @@ fn a_receipt_beside_its_submission_gets_no_row() {
         ("di_1_main.py", &node, Some("pass")),
         ("ed_1.txt", receipt, None),
         ("ed_1_work/main.py", &node, Some("pass")),
+        ("fay-marie.py", &node, Some("pass")),
+        ("fay.txt", receipt, Some("error")),
     ];
     for (name, text, _) in class {
         folder.write(&format!("class/{name}"), text);
@@ -142,7 +144,7 @@ fn a_receipt_beside_its_submission_gets_no_row() {
     let (_, text, rows) = grade(&folder, &["--samples"]);
     let expected = class.iter().filter_map(|(name, _, it)| Some(format!("{name} {}", (*it)?)));
     assert_eq!(verdicts(&rows), Vec::from_iter(expected), "{text}");
-    assert!(text.contains("3 receipts") && text.contains("3 of 8 submissions passed"), "{text}");
+    assert!(text.contains("3 receipts") && text.contains("4 of 10 submissions passed"), "{text}");
 
     let args = ["grade", "class/ann_1.txt", "class/ann_1_main.py", "--task", "fanout", "--samples"];
     let (code, text) = gossiper_in(&folder.0, &args, "");
