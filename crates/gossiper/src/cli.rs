@@ -154,7 +154,9 @@ pub(crate) enum Command {
 /// In a gossip round, a node compares its values with a few random peers, and
 /// both sides get what they lack. Another program gets a list of all values.
 /// Without a tree, a round takes place in every interval. With a tree, the node
-/// skips most rounds while its neighbors answer or no new value arrives.
+/// skips more rounds the longer no new value has arrived. It also skips rounds
+/// while all its neighbors are gossiper nodes that answer: up to 19 of 20, and
+/// more in a quiet cluster.
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment, after_help = TIMES, after_long_help = times_and_codes())]
 pub(crate) struct NodeArgs {
