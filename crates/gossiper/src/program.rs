@@ -158,6 +158,18 @@ pub(crate) fn rebuild(command: &[String]) -> Result<(), String> {
     }
 }
 
+/// A command from [`startable`] in one line, as the user has typed it.
+pub(crate) fn shown(command: &[String]) -> String {
+    as_typed(command).join(" ")
+}
+
+/// The words of a command from [`startable`], which may name files, and the sources of its package.
+pub(crate) fn sources(command: &[String]) -> Vec<String> {
+    let package = as_typed(command).first().and_then(|it| Rust::of(Path::new(it)));
+    let sources = package.iter().flat_map(Rust::sources).map(|it| it.display().to_string());
+    command.iter().cloned().chain(sources).collect()
+}
+
 /// Whether a path names a Cargo package, or a source file in one.
 pub(crate) fn is_rust(path: &Path) -> bool {
     Rust::of(path).is_some()

@@ -56,10 +56,12 @@ struct Artifact {
 impl<'a> Rust<'a> {
     /// `None` if the path has nothing to do with Cargo, or if the system can start it by its `#!` line.
     pub(super) fn of(named: &'a Path) -> Option<Self> {
-        let path = path::absolute(named).ok()?;
+        let path = resolved(named)?;
         let is_rust = if path.is_dir() {
-            path.join(MANIFEST).is_file() || path.ends_with("src") || path.ends_with("src/bin")
-        } else if path.extension()? == "rs" {
+            let depth = ["src", "src/bin"].iter().position(|it| path.ends_with(it));
+            let mut folders = path.ancestors().take(depth.map_or(1, |it| it + 2));
+            folders.any(|folder| folder.join(MANIFEST).is_file())
+        } else if is_source(&path) {
             Script::read(&path)?.interpreter().is_none()
         } else {
             path.ends_with(MANIFEST) && path.is_file()
@@ -77,8 +79,30 @@ impl<'a> Rust<'a> {
         Ok(Command::new(copy))
     }
 
-    /// Builds the program. Cargo writes its progress and the compiler's errors to stderr.
+    /// Builds the program. Cargo writes its progress and the compiler's errors to stderr. After a
+    /// failure, the last build is gone.
     pub(super) fn build(&self) -> Result<(), String> {
+        let executable = self.compile().inspect_err(|_| _ = self.copy().map(fs::remove_file))?;
+        self.keep(&executable)
+    }
+
+    /// The files whose change usually changes the program: the manifest, and the sources in `src`.
+    pub(super) fn sources(&self) -> Vec<PathBuf> {
+        let mut found = vec![self.manifest.clone()];
+        let mut folders = vec![self.manifest.with_file_name("src")];
+        while let Some(folder) = folders.pop() {
+            for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+                match entry.file_type().is_ok_and(|it| it.is_dir()) {
+                    true => folders.push(entry.path()),
+                    false => found.extend(Some(entry.path()).filter(|it| is_source(it))),
+                }
+            }
+        }
+        found.iter().map(|it| relative(it).to_owned()).collect()
+    }
+
+    /// Returns the path of Cargo's executable.
+    fn compile(&self) -> Result<PathBuf, String> {
         if !is_installed("cargo") {
             return Err(format!(
                 "{} needs `cargo`, which isn't in PATH. Install Rust, or name a program that is built already",
@@ -91,13 +115,14 @@ impl<'a> Rust<'a> {
         let (package, target) = self.choose(&metadata)?;
         let selection = format!("--{}={}", target.kind[0], target.name);
         let args = ["build", "--message-format=json-render-diagnostics", &selection];
-        let messages = self.cargo(&args, Some(package))?;
+        // A folder is built as by `cargo run` there, with the features of all its default members.
+        let messages = self.cargo(&args, Some(package).filter(|_| self.is_source_file()))?;
         let artifact = messages
             .lines()
             .filter_map(|line| serde_json::from_str::<Artifact>(line).ok())
             .find(|it| it.target.src_path == target.src_path)
             .ok_or_else(|| format!("Cargo has built no program from {}", self.named.display()))?;
-        self.keep(&artifact.executable)
+        Ok(artifact.executable)
     }
 
     /// Runs Cargo in the manifest's folder, where it finds the package's settings. Returns its stdout.
@@ -151,7 +176,8 @@ impl<'a> Rust<'a> {
                 Err(format!("{problem}. Cargo looks for programs in src/main.rs and in src/bin"))
             }
             _ => {
-                let files = programs.iter().map(|(_, it)| format!("\n  {}", word(&it.src_path)));
+                let word = |it: &Target| os::quote(&relative(&it.src_path).to_string_lossy());
+                let files = programs.iter().map(|(_, it)| format!("\n  {}", word(it)));
                 Err(format!("{problem}. Name one of these files:{}", String::from_iter(files)))
             }
         }
@@ -192,12 +218,41 @@ impl<'a> Rust<'a> {
     }
 }
 
+/// An absolute path without `..`, and without links to folders, which would hide the workspace from Cargo.
+fn resolved(path: &Path) -> Option<PathBuf> {
+    let path = path::absolute(path).ok()?;
+    // Windows has removed `..` already, and not every linker accepts its canonical paths.
+    if cfg!(windows) {
+        Some(path)
+    } else if path.is_dir() {
+        path.canonicalize().ok()
+    } else {
+        Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?))
+    }
+}
+
 fn is_same_file(one: &Path, other: &Path) -> bool {
     fs::canonicalize(one).is_ok_and(|one| fs::canonicalize(other).is_ok_and(|other| one == other))
 }
 
+fn is_source(file: &Path) -> bool {
+    file.extension().is_some_and(|it| it == "rs")
+}
+
 /// A path as the user would type it in the current folder.
-fn word(path: &Path) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    os::quote(&path.strip_prefix(here).unwrap_or(path).to_string_lossy())
+fn relative(path: &Path) -> &Path {
+    path.strip_prefix(std::env::current_dir().unwrap_or_default()).unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sources_of_a_package_are_its_manifest_and_all_its_modules() {
+        let sources = Rust::of(Path::new(".")).unwrap().sources();
+        for file in ["Cargo.toml", "src/main.rs", "src/program/cargo.rs"] {
+            assert!(sources.iter().any(|it| it == Path::new(file)), "{file}: {sources:?}");
+        }
+    }
 }

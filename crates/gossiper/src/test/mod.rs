@@ -58,7 +58,7 @@ fn try_run(args: &TestArgs) -> Result<u8, Failure> {
         note(&format!("gossiper test doesn't have Maelstrom's {flag}, so your nodes get it"));
     }
     let config = config(args, seed)?;
-    let name = testbed::as_typed(&program.command).join(" ");
+    let name = program::shown(&program.command);
     let hosted_program = match program.in_memory {
         Some(_) => testbed::Program::new(program.command.clone()),
         None => args.clock.program(program.command.clone(), &name)?,
@@ -159,7 +159,7 @@ impl Program {
         let Some(command) = program::named(args.bin.as_ref(), &args.program, &args.args)? else {
             return Self::own(args, seed);
         };
-        let shown = testbed::as_typed(&command).join(" ")
+        let shown = program::shown(&command)
             + if args.clock.is_virtual() { ", in virtual time" } else { "" };
         Ok(Self { command, shown, in_memory: None })
     }

@@ -41,9 +41,16 @@ fn the_solutions_print_the_eight_samples_byte_for_byte() {
                 let lines = sample[field].as_array().unwrap().iter();
                 lines.map(|line| format!("{}\n", line.as_str().unwrap())).collect()
             };
-            // Two samples list only the first line of the output.
             let (out, _) = pipe(node, text("input").as_bytes());
-            assert!(out.starts_with(&text("expected")), "{node}, {}: {out}", sample["name"]);
+            // Two samples list only `init_ok`. One of them has a reply and two pushes after that,
+            // and the other has only a reply, because a round without values sends nothing.
+            let unlisted = match (text("expected").lines().count(), *node) {
+                (1, "fanout") => 3,
+                (1, _) => 1,
+                _ => 0,
+            };
+            let rest = out.strip_prefix(&text("expected")).map(|it| it.lines().count());
+            assert_eq!(rest, Some(unlisted), "{node}, {}: {out}", sample["name"]);
         }
     }
 }

@@ -110,7 +110,8 @@ fn several_programs_are_listed_unless_one_is_the_default() {
         assert_eq!(text.matches("\n  ").count(), count, "{name}: {text}");
     }
     folder.write("two/Cargo.toml", &manifest("two", "default-run = \"yes\"\n"));
-    for name in ["one", "two"] {
+    std::os::unix::fs::symlink(folder.0.join("one"), folder.0.join("two/link")).unwrap();
+    for name in ["one", "two", "two/link", "two/../one/src/main.rs"] {
         let (code, text) = check(&folder, name);
         assert_eq!(code, Some(0), "{name}: {text}");
     }
@@ -132,6 +133,8 @@ fn a_failed_build_shows_the_compilers_errors_and_runs_no_old_program() {
             assert!(code == Some(254) && text.contains("cannot build src/main.rs"), "{text}");
         }
     }
+    let (code, text) = gossiper_in(&folder.0, &["run", "src/main.rs"], "");
+    assert!(code != Some(0) && !text.contains("\"yes\""), "{text}");
 }
 
 #[test]
@@ -162,19 +165,20 @@ fn restart_in_play_builds_an_edit() {
     assert_eq!(gossiper_in(&folder.0, &["examples", ".", "--starter", "--rust"], "").0, Some(0));
     let starter = fs::read_to_string(folder.0.join("rust/src/bin/starter.rs")).unwrap();
     let file = folder.write("rust/src/bin/edited.rs", &starter);
+    fs::remove_file(folder.0.join("rust/src/bin/starter.rs")).unwrap();
     let mut command = Command::new(GOSSIPER);
-    command.args(["play", "rust/src/bin/edited.rs", "--nodes", "1"]).current_dir(&folder.0);
+    command.args(["play", "rust", "--nodes", "1"]).current_dir(&folder.0);
     let command = share_dependencies(&mut command).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut play = command.stderr(Stdio::null()).spawn().unwrap();
     let (mut input, output) = (play.stdin.take().unwrap(), play.stdout.take().unwrap());
     let mut answers = BufReader::new(output).lines().map(Result::unwrap);
-    let mut read = |before: &str| {
-        writeln!(input, "{before}n1 read").unwrap();
-        answers.find(|line| line.contains("read_ok")).unwrap()
+    let mut ask = |commands: &str, answer: &str| {
+        write!(input, "{commands}").unwrap();
+        answers.find(|line| line.contains(answer)).unwrap()
     };
-    assert_eq!(read(""), "n1: read_ok messages=[]");
+    assert_eq!(ask("n1 read\n", "read_ok"), "n1: read_ok messages=[]");
     fs::write(file, starter.replace("self.values.to_vec()", "vec![7.into()]")).unwrap();
-    assert_eq!(read("restart\n"), "n1: read_ok messages=[7]");
+    assert_eq!(ask("restart\nn1 read\n", "read_ok"), "n1: read_ok messages=[7]");
     drop(input);
     assert!(play.wait().unwrap().success());
 }

@@ -25,7 +25,7 @@ pub(super) fn host(
         }
         Ok(paced) => (paced, None),
         Err(why) if args.clock.is_virtual() => {
-            return Err(args.clock.failure(&command.join(" "), why.into()));
+            return Err(args.clock.failure(&crate::program::shown(command), why.into()));
         }
         Err(why) => (real, Some(why.to_string())),
     };
@@ -39,7 +39,7 @@ impl Session<'_> {
     /// so that it has the result that it has in real time.
     pub(super) fn fall_back(&mut self, error: Error) -> Result<(), Failure> {
         let (args, command) = (self.args, self.cluster.config().command.clone());
-        let name = command.join(" ");
+        let name = crate::program::shown(&command);
         let why = match error {
             Error::Escaped(why) if !args.clock.is_virtual() => why,
             error => return Err(args.clock.failure(&name, error)),

@@ -341,6 +341,6 @@ impl<'a> Session<'a> {
 fn title(command: &[String], strategy: Option<StrategyArg>) -> String {
     match strategy.and_then(|strategy| strategy.to_possible_value()) {
         Some(strategy) => format!("{}{}", Head::OWN_PROGRAM, strategy.get_name()),
-        None => gossiper_lab::testbed::as_typed(command).join(" "),
+        None => crate::program::shown(command),
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 /// The time between two looks at the files.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// The words of the program's command that name files, such as `node.py` in `python3 node.py`.
+/// The files of the program, such as `node.py` in `python3 node.py`, or the sources of a Cargo package.
 #[derive(Debug)]
 pub(super) struct Watch {
     files: Vec<(String, Option<(SystemTime, u64)>)>,
@@ -16,7 +16,8 @@ pub(super) struct Watch {
 
 impl Watch {
     pub(super) fn new(command: &[String]) -> Self {
-        let files = command.iter().map(|word| (word.clone(), stamp(word)));
+        let files = crate::program::sources(command);
+        let files = files.iter().map(|word| (word.clone(), stamp(word)));
         let files = files.filter(|(_, stamp)| stamp.is_some()).collect();
         Self { files, changed: None, looked: Instant::now() }
     }
