@@ -12,7 +12,7 @@ use gossiper_member::node::{Condition, OneOf};
 use tokio::time::{sleep, timeout};
 
 use crate::subscription::MessageId;
-use crate::topic::{PublishError, Sent, Topic, check_key};
+use crate::topic::{PublishError, Receipt, Sent, Topic, check_key};
 
 /// A stored change is visible after this time. The reorder buffer holds it back for a minute at most.
 const SHOWN_WITHIN: Duration = Duration::from_secs(120);
@@ -192,7 +192,27 @@ impl Edit {
         Self { hold_ttl: Some(ttl), ..self }.remove().await
     }
 
+    /// Passes the write to the node without waiting for the disk. The node stores the writes in the order in which these calls
+    /// have returned. Without a value, the write removes the key.
+    #[doc(hidden)]
+    pub async fn enqueue(
+        self,
+        value: Option<Bytes>,
+        lifetime: Option<Duration>,
+    ) -> Result<Enqueued, PublishError> {
+        let lifetime_ms = if value.is_some() { lifetime.map(ttl_ms) } else { Some(0) };
+        self.begin(lifetime_ms, value.unwrap_or_default()).await
+    }
+
     async fn write(self, lifetime_ms: Option<u64>, payload: Bytes) -> Result<Sent, PublishError> {
+        self.begin(lifetime_ms, payload).await?.finish().await
+    }
+
+    async fn begin(
+        self,
+        lifetime_ms: Option<u64>,
+        payload: Bytes,
+    ) -> Result<Enqueued, PublishError> {
         let Self { topic, key, condition, request, hold_ttl } = self;
         let key = check_key(&key)?;
         let meaning = match &request {
@@ -208,7 +228,26 @@ impl Edit {
         if condition.is_some() {
             topic.gossiper.wait_for_values().await?;
         }
-        let sent = topic.submit_if(&payload, meaning.clone(), condition).await?;
+        let receipt = topic.enqueue_if(&payload, meaning.clone(), condition).await?;
+        Ok(Enqueued { topic, meaning, has_request: request.is_some(), receipt })
+    }
+}
+
+/// A write that has its place in the node's queue. See [`Edit::enqueue`].
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct Enqueued {
+    topic: Topic,
+    meaning: Draft,
+    has_request: bool,
+    receipt: Receipt,
+}
+
+impl Enqueued {
+    /// Waits until the write is stored, and reads find it.
+    pub async fn finish(self) -> Result<Sent, PublishError> {
+        let Self { topic, meaning, has_request, receipt } = self;
+        let sent = topic.outcome_of(receipt).await?;
         let log = &topic.gossiper.0.log;
         let shown = async {
             // A retry can find its first attempt only as an idempotency key, without the message.
@@ -218,10 +257,11 @@ impl Edit {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        match request {
+        if has_request {
             // The node may just have forgotten that key, too.
-            Some(_) => _ = timeout(SHOWN_WITHIN, shown).await,
-            None => shown.await,
+            _ = timeout(SHOWN_WITHIN, shown).await;
+        } else {
+            shown.await;
         }
         Ok(sent)
     }

@@ -347,6 +347,8 @@ pub use admission::{Address, Admission, InvalidAddress, InvalidSecret, Secret, U
 pub use backup::backup;
 pub use builder::{Builder, StartError};
 pub use catch_up::CatchUpError;
+#[doc(hidden)]
+pub use edit::Enqueued;
 pub use edit::{Author, Edit, InvalidAuthor};
 pub use endpoint::endpoint;
 pub use export::{

@@ -193,19 +193,25 @@ impl Topic {
         self.enqueue(self.record(payload), meaning, room.ok())?.await
     }
 
-    /// Like [`submit`](Self::submit). After a refusal, a read finds the state that has caused it.
-    pub(crate) async fn submit_if(
+    /// Waits for room in the node's queue, and adds a change of a key to it.
+    pub(crate) async fn enqueue_if(
         &self,
         payload: &[u8],
         meaning: Draft,
         condition: Option<Condition>,
-    ) -> Result<Sent, PublishError> {
-        let Some(condition) = condition else { return self.submit(payload, Some(meaning)).await };
+    ) -> Result<Receipt, PublishError> {
         let room = self.gossiper.0.queue.clone().acquire_many_owned(self.check(payload)?).await;
         let record = self.record(payload);
+        let Some(condition) = condition else {
+            return self.enqueue(record, Some(meaning), room.ok());
+        };
         let input = |publisher| Input::ChangeIf { record, meaning, condition, publisher };
-        let answer =
-            self.gossiper.request(MEANINGS, input, room.ok())?.answer.await.map_err(|_| Closed)?;
+        self.gossiper.request(MEANINGS, input, room.ok())
+    }
+
+    /// Waits for the outcome of such a change. After a refusal, a read finds the state that has caused it.
+    pub(crate) async fn outcome_of(&self, receipt: Receipt) -> Result<Sent, PublishError> {
+        let answer = receipt.answer.await.map_err(|_| Closed)?;
         if let Err(error) = &answer
             && let Some(&Unmet { unstored: Some(id), .. }) = reason(error)
         {

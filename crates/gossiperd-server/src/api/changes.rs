@@ -12,7 +12,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::StatusCode;
 use futures_util::future::join_all;
-use gossiper_net::{Gossiper, MessageId, PublishError, Topic};
+use gossiper_net::{Enqueued, Gossiper, MessageId, PublishError, Topic};
 use gossiperd_api::changes::{BATCH_LINES_MAX, KeyChange};
 use gossiperd_api::request::Publishing;
 use gossiperd_api::{Code, PAYLOAD_MAX};
@@ -119,7 +119,7 @@ impl Change {
         Ok(Self { value: line.take_value()?, key: line.key, lifetime, expected })
     }
 
-    async fn write(self, topic: &Topic, request: Option<&str>) -> Result<MessageId, PublishError> {
+    async fn enqueue(self, topic: &Topic, request: Option<&str>) -> Result<Enqueued, PublishError> {
         let mut edit = topic.edit(&self.key);
         if let Some(id) = self.expected {
             edit = edit.if_unchanged(id);
@@ -127,12 +127,7 @@ impl Change {
         if let Some(request) = request {
             edit = edit.once(request);
         }
-        let sent = match (self.value, self.lifetime) {
-            (Some(value), Some(lifetime)) => edit.set_for(value, lifetime).await,
-            (Some(value), None) => edit.set(value).await,
-            (None, _) => edit.remove().await,
-        };
-        Ok(sent?.id())
+        edit.enqueue(self.value.map(Bytes::from), self.lifetime).await
     }
 }
 
@@ -163,7 +158,7 @@ fn check(topic: &Topic, body: &Bytes) -> Result<Vec<Line>, Refusal> {
     Ok(all)
 }
 
-/// Returns the ids in the order of the body.
+/// Stores the lines in their order. Returns the ids in the order of the body.
 async fn store(
     topic: &Topic,
     request: Option<&str>,
@@ -177,8 +172,13 @@ async fn store(
         fits
     }));
     for group in groups {
-        let changes = group.iter().map(|it| Change::parse(&it.json).expect("the line was checked"));
-        let writes = Vec::from_iter(changes.map(|it| it.write(topic, request)));
+        // `join_all` polls its futures in any order, so the writes take their places in the node's queue first.
+        let mut writes = Vec::with_capacity(group.len());
+        for line in group {
+            let change = Change::parse(&line.json).expect("the line was checked");
+            let enqueued = change.enqueue(topic, request).await;
+            writes.push(async move { Ok(enqueued?.finish().await?.id()) });
+        }
         let mut failure = None;
         for (outcome, line) in join_all(writes).await.into_iter().zip(group) {
             match outcome {

@@ -146,3 +146,27 @@ fn writes_record_the_name_of_their_token() {
     let authors = Value::from_iter(events.map(|event| event.data["author"].clone()));
     assert_eq!(authors, json!(["Zoë", "Zoë", null, "Zoë", "bob"]));
 }
+
+#[test]
+fn a_request_for_several_keys_stores_its_values_and_then_its_removals_in_their_order() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    // The node writes 5,000 lines in three groups.
+    for (topic, count, header) in [("a", 200, ""), ("b", 5_000, "Idempotency-Key: k\r\n")] {
+        let is_removal = |line: &usize| line % 7 == 3;
+        let line = |line| match line % 5 {
+            _ if is_removal(&line) => json!({"key": format!("k{line}"), "removed": true}),
+            0 => json!({"key": format!("k{line}"), "payload": "1", "if_absent": true}),
+            1 => json!({"key": format!("k{line}"), "payload": "1", "lifetime_ms": 3_600_000}),
+            _ => json!({"key": format!("k{line}"), "payload": "1"}),
+        };
+        let body = String::from_iter((0..count).map(|it| format!("{}\n", line(it))));
+        let request = format!("POST /v1/topics/{topic}/keys");
+        let answer = node.api.expect_with(200, &request, header, &body);
+        let (removals, values): (Vec<_>, Vec<_>) = (0..count).partition(is_removal);
+        let stored = node.api.events(topic, None).unwrap();
+        for (line, event) in values.into_iter().chain(removals).zip(stored) {
+            assert_eq!(event.data["id"], answer["ids"][line], "line {line} of {count}");
+        }
+    }
+}
