@@ -221,6 +221,15 @@ fn the_folder_of_a_last_member_keeps_everything_and_its_status() {
 }
 
 #[test]
+fn a_folder_that_has_evicted_for_memory_keeps_the_other_messages() {
+    let cluster = Cluster::new();
+    copy_numbered(&cluster, 13);
+    let node = cluster.node("a", &["--retain-age", "forever"]);
+    assert_eq!(node.api.payloads("flags"), ["blue"]);
+    assert_eq!(node.api.payloads("orders"), Vec::from_iter((26..=100).map(|it| it.to_string())));
+}
+
+#[test]
 fn a_released_folder_keeps_everything() {
     let cluster = Cluster::new();
     copy_released(&cluster, "a");
