@@ -315,6 +315,19 @@ impl Follower {
         self.reading.is_loading || self.reading.cursor.has_ready()
     }
 
+    /// Reads about this many bytes of the log at once from now on.
+    #[doc(hidden)]
+    pub fn limit_reads(&mut self, bytes: usize) {
+        self.reading.cursor.limit_reads(bytes);
+    }
+
+    /// The memory of its queues, without the messages in them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn queue_bytes(&self) -> usize {
+        self.reading.cursor.queue_bytes()
+    }
+
     /// Followers of the same patterns and prefix that have equal keys yield the same from now on.
     #[doc(hidden)]
     #[must_use]

@@ -40,6 +40,8 @@ use crate::{redis, system};
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How many new connections may wait. It is the most that Linux allows by default.
 const BACKLOG: u32 = 4_096;
+/// A socket takes no further bytes while it holds so many that it hasn't sent yet. Its last write can add one segment.
+const UNSENT_MAX: u32 = 64 << 10;
 /// How long open requests may take after the node has stopped. The process ends a second later.
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// Clients leave this many file descriptors to the store and to probes, or a quarter of a low limit.
@@ -203,6 +205,15 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
+}
+
+/// Keeps the kernel from taking megabytes for a client that reads slowly. A container's limit counts that memory, but no pool
+/// does. Bytes that are on their way to the client don't count as unsent, so a long round trip is as fast as before.
+pub(crate) fn limit_unsent(stream: &TcpStream) {
+    #[cfg(target_os = "linux")]
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_MAX);
+    #[cfg(not(target_os = "linux"))]
+    let _ = (stream, UNSENT_MAX);
 }
 
 fn reserve(files_max: u64) -> u64 {

@@ -2,11 +2,12 @@
 //! when they connect again.
 //!
 //! `source.rs` reads and encodes the events. `group.rs` does that once for many streams, and hands the bytes to
-//! the `mailbox.rs` of each.
+//! the `mailbox.rs` of each. `pace.rs` decides how much a group reads at once.
 
 mod group;
 mod mailbox;
 mod members;
+mod pace;
 mod source;
 
 use std::borrow::Cow;
@@ -19,6 +20,7 @@ use axum::response::Response;
 use futures_util::stream;
 use gossiper_net::{Begin, Follower, Gossiper, Since, literal};
 use gossiperd_api::request::Beginning;
+use tokio::sync::Semaphore;
 
 use self::group::{Group, Groups};
 use self::mailbox::{Direct, mailbox};
@@ -31,16 +33,21 @@ use super::status::Reporter;
 use super::{blocking, readers, sse};
 use crate::guard;
 
+/// How many streams look for their beginning at a time. Each takes a thread for that, whose memory no pool counts, and
+/// further threads would only wait for the log's lock.
+const BEGINNING_MAX: usize = 16;
+
 /// The state that all streams of a node share.
 #[derive(Clone)]
 pub(super) struct Streams {
     outage: Arc<Outage>,
     groups: Arc<Groups>,
+    beginning: Arc<Semaphore>,
 }
 
 impl Streams {
     pub(super) fn new(outage: Arc<Outage>) -> Self {
-        Self { outage, groups: Arc::default() }
+        Self { outage, groups: Arc::default(), beginning: Arc::new(Semaphore::new(BEGINNING_MAX)) }
     }
 }
 
@@ -73,6 +80,7 @@ async fn follow(
     method: &Method,
     headers: &HeaderMap,
     rights: Caller,
+    beginning: &Semaphore,
 ) -> Result<Follower, Refusal> {
     let of_watches = [
         ("prefix", params.prefix().is_some()),
@@ -84,6 +92,7 @@ async fn follow(
     }
     let Some(name) = &params.reader else {
         let begin = begin(params, headers)?;
+        let _turn = beginning.acquire().await;
         return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
     };
     // Receiving a message doesn't acknowledge it, so a reader ignores `Last-Event-ID`.
@@ -144,13 +153,14 @@ async fn respond(
     patterns: Patterns,
     params: Beginning,
     is_plain: bool,
-    (method, headers, rights, caller, exchange, Extension(Streams { outage, groups })): Context,
+    (method, headers, rights, caller, exchange, Extension(streams)): Context,
 ) -> Result<Response, Refusal> {
+    let Streams { outage, groups, beginning } = streams;
     let heartbeat = sse::heartbeat(params.heartbeat.as_deref())?;
     // The first status must not be newer than the follower.
     let reporter = (params.status == Some(true)).then(|| Reporter::new(&gossiper));
     let mut follower =
-        follow(&params, gossiper, patterns.clone(), &method, &headers, rights).await?;
+        follow(&params, gossiper, patterns.clone(), &method, &headers, rights, &beginning).await?;
     let resumes_values = params.is_latest() && last_event_id(&headers).is_some();
     // The client may have newer values than this node, and would get the old ones at each attempt.
     if resumes_values && let Some(reason) = outage.lasting_failure() {

@@ -17,12 +17,12 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::server::TlsStream;
 
-use super::SILENCE_MAX;
 use super::dispatch::dispatch;
 use super::exchange::Connection;
 use super::intake::Intake;
 use super::shortcut::Writer;
 use super::socket::{BUFFER_MAX, Socket};
+use super::{SILENCE_MAX, limit_unsent};
 use crate::tls::{H2, Tls};
 
 /// When the server stops, a new connection has this long to send its request. It is a guess.
@@ -60,6 +60,7 @@ pub(super) async fn serve(
 ) {
     // An event must not wait until the previous one is acknowledged.
     _ = stream.set_nodelay(true);
+    limit_unsent(&stream);
     let served = async {
         let mut reader = match &connection.shared.settings.tls {
             Some(tls) => {

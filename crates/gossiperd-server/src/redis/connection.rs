@@ -60,13 +60,11 @@ pub(super) async fn serve(
 /// retransmits to an unreachable one for 15 minutes, during which it sends no keepalive probes.
 #[cfg(target_os = "linux")]
 fn limit_send_buffer(stream: &TcpStream, max_age: Duration) {
-    /// The rest waits in the outlet. Bytes that are on their way don't count.
-    const UNSENT_MAX: u32 = 64 << 10;
     /// This also replaces the number of keepalive probes.
     const STALL_MAX: Duration = Duration::from_secs(120);
-    let socket = SockRef::from(stream);
-    _ = socket.set_tcp_notsent_lowat(UNSENT_MAX);
-    _ = socket.set_tcp_user_timeout(Some(max_age.min(STALL_MAX)));
+    // The rest waits in the outlet.
+    crate::connections::limit_unsent(stream);
+    _ = SockRef::from(stream).set_tcp_user_timeout(Some(max_age.min(STALL_MAX)));
 }
 
 /// Closes the socket, also if the fan-out still has the outlet.

@@ -209,3 +209,61 @@ fn batches_that_wait_for_other_nodes_leave_their_memory_to_streams() {
     drop(waiting);
     wait_until_all_is_freed(&node.api);
 }
+
+/// The bytes that the node's sockets hold for its clients.
+#[cfg(target_os = "linux")]
+fn in_sockets(api: &Api) -> usize {
+    let port: u16 = api.0.rsplit(':').next().unwrap().parse().unwrap();
+    let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let rows = table.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+    let own = rows.filter(|row| row[1].ends_with(&format!(":{port:04X}")));
+    own.map(|row| usize::from_str_radix(&row[4][..8], 16).unwrap()).sum()
+}
+
+/// Opens streams that read nothing, and waits until the node has stopped encoding events for them.
+fn pause(api: &Api, request: &str, count: usize) -> Vec<TcpStream> {
+    let streams = Vec::from_iter((0..count).map(|_| open(api, request, "")));
+    streams.iter().for_each(|stream| assert_eq!(status(stream), "200"));
+    let mut encoded = Vec::new();
+    wait_until("the streams have stalled", || {
+        encoded.push(api.metric("gossiper_http_encoded_bytes_total"));
+        encoded.last_chunk::<10>().is_some_and(|it| it[0] > 0.0 && it[0] == it[9])
+    });
+    streams
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_paused_subscriber_holds_little_in_the_node_and_in_its_socket_and_loses_nothing() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    let api = &node.api;
+    api.expect(201, "POST /v1/topics/t/batch", &format!("{}\n", "x".repeat(2_000)).repeat(3_000));
+    let streams = pause(api, "GET /v1/topics/t/events?from=start", 60);
+    let [kernel, own] = [in_sockets(api), held(api, "responses")].map(|it| it / streams.len());
+    assert!(kernel < 200_000 && own < 200_000, "{kernel} bytes in the socket, {own} in the node");
+    let lines = BufReader::new(&streams[0]).lines().map(Result::unwrap);
+    assert_eq!(lines.filter(|line| line.starts_with("data: ")).take(3_000).count(), 3_000);
+    drop(streams);
+    wait_until_all_is_freed(api);
+}
+
+#[test]
+fn a_watch_counts_with_the_topics_that_it_has_yet_to_list() {
+    let cluster = Cluster::new();
+    let node = node(&cluster, &[]);
+    let (api, value) = (&node.api, "x".repeat(5_000));
+    for topic in 0..500 {
+        api.expect(200, &format!("PUT /v1/topics/user.{topic}/keys/k"), &value);
+    }
+    let cost = |request| {
+        let streams = pause(api, request, 10);
+        let bytes = held(api, "connections") / streams.len();
+        drop(streams);
+        wait_until_all_is_freed(api);
+        bytes
+    };
+    let one = cost("GET /v1/events?topic=user.1&from=latest");
+    let all = cost("GET /v1/events?topic=user.*&from=latest");
+    assert!(all > one + 500 * 16, "{all} bytes for all topics, {one} for one");
+}

@@ -12,11 +12,14 @@ use std::collections::btree_map::Entry;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
+use tokio::time::Instant;
+
 use super::mailbox::{Chunk, Sender};
 use super::members::{Entrance, Members};
+use super::pace::Pace;
 use super::source::{CHUNK_MEMORY, Key, Source};
 use crate::connections::Shared;
-use crate::memory::lock;
+use crate::memory::{Lease, lock};
 
 /// The groups that others may join: those between two chunks, with a member that has room.
 #[derive(Default)]
@@ -51,8 +54,16 @@ impl Drop for Opening<'_> {
     }
 }
 
+/// A request's own memory covers a follower's queues up to this size.
+const QUEUE_BYTES_FREE: usize = 2 << 10;
+const NO_MEMORY: &str = "this token's clients have used up their share of the node's memory for connections: \
+    try again, watch fewer topics, or raise --http-memory";
+
 pub(super) struct Group {
     source: Source,
+    pace: Pace,
+    /// Counts the source's queues while they are larger than usual.
+    queues: Option<Lease>,
     members: Members,
     groups: Arc<Groups>,
     server: Arc<Shared>,
@@ -67,7 +78,8 @@ impl Group {
         server: Arc<Shared>,
     ) {
         server.counters.stream_groups.fetch_add(1, Relaxed);
-        let mut group = Box::new(Self { source, members: Members::new(members), groups, server });
+        let (pace, members) = (Pace::new(), Members::new(members));
+        let mut group = Box::new(Self { source, pace, queues: None, members, groups, server });
         tokio::spawn(async move {
             while !group.source.has_ended() && !group.members.is_empty() {
                 group.wait().await;
@@ -109,15 +121,52 @@ impl Group {
             () = self.members.wait_until_empty() => return,
             lease = self.server.memory.responses.take(self.source.account(), CHUNK_MEMORY) => lease,
         };
+        let now = Instant::now();
+        let held = self.server.memory.responses.used() - lease.bytes();
+        let bytes = self.pace.next_read(self.members.len(), held, now);
         let chunk = tokio::select! {
             biased;
-            chunk = self.source.read() => chunk,
+            chunk = self.source.read(bytes) => chunk,
             () = self.members.wait_until_empty() => return,
         };
-        if !chunk.is_empty() {
-            self.server.counters.encoded_bytes.fetch_add(chunk.len() as u64, Relaxed);
-            self.members.send(Chunk::new(chunk, lease), &self.server.turns).await;
+        self.pace.on_chunk(chunk.len(), now);
+        let chunk =
+            if self.count_queues() { chunk } else { self.source.end_after(&chunk, NO_MEMORY) };
+        if chunk.is_empty() {
+            return;
         }
+        self.server.counters.encoded_bytes.fetch_add(chunk.len() as u64, Relaxed);
+        let (chunk, sent) = Chunk::new(chunk, lease);
+        self.members.send(chunk, &self.server.turns).await;
+        // hyper asks for further chunks until it holds 128 KiB. That is cheap only if several members share them.
+        if self.members.len() == 1 && !self.pace.reads_ahead() && !self.source.has_ended() {
+            tokio::select! {
+                biased;
+                _ = sent => {}
+                () = self.members.wait_until_empty() => {}
+            }
+        }
+    }
+
+    /// Returns whether the source's queues fit into its account's share. They grow with the topics that a watcher lists.
+    fn count_queues(&mut self) -> bool {
+        let bytes = self.source.queue_bytes().saturating_sub(QUEUE_BYTES_FREE);
+        if bytes == self.queues.as_ref().map_or(0, Lease::bytes) {
+            return true;
+        }
+        let fits = match &mut self.queues {
+            Some(lease) if bytes < lease.bytes() => {
+                lease.settle(bytes);
+                true
+            }
+            Some(lease) => lease.try_grow(bytes - lease.bytes()),
+            None => {
+                self.queues = self.server.memory.connections.try_take(self.source.account(), bytes);
+                self.queues.is_some()
+            }
+        };
+        self.server.counters.memory_refusals.fetch_add((!fits).into(), Relaxed);
+        fits
     }
 }
 

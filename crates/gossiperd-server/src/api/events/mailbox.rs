@@ -9,7 +9,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,18 +28,23 @@ pub(super) struct Chunk {
     /// The same for a shortcut, if it is small. The events are then a part of this.
     frame: Option<Bytes>,
     lease: Arc<Lease>,
+    /// Each subscriber keeps this for as long as it keeps the lease.
+    unsent: Arc<oneshot::Sender<()>>,
     time: Instant,
 }
 
 impl Chunk {
-    pub(super) fn new(mut events: Bytes, mut lease: Lease) -> Self {
+    /// The receiver ends when the chunk is dropped, and no subscriber holds its bytes any more.
+    pub(super) fn new(mut events: Bytes, mut lease: Lease) -> (Self, oneshot::Receiver<()>) {
         let frame = (events.len() <= SMALL).then(|| Shortcut::frame(&events));
         if let Some(frame) = &frame {
             let end = frame.len() - "\r\n".len();
             events = frame.slice(end - events.len()..end);
         }
         lease.settle(frame.as_ref().unwrap_or(&events).len());
-        Self { events, frame, lease: Arc::new(lease), time: Instant::now() }
+        let (unsent, sent) = oneshot::channel();
+        let (lease, unsent) = (Arc::new(lease), Arc::new(unsent));
+        (Self { events, frame, lease, unsent, time: Instant::now() }, sent)
     }
 }
 
@@ -126,8 +131,12 @@ impl Sender {
 
     /// The subscriber keeps the chunk's lease until the kernel has taken the bytes, and can be evicted for it.
     pub(super) fn send(&self, chunk: &Chunk) {
-        let keep =
-            |bytes: &Bytes| Leased::bytes(bytes.clone(), chunk.lease.share_with(&self.holder));
+        let keep = |bytes: &Bytes| {
+            Leased::bytes(
+                bytes.clone(),
+                (chunk.lease.share_with(&self.holder), chunk.unsent.clone()),
+            )
+        };
         let mut mailbox = lock(&self.mailbox);
         if mailbox.is_closed {
             return;

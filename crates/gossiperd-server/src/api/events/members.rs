@@ -44,6 +44,10 @@ impl Members {
         self.senders.is_empty()
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.senders.len()
+    }
+
     /// Admits those at the entrance, and drops those that have left once they are half of all.
     pub(super) fn update(&mut self) {
         let waiting = mem::take(&mut *lock(&self.entrance.waiting));

@@ -14,6 +14,7 @@ use crate::api::outage::Outage;
 use crate::api::sse::{self, Audience};
 use crate::api::status::{NoticeKey, Reporter};
 use crate::api::wakeup::Wakeup;
+use crate::connections::SMALL;
 use crate::memory::Account;
 
 /// A bookmark of up to this length, which names about four publishers, comes with every message. So does
@@ -141,15 +142,27 @@ impl Source {
         };
     }
 
-    /// Returns the next chunk, which may be empty. It only waits for the disk. The caller must have reserved
-    /// [`CHUNK_MEMORY`].
-    pub(super) async fn read(&mut self) -> Bytes {
+    /// The memory that the follower holds between two chunks.
+    pub(super) fn queue_bytes(&self) -> usize {
+        self.follower.queue_bytes()
+    }
+
+    /// Ends the stream. Returns its last chunk, together with the reason.
+    pub(super) fn end_after(&mut self, chunk: &[u8], reason: &str) -> Bytes {
+        self.state = State::Ended;
+        [chunk, &sse::farewell(reason)].concat().into()
+    }
+
+    /// Returns the events for about this many bytes of the log, which may be none. It only waits for the disk. The caller must
+    /// have reserved [`CHUNK_MEMORY`].
+    pub(super) async fn read(&mut self, bytes: usize) -> Bytes {
         if let State::Leaving(reason) = &self.state {
             let farewell = sse::farewell(reason);
             self.state = State::Ended;
             return farewell;
         }
         self.state = State::Reading;
+        self.follower.limit_reads(bytes);
         let report = self.reporter.as_ref().and_then(Reporter::due);
         let mut update = self.ready();
         while update.is_none() && !self.has_ended() && self.follower.has_read_ahead() {
@@ -174,6 +187,10 @@ impl Source {
         }
         if chunk.is_empty() && !self.has_ended() {
             self.state = State::Idle;
+        }
+        // A string that shrinks keeps its block of memory, which is up to twice as large as the lease would say.
+        if (SMALL..CHUNK_BYTES).contains(&chunk.len()) {
+            return Bytes::copy_from_slice(chunk.as_bytes());
         }
         chunk.shrink_to_fit();
         chunk.into()
