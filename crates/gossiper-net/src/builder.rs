@@ -274,13 +274,14 @@ impl Builder {
             end.cancelled().await;
             own.close().await;
         });
-        gossiper.1 = Some(gossiper.router(endpoint).spawn());
         gossiper.join(join).map_err(io::Error::other)?;
+        gossiper.1 = Some(gossiper.router(endpoint).spawn());
         Ok(gossiper)
     }
 
     /// Starts the node on an existing endpoint. To let others connect, also spawn its
-    /// [`router`](Gossiper::router).
+    /// [`router`](Gossiper::router). Call [`join`](Gossiper::join) first: until then, an empty node takes itself for a
+    /// new cluster.
     ///
     /// # Errors
     ///
@@ -386,7 +387,9 @@ impl Builder {
             board,
             counters,
         };
-        Ok(Gossiper(Arc::new(inner), None))
+        let gossiper = Gossiper(Arc::new(inner), None);
+        gossiper.follow_seeds();
+        Ok(gossiper)
     }
 }
 

@@ -76,16 +76,18 @@ impl Gossiper {
     }
 
     /// Connects to these nodes, and reconnects whenever a connection is lost. One is enough: this
-    /// node learns the others from it. A new node [waits for their values](Self::wait_for_values).
+    /// node learns the others from it. A new node [waits for their values](Self::wait_for_values), and without a member
+    /// that has been current, it [waits for all of them](Self::silent_seeds). A new node that has no address
+    /// but its own founds a cluster, so give each node several.
     ///
     /// # Errors
     ///
     /// If an address has a name, but there is no secret to derive its key from.
     pub fn join(&self, addresses: impl IntoIterator<Item = Address>) -> Result<(), UnknownKey> {
         let addresses = Vec::from_iter(addresses);
-        self.0.links.join(addresses.clone())?;
-        self.expect_nodes_at(addresses);
-        Ok(())
+        // A node that knows of no seed would tell its first peer that it has founded a cluster.
+        self.expect_nodes_at(&addresses)?;
+        self.0.links.join(addresses)
     }
 
     /// Replaces the secrets of a node that has [some](crate::Admission::secrets). Members that have none of

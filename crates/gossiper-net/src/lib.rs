@@ -42,8 +42,9 @@
 //!
 //! In production, a node keeps its data in a folder ([`Builder::store`]), reads the secret with
 //! [`Secret::from_file`], listens on a fixed port such as `[::]:7000`, and joins an address such as
-//! `b@10.0.0.7:7000`. Give every node an address to join, including the first node. Otherwise, a
-//! node that has lost its folder acts as a new, empty cluster until the other members find it.
+//! `b@10.0.0.7:7000`. Give every node several addresses to join, including the first node. Otherwise, a
+//! node that has lost its folder acts as a new, empty cluster until the other members find it. Empty nodes
+//! found a cluster only when [all their addresses have answered](Gossiper::silent_seeds).
 //!
 //! Members trust each other: any program that has the secret can read and write every topic. If
 //! your application already has an iroh endpoint, run the node on it with [`Builder::spawn`] and
@@ -328,6 +329,7 @@ mod migrate;
 mod reader;
 mod reading;
 mod run;
+mod seeds;
 #[cfg(test)]
 mod skip;
 mod stats;

@@ -9,6 +9,7 @@ mod connect;
 mod distances;
 mod knock;
 mod peer;
+mod seeds;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ use tokio_util::sync::CancellationToken;
 use self::addresses::advertised;
 use self::cluster_ids::ClusterIds;
 use self::peer::Wire;
+use self::seeds::Seeds;
 use crate::admission::{Address, Admission, UnknownKey, to_key};
 use crate::freezes::Freezes;
 use crate::members::MemberStatus;
@@ -79,6 +81,8 @@ struct Inner {
     has_changed: watch::Sender<()>,
     cluster_ids: watch::Sender<ClusterIds>,
     greetings: Semaphore,
+    /// The turns to say who is at this node's address.
+    echoes: Arc<Semaphore>,
     freezes: Freezes,
     end: CancellationToken,
 }
@@ -89,6 +93,7 @@ struct State {
     wires: HashMap<usize, Wire>,
     /// The nodes that have knocked, and are being dialed.
     callers: HashSet<(Key, SocketAddr)>,
+    seeds: Seeds,
 }
 
 impl Links {
@@ -115,10 +120,16 @@ impl Links {
             log,
             events,
             stats,
-            state: Mutex::new(State { links, wires: HashMap::new(), callers: HashSet::new() }),
+            state: Mutex::new(State {
+                links,
+                wires: HashMap::new(),
+                callers: HashSet::new(),
+                seeds: Seeds::default(),
+            }),
             has_changed: watch::Sender::new(()),
             cluster_ids: watch::Sender::default(),
             greetings: Semaphore::new(GREETINGS_MAX),
+            echoes: Arc::new(Semaphore::new(knock::ECHOES_MAX)),
             freezes: Freezes::new(Instant::now()),
             end: CancellationToken::new(),
         }));
@@ -211,6 +222,11 @@ impl Links {
     /// All members, with this node.
     pub(crate) fn members(&self) -> Vec<MemberStatus> {
         self.state().links.members().status().map(MemberStatus::from).collect()
+    }
+
+    /// How many members are up, with this node.
+    pub(crate) fn count_up(&self) -> usize {
+        self.with_members(|members| members.status().filter(|member| member.is_up).count())
     }
 
     /// The connected members that can't read messages in this format.

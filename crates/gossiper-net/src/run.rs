@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use gossiper_member::log::write::commit::{Backlog, GROUP_BYTES};
-use gossiper_member::node::{Input, Node, Output};
+use gossiper_member::node::{Input, Node, Output, Seed};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tokio::time::sleep_until;
 
@@ -50,8 +50,12 @@ pub(crate) enum Command {
     /// With the room that it takes in the queue.
     Input(Input, Option<OwnedSemaphorePermit>),
     Inspect(oneshot::Sender<Stats>),
-    /// See [`Input::Joins`].
-    Joins(usize),
+    /// See [`Input::Seeds`].
+    Seeds {
+        seeds: Vec<Seed>,
+        /// Whether the application has called `join`.
+        is_call: bool,
+    },
     /// Everything before this command is stored and sent, and then the node ends.
     Stop {
         stopped: oneshot::Sender<()>,
@@ -107,7 +111,10 @@ impl Task {
             for _ in 0..INPUTS_MAX {
                 if self.node.waiting_bytes() >= GROUP_BYTES {
                     break;
-                } else if takes_events && let Ok((input, _room)) = events.try_recv() {
+                } else if takes_events
+                    && !self.lacks_seeds()
+                    && let Ok((input, _room)) = events.try_recv()
+                {
                     self.handle(input);
                 } else if takes_commands
                     && stop.is_none()
@@ -154,8 +161,17 @@ impl Task {
         }
     }
 
+    /// Whether seeds wait among the commands. An empty node must have them before it tells a peer how current it is.
+    fn lacks_seeds(&self) -> bool {
+        !self.node.status().is_proven && self.board.has_unheard_join()
+    }
+
     fn post_status(&self) {
-        self.board.post(self.node.status(), self.handled);
+        let status = self.node.status();
+        if !status.is_proven {
+            self.board.post_awaited(self.node.awaited());
+        }
+        self.board.post(status, self.handled);
     }
 
     fn submit(&mut self) {
@@ -168,10 +184,12 @@ impl Task {
         match command {
             Command::Input(input, _room) => self.handle(input),
             Command::Inspect(answer) => _ = answer.send(self.stats()),
-            Command::Joins(count) => {
-                self.handle(Input::Joins(count));
-                self.post_status();
-                self.board.on_joins_heard();
+            Command::Seeds { seeds, is_call } => {
+                self.handle(Input::Seeds(seeds));
+                if is_call {
+                    self.post_status();
+                    self.board.on_join_heard();
+                }
             }
             Command::Stop { stopped, leaves } => return Some((stopped, leaves)),
         }

@@ -1,19 +1,16 @@
 //! How current a node's values are, and the wait for its first ones.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fmt, panic};
 
 use gossiper_member::cluster::links::IDLE_TIMEOUT;
-use gossiper_member::node::{self, Currency};
+use gossiper_member::node::{self, Awaited, Currency, Seed};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::task;
 use tokio::time::timeout_at;
 
-use crate::admission::Address;
-use crate::run::Command;
 use crate::{Closed, Gossiper};
 
 /// A thread stops waiting for values if the node hasn't run for this long. It may be in the node's way.
@@ -49,10 +46,15 @@ struct Report {
 
 impl Report {
     fn status(&self) -> Status {
-        let node::Status { currency, members_up, members, has_values, is_new } =
+        let node::Status { currency, members_up, members, has_values, is_new, is_proven } =
             self.status.after(self.at.elapsed());
-        if is_new && self.unheard_joins > 0 {
-            return Status { state: Currency::CatchingUp, members_up, members, has_values: false };
+        if !is_proven && self.unheard_joins > 0 {
+            return Status {
+                state: Currency::CatchingUp,
+                members_up,
+                members,
+                has_values: !is_new,
+            };
         }
         let state = if self.is_closed { Currency::Isolated } else { currency };
         Status { state, members_up, members, has_values }
@@ -66,9 +68,11 @@ pub(crate) struct Board {
     /// Threads wait here for a change of the report.
     changed: (Mutex<()>, Condvar),
     /// The runtime that runs the node.
-    runtime: Handle,
-    /// The addresses to join that can lead to other nodes.
-    joins: Mutex<BTreeSet<String>>,
+    pub(crate) runtime: Handle,
+    /// The seeds that the node has last been sent.
+    pub(crate) seeds: Mutex<Vec<Seed>>,
+    /// What the node has waited for when it last posted a status that wasn't proven.
+    awaited: Mutex<Awaited>,
     /// If the node was new at its start: until when members of an earlier run can still find it.
     found_until: Option<Instant>,
 }
@@ -81,7 +85,8 @@ impl Board {
             report: watch::Sender::new(report),
             changed: Default::default(),
             runtime: Handle::current(),
-            joins: Mutex::default(),
+            seeds: Mutex::default(),
+            awaited: Mutex::default(),
             found_until: status.is_new.then_some(report.at + FOUND_WITHIN),
         }
     }
@@ -91,9 +96,33 @@ impl Board {
         self.change(|report| (report.status, report.at) = (status, at));
     }
 
-    /// The last status reflects one more [`Command::Joins`].
-    pub(crate) fn on_joins_heard(&self) {
+    pub(crate) fn post_awaited(&self, awaited: Awaited) {
+        *self.awaited.lock().unwrap_or_else(PoisonError::into_inner) = awaited;
+    }
+
+    pub(crate) fn awaited(&self) -> Awaited {
+        if self.is_proven() {
+            return Awaited::default();
+        }
+        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The application has called [`Gossiper::join`].
+    pub(crate) fn on_join(&self) {
+        self.change(|report| report.unheard_joins += 1);
+    }
+
+    /// The last status reflects one more of those calls.
+    pub(crate) fn on_join_heard(&self) {
         self.change(|report| report.unheard_joins -= 1);
+    }
+
+    pub(crate) fn has_unheard_join(&self) -> bool {
+        self.report.borrow().unheard_joins > 0
+    }
+
+    pub(crate) fn is_proven(&self) -> bool {
+        self.report.borrow().status.is_proven
     }
 
     pub(crate) fn close(&self) {
@@ -217,8 +246,9 @@ impl Gossiper {
         Statuses { reports: self.0.board.report.subscribe(), last: None }
     }
 
-    /// Waits until a node that [joins](Self::join) for the first time has the values of the members that
-    /// it can reach, or has reached none for 30 seconds. At any other node, it returns at once.
+    /// Waits until a node that [joins](Self::join) for the first time has the values of a member that
+    /// has been current, or has founded a cluster. If [a seed is silent](Self::silent_seeds), the wait ends after 30
+    /// seconds, and the node is isolated. At any other node, this returns at once.
     ///
     /// Until then, [`Topic::get`](crate::Topic::get) and the other reads of keys block their thread. On a
     /// runtime with a single thread, blocking would stop the node, so reads answer from the node's
@@ -230,32 +260,5 @@ impl Gossiper {
     /// If the node shuts down before.
     pub async fn wait_for_values(&self) -> Result<(), Closed> {
         self.0.board.values().await
-    }
-
-    /// Tells the node that it has other nodes to wait for, except at addresses that turn out to be its own.
-    pub(crate) fn expect_nodes_at(&self, addresses: Vec<Address>) {
-        let others = addresses.into_iter().filter(|it| !self.0.links.names_me(it));
-        for address in others {
-            let text = address.to_string();
-            self.change_joins(|joins| joins.insert(text.clone()));
-            let (node, links) = (Arc::downgrade(&self.0), self.0.links.clone());
-            self.0.board.runtime.spawn(async move {
-                if links.leads_only_here(&address.host).await
-                    && let Some(node) = node.upgrade()
-                {
-                    Self(node, None).change_joins(|joins| joins.remove(&text));
-                }
-            });
-        }
-    }
-
-    /// `change` returns whether it has changed anything.
-    fn change_joins(&self, change: impl FnOnce(&mut BTreeSet<String>) -> bool) {
-        let board = &self.0.board;
-        let mut joins = board.joins.lock().unwrap_or_else(PoisonError::into_inner);
-        if change(&mut joins) {
-            board.change(|report| report.unheard_joins += 1);
-            _ = self.command(Command::Joins(joins.len()));
-        }
     }
 }

@@ -94,7 +94,8 @@ pub enum Guarantee {
     StaysDown,
     /// Members refuse the folder of another cluster.
     Apart,
-    /// A node answers reads of keys, and says that it has caught up, only with the values of its peers.
+    /// A node answers reads of keys, and says that it has caught up, only with the values of its peers. An empty node
+    /// says so only through a peer that has been current, or once every seed of its group has answered.
     Informed,
     /// A new node gets the values, and later changes, without waiting for the history.
     Prompt,

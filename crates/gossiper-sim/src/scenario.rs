@@ -22,6 +22,10 @@ pub struct Scenario {
     /// Whether each machine joins all machines before it instead.
     #[serde(default)]
     pub joins_all: bool,
+    /// Whether each machine also joins the next one, or all after it, among those that run from the beginning. Then
+    /// no node founds the cluster by itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub joins_later: bool,
     /// Whether nodes have limits that a short run can reach.
     #[serde(default)]
     pub near_limits: bool,
@@ -369,6 +373,7 @@ impl Scenario {
             ("zones", !self.zones.is_empty()),
             ("wrong or changed zones", self.zones.iter().zip(&self.sites).any(is_odd)),
             ("lost zone", !self.sites.is_empty() && self.loses_site()),
+            ("no single founder", self.joins_later),
             ("in memory", has(|kind| *kind == Kind::InMemory)),
             ("slow disk", has(|kind| *kind == Kind::SlowDisk)),
             ("small volume", has(|kind| *kind == Kind::SmallVolume)),

@@ -6,7 +6,7 @@ use super::run::play;
 use super::scenario::{Keep, Kind, Scenario, Sequel, What};
 
 /// Each function makes a scenario simpler, and returns whether it changed anything.
-const SIMPLER: [fn(&mut Scenario) -> bool; 14] = [
+const SIMPLER: [fn(&mut Scenario) -> bool; 15] = [
     |it| replace(&mut it.zones, Vec::new()),
     |it| replace(&mut it.clock_ppm, Vec::new()),
     |it| replace(&mut it.memory, Vec::new()),
@@ -14,6 +14,7 @@ const SIMPLER: [fn(&mut Scenario) -> bool; 14] = [
     |it| replace(&mut it.shares_topic, false),
     |it| replace(&mut it.value_bytes, 0),
     |it| replace(&mut it.joins_all, false),
+    |it| replace(&mut it.joins_later, false),
     |it| replace(&mut it.near_limits, false),
     |it| keep_topics(it, it.topics.len() / 2),
     |it| it.topics.pop().is_some(),

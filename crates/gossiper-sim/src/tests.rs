@@ -108,7 +108,8 @@ fn a_scenario_from_version_0_6_opens_and_gains_no_description() {
 }
 
 /// The bugs that need a cluster, each with the check that finds it, and a saved run that shows it. The log's model finds the others.
-const BUGS: [(Bug, Guarantee, &str); 7] = [
+const BUGS: [(Bug, Guarantee, &str); 8] = [
+    (Bug::EmptyNodesVouch, Guarantee::Informed, "empty-nodes-vouch-for-each-other"),
     (Bug::LeaverConfirms, Guarantee::Lossless, "two-leavers-vouch-for-each-other"),
     (Bug::OtherFilesEvict, Guarantee::Lossless, "other-files-evict-the-history"),
     (Bug::FullBufferGivesUp, Guarantee::InOrder, "full-reorder-buffer-breaks-the-order"),

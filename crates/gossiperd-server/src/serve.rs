@@ -105,15 +105,14 @@ async fn join(
     let (builder, log_memory) =
         budget::apply(builder, args.memory_budget, !args.no_memory_eviction, 1);
     let builder = if args.merge_clusters { builder.merge_clusters() } else { builder };
-    let started = start(builder, args.data.clone(), endpoint, http).await;
+    let seeds = Vec::from_iter(args.join.iter().flat_map(|seeds| seeds.0.clone()));
+    let started = start(builder, args.data.clone(), endpoint, &seeds, http).await;
     let (gossiper, router) =
         started.map_err(|error| match args.data.as_deref().and_then(system::read_only_hint) {
             Some(hint) => format!("{error}; {hint}").into(),
             None => error,
         })?;
-    let seeds = Vec::from_iter(args.join.iter().flat_map(|seeds| seeds.0.clone()));
     seeds.iter().for_each(|address| note_mix_up(args, &address.to_string()));
-    gossiper.join(seeds)?;
     log_memory();
     note_small_buffers();
     let (name, bound, http) = (&args.name, bound.join(" and "), http.url());
@@ -230,7 +229,7 @@ async fn start_all(args: &DevArgs, secret: &Secret, stop: &Stop) -> Result<Start
         let builder = in_zone(builder, args.zone.iter().cycle().nth(number.into()));
         let (builder, log_memory) = budget::apply(builder, None, true, args.nodes);
         let data = args.data.as_ref().map(|folder| folder.join(&name));
-        let (gossiper, router) = start(builder, data.clone(), endpoint, &http).await?;
+        let (gossiper, router) = start(builder, data.clone(), endpoint, &[], &http).await?;
         log_memory();
         let lifecycle = Lifecycle::start(gossiper.clone(), data, number > 0);
         if let Some(redis) = &mut redis {
@@ -258,6 +257,7 @@ async fn start(
     builder: Builder,
     data: Option<PathBuf>,
     endpoint: Endpoint,
+    seeds: &[Address],
     http: &Server,
 ) -> Result<(Gossiper, Router), Failure> {
     let spawn = async {
@@ -270,6 +270,8 @@ async fn start(
         };
         let gossiper =
             builder.payload_max(gossiperd_api::PAYLOAD_MAX).spawn(endpoint.clone()).await?;
+        // Until an empty node has its seeds, it would tell those that connect that it has founded a cluster.
+        gossiper.join(seeds.iter().cloned())?;
         Ok::<_, Failure>(gossiper)
     };
     let gossiper = match spawn.await {

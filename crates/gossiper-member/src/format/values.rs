@@ -42,10 +42,24 @@ pub struct Offer {
     pub query: Option<u64>,
     /// The sender's coverage.
     pub coverage: Vec<StreamDigest>,
-    /// Whether the sender still waits for its first values.
+    /// Whether the sender has never been current, so that it is no witness. Version 0.7 and earlier say so only
+    /// while their reads wait.
     pub is_joining: bool,
     /// How many members the sender knows.
     pub members: u64,
+    /// How far the sender's group is from founding a cluster. Only a sender that is no witness has one.
+    pub roll: Option<Roll>,
+}
+
+/// Which nodes of a group that has never been current have heard from all their seeds.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Roll {
+    /// A hash of the sorted numbers of the sender's members.
+    pub members: u64,
+    /// A mark for each of those members, in the same order. The wire pads the marks to whole bytes.
+    pub are_ready: Vec<bool>,
+    /// A hash of each of the sender's own seeds.
+    pub seeds: Vec<u64>,
 }
 
 /// A request for a [`Part`].

@@ -4,7 +4,7 @@
 
 use std::cell::Cell;
 
-/// A bug that version 0.4.1 or 0.5.0 had.
+/// A bug that an earlier release had.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Bug {
     /// A request stays a duplicate after a removal of its topic has freed its idempotency key.
@@ -27,6 +27,8 @@ pub enum Bug {
     LeaverConfirms,
     /// A node evicts its history when another program fills the volume.
     OtherFilesEvict,
+    /// Empty nodes declare each other current, although a seed is silent.
+    EmptyNodesVouch,
 }
 
 thread_local! {

@@ -45,7 +45,7 @@ impl Node {
         self.values.watch_stalls(cx);
         match input {
             Input::Member(event) => self.on_member(event),
-            Input::Joins(count) => self.values.on_joins(cx, count),
+            Input::Seeds(seeds) => self.values.on_seeds(cx, seeds),
             Input::Received { from, packet } => self.on_packet(from, packet),
             Input::Unreadable(place) => {
                 self.repair.on_unreadable(cx, place);

@@ -6,7 +6,7 @@ use std::time::Instant;
 use gossiper_core::{NodeId, RumorId};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Answer, Audited, Condition, Departure, Subscribers, Tallies, Waiter};
+use super::{Answer, Audited, Condition, Departure, Seed, Subscribers, Tallies, Waiter};
 use crate::cluster::links::Event;
 use crate::format::census::Census;
 use crate::format::meaning::Draft;
@@ -52,8 +52,9 @@ impl Default for Limits {
 pub enum Input {
     /// A member has come, gone, or changed.
     Member(Event),
-    /// The node has this many addresses to join that can lead to other nodes.
-    Joins(usize),
+    /// These are all of the node's addresses to join. Until the node [is proven](super::Status::is_proven),
+    /// the host repeats this whenever it finds other nodes there.
+    Seeds(Vec<Seed>),
     /// A packet has arrived from a member. One that has waited for the disk can be from this node.
     Received {
         /// The member.

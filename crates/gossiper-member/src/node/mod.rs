@@ -76,6 +76,7 @@ pub use change::{Condition, Conflict, OneOf, OverQuota, Unmet};
 pub use departure::{Departure, Leaving};
 pub use hand_over::{HandOver, HandOverStep};
 pub use interface::{Input, Limits, Output};
+pub use values::founding::{Awaited, Found, Seed};
 pub use values::status::{Currency, Status};
 
 /// How often a node repeats its queries and gives the disk work.
@@ -275,6 +276,13 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> Status {
         self.values.status()
+    }
+
+    /// The seeds and members that the node waits for before it can be current for the first time. Both lists are empty once it has been
+    /// current, and while it is connected to a member that has.
+    #[must_use]
+    pub fn awaited(&self) -> Awaited {
+        self.values.awaited(&self.cx)
     }
 
     /// The counters of the protocol core.

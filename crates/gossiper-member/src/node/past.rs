@@ -27,8 +27,13 @@ pub(crate) const SPARSE: &str = "sparse";
 /// The note with the latest [format](crate::format::record::FORMAT) of the cluster's messages.
 pub(crate) const REQUIRED: &str = "format";
 
-/// The note that says that the node [is new](super::Status::is_new). Folders of earlier releases lack it.
+/// The note that says that the node isn't [proven](super::Status::is_proven) yet. Its number is [`NEW`] or [`SERVING`].
+/// Version 0.7 and earlier take both for `NEW`.
 pub(crate) const JOINING: &str = "joining";
+/// The node [is new](super::Status::is_new).
+const NEW: u64 = 1;
+/// The node has stopped making reads wait.
+pub(crate) const SERVING: u64 = 2;
 /// The note that says that all other members have left or were forgotten.
 pub(crate) const LAST_MEMBER: &str = "last member";
 
@@ -56,6 +61,8 @@ pub struct Past {
     pub required: u64,
     /// See [`Status::is_new`](super::Status::is_new).
     pub(crate) is_new: bool,
+    /// See [`Status::is_proven`](super::Status::is_proven).
+    pub(crate) is_proven: bool,
     /// See [`LAST_MEMBER`].
     pub(crate) is_last_member: bool,
     held: Vec<StreamDigest>,
@@ -81,9 +88,9 @@ impl Past {
         let identity = writer.note(MEMBERS).cloned().and_then(Identity::from_note);
         let clock = writer.log().sources().clock;
         let is_empty = writer.note(NUMBER).is_none() && writer.held().is_empty();
-        let is_new = is_empty || writer.note(JOINING).is_some();
+        let joining = if is_empty { Some(NEW) } else { writer.number(JOINING)? };
         if is_empty {
-            writer.set_number(JOINING, 1);
+            writer.set_number(JOINING, NEW);
         }
         let old_number = writer.number(NUMBER)?.map(NodeId);
         let number =
@@ -114,7 +121,8 @@ impl Past {
             clock,
             is_sparse,
             required,
-            is_new,
+            is_new: joining.is_some_and(|it| it != SERVING),
+            is_proven: joining.is_none(),
             is_last_member: writer.note(LAST_MEMBER).is_some(),
             held,
             evicted_at,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use gossiper_member::cluster::links::{DIAL_TIMEOUT, Failure, IDLE_TIMEOUT, KEEP_ALIVE};
@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Links;
 use super::connect::Error;
-use crate::admission::Address;
 use crate::codec::ALPN;
 use crate::endpoint::{addressee, transport};
 
@@ -109,31 +108,6 @@ impl Links {
         let options = options.with_transport_config(transport.build());
         let connecting = self.0.endpoint.connect_with_opts(to, ALPN, options).await;
         self.open(connecting.map_err(io::Error::other)?.await.map_err(io::Error::other)?).await
-    }
-
-    /// Whether an address has this node's own name or key.
-    pub(crate) fn names_me(&self, address: &Address) -> bool {
-        let me = self.state().links.members().me().clone();
-        address.name() == Some(&me.name) || self.0.admission.key_at(address) == Ok(Some(me.key))
-    }
-
-    /// Whether all addresses of a host are this node's own.
-    pub(crate) async fn leads_only_here(&self, host: &str) -> bool {
-        let advertised = self.state().links.members().me().addresses.clone();
-        let sockets = self.0.endpoint.bound_sockets();
-        let is_own = |to: &SocketAddr| {
-            // Only the machine's own addresses can be bound.
-            let is_bound = |own: &SocketAddr| {
-                own.port() == to.port()
-                    && (own.ip() == to.ip()
-                        || own.ip().is_unspecified() && UdpSocket::bind((to.ip(), 0)).is_ok())
-            };
-            advertised.contains(&to.to_string()) || sockets.iter().any(is_bound)
-        };
-        let found = self.clone().resolve(host.to_owned()).await;
-        found.is_ok_and(|found| {
-            found.iter().all(|address| matches!(address, TransportAddr::Ip(to) if is_own(to)))
-        })
     }
 
     /// The addresses of a host, or the reason why this node can't dial it.

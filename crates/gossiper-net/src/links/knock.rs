@@ -3,6 +3,9 @@
 //! iroh only dials keys. So this node *knocks*: it begins a handshake whose first packet has its own
 //! key, signed with the cluster's secrets. A member doesn't answer that, but dials back. This needs no
 //! other port, and admits no node: the new connection is checked like any other.
+//!
+//! A knock can also ask who is at an address. The member there then knocks back with an *echo*, which has its key and
+//! the token of the question. That works whether the two nodes are connected or not.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::SocketAddr;
@@ -24,6 +27,13 @@ const KNOCK: &[u8] = b"gossiper/from/";
 /// How the protocol name begins that a node without connections adds. Its incarnation follows, signed with
 /// its key, so that an overheard knock can't be made to look like a restart.
 const RUN: &[u8] = b"gossiper/run/";
+/// How the protocol name begins that asks for an echo. A token follows.
+const WHO: &[u8] = b"gossiper/who/";
+/// How the protocol name of an echo begins. The token follows, signed with the sender's key.
+const ECHO: &[u8] = b"gossiper/echo/";
+/// How many addresses of a seed a node asks at once, and how many echoes it sends at once.
+const QUESTIONS_MAX: usize = 16;
+pub(super) const ECHOES_MAX: usize = 64;
 /// How long a node knocks. QUIC would repeat the packet after a second.
 const KNOCK_TIME: Duration = Duration::from_millis(900);
 /// How often it looks a name up, at first and at last.
@@ -39,11 +49,17 @@ fn some_of(addresses: impl Iterator<Item = TransportAddr>) -> Vec<TransportAddr>
     addresses.collect::<HashSet<_>>().into_iter().take(8).collect()
 }
 
-/// The incarnation in a protocol name that begins with [`RUN`], if this key has signed it.
-fn signed_run(name: &[u8], key: &[u8; 32]) -> Option<u64> {
-    let (run, signature) = name.split_last_chunk()?;
-    PublicKey::from_bytes(key).ok()?.verify(run, &Signature::from_bytes(signature)).ok()?;
-    Some(u64::from_le_bytes(run.strip_prefix(RUN)?.try_into().ok()?))
+/// The number in a protocol name that begins with this prefix.
+fn number_in(name: &[u8], prefix: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(name.strip_prefix(prefix)?.try_into().ok()?))
+}
+
+/// The same for a name that ends with a signature, if this key has made it.
+fn signed_number_in(name: &[u8], prefix: &[u8], key: &[u8; 32]) -> Option<u64> {
+    let (text, signature) = name.split_last_chunk()?;
+    let number = number_in(text, prefix)?;
+    PublicKey::from_bytes(key).ok()?.verify(text, &Signature::from_bytes(signature)).ok()?;
+    Some(number)
 }
 
 impl Links {
@@ -88,13 +104,45 @@ impl Links {
 
     /// Returns whether any of these nodes didn't understand the knock.
     pub(super) async fn knock(&self, addresses: impl IntoIterator<Item = TransportAddr>) -> bool {
+        let incarnation = self.state().links.calling_incarnation();
+        self.knock_with(addresses, incarnation.map(|it| self.signed(RUN, it))).await
+    }
+
+    /// Asks for an echo from some of these addresses, each with its token.
+    pub(super) fn ask_who_is_at(&self, addresses: Vec<(SocketAddr, u64)>) {
+        for (address, token) in HashSet::<_>::from_iter(addresses).into_iter().take(QUESTIONS_MAX) {
+            let (links, name) = (self.clone(), [WHO, &token.to_le_bytes()].concat());
+            self.spawn(async move {
+                _ = links.knock_with([TransportAddr::Ip(address)], Some(name)).await
+            });
+        }
+    }
+
+    fn echo(&self, to: SocketAddr, token: u64) {
+        let Ok(turn) = self.0.echoes.clone().try_acquire_owned() else { return };
+        let links = self.clone();
+        self.spawn(async move {
+            links.knock_with([TransportAddr::Ip(to)], Some(links.signed(ECHO, token))).await;
+            drop(turn);
+        });
+    }
+
+    /// A protocol name with a number, and with this node's signature.
+    fn signed(&self, prefix: &[u8], number: u64) -> Vec<u8> {
+        let text = [prefix, &number.to_le_bytes()].concat();
+        [&text[..], &self.0.endpoint.secret_key().sign(&text).to_bytes()].concat()
+    }
+
+    /// `purpose` is a further protocol name.
+    async fn knock_with(
+        &self,
+        addresses: impl IntoIterator<Item = TransportAddr>,
+        purpose: Option<Vec<u8>>,
+    ) -> bool {
         let key = to_key(&self.0.endpoint.id());
         let proofs = self.0.admission.proofs(&key.0);
         let mut names = Vec::from_iter(proofs.iter().map(|proof| [KNOCK, &key.0, proof].concat()));
-        if let Some(incarnation) = self.state().links.calling_incarnation() {
-            let run = [RUN, &incarnation.to_le_bytes()].concat();
-            names.push([&run[..], &self.0.endpoint.secret_key().sign(&run).to_bytes()].concat());
-        }
+        names.extend(purpose);
         let knocks = addresses.into_iter().filter(|_| !proofs.is_empty()).map(|address| {
             // iroh dials all addresses that it has ever had for a key, so each gets its own.
             let nobody = blake3::hash(format!("{address:?}").as_bytes());
@@ -115,16 +163,29 @@ impl Links {
             .any(|answer| matches!(answer, Ok(Some(_))))
     }
 
-    /// If these protocol names are the knock of a member, dials back and returns `true`.
+    /// If these protocol names are the knock of a member, answers it and returns `true`.
     pub(crate) fn answer_knock(&self, names: &[impl AsRef<[u8]>], from: SocketAddr) -> bool {
         let proved = |name: &[u8]| match name.strip_prefix(KNOCK)?.as_chunks() {
             (&[key, proof], []) => self.0.admission.is_proved(&key, &[proof]).then_some(key),
             _ => None,
         };
-        let mut names = names.iter().map(AsRef::as_ref);
+        let names = names.iter().map(AsRef::as_ref);
         let Some(key) = names.clone().find_map(proved) else { return false };
-        let incarnation =
-            names.find(|name| name.starts_with(RUN)).and_then(|run| signed_run(run, &key));
+        let named = |prefix| names.clone().find(|name| name.starts_with(prefix));
+        let signed = |prefix| signed_number_in(named(prefix)?, prefix, &key);
+        if let Some(token) = named(WHO).and_then(|name| number_in(name, WHO)) {
+            if key == to_key(&self.0.endpoint.id()).0 {
+                // The question has come back through NAT. A twin with this node's name and key has other tokens.
+                self.note_answer(token, Key(key));
+            } else {
+                self.echo(from, token);
+            }
+            return true;
+        } else if let Some(token) = signed(ECHO) {
+            self.note_answer(token, Key(key));
+            return true;
+        }
+        let incarnation = signed(RUN);
         let (mut state, caller) = (self.state(), (Key(key), from));
         let calls = state.callers.iter().filter(|other| other.0 == caller.0).count();
         if state.links.answers_call(caller.0, incarnation)

@@ -1,6 +1,7 @@
 //! Draws scenarios. Most are a random mix of faults. The others have a plot that chance would
 //! hardly ever produce, such as a long history and then a new member.
 
+mod empty;
 mod ordinary;
 mod shared;
 mod workloads;
@@ -60,7 +61,8 @@ impl Scenario {
         draw.scenario.acts.sort_by_key(|act| act.at_ms);
         draw.scenario.draw_clock_rates();
         let is_mix = plot > 22 || draw.scenario.machines.len() > 8 && !is_workload;
-        let scenario = draw.scenario.with_zones(is_mix).with_sequels();
+        let scenario = if is_plain_mix { draw.scenario.with_empty_nodes() } else { draw.scenario };
+        let scenario = scenario.with_zones(is_mix).with_sequels();
         match faults {
             Faults::Ordinary => scenario.made_ordinary(is_plain_mix),
             Faults::Exotic => scenario,

@@ -11,6 +11,7 @@ mod machine;
 mod process;
 mod readers;
 mod reads;
+mod seeds;
 mod sockets;
 mod storage;
 mod watch;
@@ -160,6 +161,10 @@ pub(crate) enum Input {
     Join {
         name: String,
         address: String,
+    },
+    /// The node with this name is gone for good, so it is neither a seed nor a member any more.
+    GiveUp {
+        name: String,
     },
     Disk(Health),
     /// Sets the time of day, in ms since 1970.

@@ -15,7 +15,7 @@ use gossiper_member::log::write::commit::Task;
 use gossiper_member::log::write::previews::Step;
 use gossiper_member::model::numbers::Position;
 use gossiper_member::model::time::Now;
-use gossiper_member::node::{self, Node, Output};
+use gossiper_member::node::{self, Node, Output, Seed};
 use tokio::sync::{mpsc, oneshot};
 
 use super::acts::Acting;
@@ -48,7 +48,7 @@ struct Question {
 pub(crate) struct Process {
     pub(super) setup: Setup,
     pub(super) disk: Faulty,
-    node: Node,
+    pub(super) node: Node,
     pub(super) links: Links,
     pub(super) storage: Storage,
     pub(super) sockets: Sockets,
@@ -63,8 +63,8 @@ pub(crate) struct Process {
     failing: Option<(u64, Instant)>,
     /// Since when some message has always waited for an earlier one.
     hides_since: Option<time::Instant>,
-    /// How many addresses it has to join.
-    joins: usize,
+    /// Its addresses to join, as the node has last heard of them.
+    pub(super) seeds: Vec<Seed>,
     /// The status that the judge knows.
     status: Option<node::Status>,
     publishing: Vec<Publishing>,
@@ -129,7 +129,7 @@ impl Process {
             acting: Vec::new(),
             leaving: None,
             departure: None,
-            joins: 0,
+            seeds: Vec::new(),
             status: None,
             failing: None,
             hides_since: None,
@@ -175,8 +175,11 @@ impl Process {
             }
             Input::Join { name, address } => {
                 self.links.join(key(&name), address, self.now.at);
-                self.joins += 1;
-                self.pass(node::Input::Joins(self.joins));
+                self.add_seed(name);
+            }
+            Input::GiveUp { name } => {
+                self.give_up_on(&name);
+                self.has_changes = true;
             }
             Input::Disk(health) => {
                 self.setup.prepare(&self.disk, health);
@@ -288,7 +291,7 @@ impl Process {
             status.currency = node::Currency::CatchingUp;
         }
         if self.status.replace(status) != Some(status) {
-            self.reports.push(Report::Status { status, joins: self.joins });
+            self.reports.push(Report::Status { status, joins: self.seeds.len() });
         }
     }
 
@@ -301,8 +304,12 @@ impl Process {
         self.storage.finish(self.now);
         self.on_written();
         // The last write can bring the node's first values, and its next start then serves reads at once.
-        if self.status.is_some_and(|it| it.is_new) && !self.node.status().is_new {
-            self.reports.push(Report::Status { status: self.node.status(), joins: self.joins });
+        let status = self.node.status();
+        if self
+            .status
+            .is_some_and(|it| (it.is_new, it.is_proven) != (status.is_new, status.is_proven))
+        {
+            self.reports.push(Report::Status { status, joins: self.seeds.len() });
         }
         if leaves && !self.setup.breaks(Guarantee::Listed) {
             self.links.leave(self.now.at);
@@ -496,6 +503,9 @@ impl Process {
             self.reports.push(Report::Members(self.peers()));
         }
         events.into_iter().for_each(|event| self.pass(node::Input::Member(event)));
+        if !self.is_proven() {
+            self.tell_seeds(false);
+        }
         for id in self.links.announced() {
             self.sockets.wires.entry(id).and_modify(|wire| wire.is_announced = true);
         }

@@ -10,6 +10,7 @@ mod chat;
 mod costs;
 mod delivery;
 mod exotic;
+mod founding;
 mod keys;
 mod membership;
 mod memory;
@@ -35,6 +36,7 @@ use self::bulk::Watcher;
 use self::chat::Heard;
 pub(super) use self::delivery::PATIENCE_MS;
 pub(super) use self::exotic::Exotic;
+use self::founding::Grounds;
 use self::readers::Reader;
 use self::reads::Seen;
 use super::acts::KEYS;
@@ -128,8 +130,10 @@ pub(super) struct Folder {
     change_messages: BTreeSet<usize>,
     /// The ids of the changes that have decided its keys.
     deciding: BTreeSet<RumorId>,
-    /// Since when it has had the values of its cluster, or founded one.
+    /// Since when it answers reads of keys for good.
     informed_at: Option<u64>,
+    /// Whether its node has had the values of a peer that has been current, or has founded a cluster.
+    has_been_current: bool,
     /// Starts before which the clock was set forward, and by how much.
     leaps: Vec<(u64, u64)>,
     /// The least and the most that the clock was ahead since the node could last store its time.
@@ -189,6 +193,7 @@ pub(super) struct Node {
     status: Option<Status>,
     pub(super) may_read: bool,
     reads_since: u64,
+    grounds: Grounds,
     /// The value of each contested key, as its watcher knows it.
     watched: [Option<usize>; KEYS],
     /// Calls of `reach`, with the machines that have answered.
@@ -436,6 +441,7 @@ impl<'a> Judge<'a> {
         }
         let is_first = node.peers.is_empty() && !peers.is_empty();
         node.peers = peers;
+        self.note_grounds(machine);
         if is_first {
             self.check_connecting(machine);
         }

@@ -30,6 +30,7 @@ impl Judge<'_> {
     }
 
     pub(crate) fn on_status(&mut self, machine: usize, status: Status, joins: usize) {
+        self.check_founding(machine, status);
         let node = &mut self.nodes[machine];
         let before = node.status.replace(status);
         let begins_to_read = status.has_values && before.is_none_or(|it| !it.has_values);

@@ -81,6 +81,7 @@ impl Run<'_> {
         let mut split_at = self.now();
         loop {
             self.wait(LOOK_MS)?;
+            self.give_up_on_absent_nodes();
             let (disconnected, mut stale) = (self.disconnected(), self.stale_name());
             if disconnected.is_some() {
                 (split_at, stale) = (self.now(), None);

@@ -8,6 +8,7 @@ mod incidents;
 mod lossless;
 mod readers;
 mod restarts;
+mod seeds;
 mod sequels;
 mod sites;
 mod workloads;

@@ -39,7 +39,7 @@ pub(super) struct Site {
     /// How often its node has started.
     pub(super) starts: usize,
     /// The names and addresses that its running node was configured to join.
-    joins: Vec<(String, String)>,
+    pub(super) joins: Vec<(String, String)>,
 }
 
 impl Site {
@@ -101,28 +101,15 @@ impl Run<'_> {
     }
 
     pub(super) fn install(&mut self, place: usize, machine: Machine) {
+        let knows_members = machine.process.members().next().is_some();
         self.world.start(place, self.world.now(), machine);
         self.sites[place].joins.clear();
         self.sites[place].watcher = Watcher::default();
+        self.judge.on_seeds(place, self.seeds_of(place).into_iter().collect(), knows_members);
         self.update_disk(place);
         self.introduce();
         self.read_history(place, Guarantee::Stored);
         self.read(place);
-    }
-
-    /// Tells each node whom to join, as an operator does when machines come, go, or change.
-    pub(super) fn introduce(&mut self) {
-        let count = if self.scenario.joins_all { usize::MAX } else { 1 };
-        for place in self.running() {
-            let earlier =
-                self.sites[..place].iter().rev().filter(|site| site.is_member).take(count);
-            let joins = earlier.map(|site| (site.setup.name.clone(), site.known_address.clone()));
-            let new: Vec<_> =
-                joins.filter(|join| !self.sites[place].joins.contains(join)).collect();
-            self.sites[place].joins.extend(new.clone());
-            new.into_iter()
-                .for_each(|(name, address)| self.pass(place, Input::Join { name, address }));
-        }
     }
 
     /// The machines whose nodes are up. Some may be paused.

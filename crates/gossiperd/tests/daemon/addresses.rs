@@ -16,7 +16,7 @@ use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, Process, wait_until};
 
 /// Moves this thread to a new namespace. Returns `None` if the system doesn't allow that.
-fn isolated() -> Option<Cluster> {
+pub(crate) fn isolated() -> Option<Cluster> {
     if !skip::has_programs(&["unshare", "ip"]) {
         return None;
     }

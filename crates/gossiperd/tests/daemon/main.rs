@@ -31,6 +31,7 @@ mod redis;
 mod reference;
 mod restart;
 mod search;
+mod seeds;
 mod service;
 mod skip;
 mod space;

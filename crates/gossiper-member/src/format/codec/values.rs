@@ -4,9 +4,11 @@ use gossiper_core::{NodeId, RumorId};
 
 use super::RUMORS_MAX;
 use super::parts::{put_digest, take_digest};
-use crate::format::fields::{Field, Malformed, Reader, put, put_bytes, put_number, put_with};
+use crate::format::fields::{
+    Field, Malformed, Reader, put, put_bytes, put_list, put_number, put_with,
+};
 use crate::format::record::Record;
-use crate::format::values::{Body, Change, Exchange, Fetch, Offer, Part};
+use crate::format::values::{Body, Change, Exchange, Fetch, Offer, Part, Roll};
 use crate::model::ranges::stream_of;
 
 /// The number that follows the packet's kind.
@@ -28,6 +30,14 @@ mod tag {
     pub(super) const IS_LAST: u64 = 5;
     pub(super) const IS_JOINING: u64 = 6;
     pub(super) const MEMBERS: u64 = 7;
+    pub(super) const ROLL: u64 = 8;
+}
+
+/// The tags of the fields in a [`Roll`].
+mod roll_tag {
+    pub(super) const MEMBERS: u64 = 1;
+    pub(super) const ARE_READY: u64 = 2;
+    pub(super) const SEEDS: u64 = 3;
 }
 
 pub(super) fn put_exchange(out: &mut Vec<u8>, exchange: &Exchange) {
@@ -36,7 +46,7 @@ pub(super) fn put_exchange(out: &mut Vec<u8>, exchange: &Exchange) {
             put_number(out, step::ASK);
             put(out, tag::QUERY, *query);
         }
-        Exchange::Offer(Offer { query, coverage, is_joining, members }) => {
+        Exchange::Offer(Offer { query, coverage, is_joining, members, roll }) => {
             put_number(out, step::OFFER);
             if let Some(query) = query {
                 put(out, tag::QUERY, *query);
@@ -44,6 +54,9 @@ pub(super) fn put_exchange(out: &mut Vec<u8>, exchange: &Exchange) {
             put_with(out, tag::COVERAGE, |out| put_digest(out, coverage));
             put(out, tag::IS_JOINING, (*is_joining).into());
             put(out, tag::MEMBERS, *members);
+            if let Some(roll) = roll {
+                put_with(out, tag::ROLL, |out| put_roll(out, roll));
+            }
         }
         Exchange::Fetch(Fetch { query, number, bytes, coverage }) => {
             put_step(out, step::FETCH, *query, *number);
@@ -59,6 +72,34 @@ pub(super) fn put_exchange(out: &mut Vec<u8>, exchange: &Exchange) {
         }
         Exchange::Lost { query, number } => put_step(out, step::LOST, *query, *number),
     }
+}
+
+/// Each byte has the marks of eight members, the first one in its lowest bit.
+fn put_roll(out: &mut Vec<u8>, Roll { members, are_ready, seeds }: &Roll) {
+    let byte = |marks: &[bool]| marks.iter().rfold(0, |byte, &mark| byte << 1 | u8::from(mark));
+    put(out, roll_tag::MEMBERS, *members);
+    put_with(out, roll_tag::ARE_READY, |out| out.extend(are_ready.chunks(8).map(byte)));
+    put_list(out, roll_tag::SEEDS, seeds.iter().copied());
+}
+
+fn take_roll(mut reader: Reader) -> Result<Roll, Malformed> {
+    let mut roll = Roll::default();
+    while !reader.is_empty() {
+        match reader.field()? {
+            Field::Number(roll_tag::MEMBERS, members) => roll.members = members,
+            Field::Bytes(roll_tag::ARE_READY, Reader(bytes)) => {
+                let marks = |byte: u8| (0..8).map(move |bit| byte >> bit & 1 == 1);
+                roll.are_ready = bytes.into_iter().flat_map(marks).collect();
+            }
+            Field::Bytes(roll_tag::SEEDS, mut seeds) => {
+                while !seeds.is_empty() {
+                    roll.seeds.push(seeds.number()?);
+                }
+            }
+            _ => {}
+        }
+    }
+    Ok(roll)
 }
 
 fn put_step(out: &mut Vec<u8>, step: u64, query: u64, number: u64) {
@@ -98,6 +139,7 @@ pub(super) fn take_exchange(mut reader: Reader) -> Result<Option<Exchange>, Malf
             Field::Number(tag::IS_LAST, flag) => is_last = flag != 0,
             Field::Number(tag::IS_JOINING, flag) => offer.is_joining = flag != 0,
             Field::Number(tag::MEMBERS, members) => offer.members = members,
+            Field::Bytes(tag::ROLL, roll) => offer.roll = Some(take_roll(roll)?),
             _ => {}
         }
     }
@@ -165,6 +207,11 @@ mod tests {
                 coverage: coverage(),
                 is_joining: true,
                 members: 3,
+                roll: Some(Roll {
+                    members: u64::MAX,
+                    are_ready: (0..16).map(|at| at % 3 == 0).collect(),
+                    seeds: vec![1, u64::MAX],
+                }),
             }),
             Exchange::Fetch(Fetch { query: 7, number: 0, bytes: 1 << 20, coverage: coverage() }),
             Exchange::Part(Part {

@@ -25,7 +25,7 @@ use crate::model::retention::Retentions;
 use crate::model::selection::Selection;
 use crate::model::time::Now;
 use crate::node::past::Past;
-use crate::node::{Input, Limits, Node, Output, Status};
+use crate::node::{Found, Input, Limits, Node, Output, Seed, Status};
 use crate::store::faulty::Faulty;
 
 /// Each connection carries one packet per step.
@@ -180,6 +180,18 @@ impl Cluster {
             }
             self.pass(at, Input::Member(Event::Zoning(Zoning::Active)));
         }
+    }
+
+    /// Tells a node its seeds. Each is a node that has answered, or `None` for one that is silent.
+    pub(in crate::node) fn set_seeds(&mut self, at: usize, seeds: &[Option<usize>]) {
+        let seed = |other: &Option<usize>| match *other {
+            Some(other) => Seed {
+                address: format!("n{other}"),
+                found: Found::Members(vec![self.number(other)]),
+            },
+            None => Seed { address: "silent".into(), found: Found::Silence },
+        };
+        self.pass(at, Input::Seeds(seeds.iter().map(seed).collect()));
     }
 
     /// Makes two nodes members of each other's lists.

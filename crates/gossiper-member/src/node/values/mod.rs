@@ -17,10 +17,11 @@
 //!
 //! Previews are offered like all other changes, so a value spreads even if its original never arrives.
 //! Older peers make no offers, and the node waits for their whole [`history`]. The [`status`] follows from
-//! all this.
+//! all this, and from the rule for [`founding`] a cluster.
 
 mod baselines;
 mod fetch;
+pub(super) mod founding;
 mod history;
 mod locality;
 mod offers;
@@ -35,6 +36,7 @@ use gossiper_core::{Frame, NodeId, StreamDigest};
 
 use self::baselines::Baselines;
 use self::fetch::{Fetched, Fetcher};
+use self::founding::{Awaited, Seed};
 use self::history::History;
 use self::locality::Locality;
 use self::offers::Offers;
@@ -46,7 +48,7 @@ use super::context::Context;
 use super::past::Past;
 use crate::cluster::members::Members;
 use crate::format::packet::Packet;
-use crate::format::values::{Exchange, Offer, Part};
+use crate::format::values::{Exchange, Offer, Part, Roll};
 use crate::log::write::commit::Task;
 
 /// How often the node looks at the log or at its zone while it waits for them.
@@ -56,6 +58,8 @@ const FOLLOWS_FOR: Duration = Duration::from_secs(2);
 /// How long the history waits at most. A batch is all or nothing, so on a link that keeps breaking, only the
 /// history makes progress.
 const HISTORY_WAITS_FOR: Duration = Duration::from_secs(300);
+/// How long a node collects changes of its roll before it sends them to its peers.
+const ROLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many gaps a coverage on the wire lists. Leaving ids out only costs a needless fetch.
 const GAPS_MAX: usize = 1 << 16;
 
@@ -101,6 +105,8 @@ pub(super) struct Values {
     delay: Delay,
     /// The last request for history that each peer hasn't got yet.
     withheld: BTreeMap<NodeId, Frame>,
+    /// The roll that the peers have last got unasked, and when. A witness has none.
+    announced: (Option<Roll>, Instant),
     /// When the node last had an input.
     ran: Instant,
     /// Whether it couldn't store when [`resume`](Self::resume) last ran. It reads no packets then.
@@ -116,7 +122,7 @@ impl Values {
         let others = past.members.iter().filter(|it| !it.has_left && it.number != cx.me).count();
         cx.log.set_unconfirmed_start(Some(past.incarnation));
         Self {
-            standing: Standing::new(past, others + 1, cx.now.at),
+            standing: Standing::new(past, others + 1),
             offers: Offers::default(),
             baselines: Baselines::default(),
             server: Server::new(cx),
@@ -128,6 +134,7 @@ impl Values {
             batches_awaited: 0,
             delay: Delay::default(),
             withheld: BTreeMap::new(),
+            announced: (None, cx.now.at),
             ran: cx.now.at,
             was_failing: false,
             is_amid_events: false,
@@ -137,6 +144,10 @@ impl Values {
 
     pub(super) fn status(&self) -> Status {
         self.standing.status()
+    }
+
+    pub(super) fn awaited(&self, cx: &Context) -> Awaited {
+        self.standing.awaited(cx)
     }
 
     pub(super) fn next_wakeup(&self) -> Option<Instant> {
@@ -165,12 +176,19 @@ impl Values {
 
     pub(super) fn tick(&mut self, cx: &mut Context) {
         self.offers.tick(cx, &self.offer(None));
+        if self.standing.is_waiting() {
+            // An offer can be lost, and version 0.7 doesn't say by itself that it has become a witness.
+            for peer in self.offers.joiners() {
+                let query = cx.next_query();
+                send(cx, peer, Exchange::Ask { query });
+            }
+        }
         self.server.tick(cx);
         self.wake(cx);
     }
 
-    pub(super) fn on_joins(&mut self, cx: &Context, joins: usize) {
-        self.standing.set_joins(joins, cx.now.at);
+    pub(super) fn on_seeds(&mut self, cx: &Context, seeds: Vec<Seed>) {
+        self.standing.set_seeds(seeds);
         self.wake(cx);
     }
 
@@ -270,8 +288,9 @@ impl Values {
         match exchange {
             Exchange::Ask { query } => _ = self.offers.tell(cx, from, self.offer(Some(query))),
             Exchange::Fetch(fetch) => self.server.on_fetch(cx, from, fetch),
-            Exchange::Offer(offer) => {
-                self.offers.on_offer(from, offer, cx.now.at);
+            Exchange::Offer(mut offer) => {
+                self.standing.on_roll(from, offer.roll.take());
+                self.offers.on_offer(from, offer, !self.status().is_proven, cx.now.at);
                 self.wake(cx);
             }
             Exchange::Part(part) => self.on_part(cx, admission, from, part),
@@ -285,8 +304,27 @@ impl Values {
     }
 
     fn offer(&self, query: Option<u64>) -> Offer {
-        let (is_joining, members) = (self.standing.is_joining(), self.status().members as u64);
-        Offer { query, coverage: Vec::new(), is_joining, members }
+        let (roll, members) = (self.standing.roll(), self.status().members as u64);
+        Offer { query, coverage: Vec::new(), is_joining: roll.is_some(), members, roll }
+    }
+
+    /// Tells the peers that may wait for it that this node has become a witness, or that its roll has changed. Returns
+    /// when to try again, if it is too early.
+    fn announce(&mut self, cx: &mut Context, has_witness: bool) -> Option<Instant> {
+        let (roll, due) = (self.standing.roll(), self.announced.1 + ROLL_INTERVAL);
+        let has_same_role = roll.is_some() == self.announced.0.is_some();
+        // With a witness, the node is about to become one itself.
+        if roll == self.announced.0 || has_same_role && has_witness {
+            return None;
+        } else if has_same_role && cx.now.at < due {
+            return Some(due);
+        }
+        self.announced = (roll, cx.now.at);
+        let offer = self.offer(None);
+        for peer in self.offers.listeners() {
+            self.offers.tell(cx, peer, offer.clone());
+        }
+        None
     }
 
     fn on_part(&mut self, cx: &mut Context, admission: &mut Admission, from: NodeId, part: Part) {
@@ -375,6 +413,7 @@ impl Values {
         let is_amid_events = mem::take(&mut self.is_amid_events);
         comparison.is_open |= is_amid_events || !self.history.is_complete();
         self.standing.update(cx, comparison);
+        let announces_at = self.announce(cx, comparison.has_witness);
         self.delay.update(comparison, cx.peers.connected().next().is_some(), now);
         if comparison.is_behind && !self.delay.applies(now) {
             // The history no longer waits for the values, so its gaps mustn't either.
@@ -399,7 +438,8 @@ impl Values {
             || self.locality.expects_near_peers();
         let poll = waits.then_some(now + POLL);
         let fetch = self.fetcher.as_ref().map(Fetcher::next_wakeup);
-        self.due = [poll, fetch, self.standing.next_wakeup()].into_iter().flatten().min();
+        let due = [poll, fetch, announces_at, self.standing.next_wakeup()];
+        self.due = due.into_iter().flatten().min();
         let released = self.withheld.keys().copied().filter(|&peer| !self.withholds(cx, peer));
         let released = Vec::from_iter(released);
         released.into_iter().filter_map(|peer| self.withheld.remove_entry(&peer)).collect()

@@ -114,14 +114,35 @@ impl Offers {
         }
     }
 
-    pub(super) fn on_offer(&mut self, from: NodeId, offer: Offer, now: Instant) {
-        let Offer { query, coverage, is_joining, members } = offer;
+    /// The peers that have answered, and are no witnesses.
+    pub(super) fn joiners(&self) -> Vec<NodeId> {
+        self.answers().filter(|(_, told)| told.is_joining).map(|(peer, _)| peer).collect()
+    }
+
+    /// The peers that have had an offer of this node, and may still need a witness.
+    pub(super) fn listeners(&self) -> Vec<NodeId> {
+        self.told.keys().copied().filter(|&peer| !self.is_witness(peer)).collect()
+    }
+
+    /// `needs_witness` says that this node has never been current.
+    pub(super) fn on_offer(
+        &mut self,
+        from: NodeId,
+        offer: Offer,
+        needs_witness: bool,
+        now: Instant,
+    ) {
+        let Offer { query, coverage, is_joining, members, .. } = offer;
         let members = usize::try_from(members).unwrap_or(usize::MAX);
         let Some(knowledge) = self.peers.get_mut(&from) else { return };
         match knowledge {
             Knowledge::Asked(asked) if query == Some(*asked) => {
                 let leads = vec![Lead { coverage, due: now }];
                 *knowledge = Knowledge::Told(Told { is_joining, members, leads });
+            }
+            // The peer has become a witness. Its word counts only together with the values that it has got meanwhile.
+            Knowledge::Told(told) if needs_witness && told.is_joining && !is_joining => {
+                *told = Told { is_joining, members, leads: vec![Lead { coverage, due: now }] };
             }
             Knowledge::Told(told) => {
                 (told.is_joining, told.members) = (is_joining, members);
@@ -175,7 +196,7 @@ impl Offers {
         matches!(self.peers.get(&peer), Some(Knowledge::Told(_)))
     }
 
-    /// Whether a peer has answered, and isn't waiting for its first values itself.
+    /// Whether a peer has answered, and has been current.
     pub(super) fn is_witness(&self, peer: NodeId) -> bool {
         matches!(self.peers.get(&peer), Some(Knowledge::Told(told)) if !told.is_joining)
     }

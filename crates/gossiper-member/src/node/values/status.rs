@@ -3,15 +3,19 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use gossiper_core::NodeId;
 
+use super::founding::{Awaited, Founding, Seed};
 use crate::cluster::members::Members;
+use crate::format::values::Roll;
+use crate::model::bugs::Bug;
 use crate::node::ask::CONNECTS_IN;
 use crate::node::context::Context;
-use crate::node::past::{JOINING, LAST_MEMBER, Past};
+use crate::node::past::{JOINING, LAST_MEMBER, Past, SERVING};
 
 /// A node ticks once a second. If it hasn't run for this long, it was frozen and may have missed changes.
 pub(in crate::node) const STALL: Duration = Duration::from_secs(3);
-/// How long a node that joins for the first time waits without any member. Then it is a new cluster.
+/// How long reads wait at a new node that finds no witness, and can't found a cluster. Then the node serves as isolated.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long after its first connection a node waits for the other members. Those that are up dial it at once.
 const OTHERS_CONNECT_IN: Duration = Duration::from_millis(500);
@@ -23,7 +27,8 @@ pub enum Currency {
     CaughtUp,
     /// A member has values that the node lacks, or the node can't tell yet.
     CatchingUp,
-    /// The node reaches no other member or fewer than half of all, or it can't store.
+    /// The node reaches no other member or fewer than half of all, or it can't store. Or it has never been current, and
+    /// a seed of its group is silent.
     Isolated,
 }
 
@@ -38,9 +43,12 @@ pub struct Status {
     pub members: usize,
     /// Whether the node may answer reads of keys. Without this, a missing key means nothing.
     pub has_values: bool,
-    /// Whether the node has neither had the values of a cluster, nor founded one. Only such a node can
+    /// Whether the node is neither proven, nor has stopped waiting for that. Only such a node can
     /// lose `has_values`: when it gets an address to join, or a member finds it.
     pub is_new: bool,
+    /// Whether the node has had the values of a peer that has been current, or has founded a cluster for good. A node
+    /// without other seeds than itself is current at once, and becomes proven with its first message or its first peer.
+    pub is_proven: bool,
 }
 
 impl Status {
@@ -62,7 +70,7 @@ pub(super) struct Comparison {
     pub(super) is_behind: bool,
     /// A peer hasn't been compared with yet.
     pub(super) is_open: bool,
-    /// A peer isn't waiting for its first values itself.
+    /// A peer has been current.
     pub(super) has_witness: bool,
     /// The highest number of members that a peer knows.
     pub(super) members: usize,
@@ -71,7 +79,7 @@ pub(super) struct Comparison {
 /// Whether the node has any connection, and since when.
 #[derive(Clone, Copy, Debug)]
 enum Contact {
-    Alone(Instant),
+    Alone,
     Connected(Instant),
     /// The node was frozen, or has learned of a member. Its waits for connections begin again.
     Interrupted,
@@ -82,11 +90,16 @@ enum Contact {
 /// Becoming current takes an answer from every connected peer. Staying current only takes that no peer is
 /// known to be ahead, so a member that joins or returns doesn't disturb the others.
 ///
-/// Invariant: a node without values isn't caught up. `is_new` never comes back, not after a restart either.
+/// Invariants: a node without values isn't caught up, and neither is one that is no witness. `is_new` never comes
+/// back, and `is_proven` never goes, not after a restart either.
 pub(super) struct Standing {
     status: Status,
-    /// How many of the addresses to join can lead to other nodes.
-    joins: usize,
+    founding: Founding,
+    /// Whether the node has been current on its own in this run, and has since got no seed, and met no witness with
+    /// other values.
+    is_founder: bool,
+    /// Since when the node has had no witness, while it can't found a cluster either. A freeze begins this time again.
+    waiting_since: Option<Instant>,
     /// Whether all other members have left or were forgotten. The node then expects no peer at the addresses to join.
     is_last_member: bool,
     contact: Contact,
@@ -101,13 +114,22 @@ pub(super) struct Standing {
 }
 
 impl Standing {
-    pub(super) fn new(past: &Past, members: usize, now: Instant) -> Self {
-        let (currency, is_new) = (Currency::CatchingUp, past.is_new);
+    pub(super) fn new(past: &Past, members: usize) -> Self {
+        let (currency, is_new, is_proven) = (Currency::CatchingUp, past.is_new, past.is_proven);
         Self {
-            status: Status { currency, members_up: 1, members, has_values: !is_new, is_new },
-            joins: 0,
+            status: Status {
+                currency,
+                members_up: 1,
+                members,
+                has_values: !is_new,
+                is_new,
+                is_proven,
+            },
+            founding: Founding::default(),
+            is_founder: false,
+            waiting_since: None,
             is_last_member: past.is_last_member,
-            contact: Contact::Alone(now),
+            contact: Contact::Alone,
             connected: 0,
             lost_at: None,
             listed_up: 1,
@@ -124,16 +146,34 @@ impl Standing {
         self.waits_until
     }
 
-    /// Whether the node has an address to join, and still waits for its first values.
-    pub(super) fn is_joining(&self) -> bool {
-        self.status.is_new && self.joins > 0
+    /// Whether the node has been current, so that empty peers may trust its values.
+    fn is_witness(&self) -> bool {
+        self.status.is_proven || self.is_founder
     }
 
-    pub(super) fn set_joins(&mut self, joins: usize, now: Instant) {
-        if self.joins == 0 && matches!(self.contact, Contact::Alone(_)) {
-            self.contact = Contact::Alone(now);
+    /// Whether the node needs a witness or an answer from some seed before it can be current.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.waiting_since.is_some()
+    }
+
+    pub(super) fn awaited(&self, cx: &Context) -> Awaited {
+        if self.is_waiting() { self.founding.awaited(cx.me) } else { Awaited::default() }
+    }
+
+    /// The roll for the node's offers. A witness has none.
+    pub(super) fn roll(&self) -> Option<Roll> {
+        (!self.is_witness()).then(|| self.founding.roll())
+    }
+
+    pub(super) fn on_roll(&mut self, from: NodeId, roll: Option<Roll>) {
+        if !self.status.is_proven {
+            self.founding.on_roll(from, roll);
         }
-        self.joins = joins;
+    }
+
+    pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>) {
+        self.founding.set_seeds(seeds);
+        self.is_founder &= self.founding.joins() == 0;
     }
 
     /// Takes the numbers from the member list. Returns whether they have changed.
@@ -141,7 +181,10 @@ impl Standing {
         let before = (self.listed, self.listed_up, self.is_last_member);
         self.listed = members.count();
         self.listed_up = members.status().filter(|member| member.is_up).count();
-        let is_last = !self.status.is_new
+        if !self.status.is_proven {
+            self.founding.on_members(cx, members);
+        }
+        let is_last = self.status.is_proven
             && self.listed == 1
             && (self.is_last_member || members.is_left_alone());
         if self.is_last_member != is_last {
@@ -157,12 +200,13 @@ impl Standing {
     pub(super) fn doubt(&mut self) {
         self.status.currency = Currency::CatchingUp;
         self.contact = Contact::Interrupted;
+        self.waiting_since = None;
     }
 
     /// A new node that waits for nothing founds a cluster with its first message.
     pub(super) fn on_published(&mut self, cx: &mut Context) {
-        if self.status.is_new && self.status.has_values {
-            self.end_joining(cx);
+        if !self.status.is_proven && self.is_founder && self.status.has_values {
+            self.prove(cx);
         }
     }
 
@@ -177,12 +221,15 @@ impl Standing {
         } else {
             connected + 1
         };
-        let joins = if self.is_last_member { 0 } else { self.joins };
+        let joins = if self.is_last_member { 0 } else { self.founding.joins() };
         let others = (members.max(comparison.members) - 1).max(joins);
+        // A node that meets an older cluster's values has only lost its data.
+        let has_met_cluster = comparison.has_witness && comparison.is_behind;
+        self.is_founder = others == 0 || self.is_founder && !has_met_cluster;
 
         self.waits_until = None;
         let is_compared = match self.contact {
-            Contact::Alone(_) | Contact::Interrupted => others == 0,
+            Contact::Alone | Contact::Interrupted => others == 0,
             Contact::Connected(since) => {
                 let until = since + self.patience(connected < others, comparison.has_witness);
                 // A connection also ends when another one replaces it, and its peer may be ahead.
@@ -191,24 +238,20 @@ impl Standing {
                 self.waits_until.is_none() && !comparison.is_open && !comparison.is_behind
             }
         };
-        let has_joined = match self.contact {
-            Contact::Alone(since) => others > 0 && now - since >= JOIN_TIMEOUT,
-            Contact::Connected(_) => is_compared,
-            Contact::Interrupted => false,
-        };
-        if self.status.is_new && has_joined {
-            self.end_joining(cx);
+        if !self.status.is_proven {
+            self.seek_proof(cx, comparison.has_witness, is_compared);
         }
-        if is_compared && members_up >= members.max(comparison.members) {
+        if is_compared && self.is_witness() && members_up >= members.max(comparison.members) {
             cx.log.set_unconfirmed_start(None);
         }
 
         let has_values = !self.status.is_new || others == 0;
-        let is_cut_off = others > 0 && (connected == 0 || 2 * members_up < members);
+        let is_cut_off =
+            self.is_waiting() || others > 0 && (connected == 0 || 2 * members_up < members);
         let stays_current = self.status.currency == Currency::CaughtUp && !comparison.is_behind;
         let currency = if cx.backlog.failure(now).is_some() || has_values && is_cut_off {
             Currency::Isolated
-        } else if has_values && (is_compared || stays_current) {
+        } else if has_values && self.is_witness() && (is_compared || stays_current) {
             Currency::CaughtUp
         } else {
             Currency::CatchingUp
@@ -218,8 +261,8 @@ impl Standing {
 
     fn track_connections(&mut self, connected: usize, now: Instant) {
         self.contact = match self.contact {
-            Contact::Alone(_) | Contact::Interrupted if connected > 0 => Contact::Connected(now),
-            Contact::Connected(_) | Contact::Interrupted if connected == 0 => Contact::Alone(now),
+            Contact::Alone | Contact::Interrupted if connected > 0 => Contact::Connected(now),
+            Contact::Connected(_) | Contact::Interrupted if connected == 0 => Contact::Alone,
             same => same,
         };
         if connected != self.connected {
@@ -231,7 +274,7 @@ impl Standing {
     /// How long after its first connection the node waits for further ones. Nodes that have restarted
     /// empty together can find each other first, so the word of a joining peer counts for less.
     fn patience(&self, is_any_missing: bool, has_witness: bool) -> Duration {
-        let is_vouched_for = has_witness || !self.is_joining();
+        let is_vouched_for = has_witness || self.is_witness();
         match (is_vouched_for, is_any_missing) {
             (true, false) => Duration::ZERO,
             (true, true) | (false, false) => OTHERS_CONNECT_IN,
@@ -239,8 +282,26 @@ impl Standing {
         }
     }
 
-    fn end_joining(&mut self, cx: &mut Context) {
-        self.status.is_new = false;
+    /// Applies the rule for [founding](super::founding) a cluster. Time alone only ends the wait of reads.
+    fn seek_proof(&mut self, cx: &mut Context, has_witness: bool, is_compared: bool) {
+        let (now, is_connected) = (cx.now.at, self.connected > 0);
+        let has_all_seeds = self.founding.call_roll(cx) || Bug::EmptyNodesVouch.is_back();
+        if self.is_founder || has_witness || is_connected && has_all_seeds {
+            self.waiting_since = None;
+            if is_connected && is_compared {
+                self.prove(cx);
+            }
+            return;
+        }
+        let is_overdue = now - *self.waiting_since.get_or_insert(now) >= JOIN_TIMEOUT;
+        if self.status.is_new && is_overdue && (is_compared || !is_connected) {
+            self.status.is_new = false;
+            cx.batch.notes.push((JOINING, Bytes::copy_from_slice(&SERVING.to_le_bytes())));
+        }
+    }
+
+    fn prove(&mut self, cx: &mut Context) {
+        (self.status.is_new, self.status.is_proven) = (false, true);
         cx.batch.notes.push((JOINING, Bytes::new()));
     }
 }

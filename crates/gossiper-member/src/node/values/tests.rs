@@ -1,5 +1,6 @@
 //! The rules of the module, on a few nodes. The lab's swarm checks them under random faults.
 
+mod founding;
 mod zones;
 
 use std::ops::Range;
@@ -13,7 +14,6 @@ use crate::format::packet::Packet;
 use crate::format::values::Exchange;
 use crate::log::{Begin, Export};
 use crate::model::selection::Selection;
-use crate::node::Input;
 use crate::node::tests::cluster::{Cluster, STEP};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ fn flag_behind_history(size: usize) -> Cluster {
 }
 
 fn join(cluster: &mut Cluster, at: usize, other: usize) {
-    cluster.pass(at, Input::Joins(1));
+    cluster.set_seeds(at, &[Some(other)]);
     cluster.connect(at, other);
 }
 
@@ -153,7 +153,7 @@ fn long_run_a_crash_at_any_step_never_leaves_a_pointer_alone_or_a_value_undone()
         let is_over = cluster.history(1, "flags").len() == 123;
 
         cluster.crash(1);
-        cluster.pass(1, Input::Joins(1));
+        cluster.set_seeds(1, &[None]);
         assert_eq!(read(&cluster), before, "after {steps} steps");
         assert_eq!(cluster.status(1).has_values, had_values, "after {steps} steps");
         cluster.connect(1, 0);
@@ -261,18 +261,18 @@ fn an_older_peer_sends_its_values_with_the_history() {
 fn a_node_without_members_waits_through_writes_and_restarts_and_then_is_isolated() {
     let mut cluster = Cluster::new(1);
     assert_eq!(cluster.status(0).currency, CaughtUp, "it wasn't told to join");
-    cluster.pass(0, Input::Joins(1));
+    cluster.set_seeds(0, &[None]);
     cluster.set(0, "mine", "on");
     cluster.run_for(20 * SECOND);
     cluster.crash(0);
-    cluster.pass(0, Input::Joins(1));
+    cluster.set_seeds(0, &[None]);
     assert_eq!(cluster.status(0).currency, CatchingUp);
     // The time in which it is frozen doesn't count.
     cluster.advance(40 * SECOND);
     assert_eq!(cluster.run_until(|it| it.status(0).has_values).as_secs(), 30);
     assert_eq!(cluster.status(0).currency, Isolated);
     cluster.crash(0);
-    cluster.pass(0, Input::Joins(1));
+    cluster.set_seeds(0, &[None]);
     assert!(cluster.status(0).has_values);
 }
 
@@ -300,22 +300,9 @@ fn the_last_member_is_caught_up_unless_its_peer_has_only_expired() {
             cluster.run_for(3 * SECOND);
             assert_eq!(cluster.status(0).currency, expected, "the peer {end}, start {start}");
             cluster.crash(0);
-            cluster.pass(0, Input::Joins(1));
+            cluster.set_seeds(0, &[None]);
         }
     }
-}
-
-#[test]
-fn two_empty_nodes_wait_for_the_third_one_that_they_join() {
-    let mut cluster = flag_behind_history(3);
-    cluster.pass(1, Input::Joins(2));
-    cluster.pass(2, Input::Joins(2));
-    cluster.connect(1, 2);
-    cluster.run_for(3 * SECOND);
-    assert!(!cluster.status(1).has_values);
-    cluster.connect(1, 0);
-    cluster.run_until(|it| it.status(1).has_values);
-    assert_eq!(cluster.get(1, "flags", "kill").unwrap(), "current");
 }
 
 #[test]

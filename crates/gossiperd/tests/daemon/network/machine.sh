@@ -10,7 +10,7 @@ if [ ! -e deploy ]; then
   echo root:x:0: >etc/group
   echo 'hosts: files' >etc/nsswitch.conf
   echo 'multi on' >etc/host.conf
-  printf '10.0.0.%s gossiper.internal\n' 1 2 3 4 >etc/hosts
+  printf '10.0.0.%s gossiper.internal\n' 1 2 3 >etc/hosts
   touch etc/login.defs
 fi
 mkdir -p var/log

@@ -100,6 +100,7 @@ impl Machines {
     fn replace(&self) {
         self.run(&[3], "signal=KILL systemctl stop gossiperd");
         self.follow(&[4], "useradd");
+        self.run(&[1, 2, 3, 4], "echo 10.0.0.4 gossiper.internal >> /etc/hosts");
         self.run(&[4], "cp ../n1/etc/gossiper/* /etc/gossiper");
         self.follow(&[4], "enable --now");
         for number in [1, 2] {
