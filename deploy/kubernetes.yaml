@@ -70,7 +70,10 @@ spec:
           image: registry.example/gossiperd:0.7.0
           args: [serve, --token-file, /etc/gossiper/tokens]
           env:
-            - {name: GOSSIPERD_JOIN, value: "gossiperd-nodes:7000"}
+            # Empty pods found a cluster only when all of these have answered. The Service's own name wouldn't do, because
+            # it leaves out a pending pod, whose volume may have the data. With fewer replicas, name only those.
+            - name: GOSSIPERD_JOIN
+              value: "gossiperd-0.gossiperd-nodes:7000,gossiperd-1.gossiperd-nodes:7000,gossiperd-2.gossiperd-nodes:7000"
             - {name: GOSSIPERD_HTTP, value: "0.0.0.0:8080"}
             # For commands that `kubectl exec` runs.
             - {name: GOSSIPERD_TOKEN_FILE, value: "/etc/gossiper/admin.token"}
@@ -96,6 +99,9 @@ spec:
             # Raise the request as the index grows: under pressure, Kubernetes first evicts pods above their request.
             requests: {cpu: 100m, memory: 1Gi}
             limits: {memory: 3Gi}
+          # The node reads its memory limit only when it starts.
+          resizePolicy:
+            - {resourceName: memory, restartPolicy: RestartContainer}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
