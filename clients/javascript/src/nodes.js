@@ -1,5 +1,6 @@
 // Sends requests to one node until it fails or is isolated, and then to another.
 
+import { KNOWN_FOR, choose } from "./choice.js";
 import { Credentials } from "./credentials.js";
 import { milliseconds, search } from "./encoding.js";
 import {
@@ -12,7 +13,7 @@ import {
 import { Probes } from "./probes.js";
 import { STRANDED_FOR, Search } from "./search.js";
 import { TIMER_MAX, onAbort } from "./signals.js";
-import { featuresOf, statusOf } from "./status.js";
+import { WORST, featuresOf, statusOf } from "./status.js";
 import { isUntrusted } from "./tls.js";
 import { Turns } from "./turns.js";
 
@@ -77,6 +78,8 @@ export class Nodes {
   #refusesOptional = new Set();
   /** The nodes whose last answer has said so. @type {Set<string>} */
   #isolated = new Set();
+  /** Until when each node's last answer is recent, unless it has failed since. @type {Map<string, number>} */
+  #knownUntil = new Map();
   /** Until when callers don't wait for a search, by URL. @type {Map<string, number>} */
   #stranded = new Map();
   /** The last search for a better node, by the isolated node's URL. @type {Map<string, Search>} */
@@ -134,33 +137,81 @@ export class Nodes {
 
   /** @param {string} url */
   avoid(url) {
+    this.#knownUntil.delete(url);
     this.#urls = [...this.#urls.filter((other) => other !== url), url];
   }
 
   /**
    * Looks for a replacement of an isolated node. Returns whether the client has moved.
+   * A single URL may be a load balancer, so there it returns whether to connect again.
    * @param {string} url
    */
   async leave(url) {
     const search = this.#search(url);
     if (performance.now() >= (this.#stranded.get(url) ?? 0)) await search.waited;
-    return search.hasFound && this.current !== url;
+    return search.hasFound && (this.current !== url || this.count === 1);
+  }
+
+  /** @param {string} url @param {Request} request */
+  #shouldLeave(url, request) {
+    return this.#isolated.has(url) && mayMove(request);
+  }
+
+  /** Whether a write lacks a recent word on its node, and has a choice. @param {Request} request */
+  #mustAsk(request) {
+    if (this.count === 1 || (request.method ?? "GET") === "GET" || !mayMove(request)) return false;
+    // After a vain search, writes don't wait for the silent nodes again.
+    const times = [this.#knownUntil, this.#stranded].map((it) => it.get(this.current) ?? 0);
+    return performance.now() >= Math.max(...times);
   }
 
   /**
-   * Only requests for keys and messages leave an isolated node.
-   * @param {string} url @param {Request} request
+   * Moves to the best node that answers, and throws if none does. A node can answer and still fail
+   * the write, so the nodes that were `tried` skip a turn.
+   * @param {Request} request @param {Set<string>} tried
    */
-  #shouldLeave(url, request) {
-    return this.#isolated.has(url) && request.path.startsWith("/v1/topics/");
+  async #askFirst({ signal, timeout = Infinity }, tried) {
+    const untried = this.#urls.filter((url) => !tried.has(url));
+    const urls = untried.length > 0 ? untried : this.#urls;
+    const [first, stop] = [this.current, new AbortController()];
+    const stopListening = onAbort(signal, () => stop.abort());
+    /** @type {unknown} */
+    let failure = new UnavailableError(`no answer for ${timeout} ms`);
+    const ask = async (/** @type {string} */ url) => {
+      try {
+        return statusOf((await this.probes.ask(url, stop.signal)).headers);
+      } catch (error) {
+        // If no node is better, the write meets this error, too, and reports it.
+        if (!(error instanceof UnavailableError) || isUntrusted(error)) return WORST;
+        failure = error;
+        return undefined;
+      }
+    };
+    const choice = await choose(urls, ask, timeout < this.timeout ? timeout : Infinity);
+    stopListening();
+    stop.abort();
+    this.check(signal);
+    if (!choice) {
+      tried.clear();
+      throw failure;
+    }
+    const { url, isCurrent } = choice;
+    if (this.#isolated.has(first)) this.#move(first, url);
+    this.#urls = [url, ...this.#urls.filter((it) => it !== url)];
+    if (!isCurrent && this.#isolated.has(url)) this.#strand(url);
+  }
+
+  /** @param {string} url */
+  #strand(url) {
+    this.#stranded.set(url, performance.now() + STRANDED_FOR);
   }
 
   /** Starts a search, unless there is a recent one. @param {string} url */
   #search(url) {
     let search = this.#searches.get(url);
     if (!search || search.isOutdated) {
-      const others = this.#urls.filter((other) => other !== url);
-      const strand = () => this.#stranded.set(url, performance.now() + STRANDED_FOR);
+      const others = this.#urls.filter((other) => other !== url || this.count === 1);
+      const strand = () => this.#strand(url);
       search = new Search(others, this.probes, (better) => this.#move(url, better), strand);
       this.#searches.set(url, search);
     }
@@ -170,7 +221,7 @@ export class Nodes {
   /** @param {string} url @param {string} better */
   #move(url, better) {
     this.#stranded.delete(url);
-    if (this.current !== url) return;
+    if (this.current !== url || better === url) return;
     this.#urls = [better, ...this.#urls.filter((it) => it !== url && it !== better), url];
     this.warn(`${url} is isolated; moving to ${better}`);
   }
@@ -178,6 +229,7 @@ export class Nodes {
   /** @param {string} url @param {Headers} headers */
   #observe(url, headers) {
     this.features.set(url, featuresOf(headers));
+    this.#knownUntil.set(url, performance.now() + KNOWN_FOR);
     if (this.count > 1 && statusOf(headers).state === "isolated") {
       this.#isolated.add(url);
     } else {
@@ -197,7 +249,7 @@ export class Nodes {
     const start = performance.now();
     const end = start + (request.retryFor ?? this.retryFor);
     const turns = request.wait ? this.#slowTurns : this.#turns;
-    const [untrusted, tooOld] = [new Set(), new Set()];
+    const [untrusted, tooOld, tried] = [new Set(), new Set(), new Set()];
     // A node that has answered a write has the last word on it.
     let mayRepeat = (request.method ?? "GET") === "GET";
     /** Leaves an isolated node, and returns whether to repeat the request. */
@@ -215,8 +267,11 @@ export class Nodes {
           if (mustWait && performance.now() >= Math.max(end, start + this.timeout)) {
             this.#checkOutage();
           }
+          url = this.current;
+          if (this.#mustAsk(request)) await this.#askFirst(request, tried);
           if (this.#shouldLeave(this.current, request)) await this.leave(this.current);
           url = this.current;
+          tried.add(url);
           return this.send(url, request);
         });
         if (await movesOn(url)) continue;
@@ -441,6 +496,11 @@ export class Nodes {
       this.#running.delete(controller);
     }
   }
+}
+
+/** Whether a request is about keys or messages, instead of one node. @param {Request} request */
+function mayMove({ path }) {
+  return path.startsWith("/v1/topics/");
 }
 
 /** In a page, the URL may be a path. @param {string | URL} url */

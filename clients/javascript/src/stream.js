@@ -11,6 +11,8 @@ import { isUntrusted } from "./tls.js";
 
 // From this `idleTimeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
 const PATIENT = 35_000;
+// A load balancer may choose an isolated node again. That node gets this long to send messages.
+const SHORTEST_STAY = 500;
 
 export class Connection {
   #decoder = new TextDecoder();
@@ -18,6 +20,7 @@ export class Connection {
   /** The last block, if it is a comment. That is how a node says why it ends a stream. */
   #comment = "";
   #heardAt = performance.now();
+  openedAt = performance.now();
 
   /** @param {string} url @param {ReadableStreamDefaultReader<Uint8Array>} body */
   constructor(url, body) {
@@ -118,12 +121,17 @@ export class Outage {
   }
 }
 
-/** A stream of messages. It leaves an isolated node as soon as another has caught up. */
+/**
+ * A stream of messages. It leaves an isolated node as soon as another has caught up. A single URL
+ * may be a load balancer, so the stream connects again if a healthy node answers there.
+ */
 export class Stream {
   #nodes;
   #cursor;
   #outage;
   #isIsolated = false;
+  /** The warnings since the stream was last at a node that wasn't isolated. @type {Set<string>} */
+  #warned = new Set();
   /** @type {Connection | undefined} */
   #connection;
 
@@ -145,7 +153,7 @@ export class Stream {
       try {
         const connection = (this.#connection ??= await this.#connect(url, signal));
         const reading = this.#read(connection, signal);
-        if (this.#isIsolated && (await this.#leavesBefore(url, reading))) {
+        if (this.#isIsolated && (await this.#leavesBefore(connection, reading))) {
           // The next node sends what is still unread.
           this.close();
           await reading.catch(() => {});
@@ -177,32 +185,54 @@ export class Stream {
     // Heartbeats pile up between reads, so the time of an acknowledgement counts, too.
     const events = await nodes.attempt(url, nodes.idleTimeout, signal, read, silence);
     for (const { kind, data } of events) {
-      if (kind === "status") this.#isIsolated = statusOfEvent(data).state === "isolated";
+      if (kind === "status") this.#observe(statusOfEvent(data));
     }
     return events.filter(({ kind }) => kind !== "status");
   }
 
-  /** @param {string} url @param {Promise<unknown>} reading */
-  async #leavesBefore(url, reading) {
+  /** @param {Connection} connection @param {Promise<unknown>} reading */
+  async #leavesBefore(connection, reading) {
     const ended = reading.catch(() => {});
-    while (!(await this.#nodes.leave(url))) {
+    while (!(await this.#leaves(connection))) {
       if (await settlesWithin(PATIENCE, ended)) return false;
     }
     return true;
   }
 
+  /** @param {Connection} connection */
+  async #leaves({ url, openedAt }) {
+    if (!(await this.#nodes.leave(url))) {
+      this.#warnOnce(`${url} is isolated, so messages may be late`);
+      return false;
+    }
+    if (this.#nodes.count === 1) {
+      if (performance.now() < openedAt + SHORTEST_STAY) return false;
+      this.#warnOnce(`${url} has led to an isolated node; reconnecting`);
+    }
+    return true;
+  }
+
+  /** @param {string} warning */
+  #warnOnce(warning) {
+    if (!this.#isIsolated || this.#warned.has(warning)) return;
+    this.#warned.add(warning);
+    this.#nodes.warn(warning);
+  }
+
+  /** @param {import("./status.js").Status} status */
+  #observe({ state }) {
+    this.#isIsolated = state === "isolated";
+    if (!this.#isIsolated) this.#warned.clear();
+  }
+
   /** @param {string} url @param {AbortSignal} signal */
   async #connect(url, signal) {
     const request = { path: "/v1/events", query: this.#cursor.begin(), expects: EVENTS, signal };
-    const { idleTimeout, count } = this.#nodes;
+    const { idleTimeout } = this.#nodes;
     const heartbeat = `${Math.max(Math.floor(idleTimeout / 3000), 1)}s`;
-    const optional = {
-      ...(idleTimeout < PATIENT && { heartbeat }),
-      ...(count > 1 && { status: "true" }),
-    };
-    const options = Object.keys(optional).length > 0 ? { optional } : {};
-    const { body, headers } = await this.#nodes.open(url, { ...request, ...options });
-    this.#isIsolated = count > 1 && statusOf(headers).state === "isolated";
+    const optional = { ...(idleTimeout < PATIENT && { heartbeat }), status: "true" };
+    const { body, headers } = await this.#nodes.open(url, { ...request, optional });
+    this.#observe(statusOf(headers));
     return new Connection(url, body);
   }
 }

@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import http, { createServer, request } from "node:http";
 import https from "node:https";
+import net from "node:net";
 import { tmpdir } from "node:os";
 import { test as nodeTest } from "node:test";
 import { setTimeout } from "node:timers/promises";
@@ -133,7 +134,7 @@ class Cluster {
     const address = await freeAddress();
     const name = `n${address.split(":")[1]}`;
     flags.push("--name", name, "--listen", address, "--http", address);
-    flags.push("--secret-file", `${this.folder}/secret`);
+    if (!flags.includes("--secret-file")) flags.push("--secret-file", `${this.folder}/secret`);
     if (!flags.includes("--in-memory")) flags.push("--data", `${this.folder}/${name}`);
     return this.#start(address, program, ["serve", ...flags]);
   }
@@ -192,11 +193,29 @@ class Cluster {
     return { url: `http://127.0.0.1:${server.address().port}` };
   }
 
+  /** Gives each new connection to the next of the present targets. */
+  async balancer(targets) {
+    let turn = 0;
+    const server = net.createServer((client) => {
+      const [host, port] = targets[turn++ % targets.length].address.split(":");
+      const node = net.connect(port, host);
+      const close = () => [client, node].forEach((it) => it.destroy());
+      client.on("error", close).pipe(node.on("error", close)).pipe(client);
+      this.cleanups.push(close);
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    this.cleanups.push(() => server.close());
+    return { url: `http://127.0.0.1:${server.address().port}` };
+  }
+
+  /** A proxy that loses the answers to writes. */
   losingAnswers(node) {
     return this.serve((incoming, response) => {
       const { url, method, headers } = incoming;
       incoming.pipe(
         request(node.url + url, { method, headers }, (answer) => {
+          if (method === "GET")
+            return answer.pipe(response.writeHead(answer.statusCode, answer.headers));
           answer.resume();
           response.destroy();
         }),

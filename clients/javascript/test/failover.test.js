@@ -1,6 +1,8 @@
 // Isolated nodes, late token files, and the codes of errors.
 
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { copyFileSync, rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { STRANDED_FOR } from "../src/search.js";
 import { take, test, waitUntil } from "./cluster.js";
@@ -32,9 +34,8 @@ test("requests and subscriptions leave an isolated node, and stay away", async (
   assert.ok((await cluster.client([node, healthy]).members()).some((it) => !it.connected));
   const writer = fresh();
   await writer.set("first", "1");
-  await waitUntil(() => writer.set("second", "2").then(() => there.get("second")));
   await assert.rejects(fresh().set("first", "2", { ifAbsent: true }), { code: "condition_failed" });
-  assert.equal(await there.get("first"), undefined);
+  assert.deepEqual([await there.get("first"), await here.get("first")], ["1", undefined]);
   await peer.start();
   await hasStatus(node, "caught_up");
   assert.equal(await writer.get("switch"), "off");
@@ -97,6 +98,84 @@ test("a write long after a slow search waits for a new search", async (cluster) 
     await topic.set("k", "2");
     return asked.join() === "isolated,caught_up";
   });
+});
+
+/** Serves a node whose answers have these states. The last one stays. */
+const recording = (cluster, name, states, requests) =>
+  cluster.serve(({ method }, response) => {
+    requests.push(`${method} ${name}`);
+    const state = states.length > 1 ? states.shift() : states[0];
+    const status = { "gossiper-status": state, "gossiper-members": 3 };
+    const headers = { ...status, "content-type": "application/json" };
+    response.writeHead(state === "failing" ? 503 : 200, headers).end('{"id":"1-1-1","members":[]}');
+  });
+
+for (const [states, pause, expected] of [
+  // A single URL leaves no choice, and a busy client knows its node.
+  [["isolated"], 0, "PUT a, PUT a"],
+  [["caught_up", "caught_up"], 0, "GET a, PUT a, PUT a"],
+  [["caught_up", "caught_up"], 1100, "GET a, PUT a, GET a, PUT a"],
+  [["isolated", "catching_up", "caught_up"], 0, "GET a, GET b, GET c, PUT c, PUT c"],
+  [["catching_up", "isolated"], 0, "GET a, GET b, PUT a, PUT a"],
+  // A write that an isolated node has answered isn't repeated.
+  [["caught_up isolated", "caught_up"], 0, "GET a, PUT a, GET b, PUT b"],
+  // A node that answers questions but fails writes gets no second turn in a row.
+  [["caught_up failing caught_up", "catching_up"], 0, "GET a, PUT a, GET b, PUT b, PUT b"],
+]) {
+  test(`two writes at nodes that are ${states.join(", ")} send ${expected}`, (cluster) =>
+    // On a busy machine, an answer can take so long that the client asks more.
+    waitUntil(async () => {
+      const requests = [];
+      const urls = states.map((it, at) => recording(cluster, "abc"[at], it.split(" "), requests));
+      const topic = cluster.client(await Promise.all(urls)).topic("t");
+      await topic.set("k", "1");
+      await sleep(pause);
+      await topic.set("k", "2");
+      return requests.join(", ") === expected;
+    }));
+}
+
+test("a first write never goes to a frozen node", async (cluster) => {
+  const [frozen, healthy] = [await cluster.node(), await cluster.node()];
+  await frozen.pause();
+  await cluster.client([frozen, healthy]).topic("t").set("k", "v", { retry: false });
+  frozen.process.kill("SIGCONT");
+  const values = [frozen, healthy].map((it) => cluster.client(it).topic("t").get("k"));
+  assert.deepEqual(await Promise.all(values), [undefined, "v"]);
+});
+
+test("behind a load balancer, a subscription leaves an isolated node", async (cluster) => {
+  const [[healthy], secret] = [await cluster.newestNodes(2), `${cluster.folder}/own-secret`];
+  copyFileSync(`${cluster.folder}/secret`, secret);
+  const node = await cluster.newestNode("--join", healthy.address, "--secret-file", secret);
+  const [here, there] = [node, healthy].map((it) => cluster.client(it).topic("t"));
+  await hasStatus(node, "caught_up");
+  const [targets, warnings] = [[node], []];
+  const onWarning = (it) => warnings.push(it.replace(/^\S+ /, ""));
+  const topic = cluster.client(await cluster.balancer(targets), { onWarning }).topic("t");
+  const messages = await topic.messages().ready();
+  // This leaves an idle connection to the node in the client's pool.
+  await topic.publish("before", { reach: 3 });
+  assert.deepEqual(await take(messages, 1), ["before"]);
+
+  // With another secret, a node is as isolated as behind a firewall.
+  rmSync(secret);
+  execFileSync(node.program, ["secret", secret], { stdio: "pipe" });
+  node.process.kill("SIGHUP");
+  await hasStatus(node, "isolated");
+  await there.publish("missed");
+  await here.publish("alone");
+  assert.deepEqual(await take(messages, 1), ["alone"]);
+  const rest = take(messages, 2);
+  await waitUntil(() => warnings.length > 0);
+  targets.push(healthy);
+  await there.publish("last");
+  assert.deepEqual(await rest, ["missed", "last"]);
+  const expected = [
+    "is isolated, so messages may be late",
+    "has led to an isolated node; reconnecting",
+  ];
+  assert.deepEqual(warnings, expected);
 });
 
 test("subscriptions wait for a late token file", async (cluster) => {

@@ -1,5 +1,6 @@
 """Real nodes and proxies, on free ports of the loopback interface."""
 
+import itertools
 import os
 import random
 import shutil
@@ -13,6 +14,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 from typing import Any
 
 import httpx
@@ -107,12 +109,13 @@ class Cluster(ExitStack):
         program: str = GOSSIPERD,
         ca: Path | None = None,
         data: Path | None = None,
+        secret: Path | None = None,
     ) -> Server:
         """Without `--join`, the node is cut off from all others."""
         address = free_address()
         name = "n" + address.partition(":")[2]
         command = [program, "serve", "--name", name, "--listen", address, "--http", address]
-        command += [f"--secret-file={self.folder}/secret", *flags]
+        command += [f"--secret-file={secret or self.folder / 'secret'}", *flags]
         if "--in-memory" not in flags:
             command.append(f"--data={data or self.folder / name}")
         return self._start(address, command, ca)
@@ -141,6 +144,31 @@ class Cluster(ExitStack):
         nginx = shutil.which("nginx") or "/usr/sbin/nginx"
         return self._start(address, [nginx, f"-p{self.folder}", "-cnginx.conf", "-eerror.log"])
 
+    def balancer(self, targets: list[Server]) -> str:
+        """Returns a URL that gives each new connection to the next of the present targets."""
+        turns = itertools.count()
+
+        def copy(source: socket.socket, sink: socket.socket) -> None:
+            with suppress(OSError):
+                while data := source.recv(1 << 16):
+                    sink.sendall(data)
+            with suppress(OSError):
+                sink.shutdown(socket.SHUT_RDWR)
+
+        class Handler(BaseRequestHandler):
+            def handle(self) -> None:
+                host, port = targets[next(turns) % len(targets)].address.split(":")
+                with socket.create_connection((host, int(port))) as node:
+                    threading.Thread(target=copy, args=[self.request, node], daemon=True).start()
+                    copy(node, self.request)
+
+        server = ThreadingTCPServer(("127.0.0.1", 0), Handler)
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, args=[0.02]).start()
+        self.enter_context(server)
+        self.callback(server.shutdown)
+        return f"http://127.0.0.1:{server.server_address[1]}"
+
     def fake(self, answer: Callable[[BaseHTTPRequestHandler], object]) -> str:
         """Returns the URL of a server that calls `answer`, and then closes the connection."""
         methods = {f"do_{method}": answer for method in ("GET", "POST", "PUT", "DELETE")}
@@ -153,9 +181,18 @@ class Cluster(ExitStack):
         return f"http://127.0.0.1:{server.server_port}"
 
     def losing_answers(self, node: Server) -> str:
+        """Returns the URL of a proxy that loses the answers to writes."""
+
         def forward(it: BaseHTTPRequestHandler) -> None:
             body = it.rfile.read(int(it.headers.get("content-length", 0)))
-            http.request(it.command, node.url + it.path, content=body, headers=it.headers.items())
+            url, headers = node.url + it.path, it.headers.items()
+            answer = http.request(it.command, url, content=body, headers=headers)
+            if it.command == "GET":
+                it.send_response(answer.status_code)
+                for name, value in answer.headers.items():
+                    it.send_header(name, value)
+                it.end_headers()
+                it.wfile.write(answer.content)
 
         return self.fake(forward)
 

@@ -2,14 +2,16 @@
 
 import asyncio
 import json
+import shutil
 import signal
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from threading import Event
 
 import pytest
 from cluster import NEWEST, http, wait_until
 
-from gossiper import ConflictError, Gossiper, RefusedError, _nodes, _replica, _search
+from gossiper import ConflictError, Gossiper, RefusedError, _choice, _nodes, _replica, _search
 
 
 def status_of(node):
@@ -44,12 +46,13 @@ def sides(cluster, monkeypatch):
     """A node, its only peer, and a healthy node that never hears of the two."""
     monkeypatch.setattr(_search, "PATIENCE", 60)
     monkeypatch.setattr(_search, "PERIOD", 60)
+    monkeypatch.setattr(_choice, "HEDGE_AFTER", 60)
     (node, peer), (healthy, _) = cluster.nodes(2, NEWEST), cluster.nodes(2, NEWEST)
     wait_until(lambda: status_of(node) == status_of(healthy) == "caught_up")
     return node, peer, healthy
 
 
-def test_requests_leave_an_isolated_node_and_repeat_only_reads(cluster, sides):
+def test_reads_and_first_writes_leave_an_isolated_node(cluster, sides):
     node, peer, healthy = sides
     here, there = (cluster.client(it).topic("t") for it in [node, healthy])
     here.set("switch", "on")
@@ -65,11 +68,10 @@ def test_requests_leave_an_isolated_node_and_repeat_only_reads(cluster, sides):
     assert not all(it.connected for it in cluster.client(node, healthy).members())
     writer = fresh()
     writer.set("first", "1")
-    writer.set("second", "2")
     with pytest.raises(ConflictError) as conflict:
         fresh().set("first", "again", if_absent=True)
     assert conflict.value.code == "condition_failed"
-    assert (there.get("first"), there.get("second"), here.get("second")) == (None, "2", None)
+    assert (there.get("first"), here.get("first")) == ("1", None)
     peer.start()
     wait_until(lambda: status_of(node) == "caught_up")
     assert writer.get("switch") == "off"
@@ -122,6 +124,87 @@ def test_a_write_avoids_a_node_that_is_known_to_be_isolated(cluster, sides):
     client.members()
     client.topic("t").set("k", "v")
     assert [cluster.client(it).topic("t").get("k") for it in [node, healthy]] == [None, "v"]
+
+
+def recording(cluster, name, states, requests):
+    """Returns the URL of a node whose answers have these states. The last one stays."""
+
+    def answer(it):
+        requests.append(f"{it.command} {name}")
+        state = states.pop(0) if len(states) > 1 else states[0]
+        it.rfile.read(int(it.headers.get("content-length", 0)))
+        it.send_response(503 if state == "failing" else 200)
+        it.send_header("content-type", "application/json")
+        for header, value in [("status", state), ("members", "3"), ("members-up", "3")]:
+            it.send_header(f"gossiper-{header}", value)
+        it.end_headers()
+        it.wfile.write(b'{"id":"1-1-1","members":[]}')
+
+    return cluster.fake(answer)
+
+
+@pytest.mark.parametrize(
+    ("states", "known_for", "expected"),
+    [
+        # A single URL leaves no choice, and a busy client knows its node.
+        (["isolated"], 0, "PUT a, PUT a"),
+        (["caught_up", "caught_up"], 1e9, "GET a, PUT a, PUT a"),
+        (["caught_up", "caught_up"], 0, "GET a, PUT a, GET a, PUT a"),
+        (["isolated", "catching_up", "caught_up"], 1e9, "GET a, GET b, GET c, PUT c, PUT c"),
+        (["catching_up", "isolated"], 1e9, "GET a, GET b, PUT a, PUT a"),
+        # A write that an isolated node has answered isn't repeated.
+        (["caught_up isolated", "caught_up"], 1e9, "GET a, PUT a, GET b, PUT b"),
+        # A node that answers questions but fails writes gets no second turn in a row.
+        (["caught_up failing caught_up", "catching_up"], 1e9, "GET a, PUT a, GET b, PUT b, PUT b"),
+    ],
+)
+def test_a_write_asks_first(cluster, monkeypatch, states, known_for, expected):
+    monkeypatch.setattr(_nodes, "KNOWN_FOR", known_for)
+    for module, name in [(_choice, "HEDGE_AFTER"), (_search, "PATIENCE"), (_search, "PERIOD")]:
+        monkeypatch.setattr(module, name, 60)
+    requests = []
+    urls = [recording(cluster, "abc"[at], it.split(), requests) for at, it in enumerate(states)]
+    topic = cluster.client(*urls).topic("t")
+    topic.set("k", "1")
+    topic.set("k", "2")
+    assert ", ".join(requests) == expected
+
+
+def test_a_first_write_never_goes_to_a_frozen_node(cluster):
+    frozen, healthy = cluster.node(), cluster.node()
+    frozen.pause()
+    cluster.client(frozen, healthy).topic("t").set("k", "v", retry=False)
+    frozen.process.send_signal(signal.SIGCONT)
+    assert [cluster.client(it).topic("t").get("k") for it in [frozen, healthy]] == [None, "v"]
+
+
+def test_behind_a_load_balancer_a_subscription_leaves_an_isolated_node(cluster, caplog):
+    healthy, _ = cluster.nodes(2, NEWEST)
+    secret = shutil.copy(cluster.folder / "secret", cluster.folder / "own-secret")
+    node = cluster.node(f"--join={healthy.address}", program=NEWEST, secret=secret)
+    here, there = (cluster.client(it).topic("t") for it in [node, healthy])
+    wait_until(lambda: status_of(node) == "caught_up")
+    targets = [node]
+    client = cluster.client(cluster.balancer(targets))
+    with client.messages("t") as messages:
+        # This leaves an idle connection to the node in the client's pool.
+        client.topic("t").publish("before", reach=3)
+        assert messages.receive().text == "before"
+        # With another secret, a node is as isolated as behind a firewall.
+        secret.unlink()
+        subprocess.run([NEWEST, "secret", secret], check=True)
+        node.process.send_signal(signal.SIGHUP)
+        wait_until(lambda: status_of(node) == "isolated")
+        there.publish("missed")
+        here.publish("alone")
+        assert messages.receive().text == "alone"
+        receiving = cluster.enter_context(ThreadPoolExecutor()).submit(messages.receive)
+        wait_until(lambda: "is isolated, so messages may be late" in caplog.text)
+        targets.append(healthy)
+        assert receiving.result().text == "missed"
+        there.publish("last")
+        assert messages.receive().text == "last"
+    assert caplog.text.count("has led to an isolated node; reconnecting") == 1
 
 
 def test_a_hold_leaves_an_isolated_node_that_still_reaches_a_peer(cluster):

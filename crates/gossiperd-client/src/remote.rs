@@ -45,6 +45,8 @@ pub struct Remote {
     nodes: Vec<Node>,
     choice: Mutex<Choice>,
     search: Mutex<Option<Search>>,
+    /// How often a stream may still connect to a single URL again without asking it first.
+    blind_tries: Mutex<u8>,
     token: Option<Token>,
     /// How late the node may be.
     timeout: Duration,
@@ -121,6 +123,7 @@ impl Remote {
             nodes,
             choice: Mutex::default(),
             search: Mutex::default(),
+            blind_tries: Mutex::default(),
             token,
             timeout,
             allowance,

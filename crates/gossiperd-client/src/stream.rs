@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use gossiperd_api::event;
+use gossiperd_api::event::{self, NodeState};
 use gossiperd_api::request::Beginning;
 use humantime::format_duration;
 use reqwest::header::CONTENT_TYPE;
@@ -35,15 +35,16 @@ pub enum Item {
 /// How closely a stream observes its node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Care {
-    /// Wait for a slow node, because there is no other.
+    /// Wait for a slow node, because no other is known. Only leave an isolated one, through a load balancer.
     Patient,
-    /// Ask for frequent heartbeats and for the status. Version 0.4 sends neither.
+    /// Ask for frequent heartbeats, which version 0.4 doesn't send, and leave any node that isn't current.
     Vigilant,
 }
 
 pub struct Stream<'a> {
     remote: &'a Remote,
     response: Response,
+    care: Care,
     parser: Parser,
     opened_at: Instant,
     silence_max: Duration,
@@ -59,10 +60,9 @@ impl<'a> Stream<'a> {
         request: RequestBuilder,
         care: Care,
     ) -> Result<Response, Failure> {
-        let heartbeat = Some(VIGILANT_HEARTBEAT.into());
-        let vigilant = Beginning { heartbeat, status: Some(true), ..Beginning::default() };
-        let request = if care == Care::Vigilant { request.query(&vigilant) } else { request };
-        remote.send(request).await
+        let heartbeat = (care == Care::Vigilant).then(|| VIGILANT_HEARTBEAT.into());
+        let query = Beginning { heartbeat, status: Some(true), ..Beginning::default() };
+        remote.send(request.query(&query)).await
     }
 
     /// Like [`Self::open`], for a caller that tries again after a failure.
@@ -90,6 +90,7 @@ impl<'a> Stream<'a> {
         Ok(Self {
             remote,
             response,
+            care,
             parser: Parser::default(),
             opened_at: Instant::now(),
             silence_max: if is_vigilant { VIGILANT_SILENCE } else { HEARTBEAT + remote.timeout() },
@@ -142,7 +143,14 @@ impl<'a> Stream<'a> {
             serde_json::from_str(data).map_err(|_| not_a_node(self.response.url()))?;
         let status = Status::of_event(&data);
         let remote = self.remote;
-        self.lookout = if remote.has_several_nodes() && !status.is_caught_up() {
+        if status.is_caught_up() {
+            remote.end_blind_tries();
+        }
+        let is_stale = match self.care {
+            Care::Patient => status.state == NodeState::Isolated,
+            Care::Vigilant => !status.is_caught_up(),
+        };
+        self.lookout = if is_stale {
             let reason = format!("{} is {status}, and another node is current", remote.origin());
             remote.find_current().map(|()| reason).boxed()
         } else {

@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 import httpx
 
+from ._choice import KNOWN_FOR, choose
 from ._errors import ConflictError, GossiperError, RefusedError, UnavailableError, log
 from ._pools import Pool, Pools
 from ._probes import Probes
@@ -132,6 +133,8 @@ class Nodes:
         """It lasts until a request succeeds. A load balancer may fail every second one."""
         self._isolated: set[str] = set()
         """The nodes whose last answer has said so."""
+        self._known_until: dict[str, float] = {}
+        """Until when each node's last answer is recent, unless the node has failed since."""
         self._stranded: dict[str, float] = {}
         """For each isolated node, until when callers don't wait for a search."""
         self._routes = routes
@@ -152,23 +155,65 @@ class Nodes:
         return len(self._urls)
 
     def avoid(self, url: str) -> None:
+        self._known_until.pop(url, None)
         self._urls = [*(other for other in self._urls if other != url), url]
 
     async def leave(self, url: str) -> bool:
-        """Looks for a replacement of an isolated node. Returns whether the client has moved."""
+        """Looks for a replacement of an isolated node. Returns whether the client has moved.
+
+        A single URL may be a load balancer, so there it returns whether to connect again.
+        """
         search = self._search(await self.pools.current(), url)
         if time.monotonic() >= self._stranded.get(url, -math.inf):
             await search.wait()
-        return search.has_found and self.current != url
+        return search.has_found and (self.current != url or self.count == 1)
 
     async def _leave_for(self, request: Request, url: str) -> bool:
         return request.may_move and url in self._isolated and await self.leave(url)
+
+    def _must_ask(self, request: Request) -> bool:
+        """Whether a write lacks a recent word on its node, and has a choice."""
+        if self.count == 1 or request.method == "GET" or not request.may_move:
+            return False
+        url, never = self.current, -math.inf
+        known_until = self._known_until.get(url, never)
+        # After a vain search, writes don't wait for the silent nodes again.
+        return time.monotonic() >= max(known_until, self._stranded.get(url, never))
+
+    async def _ask_first(self, request: Request, tried: set[str]) -> None:
+        """Moves to the best node that answers. Raises `UnavailableError` if none does.
+
+        A node can answer and still fail the write, so the nodes that were `tried` skip a turn.
+        """
+        urls = [it for it in self._urls if it not in tried] or self._urls
+        first, errors = self.current, []
+
+        async def ask(url: str) -> Status | None:
+            try:
+                return Status.of(await self.probes.ask(url))
+            except GossiperError as error:
+                if isinstance(error, UnavailableError) and not is_untrusted(error):
+                    errors.append(error)
+                    return None
+                # If no node is better, the write meets this error, too, and reports it.
+                return Status(ISOLATED)
+
+        seconds = request.timeout if request.timeout < self.timeout else math.inf
+        if not (choice := await choose(urls, ask, seconds)):
+            tried.clear()
+            raise errors[-1] if errors else UnavailableError(f"no answer for {seconds:g} s")
+        url, is_current = choice
+        if url != first and first in self._isolated:
+            self._move(first, url)
+        self._urls = [url, *(it for it in self._urls if it != url)]
+        if not is_current and url in self._isolated:
+            self._strand(url)
 
     def _search(self, pool: Pool, url: str) -> Search:
         """Starts a search, unless there is a recent one."""
         search = pool.searches.get(url)
         if not search or search.is_outdated:
-            others = [other for other in self._urls if other != url]
+            others = [other for other in self._urls if other != url] or [url]
             move, strand = partial(self._move, url), partial(self._strand, url)
             search = pool.searches[url] = Search(others, self.probes.ask, move, strand)
         return search
@@ -178,12 +223,13 @@ class Nodes:
 
     def _move(self, url: str, better: str) -> None:
         self._stranded.pop(url, None)
-        if self.current == url:
+        if self.current == url != better:
             log.warning("%s is isolated; moving to %s", url, better)
             self._urls = [better, *(it for it in self._urls if it not in (url, better)), url]
 
     def _observe(self, url: str, response: httpx.Response) -> None:
         self.features[url] = features_of(response)
+        self._known_until[url] = time.monotonic() + KNOWN_FOR
         if self.count > 1 and Status.of(response).state == ISOLATED:
             self._isolated.add(url)
         else:
@@ -323,6 +369,7 @@ class Nodes:
         turns = pool.slow_turns if request.wait else pool.turns
         failures = 0
         untrusted, too_old = set(), set()
+        tried: set[str] = set()
         # A node that has answered a write has the last word on it.
         may_repeat = request.method == "GET"
 
@@ -341,9 +388,12 @@ class Nodes:
             async with turns:
                 if must_wait and time.monotonic() >= max(end, start + self.timeout):
                     self.check_outage()
-                await self._leave_for(request, self.current)
                 url = self.current
                 try:
+                    if self._must_ask(request):
+                        await self._ask_first(request, tried)
+                    await self._leave_for(request, self.current)
+                    tried.add(url := self.current)
                     response = await self.send(url, request)
                     if not await moves_on(url):
                         return response

@@ -17,6 +17,8 @@ from ._transport import LIGHT
 
 # From this `idle_timeout` on, the nodes' own heartbeat of 15 seconds is frequent enough.
 PATIENT = 35
+# A load balancer may choose an isolated node again. That node gets these seconds to send messages.
+SHORTEST_STAY = 0.5
 
 
 class Parser:
@@ -48,7 +50,7 @@ class Connection:
         self.url, self.response = url, response
         self._chunks: AsyncIterator[bytes] = response.aiter_bytes()
         self._parser = Parser()
-        self._heard_at = time.monotonic()
+        self.opened_at = self._heard_at = time.monotonic()
 
     @property
     def silence(self) -> float:
@@ -125,13 +127,19 @@ class Outage:
 
 
 class Stream:
-    """A stream of messages. It leaves an isolated node as soon as another has caught up."""
+    """A stream of messages. It leaves an isolated node as soon as another has caught up.
+
+    A single URL may be a load balancer, so the stream connects again if a healthy node answers
+    there.
+    """
 
     def __init__(self, nodes: Nodes, cursor: MessageCursor, retry_for: float) -> None:
         self._nodes, self._cursor = nodes, cursor
         self._connection: Connection | None = None
         self._outage = Outage(nodes, retry_for)
         self._is_isolated = False
+        self._warned: set[str] = set()
+        """The warnings since the stream was last at a node that wasn't isolated."""
 
     @property
     def has_begun(self) -> bool:
@@ -172,14 +180,14 @@ class Stream:
         )
         for event in events:
             if event.kind == "status":
-                self._is_isolated = Status.of_event(event.data).state == ISOLATED
+                self._observe(Status.of_event(event.data))
         return [event for event in events if event.kind != "status"]
 
     async def _read_or_leave(self, connection: Connection) -> list[Event] | None:
         """Returns `None` if the client has moved. The next node sends what is still unread."""
         reading = asyncio.create_task(self._read(connection))
         try:
-            while not await self._nodes.leave(connection.url):
+            while not await self._leaves(connection):
                 await asyncio.wait([reading], timeout=PATIENCE)
                 if reading.done():
                     return reading.result()
@@ -187,12 +195,32 @@ class Stream:
         finally:
             await cancel(reading)
 
+    async def _leaves(self, connection: Connection) -> bool:
+        url = connection.url
+        if not await self._nodes.leave(url):
+            self._warn_once(f"{url} is isolated, so messages may be late")
+            return False
+        if self._nodes.count == 1:
+            if time.monotonic() < connection.opened_at + SHORTEST_STAY:
+                return False
+            self._warn_once(f"{url} has led to an isolated node; reconnecting")
+        return True
+
+    def _warn_once(self, warning: str) -> None:
+        if self._is_isolated and warning not in self._warned:
+            self._warned.add(warning)
+            log.warning("%s", warning)
+
+    def _observe(self, status: Status) -> None:
+        self._is_isolated = status.state == ISOLATED
+        if not self._is_isolated:
+            self._warned.clear()
+
     async def _connect(self, url: str) -> Connection:
         request = Request("GET", "/v1/events", self._cursor.begin(), expects=EVENTS)
         if self._nodes.idle_timeout < PATIENT:
             request.optional = {"heartbeat": f"{max(int(self._nodes.idle_timeout / 3), 1)}s"}
-        if self._nodes.count > 1:
-            request.optional["status"] = "true"
+        request.optional["status"] = "true"
         response = await self._nodes.open(url, request)
-        self._is_isolated = self._nodes.count > 1 and Status.of(response).state == ISOLATED
+        self._observe(Status.of(response))
         return Connection(url, response)

@@ -24,6 +24,8 @@ const HEDGE_AFTER: Duration = Duration::from_secs(1);
 const ALIVE_FOR: Duration = Duration::from_secs(1);
 /// How often a stream at a stale node looks for a better one. A healthy node catches up in less time.
 const LOOKOUT_PERIOD: Duration = Duration::from_secs(1);
+/// A load balancer that has shown a current node may give the next connections to stale ones.
+const BLIND_TRIES: u8 = 3;
 
 /// The node that gets the next request first.
 #[derive(Default)]
@@ -193,21 +195,36 @@ impl Remote {
         Ok(self.request(Method::HEAD, &["v1", "members"])?.build()?)
     }
 
-    /// Waits until another node is current, and chooses it.
+    /// Waits until another node is current, and chooses it. A single URL may be a load balancer, so it is asked itself.
     pub async fn find_current(&self) {
-        let others = self.order().split_off(1);
+        let others = self.order().split_off(self.has_several_nodes().into());
         loop {
             sleep(LOOKOUT_PERIOD).await;
+            if self.take_blind_try() {
+                return;
+            }
             let round = async {
                 self.race(&others, &self.probe().ok()?, Rank::Current, &mut Vec::new()).await
             };
             if let Ok(Some(reply)) = timeout(self.round_time(), round).await
                 && rank_of(&reply.1) == Rank::Current
+                && (self.has_several_nodes() || is_caught_up_with_others(&reply.1))
             {
                 self.choose(reply);
+                *lock(&self.blind_tries) = if self.has_several_nodes() { 0 } else { BLIND_TRIES };
                 return;
             }
         }
+    }
+
+    fn take_blind_try(&self) -> bool {
+        let mut tries = lock(&self.blind_tries);
+        tries.checked_sub(1).map(|left| *tries = left).is_some()
+    }
+
+    /// A stream has reached a current node.
+    pub(crate) fn end_blind_tries(&self) {
+        *lock(&self.blind_tries) = 0;
     }
 
     /// Returns the first reply that ranks high `enough`, or else the best one.
@@ -254,6 +271,10 @@ fn rank_of(response: &Response) -> Rank {
         None if response.status().is_success() => Rank::Current,
         None => Rank::Doubtful,
     }
+}
+
+fn is_caught_up_with_others(response: &Response) -> bool {
+    Status::of_headers(response.headers()).is_some_and(Status::is_caught_up_with_others)
 }
 
 /// One error for all nodes that were tried.

@@ -39,8 +39,7 @@ impl Search {
             let response = node.client().execute(node.address(&probe, &[])?);
             checks.push(Box::pin(async move {
                 let status = Status::of_headers(response.await.map_err(drop)?.headers());
-                // A node that has lost its data can take itself for a cluster of one.
-                status.filter(|it| it.is_caught_up() && it.members > 1).map(|_| index).ok_or(())
+                status.filter(|it| it.is_caught_up_with_others()).map(|_| index).ok_or(())
             }));
         }
         let (sender, found) = watch::channel(None);

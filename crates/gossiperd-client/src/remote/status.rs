@@ -30,6 +30,11 @@ impl Status {
     pub fn is_caught_up(self) -> bool {
         self.state == NodeState::CaughtUp
     }
+
+    /// Whether a client may move to this node. A node that has lost its data can take itself for a cluster of one.
+    pub(super) fn is_caught_up_with_others(self) -> bool {
+        self.is_caught_up() && self.members > 1
+    }
 }
 
 impl fmt::Display for Status {

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::http::header::{IF_MATCH, IF_NONE_MATCH};
+use axum::http::header::{CONNECTION, IF_MATCH, IF_NONE_MATCH};
 use axum::http::{HeaderName, HeaderValue, Method};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -75,8 +75,15 @@ pub(super) async fn describe(
     {
         return (Report::of(&gossiper).headers(), refusal).into_response();
     }
-    let headers = Report::of(&gossiper).headers();
-    (headers, next.run(request).await).into_response()
+    let report = Report::of(&gossiper);
+    // Clients ask here whether a load balancer has a better node. On the same connection, they would get this one again.
+    let ends_connection =
+        report.state == Currency::Isolated && request.uri().path() == "/v1/members";
+    let mut response = (report.headers(), next.run(request).await).into_response();
+    if ends_connection {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    response
 }
 
 /// Whether the answer depends on which keys have a value. Streams wait by themselves, after their headers.

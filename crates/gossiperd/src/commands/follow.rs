@@ -3,10 +3,11 @@
 mod retries;
 
 use std::collections::HashSet;
+use std::mem;
 use std::ops::ControlFlow;
 use std::pin::pin;
 
-use gossiperd_api::event::Event;
+use gossiperd_api::event::{Event, NodeState};
 use gossiperd_client::events::Block;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::stream::{Care, Item, Stream};
@@ -38,7 +39,7 @@ pub(super) struct Follower<'a> {
     pub(super) gives_up: bool,
     /// Wait for the first connection, instead of failing.
     pub(super) waits_for_node: bool,
-    /// Where to resume. With several nodes, it is a long position if there has been one.
+    /// Where to resume. It is a long position if there has been one.
     last_id: Option<String>,
     /// The ids of the messages that were shown after `last_id`, and will come again.
     shown: HashSet<String>,
@@ -47,6 +48,8 @@ pub(super) struct Follower<'a> {
     /// Everything is printed.
     retries: Retries,
     is_done: bool,
+    /// Whether the last status has said so.
+    is_isolated: bool,
 }
 
 impl<'a> Follower<'a> {
@@ -63,6 +66,7 @@ impl<'a> Follower<'a> {
             lost_at: None,
             retries: Retries::default(),
             is_done: false,
+            is_isolated: false,
         }
     }
 
@@ -144,16 +148,23 @@ impl<'a> Follower<'a> {
             match item.transpose()? {
                 Some(Item::Event(event)) => self.handle(event)?,
                 Some(Item::Lost(reason)) => return Ok(Some(reason)),
-                Some(Item::Status(..) | Item::Heartbeat) | None => {}
+                Some(Item::Status(status)) => self.note_isolation(status.status),
+                Some(Item::Heartbeat) | None => {}
             }
         }
         Ok(None)
     }
 
+    fn note_isolation(&mut self, state: NodeState) {
+        let was_isolated = mem::replace(&mut self.is_isolated, state == NodeState::Isolated);
+        if self.is_isolated && !was_isolated {
+            note(&format!("warning: {} is isolated, so messages may be late", self.node.origin()));
+        }
+    }
+
     fn handle(&mut self, block: Block) -> Result<(), Failure> {
-        // Only its own node accepts a short position.
-        let keeps_last_id = self.node.has_several_nodes()
-            && self.shown.len() < SHOWN_MAX
+        // Only its own node accepts a short position, and even a single URL may be a load balancer.
+        let keeps_last_id = self.shown.len() < SHOWN_MAX
             && self.last_id.as_ref().is_some_and(|it| it.contains('.'))
             && block.id.as_ref().is_none_or(|it| !it.contains('.'));
         if let Some(data) = &block.data {

@@ -1,7 +1,11 @@
 //! Commands with several URLs, and `watch` while its nodes fail.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::collections::VecDeque;
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
 use gossiperd_client::Target;
@@ -227,4 +231,53 @@ fn the_commands_work_with_nodes_of_an_older_release() {
     removed.sort();
     assert_eq!(removed, ["t a/1 removed", "t a/2 removed"]);
     assert_eq!(stdout(&words("keys t", &url), ""), ["b=z"]);
+}
+
+/// A load balancer that gives each new connection to the next of its present targets.
+fn balancer(targets: Arc<Mutex<VecDeque<String>>>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let pipe = |mut from: TcpStream, mut to: TcpStream| {
+        thread::spawn(move || {
+            _ = io::copy(&mut from, &mut to);
+            _ = to.shutdown(Shutdown::Both);
+        });
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().map_while(Result::ok) {
+            let mut targets = targets.lock().unwrap();
+            targets.rotate_left(1);
+            let Ok(server) = TcpStream::connect(targets.back().unwrap()) else { continue };
+            pipe(client.try_clone().unwrap(), server.try_clone().unwrap());
+            pipe(server, client);
+        }
+    });
+    url
+}
+
+#[test]
+fn behind_a_load_balancer_streams_leave_an_isolated_node_unless_it_is_the_only_one() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.nodes(3, &[]);
+    let address = |node: &Node| node.api.url().replace("http://", "");
+    let targets = Arc::new(Mutex::new(VecDeque::from([address(&nodes[2])])));
+    let url = balancer(targets.clone());
+    nodes[2].api.expect(200, "PUT /v1/topics/t/keys/k?reach=3&timeout=100s", "before");
+    let (_subscriber, mut messages) = start(&words("subscribe t --from-start", &url));
+    let (_watcher, mut changes) = start(&words("watch t --changes", &url));
+    assert!(messages.next().unwrap().ends_with("before"));
+    assert_eq!(changes.next().unwrap(), "t k=before");
+
+    // With another secret, a node is as isolated as behind a firewall.
+    assert!(run(&["secret", &cluster.path("other.key")], "").status.success());
+    nodes[2].stop();
+    nodes[2].set_flag("--secret-file", Some(&cluster.path("other.key")));
+    nodes[2].start();
+    nodes[0].api.expect(200, "PUT /v1/topics/t/keys/k?reach=2&timeout=100s", "after");
+    nodes[2].api.publish("t", "alone");
+    assert_eq!(messages.next().unwrap(), "alone");
+
+    targets.lock().unwrap().push_back(address(&nodes[0]));
+    assert!(messages.next().unwrap().ends_with("after"));
+    assert!(changes.any(|line| line == "t k=after"));
 }

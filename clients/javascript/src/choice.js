@@ -1,0 +1,50 @@
+// Chooses the node for a write by asking first, because an isolated node accepts writes, too.
+
+import { settlesWithin } from "./search.js";
+import { TIMER_MAX } from "./signals.js";
+import { isCaughtUpWithOthers } from "./status.js";
+
+/** @import { Status } from "./status.js" */
+
+// Both times are those of the command. An answer says for this long how its node is.
+export const KNOWN_FOR = 1000;
+// After this time without an answer, the next node is asked as well.
+const HEDGE_AFTER = 1000;
+
+/**
+ * Asks one node after another, without cancelling the slow ones. Returns the first node that is
+ * current, or else the first that has answered. `ask` returns nothing if a node fails, and so does
+ * this function if all fail or take longer than `timeout`.
+ * @param {string[]} urls @param {(url: string) => Promise<Status | undefined>} ask
+ * @param {number} timeout
+ * @returns {Promise<{ url: string, isCurrent: boolean } | undefined>}
+ */
+export async function choose(urls, ask, timeout) {
+  const waiting = [...urls];
+  /** @type {Map<string, Promise<{ url: string, status?: Status }>>} */
+  const running = new Map();
+  /** @type {string | undefined} */
+  let fallback;
+  while (waiting.length + running.size > 0) {
+    for (const url of waiting.splice(0, 1)) {
+      const answer = ask(url).then((status) => ({ url, status }));
+      running.set(url, answer);
+    }
+    const limit = Math.min(waiting.length > 0 || fallback ? HEDGE_AFTER : TIMER_MAX, timeout);
+    const next = Promise.race(running.values());
+    if (!(await settlesWithin(limit, next))) {
+      if (waiting.length === 0) break;
+      continue;
+    }
+    const { url, status } = await next;
+    running.delete(url);
+    if (!status) continue;
+    // A node that has lost its data can take itself for a cluster of one.
+    const isAlone = status.state === "caught_up" && !fallback;
+    if (status.state === "unknown" || isCaughtUpWithOthers(status) || isAlone) {
+      return { url, isCurrent: true };
+    }
+    fallback ??= url;
+  }
+  return fallback ? { url: fallback, isCurrent: false } : undefined;
+}
