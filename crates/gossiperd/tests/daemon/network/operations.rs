@@ -97,6 +97,27 @@ impl Machines {
         self.run(ALL, "! grep 'WARN\\|ERROR' log");
     }
 
+    /// The backup is from before the secret was rotated, so this takes one with the present secret.
+    fn restore_topic(&self) {
+        self.run(&[2], "gossiperd set switches checkout off --reach 3; rm -r /mnt/backups/monday");
+        self.follow(&[2], "gossiperd backup");
+        self.run(
+            &[1],
+            "gossiperd remove-topic switches; gossiperd set switches later on --reach 3",
+        );
+        let (start, import) = (self.take("copy.key --data"), self.take("gossiperd import"));
+        let wait =
+            "until grep -qs 'ready, and' /mnt/backups/copy.log; do kill -0 $!; sleep 0.2; done";
+        self.run(&[2], &format!("{start}{wait}\n{import}"));
+        for (number, (key, value)) in
+            ALL.iter().flat_map(|&it| [(it, ("checkout", "off")), (it, ("later", "on"))])
+        {
+            let get = || api(number).call(&format!("GET /v1/topics/switches/keys/{key}"), "");
+            wait_until("the key is back", || get().unwrap() == (200, value.into()));
+        }
+        are_whole(ALL);
+    }
+
     fn replace(&self) {
         self.run(&[3], "signal=KILL systemctl stop gossiperd");
         self.follow(&[4], "useradd");
@@ -172,6 +193,7 @@ fn every_command_for_operators_works() {
             Machines { cluster: Cluster::new(), network, unused: Mutex::new(blocks().collect()) };
         machines.install();
         machines.maintain();
+        machines.restore_topic();
         machines.replace();
         machines.start_alone();
         machines.add_tls();
