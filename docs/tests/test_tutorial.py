@@ -62,6 +62,9 @@ def test_the_commands_print_what_the_page_shows(shell, address):
     session = re.sub(r"127\.0\.0\.1:\d+", lambda it: address(it[0]), session)
     for step in re.split(r"^\$ ", session, flags=re.MULTILINE)[1:]:
         command, *lines = step.splitlines()
+        if command == "gossiperd members":
+            # Only a terminal gets the table.
+            command = f"script -qc '{command}' /dev/null </dev/null | tr -d '\\r' | head -n 6"
         is_endless = lines[-1:] == ["^C"]
         if is_endless:
             lines.pop()

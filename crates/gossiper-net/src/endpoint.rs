@@ -140,13 +140,16 @@ impl Gossiper {
         let filter = move |incoming: &Incoming| {
             let names = incoming.decrypt().and_then(|packet| packet.alpns());
             let names = Vec::from_iter(names.into_iter().flatten().map_while(Result::ok));
-            let is_ignored = names.iter().any(|name| name.starts_with(ADDRESSEE) && *name != me)
-                || matches!(incoming.remote_addr(), IncomingAddr::Ip(from) if links.answer_knock(&names, from));
-            if is_ignored {
-                IncomingFilterOutcome::Ignore
-            } else {
-                handshakes.admit(incoming.remote_addr_validated(), Instant::now())
+            if names.iter().any(|name| name.starts_with(ADDRESSEE) && *name != me) {
+                return IncomingFilterOutcome::Ignore;
             }
+            if let IncomingAddr::Ip(from) = incoming.remote_addr() {
+                links.on_handshake(from);
+                if let Some(outcome) = links.answer_knock(&names, from) {
+                    return outcome;
+                }
+            }
+            handshakes.admit(incoming.remote_addr_validated(), Instant::now())
         };
         Router::builder(endpoint).incoming_filter(Arc::new(filter)).accept(ALPN, self.clone())
     }

@@ -328,6 +328,7 @@ mod members;
 mod migrate;
 mod reader;
 mod reading;
+mod removals;
 mod run;
 mod seeds;
 #[cfg(test)]
@@ -369,6 +370,8 @@ pub use history::{Change, HistoryPosition, RestoreError};
 pub use hold::Hold;
 #[doc(hidden)]
 pub use links::cluster_ids::ClusterIds;
+#[doc(hidden)]
+pub use links::{cause::Cause, outages::Health};
 pub use members::{ForgetError, MemberChange, MemberEvents, MemberStatus};
 pub use migrate::upgrade;
 pub use reader::{Reader, ReaderError, ReaderStatus};

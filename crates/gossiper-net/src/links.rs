@@ -4,10 +4,13 @@
 //! has one stream in each direction. No task holds the lock while waiting.
 
 mod addresses;
+pub(crate) mod cause;
 pub(crate) mod cluster_ids;
 mod connect;
 mod distances;
+mod health;
 mod knock;
+pub(crate) mod outages;
 mod peer;
 mod seeds;
 #[cfg(test)]
@@ -32,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::addresses::advertised;
 use self::cluster_ids::ClusterIds;
+use self::outages::Outages;
 use self::peer::Wire;
 use self::seeds::Seeds;
 use crate::admission::{Address, Admission, UnknownKey, to_key};
@@ -94,6 +98,7 @@ struct State {
     /// The nodes that have knocked, and are being dialed.
     callers: HashSet<(Key, SocketAddr)>,
     seeds: Seeds,
+    outages: Outages,
 }
 
 impl Links {
@@ -114,6 +119,7 @@ impl Links {
         // Without randomness, nodes only dial each other at the same time more often.
         let seed = getrandom::u64().unwrap_or(incarnation);
         let links = links::Links::new(me, incarnation, stored, seed, Instant::now());
+        let outages = Outages::new(&links.greeting(Instant::now()), Instant::now());
         let links = Self(Arc::new(Inner {
             endpoint,
             admission,
@@ -125,6 +131,7 @@ impl Links {
                 wires: HashMap::new(),
                 callers: HashSet::new(),
                 seeds: Seeds::default(),
+                outages,
             }),
             has_changed: watch::Sender::new(()),
             cluster_ids: watch::Sender::default(),

@@ -1,6 +1,6 @@
 //! Readers with names. The member decides everything about them, and this publishes its changes.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use std::{io, iter};
 
 use gossiper_member::format::meaning::hash;
@@ -44,6 +44,8 @@ pub struct ReaderStatus {
     pub patterns: Vec<String>,
     /// About how many of this node's messages it hasn't confirmed.
     pub behind: usize,
+    /// When it last confirmed a message, or else was created, by the clock of the node that it used.
+    pub confirmed_at: SystemTime,
 }
 
 /// The reason why a [`Reader`] can't be used.
@@ -96,7 +98,8 @@ impl From<ReaderRefusal> for ReaderError {
 
 fn status(name: &str, reader: &log::Reader, effort: usize) -> ReaderStatus {
     let (patterns, behind) = (reader.patterns().to_vec(), reader.behind(effort));
-    ReaderStatus { name: name.into(), patterns, behind }
+    let confirmed_at = UNIX_EPOCH + Duration::from_millis(reader.moved().0.unsigned_abs());
+    ReaderStatus { name: name.into(), patterns, behind, confirmed_at }
 }
 
 impl Gossiper {

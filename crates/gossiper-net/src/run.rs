@@ -14,6 +14,7 @@ use tokio::time::sleep_until;
 use crate::committer::Committer;
 use crate::links::{LinkEvent, Links};
 use crate::packet::Packet;
+use crate::removals;
 use crate::stats::Stats;
 use crate::status::Board;
 use crate::storage::now;
@@ -176,6 +177,7 @@ impl Task {
 
     fn submit(&mut self) {
         let batch = self.node.submit(Instant::now());
+        removals::log(&batch.tasks, &self.links);
         self.committer.carry_out(batch);
     }
 
@@ -219,18 +221,21 @@ impl Task {
     }
 
     fn carry_out(&mut self) {
+        let mut storing = None;
         for output in self.node.outputs() {
             match output {
                 Output::Send { to, packet } => _ = self.links.send(to, packet),
                 Output::Visit(member) => self.links.change(|links, now| links.visit(member, now)),
                 Output::Settle => self.links.change(|links, now| links.settle(now)),
-                Output::Storing(is_storing) => {
-                    self.links.change(|links, now| links.set_storing(is_storing, now));
-                }
+                Output::Storing(is_storing) => storing = Some(is_storing),
                 Output::Require(format) => {
                     _ = self.links.change(|links, now| links.require(format, now))
                 }
             }
+        }
+        if let Some(is_storing) = storing {
+            self.links
+                .set_storing(is_storing, self.node.backlog().failure(Instant::now()).as_deref());
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Unknown;
+use crate::{Unknown, is_default};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Members {
@@ -25,7 +25,32 @@ pub struct Member {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
     #[serde(flatten)]
+    pub health: Health,
+    #[serde(flatten)]
     pub unknown: Unknown,
+}
+
+/// A member's troubles, as the answering node sees them. Version 0.7 says none of it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Health {
+    /// The `reason` as a sentence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+    /// For an unreachable member, unless it last worked before the answering node started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_worked_s: Option<u64>,
+    /// How often the answering node has lost the member in the last ten minutes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outages: u64,
+    /// A word for what is wrong, or was at the last of the `outages`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// For the answering node: the seeds that it waits for, as they are written in `--join`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent_seeds: Vec<String>,
+    /// For the answering node: the word in its header `Gossiper-Status`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<String>,
 }
 
 /// A member has left, or was forgotten.
@@ -52,6 +77,9 @@ pub struct Cluster {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MemberReport {
+    /// The first address that the member advertises.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub behind: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +93,8 @@ pub struct MemberReport {
     pub uplink: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    #[serde(flatten)]
+    pub health: Health,
 }
 
 /// A page of a message's delivery trace.

@@ -8,6 +8,7 @@ mod events;
 mod express;
 mod extract;
 mod headers;
+mod health;
 mod history;
 mod json;
 mod keys;

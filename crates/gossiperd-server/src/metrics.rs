@@ -10,6 +10,7 @@ use std::fmt::{Display, Write as _};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use gossiper_net::{Currency, Gossiper, Stats, Usage, literal};
 
@@ -63,8 +64,12 @@ impl Metrics {
         let others = members
             .into_iter()
             .filter(|it| it.name != gossiper.name() && (it.is_direct || !it.is_connected));
-        let times = others
-            .map(|it| (it.name, if it.is_connected { 0 } else { it.since.elapsed().as_secs() }));
+        // A connection that the member refuses at once is no contact.
+        let health = gossiper.health();
+        let times = others.map(|it| {
+            let since = health.get(&it.name).and_then(|it| it.last_worked).unwrap_or(it.since);
+            (it.name, if it.is_connected { 0 } else { since.elapsed().as_secs() })
+        });
         let help = "Time since the last contact with a member; 0 while it is connected.";
         self.gauges("gossiper_member_unreachable_seconds", help, "member", times);
     }
@@ -81,9 +86,17 @@ impl Metrics {
         self.gauge("gossiper_retained_bytes", "The size of the messages that it keeps.", bytes);
         let mut readers = gossiper.readers().unwrap_or_default();
         readers.retain(|reader| rights.allow_all(Right::Monitor, &reader.patterns));
-        let behind = readers.into_iter().map(|reader| (reader.name, reader.behind as u64));
+        let behind = readers.iter().map(|reader| (reader.name.clone(), reader.behind as u64));
         let help = "Messages that a reader hasn't acknowledged.";
         self.gauges("gossiper_reader_behind", help, "reader", behind);
+        let times = readers.into_iter().map(|reader| {
+            (
+                reader.name,
+                reader.confirmed_at.duration_since(UNIX_EPOCH).map_or(0, |it| it.as_secs()),
+            )
+        });
+        let help = "When a reader last acknowledged a message, or else was created.";
+        self.gauges("gossiper_reader_acknowledged_timestamp_seconds", help, "reader", times);
     }
 
     pub(crate) fn usage(&mut self, usage: &Usage) {

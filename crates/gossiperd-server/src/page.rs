@@ -13,6 +13,7 @@ const SCRIPT: &str = concat!(
     include_str!("page/api.js"),
     include_str!("page/tree.js"),
     include_str!("page/zones.js"),
+    include_str!("page/troubles.js"),
     include_str!("page/cluster.js"),
     include_str!("page/way.js"),
     include_str!("page/secrets.js"),

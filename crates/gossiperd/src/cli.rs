@@ -108,7 +108,7 @@ pub(crate) enum Command {
     ///
     /// Each agent still runs its check and its health command. The next change goes through the stages.
     Override(OverrideArgs),
-    /// Print the members of the cluster
+    /// Print the members of the cluster, and why any is unreachable
     Members(MembersArgs),
     /// Decommission a running node: take it out of its cluster permanently
     ///

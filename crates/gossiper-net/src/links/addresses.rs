@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::Links;
+use super::cause::{Cause, detail};
 use super::connect::Error;
 use crate::codec::ALPN;
 use crate::endpoint::{addressee, transport};
@@ -55,7 +56,10 @@ impl Links {
             let attempt = timeout(DIAL_TIMEOUT, self.attempt(to.clone(), options.clone())).await;
             let error = match attempt.map_err(Error::from).flatten() {
                 Ok(()) => return Ok(()),
-                Err(Error::Refused(reason)) => return Err(Failure::Refused(reason)),
+                Err(Error::Refused(reason)) => {
+                    self.on_failed(&to, Cause::of_own_refusal(reason), false);
+                    return Err(Failure::Refused(reason));
+                }
                 Err(Error::Io(error)) => error,
             };
             if is_wrong_key(&error) && !has_met_stranger {
@@ -70,6 +74,7 @@ impl Links {
                 // iroh also dials the addresses that it remembers.
                 let known = self.0.endpoint.remote_info(id).await;
                 if hosts.len() == 1 && known.is_some_and(|known| known.addrs().count() == 1) {
+                    self.on_failed(&to, Some(Cause::Stranger), true);
                     return Err(Failure::Stranger);
                 }
                 // The stranger may only have been faster than the right node.
@@ -77,6 +82,14 @@ impl Links {
                     (true, options.with_additional_alpns(vec![addressee(id)]));
                 errors.push("a node there has another name or another secret".to_owned());
             } else if lookups.is_empty() {
+                let cause = match errors.first() {
+                    Some(unresolved) if to.is_empty() => {
+                        Some(Cause::Unresolved(detail(unresolved)))
+                    }
+                    _ if is_wrong_key(&error) => Some(Cause::Stranger),
+                    _ => Cause::of_error(&error),
+                };
+                self.on_failed(&to, cause, has_met_stranger);
                 errors.extend((errors.is_empty() || !to.is_empty()).then(|| error.to_string()));
                 return Err(Failure::Other(errors.join("; ")));
             }

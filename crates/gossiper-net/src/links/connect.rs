@@ -12,6 +12,8 @@ use iroh::endpoint::{Connection, ConnectionError, SendStream, VarInt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::cause::Cause;
+use super::outages::Run;
 use super::peer::{Packets, Shared, Wire, invalid, read_greeting};
 use super::{Links, close};
 use crate::admission::{Secret, to_key};
@@ -47,8 +49,11 @@ struct Opened {
 impl Links {
     /// Takes in a connection that this node has dialed.
     pub(super) async fn open(&self, connection: Connection) -> Result<(), Error> {
-        let writer = self.greet(&connection).await?;
-        let (greeting, reader) = self.hear(&connection).await?;
+        let greetings =
+            async { Ok((self.greet(&connection).await?, self.hear(&connection).await?)) };
+        // The peer's reason says more than the error of a stream.
+        let explained = |error: io::Error| connection.close_reason().map_or(error, Into::into);
+        let (writer, (greeting, reader)) = greetings.await.map_err(explained)?;
         let opened = self.register(greeting, connection, reader, true)?;
         self.spawn(self.clone().run(opened, Some(writer)));
         Ok(())
@@ -74,7 +79,8 @@ impl Links {
                 tracing::debug!(peer = %connection.remote_id().fmt_short(), ?error, "refused");
                 let reason =
                     if let Error::Refused(reason) = error { reason } else { Reason::Refused };
-                let is_member = matches!(reason, Reason::Replaced | Reason::NotStoring);
+                let is_member =
+                    matches!(reason, Reason::Replaced | Reason::SameName | Reason::NotStoring);
                 self.0.stats.connections_refused.add(u64::from(!is_member));
                 // It has the secret, and needs this node's greeting to say in its own log what is wrong.
                 if reason == Reason::Foreign
@@ -82,7 +88,15 @@ impl Links {
                 {
                     _ = timeout(GREETING_TIMEOUT, connection.closed()).await;
                 }
-                close(&connection, reason);
+                let error = self.state().outages.storage_error.clone();
+                match error.filter(|_| reason == Reason::NotStoring) {
+                    // Only a node that has proved its membership gets this reason.
+                    Some(error) => {
+                        let words = format!("{}: {error}", reason.words());
+                        connection.close(VarInt::from_u32(reason as u32), words.as_bytes());
+                    }
+                    None => close(&connection, reason),
+                }
             }
         }
     }
@@ -161,7 +175,9 @@ impl Links {
             let (peer, id) = (old.peer, old.connection.stable_id());
             state.links.closed(peer, id, now);
         }
+        let (name, run) = (greeting.member.name.clone(), Run::of(&greeting));
         let connected = state.links.connected(id, greeting, is_dialer, now);
+        let connected = state.note_greeting(&name, run, id, connected, now);
         let opened = connected.map(|peer| {
             let (wire, queue) = Wire::new(connection.clone(), peer, format, proofs);
             if is_dialer {
@@ -213,7 +229,17 @@ impl Links {
             let is_malformed = error.kind() == io::ErrorKind::InvalidData;
             self.0.stats.packets_malformed.add(u64::from(is_malformed));
         }
-        self.change(|links, now| links.closed(peer, connection.stable_id(), now));
+        let cause = match (&result, connection.close_reason()) {
+            // Reading also ends well when this node has dropped the peer.
+            (Ok(()), _) if !self.state().wires.contains_key(&connection.stable_id()) => None,
+            (Ok(()), _) => Some(Cause::Stopped),
+            (Err(_), Some(close)) => Cause::of_close(&close),
+            (Err(error), None) if error.kind() == io::ErrorKind::TimedOut => {
+                Some(Cause::LocalFrozen)
+            }
+            (Err(error), None) => Cause::of_error(error),
+        };
+        self.on_closed(peer, connection.stable_id(), cause);
         close(&connection, Reason::Closed);
     }
 }

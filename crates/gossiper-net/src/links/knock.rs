@@ -8,16 +8,20 @@
 //! the token of the question. That works whether the two nodes are connected or not.
 
 use std::collections::{BTreeSet, HashSet};
+use std::mem;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossiper_member::cluster::members::Key;
-use iroh::endpoint::ConnectOptions;
+use iroh::endpoint::{ConnectOptions, ConnectingError, ConnectionError, TransportErrorCode};
+use iroh::protocol::IncomingFilterOutcome;
 use iroh::{EndpointAddr, PublicKey, SecretKey, Signature, TransportAddr};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Links;
+use super::cause::{Cause, detail};
+use super::outages::Run;
 use crate::admission::to_key;
 use crate::codec::ALPN;
 use crate::storage::random;
@@ -44,6 +48,29 @@ const CALLERS_MAX: usize = 32;
 /// When all nodes start at once, it takes a while until DNS knows them.
 const WARNS_AFTER: Duration = Duration::from_secs(10);
 
+/// The answer to a knock's handshake.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Answer {
+    /// A member dials back instead, and a node that is down says nothing either.
+    None,
+    /// The node doesn't understand the knock: it has another secret, or runs version 0.1.
+    Stranger,
+    /// The node knows another running node with this one's name.
+    Refusal,
+}
+
+impl Answer {
+    fn of(error: &ConnectingError) -> Self {
+        match error {
+            ConnectingError::ConnectionError {
+                source: ConnectionError::ConnectionClosed(close),
+                ..
+            } if close.error_code == TransportErrorCode::CONNECTION_REFUSED => Self::Refusal,
+            _ => Self::Stranger,
+        }
+    }
+}
+
 /// Up to eight addresses, at random. A name can stand for a thousand nodes, and one is enough.
 fn some_of(addresses: impl Iterator<Item = TransportAddr>) -> Vec<TransportAddr> {
     addresses.collect::<HashSet<_>>().into_iter().take(8).collect()
@@ -67,6 +94,7 @@ impl Links {
     /// of a cluster that have started apart find each other.
     pub(super) async fn discover(self, host: String) {
         let (mut interval, mut warns_at) = (LOOKUP_INTERVAL.0, Some(Instant::now() + WARNS_AFTER));
+        let mut last_answer = Answer::None;
         loop {
             let connected = self.members().into_iter().filter(|member| member.is_connected);
             let known =
@@ -74,25 +102,27 @@ impl Links {
             let known: BTreeSet<_> = known.map(TransportAddr::Ip).collect();
             let trouble = match self.clone().resolve(host.clone()).await {
                 Ok(found) if found.iter().all(|address| known.contains(address)) => None,
-                Ok(found) => Some(
-                    match self
-                        .knock(some_of(found.into_iter().filter(|it| !known.contains(it))))
-                        .await
-                    {
-                        true => format!(
-                            "a node at {host} has another secret, or is too old to be joined without its name"
-                        ),
-                        false => {
-                            format!("no node answers at {host}, or a member has this node's name")
-                        }
-                    },
-                ),
-                Err(error) => Some(error),
+                Ok(found) => {
+                    let unknown = some_of(found.into_iter().filter(|it| !known.contains(it)));
+                    let answer = self.knock(unknown).await;
+                    Some(match (mem::replace(&mut last_answer, answer), answer) {
+                        // A node that shuts down can refuse a single knock.
+                        (Answer::Refusal, Answer::Refusal) => Cause::LocalSameName,
+                        (_, Answer::Stranger) => Cause::Stranger,
+                        _ => Cause::Silent,
+                    })
+                }
+                Err(error) => Some(Cause::Unresolved(detail(&error))),
             };
-            match trouble.filter(|_| self.state().wires.is_empty()) {
+            let is_alone = {
+                let mut state = self.state();
+                state.outages.on_probed(&host, trouble.clone(), Instant::now().into_std());
+                state.wires.is_empty() && state.links.is_storing()
+            };
+            match trouble.filter(|_| is_alone) {
                 None => warns_at = Some(Instant::now() + LOOKUP_INTERVAL.1 + WARNS_AFTER),
                 Some(why) if warns_at.take_if(|at| *at <= Instant::now()).is_some() => {
-                    tracing::warn!("can't join, trying again: {why}");
+                    tracing::warn!("can't join {host}, trying again: {why}");
                 }
                 Some(_) => {}
             }
@@ -102,8 +132,8 @@ impl Links {
         }
     }
 
-    /// Returns whether any of these nodes didn't understand the knock.
-    pub(super) async fn knock(&self, addresses: impl IntoIterator<Item = TransportAddr>) -> bool {
+    /// Returns the most telling answer of these nodes.
+    pub(super) async fn knock(&self, addresses: impl IntoIterator<Item = TransportAddr>) -> Answer {
         let incarnation = self.state().links.calling_incarnation();
         self.knock_with(addresses, incarnation.map(|it| self.signed(RUN, it))).await
     }
@@ -138,7 +168,7 @@ impl Links {
         &self,
         addresses: impl IntoIterator<Item = TransportAddr>,
         purpose: Option<Vec<u8>>,
-    ) -> bool {
+    ) -> Answer {
         let key = to_key(&self.0.endpoint.id());
         let proofs = self.0.admission.proofs(&key.0);
         let mut names = Vec::from_iter(proofs.iter().map(|proof| [KNOCK, &key.0, proof].concat()));
@@ -156,21 +186,22 @@ impl Links {
                 endpoint.connect_with_opts(to, ALPN, options).await.ok()?.await.err()
             })
         });
-        JoinSet::from_iter(knocks)
-            .join_all()
-            .await
-            .iter()
-            .any(|answer| matches!(answer, Ok(Some(_))))
+        let errors = JoinSet::from_iter(knocks).join_all().await.into_iter().flatten().flatten();
+        errors.map(|error| Answer::of(&error)).max().unwrap_or(Answer::None)
     }
 
-    /// If these protocol names are the knock of a member, answers it and returns `true`.
-    pub(crate) fn answer_knock(&self, names: &[impl AsRef<[u8]>], from: SocketAddr) -> bool {
+    /// If these protocol names are the knock of a member, answers it and returns what becomes of its handshake.
+    pub(crate) fn answer_knock(
+        &self,
+        names: &[impl AsRef<[u8]>],
+        from: SocketAddr,
+    ) -> Option<IncomingFilterOutcome> {
         let proved = |name: &[u8]| match name.strip_prefix(KNOCK)?.as_chunks() {
             (&[key, proof], []) => self.0.admission.is_proved(&key, &[proof]).then_some(key),
             _ => None,
         };
         let names = names.iter().map(AsRef::as_ref);
-        let Some(key) = names.clone().find_map(proved) else { return false };
+        let key = names.clone().find_map(proved)?;
         let named = |prefix| names.clone().find(|name| name.starts_with(prefix));
         let signed = |prefix| signed_number_in(named(prefix)?, prefix, &key);
         if let Some(token) = named(WHO).and_then(|name| number_in(name, WHO)) {
@@ -180,13 +211,17 @@ impl Links {
             } else {
                 self.echo(from, token);
             }
-            return true;
+            return Some(IncomingFilterOutcome::Ignore);
         } else if let Some(token) = signed(ECHO) {
             self.note_answer(token, Key(key));
-            return true;
+            return Some(IncomingFilterOutcome::Ignore);
         }
         let incarnation = signed(RUN);
         let (mut state, caller) = (self.state(), (Key(key), from));
+        // iroh would take a dial to the node that is connected already, and so replace a working connection.
+        if incarnation.is_some_and(|it| state.is_twin(caller.0, Run::at(it, from))) {
+            return Some(IncomingFilterOutcome::Reject);
+        }
         let calls = state.callers.iter().filter(|other| other.0 == caller.0).count();
         if state.links.answers_call(caller.0, incarnation)
             && calls < 2
@@ -200,6 +235,6 @@ impl Links {
                 links.state().callers.remove(&caller);
             });
         }
-        true
+        Some(IncomingFilterOutcome::Ignore)
     }
 }

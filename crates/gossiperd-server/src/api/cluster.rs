@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossiper_net::{Closed, Gossiper, MemberReport, Silence};
-use gossiperd_api::cluster::{self as answer, Cluster};
+use gossiper_net::{Closed, Gossiper, MemberReport, MemberStatus, Silence};
+use gossiperd_api::cluster::{self as answer, Cluster, Health};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use super::extract::{Nothing, Params};
+use super::health::health;
 use super::refusal::{Refusal, unavailable};
-use super::zones::zones;
 
 /// How long a survey waits for members. This is enough for a few hops around the world.
 pub(super) const ANSWER_TIME: Duration = Duration::from_secs(1);
@@ -108,7 +108,7 @@ pub(super) fn silence(silence: Silence) -> &'static str {
     }
 }
 
-fn row_json(row: &Row, zone: Option<String>) -> answer::MemberReport {
+fn row_json(row: &Row, member: Option<&MemberStatus>, health: Health) -> answer::MemberReport {
     let (delivered_per_s, published_per_s) = row.rates.unzip();
     answer::MemberReport {
         name: row.name.clone(),
@@ -117,7 +117,9 @@ fn row_json(row: &Row, zone: Option<String>) -> answer::MemberReport {
         behind: row.behind,
         delivered_per_s,
         published_per_s,
-        zone,
+        zone: member.and_then(|it| it.zone.clone()),
+        address: member.and_then(|it| it.addresses.first().cloned()),
+        health,
     }
 }
 
@@ -128,8 +130,11 @@ pub(super) async fn cluster(
 ) -> Result<Json<Cluster>, Refusal> {
     let survey = surveys.recent(gossiper.clone()).await.ok_or_else(|| unavailable(Closed))?;
     let age_ms = survey.at.elapsed().as_millis() as u64;
-    let mut zones = zones(&gossiper);
-    let members = survey.rows.iter().map(|row| row_json(row, zones.remove(&row.name))).collect();
+    let (listed, mut health) = (gossiper.members(), health(&gossiper));
+    let listed: HashMap<_, _> = listed.iter().map(|member| (&member.name, member)).collect();
+    let members = Vec::from_iter(survey.rows.iter().map(|row| {
+        row_json(row, listed.get(&row.name).copied(), health.remove(&row.name).unwrap_or_default())
+    }));
     let storage_error = gossiper.storage_error().map(|error| error.to_string());
     Ok(Json(Cluster { me: gossiper.name().into(), age_ms, members, storage_error }))
 }

@@ -18,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::extract::{Caller, Metered, Params, Segments, duration};
+use super::health::health;
 use super::publish::reach_json;
 use super::refusal::{Refusal, bad, unavailable};
 use super::{blocking, sse};
@@ -54,7 +55,11 @@ fn member_json(member: &MemberStatus) -> Member {
 }
 
 pub(super) async fn members(State(gossiper): State<Gossiper>) -> Json<Members> {
-    let members = Vec::from_iter(gossiper.members().iter().map(member_json));
+    let mut health = health(&gossiper);
+    let members = Vec::from_iter(gossiper.members().iter().map(|member| Member {
+        health: health.remove(&member.name).unwrap_or_default(),
+        ..member_json(member)
+    }));
     Json(Members { me: gossiper.name().into(), members })
 }
 

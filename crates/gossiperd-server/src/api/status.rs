@@ -42,7 +42,7 @@ impl Report {
         Self { state, members_up, members }
     }
 
-    fn state(self) -> NodeState {
+    pub(super) fn state(self) -> NodeState {
         match self.state {
             Currency::CaughtUp => NodeState::CaughtUp,
             Currency::Isolated => NodeState::Isolated,

@@ -48,12 +48,15 @@ export async function refreshPublishing() {
 $("publish-topic").oninput = () => refreshPublishing().catch(console.warn);
 
 /** Warns if the headers of an answer say that the node's values may be stale. */
-export function showStatus(headers) {
-  const members = `${headers.get("Gossiper-Members-Up")} of ${headers.get("Gossiper-Members")} members`;
+export function showStatus(headers, isStoring) {
+  const [up, members] = [headers.get("Gossiper-Members-Up"), headers.get("Gossiper-Members")];
+  // A node that waits for a seed is isolated although all members may be up.
+  const count = up === members ? "" : `: it sees ${up} of ${members} members as up`;
+  const why = isStoring ? count : ": it can't store messages";
   const warnings = {
     caught_up: "",
     catching_up: "This node is catching up. Its values may be stale.",
-    isolated: `This node is isolated: it sees ${members} as up. Its values may be stale, and your changes may not reach the others yet.`,
+    isolated: `This node is isolated${why}. Its values may be stale, and your changes may not reach the others yet.`,
   };
   say($("status"), warnings[headers.get("Gossiper-Status")] ?? "");
 }

@@ -1,6 +1,8 @@
 // The cluster: its tree, its rates, and which members are down or behind.
 
 const STATES = { up: "up to date", behind: "lagging", down: "down", silent: "no answer", too_old: "too old to say" };
+/** Only the row of the serving node has a status. */
+const STALE = { isolated: "isolated", catching_up: "catching up" };
 const WORST_FIRST = ["behind", "down", "silent", "too_old", "up"];
 const CHANGES_MAX = 4;
 /** A node that was away takes the others for down until it has found them again. The log waits this long. */
@@ -25,7 +27,7 @@ const isAway = (member) => ["down", "silent"].includes(member?.state);
 
 const clusterTree = new ZoneTrees($("cluster-tree"), "The tree. The table of nodes has the same facts.");
 const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Lag in messages", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
-  el("span", { class: `dot ${toneOf(it)}` }, STATES[toneOf(it)]),
+  [el("span", { class: `dot ${STALE[it.status] ? "behind" : toneOf(it)}` }, STALE[it.status] ?? STATES[toneOf(it)]), it.address && el("span", { class: "address small", title: it.address }, it.address)],
   it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? `(${rootWord()})` : "–",
   it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
   num(it.delivered_per_s),
@@ -44,10 +46,11 @@ async function refreshCluster() {
   const rank = (it) => WORST_FIRST.indexOf(toneOf(it));
   showMembers([...members].sort((a, b) => rank(a) - rank(b) || byName(a.name, b.name)));
   showVerdict(me, members);
+  showTroubles(me, members);
   if (storage_error) {
     $("verdict").className = "panel verdict trouble";
     say($("headline"), `${me} can't store messages`);
-    say($("about"), `It says: ${storage_error}. Meanwhile, it doesn't listen to the other nodes, which may be fine.`);
+    say($("about"), "Meanwhile, it doesn't listen to the other nodes, which may be fine.");
   }
   if (Date.now() < logResumes) return;
   if (logged.size) logChanges(logged, members);
@@ -77,6 +80,7 @@ function showVerdict(me, members) {
   const otherDown = down.filter((it) => !lostZones.includes(it.zone));
   const rollout = rolloutProblem();
   const problems = [
+    ...hiddenTroubles(members),
     lostZones.length && (lostZones.length === 1 ? `Zone ${lostZones[0]} is down` : `${lostZones.length} zones are down`),
     otherDown.length && `${subject(otherDown, "is", "are")} down`,
     silent.length && `${subject(silent, "doesn't", "don't")} answer`,

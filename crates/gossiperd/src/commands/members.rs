@@ -1,13 +1,18 @@
 //! The commands for the member list.
 
+mod list;
+
+use std::collections::HashMap;
 use std::time::Duration;
 
-use gossiperd_api::cluster::{FormerMember, Members};
+use gossiperd_api::cluster::{Cluster, FormerMember, Members};
 use gossiperd_api::request::Leaving;
-use gossiperd_client::remote::{Remote, refusal};
+use gossiperd_client::remote::{Remote, Status, refusal};
 use gossiperd_process::output::print;
 use reqwest::Method;
+use tokio::time::timeout;
 
+use self::list::Row;
 use super::format::Format;
 use crate::Failure;
 use crate::cli::{ForgetArgs, LeaveArgs, MembersArgs};
@@ -16,6 +21,8 @@ use crate::cli::{ForgetArgs, LeaveArgs, MembersArgs};
 const LEAVE_TIME: Duration = Duration::from_secs(24 * 3600);
 /// How often the command checks meanwhile that the node still answers.
 const PROBE_EVERY: Duration = Duration::from_secs(30);
+/// How long `members` waits for the cluster query. A node gives the other members a second to answer.
+const LAGS_TIME: Duration = Duration::from_secs(3);
 
 /// `gossiperd leave`.
 pub(crate) async fn leave(args: LeaveArgs) -> Result<(), Failure> {
@@ -57,25 +64,31 @@ pub(crate) async fn forget(args: ForgetArgs) -> Result<(), Failure> {
 /// `gossiperd members`.
 pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
     let (node, format) = (Remote::for_reads(&args.client.target())?, Format::of_stdout());
-    let answer: Members = node.call(node.request(Method::GET, &["v1", "members"])?).await?;
-    for member in &answer.members {
-        let is_me = member.name == answer.me;
-        if args.json {
-            print(format.object_with(member, "me", is_me)?)?;
-            continue;
-        }
-        let state = match member.connected {
-            _ if is_me => "this node",
-            true => "connected",
-            false => "unreachable",
-        };
-        let since = Duration::from_secs(member.since_s);
-        let name = format.name(&member.name);
-        let since = humantime::format_duration(since).to_string();
-        print(match member.zone.as_ref().map(|zone| format.name(zone)) {
-            Some(zone) => format!("{name:<20} {state:<12} {since:<20} zone {zone}"),
-            None => format!("{name:<20} {state:<12} {since}"),
-        })?;
+    let Members { me, members } = node.call(node.request(Method::GET, &["v1", "members"])?).await?;
+    // A node that can't store doesn't update the counts in its headers.
+    let members_up = members.iter().filter(|member| member.connected).count() as u64;
+    let status = node.status().map(|status| Status { members_up, ..status }.to_string());
+    let lags = lags(&node).await.unwrap_or_default();
+    let rows = Vec::from_iter(members.into_iter().map(|member| Row {
+        is_me: member.name == me,
+        behind: lags.get(&member.name).copied(),
+        member,
+    }));
+    if args.json {
+        return rows.into_iter().try_for_each(|Row { mut member, is_me, behind }| {
+            member.unknown.extend(behind.map(|behind| ("behind".into(), behind.into())));
+            print(format.object_with(&member, "me", is_me)?)
+        });
     }
-    Ok(())
+    match format {
+        Format::Pipe => rows.iter().map(Row::line).try_for_each(print),
+        Format::Terminal => list::table(&rows, status).into_iter().try_for_each(print),
+    }
+}
+
+/// Each member's lag, by name. The list matters most when a node is in trouble, so it doesn't depend on this.
+async fn lags(node: &Remote) -> Option<HashMap<String, u64>> {
+    let request = node.request(Method::GET, &["v1", "cluster"]).ok()?;
+    let cluster: Cluster = timeout(LAGS_TIME, node.call_same_node(request)).await.ok()?.ok()?;
+    Some(cluster.members.into_iter().filter_map(|it| Some((it.name, it.behind?))).collect())
 }

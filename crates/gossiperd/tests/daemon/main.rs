@@ -9,6 +9,7 @@ mod browser;
 mod clusters;
 mod commands;
 mod current;
+mod diagnosis;
 mod disks;
 mod fan_out;
 mod flags;

@@ -58,7 +58,7 @@ fn members_metrics_and_traces_show_zones() {
     }
     let lines = stdout(&["members", "--url", &api.url()], "");
     assert_eq!(
-        Vec::from_iter(lines.iter().map(|it| it.split(" zone ").nth(1))),
+        Vec::from_iter(lines.iter().map(|it| it.split(" zone ").nth(1)?.split(' ').next())),
         [Some("eu"), Some("us"), None]
     );
     assert_eq!(api.metric(r#"gossiper_zone_info{zone="eu"}"#), 1.0);

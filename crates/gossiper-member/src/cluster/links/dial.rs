@@ -224,7 +224,8 @@ impl Links {
     #[must_use]
     pub fn answers_call(&self, key: Key, incarnation: Option<u64>) -> bool {
         match (self.links.values().find(|link| link.key == key), incarnation) {
-            _ if key == self.members.me().key => false,
+            // A node that can't store would refuse the connection, after it had seemed up for a moment.
+            _ if key == self.members.me().key || !self.is_storing => false,
             (Some(link), _) => incarnation.is_some_and(|theirs| theirs > link.incarnation),
             (None, Some(_)) => true,
             (None, None) => !self.members.status().any(|it| it.is_up && it.member.key == key),

@@ -93,6 +93,7 @@ impl Reason {
             Self::TooLarge => {
                 "this cluster has too many members for your version of gossiper: upgrade it"
             }
+            Self::SameName => "two nodes have your name, and the other one is connected",
             Self::NotStoring => "the node can't store messages, and is down until it can",
             Self::Foreign => "the two nodes have the data of different clusters",
             _ => "",

@@ -32,7 +32,7 @@ use crate::log::{Log, Stored};
 use crate::model::numbers::Version;
 use crate::model::progress::Progress;
 use crate::model::selection::Selection;
-use crate::model::time::Now;
+use crate::model::time::{Now, WallTime};
 
 /// How many readers a cluster takes. Anyone who may read can create one, and it stays until it is removed.
 pub const READERS_MAX: usize = 10_000;
@@ -93,6 +93,8 @@ pub struct Reader {
     bookmarks: Vec<Bookmark>,
     /// The keys of its acknowledgements, each with the node that has written it.
     keys: Vec<(NodeId, Arc<str>)>,
+    /// When the newest of its values was published.
+    moved: WallTime,
     /// See [`Log::set_unconfirmed_start`]. It is read before the values are.
     unconfirmed_start: Option<u64>,
 }
@@ -121,6 +123,7 @@ impl Log {
         let Ok(selection) = Selection::parse(&patterns) else { return Ok(None) };
         let generation = extras.generation.unwrap_or_else(|| generation_of_old(id));
         let (mut bookmarks, mut keys) = (Vec::new(), Vec::new());
+        let mut moved = record.published();
         for key in self.acknowledged_keys(name) {
             if let Some(Stored { id, record }) = self.load_value(ACKNOWLEDGED, &key, now)?
                 && let Ok(acknowledged) = Acknowledged::decode(record.payload())
@@ -128,6 +131,7 @@ impl Log {
             {
                 bookmarks.push(acknowledged.bookmark);
                 keys.push((id.origin, key));
+                moved = moved.max(record.published());
             }
         }
         // A node stores its acknowledgement before the definition, which then says nothing more.
@@ -143,6 +147,7 @@ impl Log {
             version,
             bookmarks,
             keys,
+            moved,
             unconfirmed_start,
         }))
     }
@@ -199,6 +204,7 @@ impl Log {
             version: seen.version,
             bookmarks: vec![bookmark.clone()],
             keys: Vec::new(),
+            moved: now.wall(),
             unconfirmed_start,
         };
         let is_left_over = |key: &Arc<str>| {
@@ -261,6 +267,11 @@ impl Reader {
     /// Its topics.
     pub fn selection(&self) -> &Selection {
         &self.selection
+    }
+
+    /// When it last acknowledged a message, or else was created, by the clock of the node that it used.
+    pub fn moved(&self) -> WallTime {
+        self.moved
     }
 
     /// Where it resumes.
