@@ -16,6 +16,8 @@ tests:
       - {series: 'gossiper_members{job="gossiperd"}', values: 1x90}
       - {series: 'gossiper_member_behind{job="gossiperd"}', values: 1x90}
       - {series: 'gossiper_reader_behind{job="gossiperd"}', values: 1x90}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd"}', values: 0+60x77 4620x3}
+      - {series: 'gossiper_status{job="gossiperd",status="isolated"}', values: 0x72 1 1 0x15}
       - {series: 'gossiper_agents{topic="t",state="failed"}', values: 0x77 1 1 1}
       - {series: 'gossiper_agents{topic="t",state="dead"}', values: 0x77 1 1 1}
       - {series: 'gossiper_agents{topic="t",state="lagging"}', values: 0x77 1 1 1}
@@ -44,42 +46,110 @@ tests:
       - expr: count by (instance) (ALERTS{alertname="GossiperClockSkew",alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{instance="c"}', value: 1}]
-  - name: every alert can fire
+  - name: every alert can fire, under any job whose name begins with gossiperd
     interval: 1m
     input_series:
-      - {series: 'up{job="gossiperd"}', values: 0x90}
-      - {series: 'gossiper_storing{job="gossiperd"}', values: 0x90}
-      - {series: 'gossiper_disk_free_bytes{job="gossiperd"}', values: 1x90}
-      - {series: 'gossiper_disk_size_bytes{job="gossiperd"}', values: 10x90}
-      - {series: 'gossiper_messages_unreadable_total{job="gossiperd"}', values: 0+1x90}
-      - {series: 'gossiper_damaged_messages{job="gossiperd"}', values: 1x90}
-      - {series: 'gossiper_messages_evicted_total{job="gossiperd"}', values: 0+1x90}
-      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="values"}', values: 6x90}
-      - {series: 'gossiper_pinned_bytes{job="gossiperd",kind="readers"}', values: 6x90}
-      - {series: 'gossiper_pinned_share_bytes{job="gossiperd"}', values: 10x90}
-      - {series: 'gossiper_member_unreachable_seconds{job="gossiperd"}', values: 0+60x90}
-      - {series: 'gossiper_members{job="gossiperd"}', values: 0x90}
-      - {series: 'gossiper_member_behind{job="gossiperd"}', values: 20000x90}
-      - {series: 'gossiper_reader_behind{job="gossiperd"}', values: 20000x90}
+      - {series: 'up{job="gossiperd-eu"}', values: 0x90}
+      - {series: 'up{job="gossiperd-eu",instance="b"}', values: 1x71 0 1 0 1 0 1 0 1 1}
+      - {series: 'gossiper_storing{job="gossiperd-eu"}', values: 0x90}
+      - {series: 'gossiper_disk_free_bytes{job="gossiperd-eu"}', values: 1x90}
+      - {series: 'gossiper_disk_size_bytes{job="gossiperd-eu"}', values: 10x90}
+      - {series: 'gossiper_messages_unreadable_total{job="gossiperd-eu"}', values: 0+1x90}
+      - {series: 'gossiper_damaged_messages{job="gossiperd-eu"}', values: 1x90}
+      - {series: 'gossiper_messages_evicted_total{job="gossiperd-eu"}', values: 0+1x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd-eu",kind="values"}', values: 6x90}
+      - {series: 'gossiper_pinned_bytes{job="gossiperd-eu",kind="readers"}', values: 6x90}
+      - {series: 'gossiper_pinned_share_bytes{job="gossiperd-eu"}', values: 10x90}
+      - {series: 'gossiper_member_unreachable_seconds{job="gossiperd-eu"}', values: 0+60x90}
+      - {series: 'gossiper_members{job="gossiperd-eu"}', values: 0x90}
+      - {series: 'gossiper_member_behind{job="gossiperd-eu"}', values: 20000x90}
+      - {series: 'gossiper_reader_behind{job="gossiperd-eu"}', values: 20000x90}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd-eu"}', values: 0x90}
+      - {series: 'gossiper_status{job="gossiperd-eu",instance="b",status="isolated"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="failed"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="dead"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="lagging"}', values: 1x90}
       - {series: 'gossiper_agents{topic="t",state="held"}', values: 1x90}
       - {series: 'gossiper_rollout_restarts{topic="t"}', values: 3x90}
-      - {series: 'process_open_fds{job="gossiperd"}', values: 8x90}
-      - {series: 'process_max_fds{job="gossiperd"}', values: 10x90}
+      - {series: 'process_open_fds{job="gossiperd-eu"}', values: 8x90}
+      - {series: 'process_max_fds{job="gossiperd-eu"}', values: 10x90}
       - {series: 'gossiper_build_info{version="1"}', values: 1x90}
       - {series: 'gossiper_build_info{version="2"}', values: 1x90}
-      - {series: 'process_start_time_seconds{job="gossiperd"}', values: 0+1x90}
+      - {series: 'process_start_time_seconds{job="gossiperd-eu"}', values: 0+1x90}
       - {series: 'gossiper_last_reload_successful{file="tokens"}', values: 0x90}
       - {series: 'gossiper_http_errors_total{status="401"}', values: 0+9x90}
-      - {series: 'gossiper_http_memory_refusals_total{job="gossiperd"}', values: 0x90}
-      - {series: 'gossiper_http_evictions_total{job="gossiperd"}', values: 0+1x90}
-      - {series: 'gossiper_tls_certificate_expiry_timestamp_seconds{job="gossiperd"}', values: 864000x90}
+      - {series: 'gossiper_http_memory_refusals_total{job="gossiperd-eu"}', values: 0x90}
+      - {series: 'gossiper_http_evictions_total{job="gossiperd-eu"}', values: 0+1x90}
+      - {series: 'gossiper_tls_certificate_expiry_timestamp_seconds{job="gossiperd-eu"}', values: 864000x90}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"})
         eval_time: 80m
-        exp_samples: [{labels: '{}', value: 23}]
+        exp_samples: [{labels: '{}', value: 26}]
+  - name: the jobs of other programs raise no alert
+    interval: 1m
+    input_series:
+      - {series: 'up{job="node"}', values: 0x20}
+      - {series: 'process_open_fds{job="node"}', values: 9x20}
+      - {series: 'process_max_fds{job="node"}', values: 10x20}
+      - {series: 'process_start_time_seconds{job="node"}', values: 0+1x20}
+    promql_expr_test:
+      - {expr: count(ALERTS), eval_time: 20m, exp_samples: []}
+  - name: a node that is often or always isolated raises an alert, but one absence of two minutes doesn't
+    interval: 30s
+    input_series:
+      - {series: 'gossiper_status{job="gossiperd",instance="flapping",status="isolated"}', values: 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1 0 1}
+      - {series: 'gossiper_status{job="gossiperd",instance="partitioned",status="isolated"}', values: 0x3 1x24}
+      - {series: 'gossiper_status{job="gossiperd",instance="its-peer-restarts",status="isolated"}', values: 0x3 1x3 0x20}
+      - {series: 'gossiper_status{job="gossiperd",instance="new",status="isolated"}', values: 1x3 0x24}
+      - {series: 'gossiper_status{job="gossiperd",instance="disk-full",status="isolated"}', values: 1x28}
+      - {series: 'gossiper_storing{job="gossiperd",instance="disk-full"}', values: 0x28}
+    promql_expr_test:
+      - expr: count by (instance) (max_over_time(ALERTS{alertname="GossiperIsolated",alertstate="firing"}[3h]))
+        eval_time: 13m
+        exp_samples: [{labels: '{instance="flapping"}', value: 1}, {labels: '{instance="partitioned"}', value: 1}]
+  - name: an isolated node blames no member while another node is caught up
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_member_unreachable_seconds{job="gossiperd",instance="a",member="b"}', values: 0+60x20}
+      - {series: 'gossiper_member_unreachable_seconds{job="gossiperd",instance="b",member="a"}', values: 0+60x20}
+      - {series: 'gossiper_status{job="gossiperd",instance="a",status="isolated"}', values: 0x10 1x9}
+      - {series: 'gossiper_status{job="gossiperd",instance="b",status="isolated"}', values: 1x20}
+      - {series: 'gossiper_status{job="gossiperd",instance="a",status="caught_up"}', values: 1x10 0x9}
+    promql_expr_test:
+      - expr: count by (member) (max_over_time(ALERTS{alertname="GossiperMemberUnreachable",alertstate="firing"}[3h]))
+        eval_time: 10m
+        exp_samples: [{labels: '{member="b"}', value: 1}]
+      - expr: count by (member) (max_over_time(ALERTS{alertname="GossiperMemberUnreachable",alertstate="firing"}[3h]))
+        eval_time: 20m
+        exp_samples: [{labels: '{member="a"}', value: 1}, {labels: '{member="b"}', value: 1}]
+  - name: a reader is stuck only if messages have waited for an hour without any acknowledgement
+    interval: 1m
+    input_series:
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="stuck"}', values: 3x130}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="stuck"}', values: 0x130}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="stuck-while-its-node-restarts"}', values: 3x30 stale _ 3x97}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="stuck-while-its-node-restarts"}', values: 0x30 stale _ 0x97}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="stuck-while-messages-expire"}', values: 500-1x130}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="stuck-while-messages-expire"}', values: 0x130}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="slow"}', values: 3x130}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="slow"}', values: 0x49 1x49 2x30}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="idle"}', values: 0x130}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="idle"}', values: 0x130}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="idle-until-just-now"}', values: 0x120 1x9}
+      - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="idle-until-just-now"}', values: 0x130}
+    promql_expr_test:
+      - expr: count by (reader) (max_over_time(ALERTS{alertname="GossiperReaderStuck",alertstate="firing"}[3h]))
+        eval_time: 59m
+        exp_samples: []
+      - expr: count by (reader) (max_over_time(ALERTS{alertname="GossiperReaderStuck",alertstate="firing"}[3h]))
+        eval_time: 130m
+        exp_samples:
+          - {labels: '{reader="stuck"}', value: 1}
+          - {labels: '{reader="stuck-while-its-node-restarts"}', value: 1}
+          - {labels: '{reader="stuck-while-messages-expire"}', value: 1}
+      - expr: count(ALERTS{alertname="GossiperReaderStuck",alertstate="firing"})
+        eval_time: 61m
+        exp_samples: [{labels: '{}', value: 3}]
   - name: keys and messages count toward the memory budget together
     interval: 1m
     input_series:

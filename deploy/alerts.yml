@@ -1,13 +1,21 @@
-# docs/daemon/metrics.md says what to do about each alert. Use one job per cluster.
+# docs/daemon/metrics.md says what to do about each alert. Use one job per cluster, and begin
+# its name with gossiperd, as in gossiperd-eu.
 groups:
   - name: gossiperd
     rules:
       - alert: GossiperDown
-        expr: up{job="gossiperd"} == 0
+        expr: up{job=~"gossiperd.*"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: Prometheus can't scrape the node.
+      - alert: GossiperFlapping
+        # If a link fails for Prometheus, too, no scrape sees the node isolated. A restart makes two changes.
+        expr: changes(up{job=~"gossiperd.*"}[10m]) > 6
+        for: 0m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has lost the node more than three times in ten minutes. Run gossiperd members.
       - alert: GossiperNotStoring
         expr: gossiper_storing == 0
         for: 1m
@@ -51,11 +59,23 @@ groups:
         annotations:
           summary: The node has used over 80% of the memory for its index. At 100%, it evicts messages or refuses new keys.
       - alert: GossiperMemberUnreachable
-        expr: gossiper_member_unreachable_seconds > 300
+        # An isolated node would blame all healthy members, so the nodes that are caught up speak for the cluster.
+        expr: >
+          gossiper_member_unreachable_seconds > 300 unless on (job, instance)
+          (gossiper_status{status="isolated"} == 1 and on (job) gossiper_status{status="caught_up"} == 1)
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: A member has been unreachable for five minutes.
+          summary: The member {{ $labels.member }} has been unreachable for five minutes. Run gossiperd members.
+      - alert: GossiperIsolated
+        # A single absence of up to two minutes, as during a restart, leaves the window before the alert fires.
+        expr: >
+          avg_over_time(gossiper_status{status="isolated"}[5m]) > 0.2
+          unless on (job, instance) min_over_time(gossiper_storing[5m]) == 0
+        for: 7m
+        labels: {severity: critical}
+        annotations:
+          summary: The node is isolated for over a fifth of the time, so its values may be stale. Run gossiperd members.
       - alert: GossiperSplit
         expr: gossiper_members < on (job) group_left count by (job) (gossiper_members)
         for: 10m
@@ -82,6 +102,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A reader has over 10,000 unacknowledged messages.
+      - alert: GossiperReaderStuck
+        expr: >
+          min by (job, reader) (last_over_time(gossiper_reader_behind[5m])) > 0
+          and max by (job, reader) (changes(gossiper_reader_acknowledged_timestamp_seconds[5m])) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The reader {{ $labels.reader }} has messages waiting, and has acknowledged none for an hour.
       - alert: GossiperAgentFailed
         expr: min by (job, topic, stage) (gossiper_agents{state="failed"}) > 0
         for: 5m
@@ -113,7 +141,7 @@ groups:
         annotations:
           summary: New changes of {{ $labels.topic }} keep restarting its soak, so none reaches {{ $labels.stage }}.
       - alert: GossiperDescriptorsLow
-        expr: process_open_fds{job="gossiperd"} / process_max_fds > 0.7
+        expr: process_open_fds{job=~"gossiperd.*"} / process_max_fds > 0.7
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -125,7 +153,7 @@ groups:
         annotations:
           summary: Nodes have run different versions for an hour.
       - alert: GossiperRestarting
-        expr: changes(process_start_time_seconds{job="gossiperd"}[30m]) > 3
+        expr: changes(process_start_time_seconds{job=~"gossiperd.*"}[30m]) > 3
         for: 0m
         labels: {severity: critical}
         annotations:

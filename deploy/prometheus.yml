@@ -1,6 +1,7 @@
 rule_files:
   - gossiper-alerts.yml
 scrape_configs:
+  # Use one job per cluster. The alerts expect names that begin with gossiperd.
   - job_name: gossiperd
     scrape_interval: 15s
     scheme: https
