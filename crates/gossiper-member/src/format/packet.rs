@@ -270,7 +270,8 @@ pub struct Headroom {
     pub limits: Capacity,
     /// The size of the largest message that the topic could take in addition. Short-lived messages have limits of their own.
     pub bytes: u64,
-    /// The age of the message that a limit removes next, or 0 in an empty topic.
+    /// The age of the message that a limit removes next, or 0 in an empty topic. If the total limit decides, it is high enough to
+    /// exclude the newest messages, which that limit spares.
     pub oldest_ms: u64,
     /// The node's room in memory, if that room would evict an old message that the topic got in addition. Versions up to
     /// 0.7 don't say.

@@ -12,6 +12,7 @@ use tokio::sync::futures::OwnedNotified;
 use crate::format::epochs::Epochs;
 use crate::format::record::Record;
 use crate::model::numbers::{Offset, Position};
+use crate::model::progress::Progress;
 use crate::model::ranges::stream_of;
 use crate::model::retention::Retentions;
 use crate::model::time::{LogTime, Now};
@@ -134,6 +135,8 @@ pub(crate) struct Index {
     /// A copy of the writer's settings. A node compares them with those of its peers before it leaves.
     pub(crate) retentions: Retentions,
     pub(crate) other_removals: OtherRemovals,
+    /// Covers the messages that the node has given up. [`Losses`] can't tell those from removed ones whose topics it has forgotten.
+    pub(crate) given_up: Progress,
     /// When retention last ran.
     pub(crate) retained_at: LogTime,
     /// Wakes the subscribers that wait for a damaged message.

@@ -6,6 +6,7 @@
 use std::collections::{BinaryHeap, VecDeque};
 
 use super::Index;
+use super::age::Second;
 use super::footprint::Weights;
 use super::sizes::{Age, Ranking, Scale};
 use super::timeline::{Item, Timeline};
@@ -30,6 +31,8 @@ pub(super) struct Newest {
     share: u64,
     /// By how many bytes the topics have grown or shrunk since the search.
     turnover: u64,
+    /// The result of [`Index::last_fair_size`], until a topic changes. An audit needs it for each of a thousand topics.
+    fair_size: Option<u64>,
 }
 
 impl Newest {
@@ -39,6 +42,11 @@ impl Newest {
         oldest.zip(self.from).is_some_and(|(oldest, from)| oldest.age_order() >= from)
     }
 
+    /// When the oldest of the newest messages was published.
+    pub(super) fn since(&self) -> Option<Second> {
+        self.from.map(|(time, _)| time)
+    }
+
     /// The most that eviction spares, however outdated the search is. An overwrite can make a large old value count as new
     /// without any turnover.
     pub(super) fn spared_max(&self) -> u64 {
@@ -46,7 +54,7 @@ impl Newest {
     }
 
     pub(super) fn on_turnover(&mut self, bytes: u64) {
-        self.turnover = self.turnover.saturating_add(bytes);
+        (self.turnover, self.fair_size) = (self.turnover.saturating_add(bytes), None);
     }
 
     fn lasts_for(&self, share: u64) -> bool {
@@ -117,8 +125,33 @@ impl Index {
         let ranking = self.topics.known_sizes(scale).expect("they were just built").of(Life::Long);
         let (from, steps) = search(&self.topics, ranking, scale, share);
         self.count_steps(steps);
-        let newest = Newest { from, share, turnover: 0 };
+        let newest = Newest { from, share, turnover: 0, fair_size: None };
         self.topics.sizes(scale).newest = newest;
         newest
+    }
+
+    /// The newest messages, if the space is as large as the present messages. A start hasn't searched for them yet.
+    pub(super) fn newest_at_present(&mut self, scale: Scale) -> Newest {
+        let bytes = self.topics.sizes(scale).of(Life::Long).bytes();
+        self.newest_messages(scale, bytes)
+    }
+
+    /// The most that any topic which isn't spared has without its next victim. The fair size has last been above this.
+    pub(super) fn last_fair_size(&mut self, scale: Scale) -> u64 {
+        let newest = self.newest_at_present(scale);
+        let size = newest.fair_size.unwrap_or_else(|| {
+            let sizes = self.topics.known_sizes(scale).expect("they were just built");
+            let is_spared = |name: &str| {
+                self.count_steps(1);
+                self.topics.get(name).is_some_and(|it| newest.has_all_of(it))
+            };
+            sizes
+                .of(Life::Long)
+                .remainders()
+                .find(|(_, name)| !is_spared(name))
+                .map_or(0, |it| it.0)
+        });
+        self.topics.sizes(scale).newest.fair_size = Some(size);
+        size
     }
 }

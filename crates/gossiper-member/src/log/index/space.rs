@@ -255,19 +255,17 @@ impl Index {
         free.max(self.last_fair_size(Scale::Records).saturating_sub(own))
     }
 
-    /// Whether the lasting messages of a topic take about as much memory as eviction lets any topic keep.
-    pub(super) fn has_fair_memory(&mut self, name: &str) -> bool {
-        let weights = self.topics.weights(name);
-        let own = self.topics.get(name).map_or(0, |it| weights.evictable(it, Life::Long, None));
-        self.last_fair_size(Scale::Memory) <= own + own / 20
+    /// From when on the total limit spares messages.
+    pub(crate) fn spared_in_total_since(&mut self) -> Option<Second> {
+        self.retentions.total.and_then(|_| self.newest_at_present(Scale::Records).since())
     }
 
-    /// The most that any topic which isn't spared has without its next victim. The fair size has last been above this.
-    fn last_fair_size(&mut self, scale: Scale) -> u64 {
-        let newest = self.topics.sizes(scale).newest;
-        let ranking = self.topics.known_sizes(scale).expect("they were just built").of(Life::Long);
-        let is_spared = |name: &str| self.topics.get(name).is_some_and(|it| newest.has_all_of(it));
-        ranking.remainders().find(|(_, name)| !is_spared(name)).map_or(0, |it| it.0)
+    /// Whether a topic has messages that eviction doesn't spare, and takes about as much memory as eviction lets a topic keep.
+    pub(super) fn has_fair_memory(&mut self, name: &str) -> bool {
+        let (newest, weights) = (self.newest_at_present(Scale::Memory), self.topics.weights(name));
+        let topic = self.topics.get(name).filter(|it| !newest.has_all_of(it));
+        let own = topic.map_or(0, |it| weights.evictable(it, Life::Long, None));
+        own > 0 && self.last_fair_size(Scale::Memory) <= own + own / 20
     }
 
     /// Evicts messages of one kind until they have at most `max` bytes. Returns how many they have then.

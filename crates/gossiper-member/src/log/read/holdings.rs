@@ -60,12 +60,16 @@ impl Log {
     pub(crate) fn headroom(&self, name: &str) -> Headroom {
         let (now, mut index) = (self.log_time(), self.lock());
         let (limits, in_total) = (capacity(&index, name), index.headroom_in_total(name));
-        let full_room = index.room_that_cuts(name);
+        let (full_room, spared_since) = (index.room_that_cuts(name), index.spared_in_total_since());
         let timeline = index.topics.get(name).and_then(Topic::timeline);
         let limited = timeline.map(Timeline::sums).unwrap_or_default().limited;
         let has_place = (limited.count as u64) < limits.count;
         let in_topic = if has_place { limits.bytes.saturating_sub(limited.bytes) } else { 0 };
         let oldest_ms = timeline.and_then(Timeline::oldest).map_or(0, |it| age_ms(&it, now));
+        // The total limit would spare one of the newest messages, so this also undoes the tolerance of `would_be_next`.
+        let spared_ms =
+            spared_since.filter(|_| in_total < in_topic).map(|it| now - it.start() + EDGE_MS);
+        let oldest_ms = oldest_ms.max(spared_ms.and_then(|ms| ms.try_into().ok()).unwrap_or(0));
         Headroom { limits, bytes: in_topic.min(in_total), oldest_ms, full_room }
     }
 
@@ -87,10 +91,9 @@ impl Log {
     /// memory can.
     pub(crate) fn evicted_among(&self, ids: impl Iterator<Item = RumorId>) -> Vec<Evicted> {
         let (index, mut groups) = (self.lock(), BTreeMap::<_, Vec<_>>::new());
-        let missed = index.missed();
         for id in ids {
             if let Some(room) = index.other_removals.room_of(id) {
-                groups.entry((room, missed.covers(id))).or_default().push(id);
+                groups.entry((room, index.given_up.covers(id))).or_default().push(id);
             }
         }
         let evicted =

@@ -92,7 +92,7 @@ impl Writer {
                 self.warned_of_memory = Some(now);
                 tracing::warn!(
                     "the index has filled its {} bytes of memory, so the oldest messages of the largest topics are \
-                     evicted: give the node more memory and restart it, or keep fewer messages",
+                     evicted, except for the newest tenth of all messages: give the node more memory and restart it, or keep fewer messages",
                     room.bytes
                 );
             }

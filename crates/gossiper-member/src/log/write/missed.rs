@@ -59,7 +59,14 @@ impl Log {
     /// [tell](Self::attribute) peers their topics.
     pub fn announce_missed(&self, missed: &Missed) {
         let loss = loss_of(&missed.rumors, &missed.attribution, Outlook::Never);
+        self.on_given_up(&missed.rumors);
         self.lock().losses.announce(loss);
+    }
+
+    fn on_given_up(&self, rumors: &[StreamDigest]) {
+        self.lock()
+            .given_up
+            .merge(&rumors.iter().filter_map(Extent::of).map(|it| it.last).collect());
     }
 }
 
@@ -88,6 +95,8 @@ impl Writer {
                 let firsts =
                     Vec::from_iter(rumors.iter().filter_map(Extent::of).map(|it| it.first));
                 self.log.lock().losses.narrow(&firsts, &loss);
+                self.log.on_given_up(&rumors);
+                self.note_given_up();
             }
             self.report(loss);
             self.end_notices();

@@ -1,5 +1,6 @@
 //! Sets the marks of [`OtherRemovals`], and keeps them in notes.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use bytes::Bytes;
@@ -17,11 +18,13 @@ const MARKS: &str = "gone for memory";
 /// The note with the latest mark, which is all that version 0.7 and earlier read. A new segment repeats the notes in the order of their names, so this one sorts before
 /// [`RETENTION`], and that one before [`EPOCHS`].
 const MARK: &str = "gone otherwise";
+/// The note that covers the messages which the node has given up. It sorts before the note with the held messages.
+const GIVEN_UP: &str = "given up";
 /// The note with three hashes: of the retention settings, and of the last two values of the note with the epochs. Every
 /// start changes the epochs, and earlier releases leave this note as it is.
 const RETENTION: &str = "kept under";
 /// Ends the note [`RETENTION`], with one byte for each note that the release keeps up to date. Version 0.6 writes no suffix,
-/// and lets the history outgrow the noted allowance of memory. Version 0.7 writes one byte, and ignores [`MARKS`].
+/// and lets the history outgrow the noted allowance of memory. Version 0.7 writes one byte, and ignores [`MARKS`] and [`GIVEN_UP`].
 const KEEPS_ALLOWANCE_AND_MARKS: &[u8] = &[1, 1];
 
 impl Writer {
@@ -35,6 +38,9 @@ impl Writer {
         if has_earlier_release_run {
             self.forget_share();
         }
+        let keeps_marks =
+            !has_earlier_release_run && hashes.remainder() == KEEPS_ALLOWANCE_AND_MARKS;
+        self.load_given_up(keeps_marks)?;
         let is_unchanged = has_same_settings && !has_earlier_release_run;
         if !is_unchanged || hashes.remainder().is_empty() {
             self.forget_allowance();
@@ -46,12 +52,33 @@ impl Writer {
         let latest = take_progress(Reader(mark)).map_err(io::Error::other)?;
         let mut marks = decode(Reader(marks)).map_err(io::Error::other)?;
         let explain_latest = marks.by_room.last().is_some_and(|(_, it)| it.covers_all(&latest));
-        if !explain_latest || hashes.remainder() != KEEPS_ALLOWANCE_AND_MARKS {
+        if !explain_latest || !keeps_marks {
             self.set_note(MARKS, Bytes::new());
             marks = OtherRemovals { unexplained: latest, by_room: Vec::new() };
         }
         self.log.lock().other_removals = marks;
         Ok(())
+    }
+
+    /// After an earlier release, any message with a notice or without a known topic may have been given up.
+    fn load_given_up(&mut self, is_noted: bool) -> io::Result<()> {
+        let note = Reader(self.note(GIVEN_UP).cloned().unwrap_or_default());
+        let given_up = if is_noted {
+            take_progress(note).map_err(io::Error::other)?
+        } else {
+            self.log.lock().missed()
+        };
+        self.log.lock().given_up = given_up;
+        self.note_given_up();
+        Ok(())
+    }
+
+    /// The note leaves out the publishers of which the node holds no stream, because an audit says nothing about those.
+    pub(super) fn note_given_up(&mut self) {
+        let held = BTreeSet::from_iter(self.order.held().iter().map(|it| it.origin));
+        let all = self.log.lock().given_up.clone();
+        let noted = all.ids().iter().copied().filter(|id| held.contains(&id.origin)).collect();
+        self.set_note(GIVEN_UP, encode_mark(&noted).into());
     }
 
     /// At a start with a room. The notes follow at the next eviction.

@@ -6,9 +6,11 @@ use crate::format::meaning::{MEANINGS, Meaning};
 use crate::format::record::Record;
 use crate::log::index::room::Load;
 use crate::log::write::Writer;
+use crate::log::write::missed::{Missed, Outlook};
 use crate::log::write::tests::{FILE_BYTES, disk, now};
 use crate::model::numbers::Version;
 use crate::model::random::Random;
+use crate::model::ranges::digests_of;
 use crate::model::retention::{Retention, Retentions};
 use crate::model::time::Now;
 use crate::store::Store;
@@ -270,6 +272,45 @@ fn what_version_0_7_may_have_evicted_has_no_room_but_later_evictions_of_its_mess
     for _ in 0..2 {
         assert!(rooms(&node, first_kept - 1).is_empty() && rooms(&node, first_kept) == [ROOM]);
         node.crash(Some(ROOM));
+    }
+}
+
+#[test]
+fn only_messages_that_were_given_up_count_as_missed_also_if_a_start_has_forgotten_topics() {
+    let mut node = Node::new(Some(ROOM));
+    let id = |sequence| RumorId { origin: NodeId(1), incarnation: 7, sequence };
+    let missed = Missed { rumors: digests_of((1..=5).map(id)), attribution: Default::default() };
+    node.writer.missed(missed, Outlook::Never);
+    node.sequence = 5;
+    node.flood("a", 2_000);
+    node.writer.log().lock().losses.forget([id(100)]);
+    node.writer.note_losses();
+    node.tick();
+    for _ in 0..2 {
+        let evicted = node.writer.log().evicted_among([id(5), id(6)].into_iter());
+        let groups = Vec::from_iter(evicted.into_iter().map(|it| (it.may_be_missed, it.rumors)));
+        assert_eq!(groups, [(false, digests_of([id(6)])), (true, digests_of([id(5)]))]);
+        node.crash(Some(ROOM));
+    }
+}
+
+#[test]
+fn a_full_room_says_that_it_cuts_only_topics_with_old_messages_also_after_a_start() {
+    for size in [1, 10] {
+        let mut node = Node::new(Some(ROOM));
+        for user in 0..150 {
+            (0..size).for_each(|_| node.receive(&format!("user.{user}"), 0, None));
+        }
+        node.tick();
+        node.flood("orders", 40);
+        for _ in 0..2 {
+            let cuts = |topic| node.writer.log().headroom(topic).full_room.is_some();
+            assert!(cuts("user.90") && !cuts("orders") && !cuts("missed"), "{size}");
+            let steps = node.writer.log().steps();
+            assert!(cuts("user.91") && node.writer.log().steps() == steps);
+            node.crash(Some(ROOM));
+            node.tick();
+        }
     }
 }
 

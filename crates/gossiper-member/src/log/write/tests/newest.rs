@@ -223,3 +223,16 @@ fn the_search_for_the_newest_messages_costs_few_steps_for_each_message() {
     let steps = node.writer.log().steps() - before;
     assert!(steps < 40 * 100 * 5, "{steps}");
 }
+
+#[test]
+fn a_total_limit_does_not_claim_that_it_would_remove_one_of_the_newest_messages() {
+    let mut node = Node::with_inboxes(Space::Total);
+    node.publish("orders", 200);
+    node.tick();
+    let log = node.writer.log();
+    let offsets = Vec::from_iter(log.ids_after(Offset(0), usize::MAX).into_iter().map(|it| it.0));
+    let messages = log.removable(&offsets);
+    let would_be_next = |topic, at| messages[topic][0].would_be_next(&log.headroom(at));
+    assert!(would_be_next("user.0", "user.0") && would_be_next("user.0", "missed"));
+    assert!(!would_be_next("orders", "orders") && !would_be_next("orders", "missed"));
+}
