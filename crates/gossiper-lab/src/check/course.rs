@@ -7,14 +7,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::case::{Case, CaseFile, Outgoing, Step};
-use super::files::{Log, is_chosen};
+use super::files::{Log, RULES, is_chosen};
 use super::json::Json;
 use super::pattern::Pattern;
 use super::report::{Failure, Outcome, Severity, Summary};
 use super::request::Request;
 use super::results::{Criterion, Results, Source};
 use super::standing::{Standing, Standings};
-use super::tasks::{self, Search, Task, basic};
+use super::tasks::settings::Search;
+use super::tasks::task::Task;
+use super::tasks::{basic, judge};
 use super::unknown::Optional;
 use super::{Options, Program, Timekeeper, pipe, run, sample_code};
 use crate::process::HostError;
@@ -38,9 +40,6 @@ const CHECK_ACKS: &str = r#"[{
 
 /// The `task` of the built-in cases that every broadcast node must pass.
 const ANY_NODE: &str = "any node";
-
-/// The heading of the rules.
-pub(super) const RULES: &str = "The rules of the tasks";
 
 /// Why fanout is skipped: without a traceback, and below one.
 const NOT_STARTED: [&str; 2] = [
@@ -350,14 +349,14 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     Ok(log.remark(heading, &verdicts.remark)?)
 }
 
-/// See [`tasks::probe_fanout`].
+/// See [`judge::probe_fanout`].
 fn probe_fanout(
     path: &Path,
     check: Check<'_>,
     log: &mut Log<'_>,
 ) -> Result<Result<(), Vec<String>>, Error> {
     let say = |line: &str| Ok(log.remark(path, line)?);
-    check.nodes.play(say, |program| tasks::probe_fanout(program, check.options))
+    check.nodes.play(say, |program| judge::probe_fanout(program, check.options))
 }
 
 fn skip_fanout(

@@ -13,6 +13,9 @@ use super::{Options, Program, run};
 use crate::process::HostError;
 use crate::testbed::Clock;
 
+/// The heading of the rules.
+pub(super) const RULES: &str = "The rules of the tasks";
+
 /// Plays all cases of all files, and writes the outcomes and a summary to `out`.
 pub fn run_files(
     files: &[CaseFile],

@@ -49,9 +49,11 @@ pub use files::Layout;
 pub use files::run_files;
 pub use report::{Failure, Outcome, Summary, Verdict};
 pub use run::run;
-pub use tasks::Task;
 #[doc(hidden)]
-pub use tasks::{Rerun, Search};
+pub use tasks::rerun::Rerun;
+#[doc(hidden)]
+pub use tasks::settings::Search;
+pub use tasks::task::Task;
 
 /// The node program.
 #[derive(Clone, Debug)]

@@ -10,9 +10,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use super::judge::forwards;
 use super::message::{Message, Node, Role};
 use super::scenario::{Cluster, Faults, Pace, Scenario, Step, Traffic};
-use super::{Subject, Task, forwards, generate, player, save};
+use super::subject::Subject;
+use super::task::Task;
+use super::{generate, player, save};
 use crate::check::Options;
 use crate::dialect::{Observer, Route};
 use crate::recording::Event;

@@ -13,13 +13,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::code::Lead;
 use super::message::{Message, Node, Role};
-use super::player::{self, Breach, Run};
-use super::rules::{CONDUCT, Violation};
+use super::rules::CONDUCT;
+use super::run::{Breach, Run};
 use super::scenario::{Cluster, Faults, Pace, Scenario, Step, Traffic};
+use super::subject::Subject;
+use super::task::Task;
 use super::trace::Trace;
-use super::{Subject, Task, replay, verdicts};
+use super::violation::{Lead, Violation};
+use super::{player, replay, verdicts};
 use crate::check::Options;
 use crate::check::report::{Failure, Outcome};
 use crate::check::results::{Criterion, Source};

@@ -1,66 +1,16 @@
 //! Leads from a violation to the lines of the program, with the observations of its replay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::message::{Id, Message, Node};
-use super::rules::Violation;
+use super::message::{Message, Node};
+use super::observed::Code;
 use super::trace::Trace;
+use super::violation::{Lead, Violation};
 use crate::check::listing::{Listing, Place, describe, quote};
-use crate::testbed::SourceLine;
-use crate::testbed::observations::{Digest, Observations, Origin, Span, SpanId, State, ThreadKind};
-
-/// A part of a node's work that explains a violation. The rule that finds the violation names it.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Lead {
-    /// The line that has sent this message.
-    Sent(Id),
-    /// The lines with which the receiver has handled this message.
-    Handled(Id),
-    /// The lines for the `topology` that has told a node its neighbors, or else for its `init`.
-    Setup(Node),
-    /// The last line with which a handler of a node has started a thread or a timer.
-    Started(Node),
-    /// The lines for a node's last input.
-    LastInput(Node),
-    /// The line that has printed a node's last output.
-    LastOutput(Node),
-    /// The lines that a node's timer, or a `check_acks` in its place, has run since this time.
-    Timer(Node, Duration),
-    /// The same lines, but from the time before the node has sent this answer.
-    TimerBefore(Id),
-    /// Where each thread of a node waits, or has ended.
-    Threads(Node),
-}
-
-impl Lead {
-    pub(super) fn sent(message: &Message) -> Self {
-        Self::Sent(message.id)
-    }
-
-    pub(super) fn handled(message: &Message) -> Self {
-        Self::Handled(message.id)
-    }
-}
-
-/// The link between the messages of a trace and the code of its nodes. It is empty unless the run was observed.
-#[derive(Default)]
-pub(super) struct Code {
-    pub(super) nodes: BTreeMap<Node, Observations>,
-    /// The messages that the nodes have sent, and those that they have received.
-    pub(super) origins: BTreeMap<Id, Origin>,
-    pub(super) inputs: BTreeMap<Id, Digest>,
-    /// The origin of the last line that any node has printed.
-    pub(super) last_origin: Option<Origin>,
-}
+use crate::testbed::observations::{Observations, Span, SpanId, State, ThreadKind};
 
 impl Code {
-    /// The line that has caused a message.
-    pub(super) fn line_of(&self, message: &Message) -> Option<&SourceLine> {
-        let seen = self.nodes.get(&message.from.node()?)?;
-        seen.line(seen.cause(self.origins.get(&message.id)?)?)
-    }
-
     /// The messages of a violation, each with its line.
     pub(super) fn excerpt(&self, trace: &Trace, violation: &Violation) -> Vec<String> {
         let lines = |message: &Message| {

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::Task;
-use super::message::{End, Message, Node, Role, Value};
-use super::network::place;
+use super::message::{End, Message, Node, Role, Value, place};
+use super::task::Task;
 use super::trace::Trace;
 pub(super) use crate::dialect::Shape;
 use crate::dialect::{self, Outline, Sent};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::{Message, Role};
-use super::rules::Violation;
 use super::trace::Trace;
+use super::violation::Violation;
 
 /// No timer is this fast.
 const INTERVAL_MIN: Duration = Duration::from_millis(2);
@@ -44,9 +44,9 @@ pub(super) fn find(trace: &Trace) -> Option<Violation> {
 mod tests {
     use serde_json::json;
 
-    use super::super::Task;
     use super::super::message::{End, Node};
     use super::super::scenario::Cluster;
+    use super::super::task::Task;
     use super::*;
 
     /// Whether 30,000 messages with these roles in turn, and this far apart, are a flood.

@@ -31,6 +31,11 @@ impl fmt::Display for Node {
     }
 }
 
+/// A node's index in the host and in the lab's network.
+pub(super) fn place(node: Node) -> usize {
+    node.0 - 1
+}
+
 /// Nodes in a sentence: "n1, n2, and n3".
 pub(super) fn names(nodes: impl IntoIterator<Item = Node>) -> String {
     let names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();

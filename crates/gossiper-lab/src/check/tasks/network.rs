@@ -1,11 +1,12 @@
 //! Copies of a program on the testbed's host. It records all that they do in a [`Trace`].
 //!
 //! This file starts the copies, and reads their lines. `requests` sends them the clients' requests,
-//! `reads` takes their lists, and `transit` puts the messages between them on the testbed's wire.
+//! `reads` takes their lists, and `transit` puts the messages between them on the `wire`.
 
 mod reads;
 mod requests;
 mod transit;
+mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,16 +15,16 @@ use std::time::Duration;
 use gossiper_core::Instant;
 use serde_json::{Value as Json, json};
 
-pub(super) use self::requests::{Holdup, WAITS_FACTOR};
-use self::transit::Transit;
+use self::wire::Transit;
 use super::capacity::{Gauge, Terms};
-use super::code::Lead;
 use super::dialect::Dialect;
-use super::message::{End, Id, Message, Moment, Node, Role};
-use super::rules::Violation;
+use super::flood;
+use super::message::{End, Id, Message, Moment, Node, Role, place};
 use super::scenario::Scenario;
+use super::subject::Subject;
+use super::task::Task;
 use super::trace::Trace;
-use super::{Subject, Task, flood};
+use super::violation::{Holdup, Lead, Violation};
 use crate::check::stderr::Stderr;
 use crate::check::strict;
 use crate::lines;
@@ -44,6 +45,8 @@ const BYTES_MAX: usize = 256 << 20;
 const START_COST: usize = 100;
 /// How often a run that waits looks whether it is cancelled.
 const CANCEL_POLL: Duration = Duration::from_secs(1);
+/// A run in real time ends when its long waits add up to this many time limits.
+pub(super) const WAITS_FACTOR: u32 = 6;
 
 /// Why a run ends early.
 pub(super) enum Stop {
@@ -143,7 +146,7 @@ impl<'a> Network<'a> {
         self.gauge.terms
     }
 
-    /// See [`Run::cost`](super::player::Run::cost).
+    /// See [`Run::cost`](super::run::Run::cost).
     pub(super) fn cost(&self) -> u64 {
         let (starts, kilobytes) = (self.stderr.len(), self.bytes / 1000);
         self.host.turns() + (START_COST * starts + self.trace.messages.len() + kilobytes) as u64
@@ -369,9 +372,4 @@ impl<'a> Network<'a> {
         self.delivered += 1;
         lines::delivered(self.delivered - 1, from, &to.to_string(), body.as_bytes())
     }
-}
-
-/// A node's index in the host and in the lab's network.
-pub(super) fn place(node: Node) -> usize {
-    node.0 - 1
 }

@@ -1,9 +1,10 @@
 //! Plays a failure in virtual time again: to make sure that it comes back, and to observe its code.
 
-use super::Subject;
 use super::capacity::Gauge;
 use super::message::{End, Moment};
-use super::player::{self, Aim, Run};
+use super::player;
+use super::run::{Aim, Run};
+use super::subject::Subject;
 use crate::testbed::Escape;
 
 /// Plays a run again, up to its breach of a rule. If the nodes act differently, something outside of

@@ -5,7 +5,6 @@
 //! choices. So before the rule counts as kept, the other scenarios of the seed are played too.
 
 use std::collections::BTreeSet;
-use std::io::Write;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,17 +13,16 @@ use serde::{Deserialize, Serialize};
 
 use super::capacity::{Gauge, Terms};
 use super::message::Node;
-use super::player::{self, Aim, Run};
 use super::rules::{self, CONDUCT};
+use super::run::{Aim, Run};
 use super::scenario::{Cluster, Faults, Scenario, Step};
 use super::search::Evidence;
-use super::{Search, Subject, Task, shrink};
-use crate::check::course::RULES;
-use crate::check::files::Log;
-use crate::check::results::Results;
-use crate::check::{Options, Program, Timekeeper, Timing};
+use super::subject::Subject;
+use super::task::Task;
+use super::{player, shrink};
+use crate::check::clock::Timing;
 use crate::recording::{NODES_MAX, Recording};
-use crate::testbed::{Clock, Error};
+use crate::testbed::Clock;
 
 /// No generated step counts more ticks, rounds, or values than this.
 const COUNT_MAX: usize = 10_000;
@@ -35,11 +33,11 @@ const TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 #[doc(hidden)]
 #[derive(Debug, Deserialize, Serialize)]
 pub struct Rerun {
-    task: Task,
+    pub(super) task: Task,
     /// The id of the broken rule.
     rule: String,
     /// The seed of the search.
-    seed: u64,
+    pub(super) seed: u64,
     /// The head of the recording has the clock.
     #[serde(skip)]
     clock: Clock,
@@ -112,54 +110,8 @@ impl Rerun {
         rules::of(self.task).iter().position(|rule| rule.id == id)
     }
 
-    fn rule(&self) -> usize {
+    pub(super) fn rule(&self) -> usize {
         self.place(&self.rule).expect("the rule was checked when the file was opened")
-    }
-
-    /// Judges a program by the broken rule, and writes the outcome to `out`. A rule that this rule
-    /// takes for granted is also reported if it is broken. Of `search`, only the clock and the callback
-    /// for progress count.
-    ///
-    /// # Errors
-    ///
-    /// If a node can't be started, or escapes although `search` insists on virtual time.
-    pub fn judge(
-        &self,
-        program: &Program,
-        options: &Options,
-        Search { timing, progress, .. }: Search<'_>,
-        out: &mut dyn Write,
-    ) -> Result<Results, Error> {
-        let (task, rule, heading) = (self.task, self.rule(), Path::new(RULES));
-        let search = Search {
-            seed: self.seed,
-            shrinks: false,
-            // Advice is saved only by a strict check.
-            is_strict: rules::of(task)[rule].is_advice(),
-            rerun: Some(self),
-            timing,
-            progress,
-            ..Search::default()
-        };
-        let (nodes, mut log) = (Timekeeper::new(&program.command, timing)?, Log::new(out));
-        log.progress = progress;
-        let say = |line: &str| Ok(log.remark(heading, line)?);
-        let verdicts = nodes.play(say, |program| task.search(program, options, search))?;
-        let is_broken = |place: usize| verdicts.rules[place].error().is_some();
-        let cause = cause(task, rule, &is_broken);
-        for (place, (criterion, outcome)) in task.rules().zip(&verdicts.rules).enumerate() {
-            if Some(place) == cause || place == rule && (cause.is_none() || is_broken(rule)) {
-                log.add(heading, task.name(), criterion, outcome)?;
-            }
-        }
-        let remark = format!(
-            "Only the saved rule was judged, in {} time. To judge all rules, use --task {} instead \
-             of --rerun.",
-            nodes.clock().name(),
-            task.name()
-        );
-        log.remark(heading, &remark)?;
-        Ok(log.finish()?)
     }
 
     /// Plays the saved scenario, and the others of its seed unless that settles the question.
@@ -190,7 +142,7 @@ impl Rerun {
 }
 
 /// The broken rule that keeps a rule from being judged.
-fn cause(task: Task, rule: usize, is_broken: &dyn Fn(usize) -> bool) -> Option<usize> {
+pub(super) fn cause(task: Task, rule: usize, is_broken: &dyn Fn(usize) -> bool) -> Option<usize> {
     is_broken(CONDUCT).then_some(CONDUCT).or_else(|| rules::broken_premise(task, rule, is_broken))
 }
 

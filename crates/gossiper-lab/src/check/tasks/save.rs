@@ -7,11 +7,12 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::message::{Id, Message, Moment, Node, Role};
-use super::player::Run;
 use super::rerun::Rerun;
+use super::rules;
+use super::run::Run;
 use super::scenario::Faults;
+use super::subject::Subject;
 use super::trace::{Entry, Trace};
-use super::{Subject, rules};
 use crate::dialect::Purpose;
 use crate::fault::{Lose, Rule, Rules};
 use crate::recording::{Cause, Event, Mark, Recording};

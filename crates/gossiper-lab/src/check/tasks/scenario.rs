@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::message::{Node, Value};
-use super::network::place;
+use super::message::{Node, Value, place};
 use crate::dialect::Purpose;
 use crate::fault::{Lose, Rule, Rules};
 use crate::recording::Links;

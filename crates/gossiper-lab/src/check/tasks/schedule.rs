@@ -10,10 +10,11 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::Subject;
 use super::capacity::{self, Gauge, Terms};
-use super::player::{self, Aim, Run};
+use super::player;
+use super::run::{Aim, Run};
 use super::scenario::Scenario;
+use super::subject::Subject;
 use crate::testbed;
 
 /// How often to look whether the machine can carry a further scenario.

@@ -6,12 +6,13 @@ use std::time::{Duration, Instant};
 
 use super::capacity::{Gauge, Terms};
 use super::message::Node;
-use super::network::Holdup;
-use super::player::{self, Aim, Run};
 use super::rules::{self, CONDUCT};
+use super::run::{Aim, Run};
 use super::scenario::Scenario;
 use super::schedule::{Schedule, play_all};
-use super::{Subject, generate, replay, shrink};
+use super::subject::Subject;
+use super::violation::Holdup;
+use super::{generate, player, replay, shrink};
 use crate::traceback::Traceback;
 
 /// How often a scenario is played again to confirm a violation that load could have faked.

@@ -113,7 +113,8 @@ fn without(scenario: &Scenario, gone: Node) -> Option<Scenario> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Task, generate};
+    use super::super::generate;
+    use super::super::task::Task;
     use super::*;
 
     #[test]

@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::ops::{Index, Range};
 use std::time::Duration;
 
-use super::Task;
-use super::code::Code;
-use super::message::{End, Id, Message, Moment, Node, Role, Value};
-use super::network::place;
+use super::message::{End, Id, Message, Moment, Node, Role, Value, place};
+use super::observed::Code;
 use super::scenario::{Cluster, Faults};
+use super::task::Task;
 use crate::dialect::{self, Evidence, mentions};
 use crate::testbed::Content;
 use crate::testbed::{Change, Transition};

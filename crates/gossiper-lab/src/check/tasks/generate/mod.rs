@@ -8,9 +8,9 @@ mod flat;
 mod random;
 mod trees;
 
-use super::Task;
 use super::message::{Node, Value};
 use super::scenario::{Cluster, Faults, Pace, Scenario, Step, Traffic};
+use super::task::Task;
 use crate::seed::Stream;
 
 /// A cluster in which every K from 1 to 14 leaves a choice.

@@ -3,9 +3,8 @@
 use serde_json::{Value as Json, json};
 
 use super::{Network, Played};
-use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{End, Id, Message, Node, Value};
-use crate::check::tasks::rules::Violation;
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::cut;
 
 /// An item of a list is quoted up to this many characters.

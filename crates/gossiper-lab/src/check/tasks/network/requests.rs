@@ -5,13 +5,11 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use super::{FILLER, Network, Played, Stop, place};
-use crate::check::Task;
-use crate::check::tasks::code::Lead;
-use crate::check::tasks::message::{End, Id, Node, Role};
-use crate::check::tasks::rules::Violation;
+use super::{FILLER, Network, Played, Stop, WAITS_FACTOR};
+use crate::check::tasks::message::{End, Id, Node, Role, place};
+use crate::check::tasks::task::Task;
 use crate::check::tasks::trace::Barrier;
-use crate::testbed::SourceLine;
+use crate::check::tasks::violation::{Holdup, Lead, Violation};
 
 /// The `read`s that may fill pauses in one tick. A slow node needs a limit, or it never catches up.
 const FILLS_MAX: u32 = 16;
@@ -22,21 +20,8 @@ const HANG_FACTOR: u32 = 6;
 const STARVED_FACTOR: u32 = 30;
 /// A wait for an answer is long from this time on. It makes a tick five times as long.
 const LONG_WAIT: Duration = Duration::from_millis(250);
-/// A run in real time ends when its long waits add up to this many time limits.
-pub(in crate::check::tasks) const WAITS_FACTOR: u32 = 6;
 /// A shorter delay of a request isn't worth a warning.
 const HOLDUP_MIN: Duration = Duration::from_millis(5);
-
-/// A request has waited for a lock whose holder was sleeping.
-#[derive(Clone)]
-pub(in crate::check::tasks) struct Holdup {
-    pub(in crate::check::tasks) node: Node,
-    /// The type of the request.
-    pub(in crate::check::tasks) kind: String,
-    pub(in crate::check::tasks) waited: Duration,
-    /// The line that has slept, and the line that has waited for the lock.
-    pub(in crate::check::tasks) lines: [SourceLine; 2],
-}
 
 impl Network<'_> {
     /// Notes whether an answer has had to wait for a sleeping thread. `None` is the `read` of a barrier.

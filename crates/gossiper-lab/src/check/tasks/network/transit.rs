@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use gossiper_core::Instant;
 use serde_json::json;
 
-use super::{Network, place};
-use crate::check::Task;
-use crate::check::tasks::message::{End, Id, Node, Role};
-use crate::check::tasks::scenario::{Faults, Scenario};
-use crate::network::{self, Address, Latency};
+use super::Network;
+use crate::check::tasks::message::{End, Id, Node, Role, place};
+use crate::check::tasks::scenario::Faults;
+use crate::check::tasks::task::Task;
+use crate::network::Address;
 use crate::recording::Cause;
-use crate::testbed::{Event, MessageEvent, Transition, Wire};
+use crate::testbed::{Event, MessageEvent, Transition};
 
 /// The gossip that a node gets between two barriers. So a fast timer can't bury a slow peer.
 const GOSSIP_BUDGET: usize = 2000;
@@ -22,41 +21,6 @@ const COPIES_MAX: usize = 64;
 const COPIES_AFTER_FAILURE: usize = 4;
 /// All gossip is lost while a barrier has taken longer than this.
 const BACKLOG: Duration = Duration::from_secs(1);
-
-/// The wire, and the faults that the scenario is about to put on it.
-pub(super) struct Transit {
-    wire: Wire<Id>,
-    /// The next state of the network, and the messages between nodes that come before it.
-    ambush: Option<(usize, Faults)>,
-}
-
-impl Transit {
-    pub(super) fn new(task: Task, Scenario { cluster, seed, .. }: &Scenario) -> Self {
-        // The rules of the tasks judge a message's fate as soon as it is sent.
-        let network = network::Network::new(cluster.size, Latency::default(), *seed);
-        let mut transit = Self { wire: Wire::new(network.without_input_threads()), ambush: None };
-        for node in cluster.nodes().filter(|node| !cluster.running.contains(node)) {
-            transit.wire.kill(Instant::START, place(node));
-        }
-        transit.impose(task, &Faults::default());
-        transit
-    }
-
-    /// Puts a state of a scenario's network on the wire.
-    fn impose(&mut self, task: Task, faults: &Faults) {
-        let loses_gossip = faults.loses_gossip || task.loses_gossip();
-        let latency = Latency::range(0, faults.delay.as_millis() as u32);
-        self.wire.set_network(Faults { loses_gossip, ..faults.clone() }.rules(), latency);
-    }
-
-    pub(super) fn next_arrival(&self) -> Option<Instant> {
-        self.wire.next_event()
-    }
-
-    pub(super) fn on_barrier(&mut self) {
-        self.wire.renew_budgets();
-    }
-}
 
 impl Network<'_> {
     /// Changes the network after this many further messages between nodes.

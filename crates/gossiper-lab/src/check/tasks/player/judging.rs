@@ -1,40 +1,17 @@
 //! How the player has the rules judge a run, and goes on after one of them is broken.
 
-use std::collections::BTreeMap;
-
 use super::Player;
-use crate::check::tasks::message::{Moment, Node};
+use crate::check::tasks::message::Moment;
 use crate::check::tasks::network::{Played, Stop};
-use crate::check::tasks::rules::{self, CONDUCT, Findings, Need, Violation};
-use crate::traceback::Traceback;
+use crate::check::tasks::rules::{self, CONDUCT, Findings, Need};
+use crate::check::tasks::run::{Aim, Breach};
+use crate::check::tasks::violation::Violation;
 
 /// The last lines of stderr that a breach keeps of each node.
 const STDERR_LINES: usize = 6;
 /// A node that has failed may never supply what another rule waits for. So that wait ends after this
 /// many times the patience: a minute by default.
 const WAITS_AFTER_FAILURE: u32 = 24;
-
-/// The goal of a run, which decides when the run ends.
-#[derive(Clone, Copy, PartialEq)]
-pub(in crate::check::tasks) enum Aim {
-    /// The run goes on without the rules that are broken.
-    EveryRule,
-    /// The run ends at the first rule that fails the node.
-    FirstFailure,
-    /// The run ends once the rule at this place is broken again.
-    Rule(usize),
-}
-
-/// A violation, and the state of the run when it was found.
-#[derive(Clone)]
-pub(in crate::check::tasks) struct Breach {
-    pub(in crate::check::tasks) violation: Violation,
-    pub(in crate::check::tasks) found: Moment,
-    /// The number of steps that were started.
-    pub(in crate::check::tasks) steps_played: usize,
-    /// Each node's first traceback, and its last lines of stderr.
-    pub(in crate::check::tasks) stderr: BTreeMap<Node, (Option<Traceback>, Vec<String>)>,
-}
 
 impl Player<'_> {
     /// Whether this run or an earlier one has broken a rule, so that there is no need to judge by it.

@@ -8,18 +8,18 @@ use std::time::Duration;
 
 use serde_json::json;
 
-pub(super) use self::judging::{Aim, Breach};
-use super::capacity::{Gauge, Terms};
+use super::capacity::Gauge;
 use super::generate::fresh_value;
 use super::message::{End, Id, Message, Node, Role, Value};
-use super::network::{CLIENTS, Holdup, Network, Played, Stop};
+use super::network::{CLIENTS, Network, Played, Stop};
 use super::rules::rounds::{self, Reaction};
 use super::rules::{self, CONDUCT, Need};
+use super::run::{Aim, Breach, Run};
 use super::scenario::{Pace, Scenario, Step, Traffic};
+use super::subject::Subject;
+use super::task::Task;
 use super::trace::Trace;
-use super::{Subject, Task};
 use crate::seed::Stream;
-use crate::traceback::Traceback;
 
 /// Requests that are sent at once, at most. Some programs start a thread for each.
 const WINDOW: usize = 100;
@@ -33,51 +33,6 @@ const VALUES_ASKED: usize = 16;
 const ECHO_BURST_MAX: usize = 16 * rounds::BURST;
 /// This many bursts are enough to grow to that size, and to show an endless chain of syncs.
 const ECHOES_MAX: usize = 12;
-
-/// The result of playing a scenario.
-pub(super) struct Run {
-    pub(super) scenario: Scenario,
-    pub(super) trace: Trace,
-    /// Whether the scenario was played to its end.
-    pub(super) is_complete: bool,
-    /// Whether the run has ended because the nodes kept requests waiting.
-    pub(super) is_slow: bool,
-    pub(super) holdup: Option<Holdup>,
-    /// The rules that the run breaks, by their place in the task's list.
-    pub(super) breaches: BTreeMap<usize, Breach>,
-    /// The rule that was still waiting for the nodes when the run ended.
-    pub(super) undecided: Option<usize>,
-    /// For each rule, how often the run has put it to the test.
-    pub(super) cases: Vec<usize>,
-    /// The first traceback of any node.
-    pub(super) traceback: Option<(Node, Traceback)>,
-    pub(super) terms: Terms,
-    /// The work that the run has taken in virtual time. A unit is about as much as one short message.
-    pub(super) cost: u64,
-}
-
-impl Run {
-    fn unplayed(subject: &Subject<'_>, scenario: &Scenario) -> Self {
-        Self {
-            scenario: scenario.clone(),
-            trace: Trace::new(subject.task, scenario.cluster.clone(), subject.time_limit),
-            is_complete: false,
-            is_slow: false,
-            holdup: None,
-            breaches: BTreeMap::new(),
-            undecided: None,
-            cases: Vec::new(),
-            traceback: None,
-            terms: Terms::default(),
-            cost: 0,
-        }
-    }
-
-    /// Whether the rules have judged the run, which was not merely [observed](observe).
-    pub(super) fn is_judged(&self) -> bool {
-        !self.cases.is_empty()
-    }
-}
 
 /// Plays a scenario, and reports to `say` what the run is waiting for.
 pub(super) fn play(

@@ -5,14 +5,14 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::{JUDGE_EVERY, Player};
-use crate::check::Task;
-use crate::check::tasks::code::Lead;
 use crate::check::tasks::generate::fresh_value;
 use crate::check::tasks::message::{Id, Node};
 use crate::check::tasks::network::Played;
-use crate::check::tasks::rules::{PROBE_GAP, Violation};
+use crate::check::tasks::rules::PROBE_GAP;
 use crate::check::tasks::scenario::Traffic;
+use crate::check::tasks::task::Task;
 use crate::check::tasks::trace::{NodeLog, TICK, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 
 /// A wait that has had this many ticks may end by the clock.
 const TICKS_MIN: u32 = 30;

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Findings, Judged, Need, Violation};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Need};
 use crate::check::tasks::message::{Id, Moment, Node, names};
 use crate::check::tasks::trace::Trace;
+use crate::check::tasks::violation::{Lead, Violation};
 
 /// The negative logarithm of the probability below which a test objects.
 const SURPRISE: f64 = 30.0;
@@ -147,8 +147,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::check::Task;
     use crate::check::tasks::scenario::Cluster;
+    use crate::check::tasks::task::Task;
     use crate::seed::Stream;
 
     /// Judges choices among `n2` to `n16`, which `choose` gives as numbers from 0 to 14.

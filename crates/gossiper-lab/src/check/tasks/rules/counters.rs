@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use super::ledger::{Awaited, Ledger, SLACK, ledgers};
 use super::poll::{Poll, next_probe};
-use super::{Findings, Judged, Rule, Strikes, Violation, between, count, fallback, tree};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule, Strikes, between, count};
+use super::{fallback, tree};
 use crate::check::tasks::message::{Message, Moment, Role, Value};
 use crate::check::tasks::trace::Trace;
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::counted;
 
 pub(super) const TIMEOUTS: Rule = Rule::new(

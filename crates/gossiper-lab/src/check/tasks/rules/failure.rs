@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use super::ledger::ledgers;
 
-use super::{Findings, Judged, Rule, Strikes, Violation, fallback, tree};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule, Strikes};
+use super::{fallback, tree};
 use crate::check::tasks::message::{Message, Node, names};
 use crate::check::tasks::trace::{TOO_EARLY, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 
 pub(super) const ACKNOWLEDGES: Rule =
     Rule::new("acknowledges", "Every forward is acknowledged", acknowledges);

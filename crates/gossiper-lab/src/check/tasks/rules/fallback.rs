@@ -3,9 +3,9 @@
 //! Three parts of a program share such a forward: one records it, one clears it at an acknowledgement, and
 //! one finds its timeout. The node's later messages and counters show how far the forward has got.
 
-use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Message, Node, Role, Value};
 use crate::check::tasks::trace::{TOO_EARLY, Trace};
+use crate::check::tasks::violation::Lead;
 
 /// The leads for a forward whose fallback is missing or incomplete, the likeliest first.
 pub(super) fn leads(trace: &Trace, forward: &Message, value: Value) -> Vec<Lead> {

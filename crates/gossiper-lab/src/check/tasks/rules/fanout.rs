@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::chance::{self, Choice, Series};
-use super::{Findings, Judged, Rule, Violation};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule};
 use crate::check::tasks::message::{End, Message, Node, Value};
 use crate::check::tasks::trace::{Known, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::counted;
 
 pub(super) const NOT_BACK: Rule =

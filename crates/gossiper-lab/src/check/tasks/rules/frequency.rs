@@ -3,10 +3,10 @@
 //! The rule compares three quiet periods of a node. It counts only the gossip that has the node's
 //! oldest value, so a round may grow with the values, even if each value has a message of its own.
 
-use super::{Findings, Judged, Rule, Violation};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule};
 use crate::check::tasks::message::{Message, Moment};
 use crate::check::tasks::trace::{NodeLog, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 
 pub(super) const STEADY: Rule =
     Rule::new("steady", "Rounds don't become ever more frequent", steady).repeated();

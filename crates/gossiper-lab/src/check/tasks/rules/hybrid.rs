@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::rule::{Findings, Judged, Rule, between, count};
+use super::tree;
 use super::tree::PROMPT;
-use super::{Findings, Judged, Rule, Violation, between, count, tree};
-use crate::check::tasks::code::Lead;
 use crate::check::tasks::message::{Id, Message, Moment, Node, Role, Value};
 use crate::check::tasks::trace::{Known, PATIENCE, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 
 pub(super) const ALONG_TREE: Rule =
     Rule::new("along-tree", "A forward keeps to the tree", along_tree)

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use super::{Findings, Judged, Rule, Violation};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule};
 use crate::check::tasks::message::{Message, Value};
 use crate::check::tasks::trace::Trace;
+use crate::check::tasks::violation::{Lead, Violation};
 
 pub(super) const STORED_WHOLE: Rule = Rule::new(
     "whole-lists",
@@ -78,10 +78,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::check::Task;
     use crate::check::tasks::dialect::Dialect;
     use crate::check::tasks::message::{End, Node, Role};
     use crate::check::tasks::scenario::Cluster;
+    use crate::check::tasks::task::Task;
     use crate::check::tasks::trace::{PATIENCE, TICK};
     use crate::testbed::Transition;
 

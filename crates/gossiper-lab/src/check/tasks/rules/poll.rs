@@ -12,8 +12,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use super::Need;
 use super::ledger::{Awaited, Ledger, OVERDUE};
+use super::rule::Need;
 use crate::check::tasks::message::{Message, Moment};
 use crate::check::tasks::trace::Trace;
 

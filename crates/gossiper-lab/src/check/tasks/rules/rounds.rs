@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::chance::{self, Choice, Series};
-use super::{Findings, Judged, Rule, Strikes, Violation, between, count, timer};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule, Strikes, between, count};
 use crate::check::tasks::message::{Message, Moment, Node};
 use crate::check::tasks::trace::{PATIENCE, TICK, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::counted;
 
 pub(super) const NEW_COUNT: Rule =
@@ -43,6 +43,8 @@ pub(in crate::check::tasks) const BURST: usize = 100;
 pub(in crate::check::tasks) const AFTERMATH: u32 = 2;
 /// During a burst, a timer may fire this many times as often as in quiet times.
 const TIMER_MARGIN: f64 = 3.0;
+/// Of each node's timed rounds, this many are judged. A fast timer makes thousands.
+const ROUNDS_JUDGED: usize = 100;
 const CHAIN_MAX: usize = 8;
 /// A timer may copy the values, and be starved before it sends them. So a sync may lack the values
 /// of this many last ticks.
@@ -365,10 +367,7 @@ fn random(trace: &Trace, findings: &mut Findings) -> Judged {
         let syncs: Vec<&Message> = trace.all(&log.gossip).collect();
         let stretches = syncs.split(|it| !it.is_timed);
         let rounds = stretches.flat_map(|stretch| stretch.chunks_exact(fanout));
-        timed.push(Series::new(
-            node,
-            rounds.filter_map(choice).take(timer::ROUNDS_JUDGED).collect(),
-        ));
+        timed.push(Series::new(node, rounds.filter_map(choice).take(ROUNDS_JUDGED).collect()));
     }
     chance::judge(trace, &timed, findings)
 }

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Findings, Judged, Need, Rule, Violation};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Need, Rule};
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value, names};
 use crate::check::tasks::trace::Trace;
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::recording::Cause;
 
 pub(super) const CONVERGES: Rule =

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::{Findings, Judged, Rule, Strikes, Violation, rounds, tree};
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule, Strikes};
+use super::{rounds, tree};
 use crate::check::tasks::message::{Message, Moment, Node, Role};
 use crate::check::tasks::trace::Trace;
+use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::counted;
 
 const LIMIT: &str = "the interval must be shorter than --time-limit";
@@ -19,8 +20,6 @@ pub(super) const GOSSIP: Rule =
     Rule::new("timer", "Gossip runs on a timer while a node lacks a value", timed_gossip)
         .ours(LIMIT);
 
-/// Of each node's timed rounds, this many are judged. A fast timer makes thousands.
-pub(super) const ROUNDS_JUDGED: usize = 100;
 /// Rounds of a wrong size must show this many times.
 const WRONG_ROUNDS: usize = 6;
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::{Findings, Judged, Rule, Violation};
-use crate::check::Task;
-use crate::check::tasks::code::Lead;
+use super::rule::{Findings, Judged, Rule};
 use crate::check::tasks::message::{Message, Moment, Node, Role, Value};
+use crate::check::tasks::task::Task;
 use crate::check::tasks::trace::{Known, Trace};
+use crate::check::tasks::violation::{Lead, Violation};
 
 pub(super) const FORWARDS: Rule =
     Rule::new("forwards", "A new value goes to every neighbor except the source", forwards);

@@ -1,0 +1,128 @@
+//! The evidence that a rule names: a sentence, some messages, and the work of the nodes behind them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::message::{Id, Message, Moment, Node};
+use super::trace::Trace;
+use crate::testbed::SourceLine;
+use crate::text;
+
+/// Messages that a violation shows at most.
+const MESSAGES_SHOWN: usize = 6;
+
+/// A part of a node's work that explains a violation. The rule that finds the violation names it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Lead {
+    /// The line that has sent this message.
+    Sent(Id),
+    /// The lines with which the receiver has handled this message.
+    Handled(Id),
+    /// The lines for the `topology` that has told a node its neighbors, or else for its `init`.
+    Setup(Node),
+    /// The last line with which a handler of a node has started a thread or a timer.
+    Started(Node),
+    /// The lines for a node's last input.
+    LastInput(Node),
+    /// The line that has printed a node's last output.
+    LastOutput(Node),
+    /// The lines that a node's timer, or a `check_acks` in its place, has run since this time.
+    Timer(Node, Duration),
+    /// The same lines, but from the time before the node has sent this answer.
+    TimerBefore(Id),
+    /// Where each thread of a node waits, or has ended.
+    Threads(Node),
+}
+
+impl Lead {
+    pub(super) fn sent(message: &Message) -> Self {
+        Self::Sent(message.id)
+    }
+
+    pub(super) fn handled(message: &Message) -> Self {
+        Self::Handled(message.id)
+    }
+}
+
+/// How a node has broken a rule. It has only facts from the trace: a rule can't see the program, so any
+/// remedy would be a guess.
+#[derive(Clone, Debug)]
+pub(super) struct Violation {
+    /// A description of the behavior that the checker saw.
+    pub(super) text: String,
+    /// The work of the nodes that explains it, the likeliest cause first. Without any, the last message is wrong.
+    pub(super) leads: Vec<Lead>,
+    /// The messages that show it, in the order of the trace.
+    pub(super) messages: Vec<Id>,
+    /// Sentences that follow the messages.
+    pub(super) notes: Vec<String>,
+    /// Whether the node hangs or floods. Each further scenario would take minutes to show the same.
+    pub(super) ends_search: bool,
+}
+
+impl Violation {
+    pub(super) fn new<'a>(text: String, messages: impl IntoIterator<Item = &'a Message>) -> Self {
+        let mut messages: Vec<Id> =
+            messages.into_iter().take(MESSAGES_SHOWN).map(|it| it.id).collect();
+        messages.sort_unstable();
+        messages.dedup();
+        Self { text, leads: Vec::new(), messages, notes: Vec::new(), ends_search: false }
+    }
+
+    pub(super) fn see(mut self, leads: impl IntoIterator<Item = Lead>) -> Self {
+        self.leads.extend(leads);
+        self
+    }
+
+    pub(super) fn note(mut self, sentence: impl Into<String>) -> Self {
+        self.notes.push(sentence.into());
+        self
+    }
+
+    /// Says what the receiver of an input has done, in place of the message that it owes for that input.
+    pub(super) fn unhandled(self, trace: &Trace, input: &Message) -> Self {
+        let node = input.to.node().expect("only nodes owe messages");
+        self.see([Lead::Handled(input.id)]).instead(trace, node, input.arrived())
+    }
+
+    /// Says what a node has done since a moment, in place of the message that its timer owes.
+    pub(super) fn overdue(self, trace: &Trace, node: Node, since: Moment) -> Self {
+        self.see([Lead::Timer(node, since.at)]).instead(trace, node, since)
+    }
+
+    /// Says what a node has sent to its peers since a moment, in place of the message that is missing.
+    pub(super) fn instead(self, trace: &Trace, node: Node, since: Moment) -> Self {
+        let later = &trace.messages[trace.messages.partition_point(|it| it.sent <= since)..];
+        let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
+        for message in
+            later.iter().filter(|it| it.from == node && !it.is_injected && it.link().is_some())
+        {
+            *kinds.entry(message.kind()).or_default() += 1;
+        }
+        let kinds = kinds.iter().take(MESSAGES_SHOWN);
+        let kinds: Vec<_> =
+            kinds.map(|(kind, count)| format!("{count} `{}`", text::cut(kind, 40))).collect();
+        let sent = if kinds.is_empty() { "nothing".to_owned() } else { kinds.join(", ") };
+        let [from, to] = [since, trace.now].map(|it| it.at.as_millis());
+        self.see([Lead::Threads(node)])
+            .note(format!("From {from} to {to} ms, {node} sent its peers {sent}."))
+    }
+
+    /// Says that the checker has given up waiting after this time.
+    pub(super) fn waited(self, time: Duration) -> Self {
+        self.note(format!(
+            "gossiper has waited {time:?} for this, a time that grows with --time-limit."
+        ))
+    }
+}
+
+/// A request has waited for a lock whose holder was sleeping.
+#[derive(Clone)]
+pub(super) struct Holdup {
+    pub(super) node: Node,
+    /// The type of the request.
+    pub(super) kind: String,
+    pub(super) waited: Duration,
+    /// The line that has slept, and the line that has waited for the lock.
+    pub(super) lines: [SourceLine; 2],
+}
