@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anstream::{AutoStream, ColorChoice};
 use clap::{Args, ValueEnum};
 use gossiper_lab::check::results::Criterion;
 use gossiper_lab::check::{
@@ -58,8 +59,9 @@ pub(crate) const RESULTS: &str = "results.json";
 ///   note  the node doesn't follow gossiper's advice
 ///   skip  the check didn't reach this rule, and says why
 ///
-/// The first broken rule is shrunk, and saved in store/check/. The commands
-/// below it show that run in a browser, and judge your program by it again.
+/// A terminal shows the first failure: its messages, your code, and the values
+/// that the code read. The first broken rule is shrunk, and saved in store/check/.
+/// Two commands show that run in a browser, and judge your program by it again.
 ///
 /// A task is skipped if your node doesn't know its requests yet. With --task, the
 /// exit code is then 2. To judge many files, use `gossiper grade`.
@@ -88,6 +90,10 @@ pub(crate) struct CheckArgs {
     /// List the samples and rules that pass, which a terminal otherwise only counts
     #[arg(long)]
     list_passed: bool,
+
+    /// Describe every failure, warning, and note in full; a terminal otherwise shows only the first failure
+    #[arg(long)]
+    show_all: bool,
 
     /// Play a saved failure to your program again, and judge it by the rule that it broke
     ///
@@ -220,10 +226,11 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
     let search = Search {
         timing: timing.unwrap_or_else(|| saved.timing()),
         progress: &|text| progress.set(text),
+        layout: Layout { hides_passes: false, ..layout(args) },
         ..Search::default()
     };
     let program = Program::foreign(command);
-    let results = saved.judge(&program, &options, search, &mut io::stdout().lock());
+    let results = saved.judge(&program, &options, search, &mut stdout());
     let results = results.map_err(|error| clock.failure(&program.command.join(" "), error))?;
     Ok(exit_code(results.verdict()))
 }
@@ -256,7 +263,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         quick: paths.is_empty(),
     };
     let _strays = Strays::adopt();
-    let out = &mut io::stdout().lock();
+    let out = &mut stdout();
     let verdict = if paths.is_empty() {
         let published = load(&PUBLISHED).map_err(bad)?;
         let mut scope = Scope::default();
@@ -271,10 +278,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
             shrinks: !args.search.no_shrink,
             is_strict: args.search.strict,
             fails_fast: args.fail_fast,
-            layout: Layout {
-                ends_with_failure: out.is_terminal(),
-                hides_passes: out.is_terminal() && !args.list_passed,
-            },
+            layout: layout(args),
             timing: args.search.clock.timing(),
             published: Some(&published.cases),
             rerun: None,
@@ -297,6 +301,18 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         writeln!(out, "  WARNING: {warning}").map_err(crash)?;
     }
     verdict.map(exit_code)
+}
+
+/// A terminal gets one screen, and a pipe or a file gets everything.
+fn layout(args: &CheckArgs) -> Layout {
+    let is_brief = io::stdout().is_terminal() && !args.show_all;
+    let has_color = AutoStream::choice(&io::stdout()) != ColorChoice::Never;
+    Layout { is_brief, has_color, hides_passes: is_brief && !args.list_passed }
+}
+
+/// Stdout, where escape sequences work. The older console of Windows must be asked for that.
+fn stdout() -> AutoStream<io::StdoutLock<'static>> {
+    AutoStream::always_ansi(io::stdout().lock())
 }
 
 fn exit_code(verdict: Verdict) -> u8 {

@@ -14,15 +14,42 @@ const LINE_CHARS_MAX: usize = 2000;
 /// The number of characters to show on both sides of the first different byte.
 const CONTEXT_CHARS: usize = 60;
 
+/// How a node has failed a step.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Problem {
+    /// The expected line and the printed line, verbatim.
+    pub(super) rows: Vec<String>,
+    /// A clause for each difference.
+    pub(super) findings: Vec<String>,
+    /// Whether the expected line might still have come.
+    pub(super) may_be_slow: bool,
+}
+
+impl Problem {
+    pub(super) fn new(rows: Vec<String>, findings: Vec<String>) -> Self {
+        Self { rows, findings, may_be_slow: false }
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        [&self.rows[..], &self.findings].concat()
+    }
+}
+
+impl From<String> for Problem {
+    fn from(finding: String) -> Self {
+        Self::new(Vec::new(), vec![finding])
+    }
+}
+
 impl Expected {
     /// Compares a printed line by value or by bytes. Binds variables if it matches. Otherwise, the
-    /// error explains the differences, one per line.
+    /// error explains the differences.
     pub(super) fn check(
         &self,
         line: &[u8],
         bytes: bool,
         variables: &mut Variables,
-    ) -> Result<(), Vec<String>> {
+    ) -> Result<(), Problem> {
         if bytes && let Some(text) = self.text(variables) {
             return match text.as_bytes() == line {
                 true => Ok(()),
@@ -37,7 +64,7 @@ impl Expected {
                 false => Err(self.bytes_report(text, line, variables)),
             };
         };
-        let mut report = self.lines(line);
+        let mut report = Problem::new(self.lines(line), Vec::new());
         match parse(line) {
             Ok(json) => {
                 let mut bound = variables.clone();
@@ -46,9 +73,9 @@ impl Expected {
                     *variables = bound;
                     return Ok(());
                 }
-                report.extend(shown(&differences));
+                report.findings.extend(shown(&differences));
             }
-            Err(problem) => report.push(problem),
+            Err(problem) => report.findings.push(problem),
         }
         Err(report)
     }
@@ -94,8 +121,8 @@ impl Expected {
         ]
     }
 
-    fn bytes_report(&self, text: &str, line: &[u8], variables: &Variables) -> Vec<String> {
-        let mut report = byte_difference(text.as_bytes(), line);
+    fn bytes_report(&self, text: &str, line: &[u8], variables: &Variables) -> Problem {
+        let mut report = Problem::new(byte_difference(text.as_bytes(), line), Vec::new());
         let Some(pattern) = self.pattern() else {
             return report;
         };
@@ -103,15 +130,15 @@ impl Expected {
             Ok(json) => {
                 let differences = pattern.differences(&json, false, &mut variables.clone());
                 if differences.is_empty() {
-                    report.push(
+                    report.findings.push(
                         "the values are equal; only the text differs (spaces, the order of keys, \
                          or how a string is escaped)"
                             .into(),
                     );
                 }
-                report.extend(shown(&differences));
+                report.findings.extend(shown(&differences));
             }
-            Err(problem) => report.push(problem),
+            Err(problem) => report.findings.push(problem),
         }
         report
     }
@@ -192,7 +219,7 @@ mod tests {
         };
         match expected.check(line.as_bytes(), bytes, &mut Variables::new()) {
             Ok(()) => Vec::new(),
-            Err(report) => report,
+            Err(report) => report.lines(),
         }
     }
 

@@ -7,20 +7,21 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::case::{Case, CaseFile, Outgoing, Step};
+use super::diagnostic::{Diagnostic, Severity};
 use super::files::{Log, RULES, is_chosen};
 use super::json::Json;
 use super::pattern::Pattern;
-use super::report::{Failure, Outcome, Severity, Summary};
+use super::report::{Failure, Outcome, Summary};
 use super::request::Request;
-use super::results::{Criterion, Results, Source};
+use super::results::{Criterion, News, Phase, Results, Source};
 use super::standing::{Standing, Standings};
 use super::tasks::settings::Search;
 use super::tasks::task::Task;
 use super::tasks::{basic, judge};
 use super::unknown::Optional;
-use super::{Options, Program, Timekeeper, pipe, run, sample_code};
+use super::{Options, Program, Timekeeper, pipe, run, sample};
 use crate::process::HostError;
-use crate::testbed::Error;
+use crate::testbed::{Error, as_typed, os};
 use crate::text;
 
 /// Requests that two tasks need. A node that knows one has started neither for certain, and a node
@@ -183,6 +184,7 @@ fn play_samples(
             log.skip(1);
             continue;
         }
+        (log.listener)(News::Phase(Phase::Samples));
         (log.progress)(&format!("{}: waiting for the answers in \"{}\"", case.task, case.name));
         let mut outcome = run::play(case, program, options, optional, search.published.is_some())?;
         log.lacks_topology |= outcome.unknown_request().is_some_and(|it| it == "topology");
@@ -205,6 +207,7 @@ fn play_samples(
     }
     if !is_started && !own.is_empty() && !unknown.is_empty() && !log.needs_init() {
         let reason = format!("not started; {}", does_not_know(&unknown));
+        log.on_not_started(&unknown);
         log.skip_task(path, task, &reason, outcomes.len())?;
         return Ok(None);
     }
@@ -216,7 +219,7 @@ fn play_samples(
         && !log.needs_init()
         && let Err(traceback) = probe_fanout(path, check, log)?
     {
-        skip_fanout(path, NOT_STARTED, &traceback, outcomes.len(), log)?;
+        skip_fanout(path, NOT_STARTED, traceback.as_ref(), outcomes.len(), log)?;
         return Ok(None);
     }
     let mut samples = (!outcomes.is_empty()).then_some(Samples::Answered);
@@ -237,15 +240,13 @@ fn play_samples(
         {
             outcome = Outcome::Fail(Box::new(failure));
         }
-        if let Outcome::Fail(failure) = &mut outcome
-            && search.is_strict
-        {
-            failure.severity = Severity::Error;
-        }
-        if let Outcome::Fail(failure) = &mut outcome
-            && search.published.is_some()
-        {
-            sample_code::add(check.nodes, failure);
+        if let Outcome::Fail(failure) = &mut outcome {
+            if search.is_strict {
+                failure.diagnostic.severity = Severity::Error;
+            }
+            if search.published.is_some() && !options.bytes {
+                sample::explain(check.nodes, failure, rerun(case, check));
+            }
         }
         if search.fails_fast && outcome.error().is_some() {
             samples = Some(Samples::Blocked("the check ended at the first failure"));
@@ -253,6 +254,18 @@ fn play_samples(
         log.add(path, task, Criterion::sample(place, case), &outcome)?;
     }
     Ok(samples)
+}
+
+/// The command that plays a built-in case again.
+fn rerun(case: &Case, Check { program, scope, .. }: Check<'_>) -> String {
+    let choice = match scope.task {
+        Some(task) => format!("--task {}", task.name()),
+        None => format!("--filter {}", os::quote(&case.task)),
+    };
+    format!(
+        "gossiper check --samples {choice} {}",
+        os::quote(&os::join_program(as_typed(&program.command)))
+    )
 }
 
 /// Whether a case has failed only by the content of an answer.
@@ -311,7 +324,7 @@ fn spread(path: &Path, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error>
     let say = |line: &str| Ok(log.remark(path, line)?);
     let (outcome, traceback) =
         check.nodes.play(say, |program| basic::judge(program, check.options, has_topology))?;
-    traceback.iter().try_for_each(|line| log.remark(path, line))?;
+    log.crash(path, traceback.as_ref())?;
     Ok(log.add(path, ANY_NODE, basic::criterion(), &outcome)?)
 }
 
@@ -322,7 +335,7 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     if is_guess {
         (log.progress)("fanout: waiting to see whether the node chooses peers");
         if let Err(traceback) = probe_fanout(heading, check, log)? {
-            return skip_fanout(heading, NOT_STARTED, &traceback, 1, log);
+            return skip_fanout(heading, NOT_STARTED, traceback.as_ref(), 1, log);
         }
         search = Search { shrinks: false, fails_fast: true, folder: None, ..search };
     }
@@ -332,20 +345,21 @@ fn watch(task: Task, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error> {
     if verdicts.is_slow {
         log.on_undecided();
     }
-    let mut failures = verdicts.rules.iter().filter_map(Outcome::error).peekable();
-    if is_guess && failures.peek().is_some() {
+    let has_failed = verdicts.rules.iter().any(|it| it.error().is_some());
+    if is_guess && has_failed {
         log.rate(task.name(), Standing::NotSolved);
-        return skip_fanout(heading, NOT_SOLVED, &verdicts.traceback, 1, log);
+        return skip_fanout(heading, NOT_SOLVED, verdicts.traceback.as_ref(), 1, log);
     }
-    // A failure begins with the traceback of its own run.
-    if failures.all(|failure| failure.traceback.is_none()) {
-        verdicts.traceback.iter().try_for_each(|line| log.remark(heading, line))?;
+    // A failure shows the traceback of its own run.
+    if verdicts.rules.iter().filter_map(Outcome::diagnostic).all(|it| it.exception.is_none()) {
+        log.crash(heading, verdicts.traceback.as_ref())?;
     }
     for (rule, outcome) in task.rules().zip(verdicts.rules) {
         let is_open = matches!(outcome, Outcome::Skip(_)) && rule.source == Source::Task;
         log.rate(task.name(), if is_open { Standing::Undecided } else { Standing::Solved });
         log.add(heading, task.name(), rule, &outcome)?;
     }
+    (log.listener)(News::Searched(verdicts.extent));
     Ok(log.remark(heading, &verdicts.remark)?)
 }
 
@@ -354,7 +368,7 @@ fn probe_fanout(
     path: &Path,
     check: Check<'_>,
     log: &mut Log<'_>,
-) -> Result<Result<(), Vec<String>>, Error> {
+) -> Result<Result<(), Option<Diagnostic>>, Error> {
     let say = |line: &str| Ok(log.remark(path, line)?);
     check.nodes.play(say, |program| judge::probe_fanout(program, check.options))
 }
@@ -362,13 +376,12 @@ fn probe_fanout(
 fn skip_fanout(
     path: &Path,
     reasons: [&str; 2],
-    traceback: &[String],
+    traceback: Option<&Diagnostic>,
     cases: usize,
     log: &mut Log<'_>,
 ) -> Result<(), Error> {
-    traceback.iter().try_for_each(|line| log.remark(path, line))?;
-    let reason =
-        format!("{}. --task fanout says more", reasons[usize::from(!traceback.is_empty())]);
+    log.crash(path, traceback)?;
+    let reason = format!("{}. --task fanout says more", reasons[usize::from(traceback.is_some())]);
     Ok(log.skip_task(path, Task::Fanout.name(), &reason, cases)?)
 }
 

@@ -6,13 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use super::case::{Case, CaseFile};
-use super::report::{Conclusion, Detail, Outcome, Summary};
+use super::diagnostic::{Diagnostic, text};
+use super::report::{Conclusion, Outcome, Summary};
 use super::results::{Criterion, News, Results, Start};
 use super::standing::{Standing, Standings};
 use super::{Options, Program, run};
 use crate::process::HostError;
 use crate::testbed::Clock;
 
+/// Outside of a brief report, the lines below a heading are indented by this much.
+const INDENT: usize = 8;
 /// The heading of the rules.
 pub(super) const RULES: &str = "The rules of the tasks";
 
@@ -49,8 +52,10 @@ pub(super) fn is_chosen(labels: &[&String], options: &Options) -> bool {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {
-    /// Whether the first failure is described last, where a terminal leaves it in view.
-    pub ends_with_failure: bool,
+    /// Whether only the first failure is described, and at the end, where a terminal leaves it in view. Every
+    /// other failure, warning, and note then gets one line.
+    pub is_brief: bool,
+    pub has_color: bool,
     /// Whether the cases and rules that pass are only counted.
     pub hides_passes: bool,
 }
@@ -64,8 +69,10 @@ pub(super) struct Log<'a> {
     pub(super) layout: Layout,
     /// `None` unless the report ends with the standing of each task.
     pub(super) standings: Option<Standings>,
-    /// The failure that is described at the end, with its task and its name.
-    first_failure: Option<(Outcome, String, String)>,
+    /// The failure that a brief report describes at its end, with its title.
+    first_failure: Option<(Diagnostic, String)>,
+    /// Whether a brief report has left out a description.
+    has_omitted: bool,
     results: Results,
     started: Instant,
     /// The file that the last outcome belongs to.
@@ -89,6 +96,7 @@ impl<'a> Log<'a> {
             layout: Layout::default(),
             standings: None,
             first_failure: None,
+            has_omitted: false,
             results: Results::default(),
             started: Instant::now(),
             heading: None,
@@ -123,6 +131,10 @@ impl<'a> Log<'a> {
 
     pub(super) fn on_searched(&mut self, clock: Clock) {
         self.results.clock = clock;
+    }
+
+    pub(super) fn on_not_started(&mut self, unknown: &[String]) {
+        self.results.unknown = unknown.to_vec();
     }
 
     /// Records that a search has given up, because the nodes keep requests waiting.
@@ -162,8 +174,7 @@ impl<'a> Log<'a> {
     ) -> Result<(), HostError> {
         let name = &criterion.name;
         let ruling = outcome.ruling(criterion.clone());
-        let lines = if let Outcome::Fail(failure) = outcome { failure.lines() } else { Vec::new() };
-        (self.listener)(News::Ruling(&ruling, &lines));
+        (self.listener)(News::Ruling(&ruling, outcome.diagnostic()));
         self.results.rulings.push(ruling);
         self.results.summary.add(path, name, outcome);
         if outcome.error().is_some() {
@@ -172,23 +183,58 @@ impl<'a> Log<'a> {
         if self.layout.hides_passes && matches!(outcome, Outcome::Pass { .. }) {
             return Ok(());
         }
-        let is_known = outcome.cause().is_some_and(|cause| !self.causes.insert(cause));
-        let mut detail = if is_known { Detail::Above } else { Detail::Here };
-        if self.layout.ends_with_failure && outcome.error().is_some() {
-            let is_first = self.first_failure.is_none();
-            let (first, ..) = self
-                .first_failure
-                .get_or_insert_with(|| (outcome.clone(), task.to_owned(), name.clone()));
-            if is_first || is_known && first.cause() == outcome.cause() {
-                detail = Detail::Below;
+        let title = if task.is_empty() { name.clone() } else { format!("{task}: {name}") };
+        let failure = match outcome {
+            Outcome::Pass { took } => {
+                return self.line(path, &format!("  pass  {title} ({} ms)", took.as_millis()));
             }
+            Outcome::Skip(reason) => return self.line(path, &format!("  skip  {title}: {reason}")),
+            Outcome::Fail(failure) => failure,
+        };
+        let diagnostic = &failure.diagnostic;
+        let heading = format!("  {}  {title}", diagnostic.severity.label(self.layout.has_color));
+        if self.layout.is_brief && self.first_failure.is_none() && outcome.error().is_some() {
+            self.first_failure = Some((diagnostic.clone(), heading));
+            return Ok(());
         }
-        self.write(path, |out| outcome.write(task, name, detail, out))
+        self.line(path, &heading)?;
+        let is_known = outcome.cause().is_some_and(|cause| !self.causes.insert(cause));
+        self.has_omitted |= self.layout.is_brief;
+        match () {
+            () if self.layout.is_brief => Ok(()),
+            () if is_known => self.remark(path, &format!("{}, as above", failure.summary)),
+            () => self.describe(diagnostic),
+        }
     }
 
     pub(super) fn remark(&mut self, path: &Path, remark: &str) -> Result<(), HostError> {
-        (self.listener)(News::Remark(remark));
-        self.write(path, |out| writeln!(out, "        {remark}"))
+        self.line(path, &format!("{:INDENT$}{remark}", ""))
+    }
+
+    /// Shows a traceback that no failure shows.
+    pub(super) fn crash(
+        &mut self,
+        path: &Path,
+        crash: Option<&Diagnostic>,
+    ) -> Result<(), HostError> {
+        let Some(crash) = crash else { return Ok(()) };
+        (self.listener)(News::Crash(crash));
+        self.write(path, |_| Ok(()))?;
+        self.describe(crash)
+    }
+
+    fn describe(&mut self, diagnostic: &Diagnostic) -> Result<(), HostError> {
+        let Layout { is_brief, has_color, .. } = self.layout;
+        let indent = if is_brief { text::INDENT } else { INDENT };
+        for row in diagnostic.rows(is_brief) {
+            let line = format!("{:indent$}{}", "", row.render(has_color));
+            writeln!(self.out, "{}", line.trim_end()).map_err(cannot_write)?;
+        }
+        self.out.flush().map_err(cannot_write)
+    }
+
+    fn line(&mut self, path: &Path, line: &str) -> Result<(), HostError> {
+        self.write(path, |out| writeln!(out, "{line}"))
     }
 
     /// Skips a task with this many cases in one line.
@@ -201,7 +247,7 @@ impl<'a> Log<'a> {
     ) -> Result<(), HostError> {
         self.skip(cases);
         reason.clone_into(&mut self.results.skipped);
-        self.write(path, |out| writeln!(out, "  skip  {task}: {reason}"))
+        self.line(path, &format!("  skip  {task}: {reason}"))
     }
 
     fn write(
@@ -227,17 +273,24 @@ impl<'a> Log<'a> {
             note.clone_into(&mut self.results.skipped);
             writeln!(self.out, "\n{note}").map_err(cannot_write)?;
         }
-        let mut summary = self.results.summary.clone();
-        if let Some((outcome, task, name)) = &self.first_failure {
-            writeln!(self.out, "\nThe first failure")
-                .and_then(|()| outcome.write(task, name, Detail::Here, self.out))
-                .map_err(cannot_write)?;
-            summary.failures.clear();
+        let standings = self.standings.take().unwrap_or_default();
+        let (mut summary, rulings) = (self.results.summary.clone(), &self.results.rulings[..]);
+        if self.has_omitted {
+            let flag = "--show-all describes each failure, warning, and note above.";
+            writeln!(self.out, "{:INDENT$}{flag}", "").map_err(cannot_write)?;
         }
-        let standings = self.standings.unwrap_or_default();
-        write!(self.out, "\n{}{standings}", Conclusion(&summary, &self.results.rulings))
-            .and_then(|()| self.out.flush())
-            .map_err(cannot_write)?;
+        let end = match self.first_failure.take() {
+            // Nothing but the counts may follow the failure, or its heading would scroll away.
+            Some((diagnostic, heading)) => {
+                summary.failures.clear();
+                let counts = Conclusion(&summary, rulings).to_string();
+                writeln!(self.out, "{standings}\n{heading}").map_err(cannot_write)?;
+                self.describe(&diagnostic)?;
+                format!("{}\n", counts.lines().next().unwrap_or_default())
+            }
+            None => format!("\n{}{standings}", Conclusion(&summary, rulings)),
+        };
+        self.out.write_all(end.as_bytes()).and_then(|()| self.out.flush()).map_err(cannot_write)?;
         Ok(self.results)
     }
 }

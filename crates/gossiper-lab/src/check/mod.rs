@@ -14,21 +14,25 @@
 
 mod case;
 mod clock;
+mod code;
 mod compare;
+mod concurrency;
 mod course;
+#[doc(hidden)]
+pub mod diagnostic;
 mod dialogue;
 mod difference;
 mod files;
 mod json;
-mod listing;
 mod pattern;
 mod pipe;
+mod record;
 mod report;
 mod request;
 #[doc(hidden)]
 pub mod results;
 mod run;
-mod sample_code;
+mod sample;
 mod standing;
 mod stderr;
 mod strict;

@@ -9,11 +9,14 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use super::case::{Case, Expected, Outgoing, Step};
-use super::compare::cut;
+use super::compare::Problem;
+use super::diagnostic::{Diagnostic, Severity};
 use super::dialogue::{Dialogue, Printed};
 use super::pattern::Variables;
-use super::report::{Failure, Severity};
-use super::{Options, Program};
+use super::record::{Entry, Record};
+use super::report::Failure;
+use super::request::{Request, is_message};
+use super::{Options, Program, concurrency};
 use crate::process::HostError;
 
 /// The last lines of stderr that a report shows.
@@ -29,8 +32,8 @@ const CRASHED: &str = "the node writes a traceback instead of all replies";
 const STALLED: &str = "the node stops answering, although it answers the same requests one by one";
 const OUT_OF_ORDER: &str = "another line comes in the place of the expected reply; the replies must come \
                             first, and in the order of their requests";
-const UNCERTAIN: &str =
-    "The course's judge isn't public, and may refuse this. Only --strict makes it a failure.";
+const CONCURRENT: &str = "the node handles requests concurrently, so piped requests overtake each other, although the \
+                          sample passes one at a time";
 
 /// Returns the error or the warning, if the node doesn't print what the sample expects.
 pub(super) fn run(
@@ -39,11 +42,10 @@ pub(super) fn run(
     options: &Options,
 ) -> Result<Option<Failure>, HostError> {
     let mut process = Dialogue::start(&program.command, &[])?;
-    let (mut expected, mut transcript, mut sent) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut expected, mut sent, mut lines) = (Vec::new(), Vec::new(), Vec::new());
     for step in &sample.steps {
         match step {
             Step::Send(Outgoing::Bytes(line)) => {
-                transcript.push(format!("> {}", String::from_utf8_lossy(line)));
                 process.send_verbatim(line);
                 sent.push(line.clone());
             }
@@ -52,21 +54,21 @@ pub(super) fn run(
         }
     }
     process.close();
-    transcript.push("- stdin closed".into());
 
     let (mut deviations, mut shown) = (BTreeSet::new(), None);
-    for (place, expected) in expected.into_iter().enumerate() {
+    // Each request of a sample has one reply.
+    for (place, wanted) in expected.iter().enumerate() {
         let printed = wait(&mut process, options.time_limit, |process, deadline| {
             Some(process.next_line(deadline)).filter(|it| !matches!(it, Printed::Nothing))
         });
-        let missing = || vec![format!("expected  {}", expected.shown())];
-        let (cause, problem) = match printed {
+        let missing = || Problem::new(vec![format!("expected  {}", wanted.shown())], Vec::new());
+        let (mut cause, mut problem) = match printed {
             Some(Printed::Line(line)) => {
-                transcript.push(format!("< {}", cut(&String::from_utf8_lossy(&line))));
-                let Err(problem) = expected.check(&line, false, &mut Variables::new()) else {
+                lines.push(line.clone());
+                let Err(problem) = wanted.check(&line, false, &mut Variables::new()) else {
                     continue;
                 };
-                match tolerate(expected, &line) {
+                match tolerate(wanted, &line) {
                     Ok(found) => {
                         deviations.extend(found);
                         shown.get_or_insert(problem);
@@ -78,22 +80,33 @@ pub(super) fn run(
             Some(Printed::Closed) => (LOST, missing()),
             _ => (STALLED, missing()),
         };
-        let traceback = process.stderr().traceback();
-        let cause = if traceback.is_some() { CRASHED } else { cause };
-        // Each request of a sample has one reply.
+        let (wrong, mut transcript) =
+            (lines.get(place).cloned(), Vec::from_iter(sent.iter().cloned().map(Entry::Sent)));
+        transcript.push(Entry::Step("stdin closed".into()));
+        transcript.extend(lines.iter().cloned().map(Entry::Printed));
+        if wrong.is_some() {
+            let limit = options.time_limit;
+            let mut replies = sent.iter().take(expected.len());
+            if !replies
+                .all(|it| concurrency::await_reply(&mut process, it, &mut lines, limit).is_some())
+            {
+                cause = if process.ended().is_some() { LOST } else { cause };
+            } else if process.stderr().traceback().is_none()
+                && is_concurrent(program, &sent, &expected, &lines, limit)?
+            {
+                deviations.insert(CONCURRENT);
+                shown = Some(problem);
+                break;
+            }
+        }
+        if [LOST, OUT_OF_ORDER].contains(&cause) {
+            problem.findings.clear();
+        }
         sent.truncate(place + 1);
-        return Ok(Some(Failure {
-            transcript,
-            sent,
-            ended: process.ended().map(|status| format!("the process had ended ({status})")),
-            stderr: process.stderr().tail(STDERR_LINES),
-            traceback,
-            ..Failure::of_rule(
-                &sample.name,
-                format!("with the course's sample piped in, {cause}"),
-                problem,
-            )
-        }));
+        let record = Record { problem, transcript, sent, wrong, ..Record::of(&mut process) };
+        let cause = if record.traceback.is_some() { CRASHED } else { cause };
+        let summary = format!("with the course's sample piped in, {cause}");
+        return Ok(Some(Failure::of_case(&sample.name, summary, record)));
     }
 
     let limit = options.time_limit / 4;
@@ -119,12 +132,46 @@ pub(super) fn run(
         }
         Some(_) => {}
     }
-    Ok((!deviations.is_empty()).then(|| Failure {
-        severity: Severity::Warning,
-        stderr,
-        notes: vec![UNCERTAIN.to_owned()],
-        ..Failure::of_rule(&sample.name, deviations.join("; "), shown.unwrap_or_default())
-    }))
+    let mut warning = Diagnostic::new(&sample.name, &deviations.join("; "));
+    (warning.severity, warning.comparison) = (Severity::Warning, shown.unwrap_or_default().rows);
+    warning.details.push("The course's judge isn't public, and may refuse this.".to_owned());
+    warning.hint("Only --strict makes this a failure.", Some("--strict"));
+    warning.quote_stderr(None, &stderr);
+    Ok((!deviations.is_empty()).then(|| warning.into()))
+}
+
+/// Whether the sample passes one request at a time, and handlers that overtake each other explain each of the
+/// `piped` replies.
+fn is_concurrent(
+    program: &Program,
+    sent: &[Vec<u8>],
+    expected: &[&Expected],
+    piped: &[Vec<u8>],
+    limit: Duration,
+) -> Result<bool, HostError> {
+    let Some(paced) = concurrency::one_by_one(&program.command, sent, limit)? else {
+        return Ok(false);
+    };
+    let passes =
+        expected.iter().zip(&paced).all(|(expected, line)| tolerate(expected, line).is_ok());
+    if !passes || !piped.iter().all(|it| is_message(it)) {
+        return Ok(false);
+    }
+    for (place, request) in sent.iter().take(expected.len()).enumerate() {
+        let request = Request::parse(request);
+        let Some(reply) = piped
+            .iter()
+            .find(|it| request.as_ref().is_some_and(|request| request.is_answered_by(it)))
+        else {
+            return Ok(false);
+        };
+        if !concurrency::is_alike(reply, &paced[place])
+            && !concurrency::explains(&program.command, sent, place, reply, limit)?
+        {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Gives an `attempt` this much time, apart from the time in which the node waits for a CPU.

@@ -1,18 +1,13 @@
 //! The outcomes of cases, and their texts.
 
 use std::fmt;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::diagnostic::{Diagnostic, Severity};
+use super::record::Record;
 use super::results::{Criterion, Ruling, Start, Status};
 use crate::text;
-use crate::traceback::Traceback;
-
-/// Only this many last lines of a dialogue are shown.
-const TRANSCRIPT_LINES_SHOWN: usize = 20;
-/// A line of stderr is quoted up to this many characters.
-const STDERR_CHARS_MAX: usize = 300;
 
 /// The outcome of a case.
 #[derive(Clone, Debug)]
@@ -43,59 +38,28 @@ pub(super) struct Complaint {
     /// The request's `type`.
     pub(super) request: String,
     pub(super) text: String,
+    /// Whether the text only says that the answer is wrong, and not how.
+    pub(super) is_vague: bool,
     /// The answer; `None` if there was none.
     pub(super) answer: Option<Answer>,
     /// Whether that answer has the right receiver and the right `in_reply_to`.
     pub(super) is_addressed: bool,
 }
 
-/// The effect of a [`Failure`] on the verdict. Only errors leave this module as failures.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Severity {
-    Error,
-    Warning,
-    Advice,
-}
-
-/// An error with everything that helps to find its cause.
+/// A failed case or a broken rule, with everything that helps to find its cause. Warnings and notes have this
+/// type too, but only errors leave this module.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    pub(super) name: String,
-    pub(super) severity: Severity,
+    pub(super) diagnostic: Diagnostic,
+    /// The reason without its details and without any traceback.
+    pub(super) summary: String,
     /// The file of the saved run.
     pub(super) saved: Option<PathBuf>,
     pub(super) complaint: Option<Complaint>,
     /// Whether the complaint is about an optional request that the node doesn't know at all.
     pub(super) is_unknown: bool,
-    /// The number of the step, and of all steps; or how a rule was broken.
-    pub(super) step: String,
-    /// The lines of the program that explain the failure, with their sentences.
-    pub(super) code: Vec<String>,
-    /// The lines that a case has sent to the node.
-    pub(super) sent: Vec<Vec<u8>>,
-    pub(super) problem: Vec<String>,
-    pub(super) transcript: Vec<String>,
-    /// Lines that came after the wrong one.
-    pub(super) unread: Vec<String>,
-    pub(super) stderr: Vec<String>,
-    /// Whose stderr it is, if several copies ran.
-    pub(super) stderr_of: Option<String>,
-    /// How the process ended, if it did so by itself.
-    pub(super) ended: Option<String>,
-    /// The first traceback or panic on that stderr. It is shown before everything else.
-    pub(super) traceback: Option<Traceback>,
-    /// Sentences for the end.
-    pub(super) notes: Vec<String>,
-}
-
-/// Where a report describes a failure.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Detail {
-    Here,
-    /// An earlier failure has the same cause.
-    Above,
-    /// At the end of the report.
-    Below,
+    /// The evidence of a case.
+    pub(super) record: Option<Record>,
 }
 
 /// The result of a run.
@@ -134,9 +98,14 @@ impl Outcome {
     /// The failure, unless it is only a warning or advice.
     pub(super) fn error(&self) -> Option<&Failure> {
         match self {
-            Self::Fail(failure) if failure.severity == Severity::Error => Some(failure),
+            Self::Fail(failure) if failure.diagnostic.severity == Severity::Error => Some(failure),
             _ => None,
         }
+    }
+
+    /// The description of a failure, a warning, or a note.
+    pub(super) fn diagnostic(&self) -> Option<&Diagnostic> {
+        if let Self::Fail(failure) = self { Some(&failure.diagnostic) } else { None }
     }
 
     pub(super) fn ruling(&self, criterion: Criterion) -> Ruling {
@@ -144,12 +113,12 @@ impl Outcome {
             Self::Pass { .. } => (Status::Pass, String::new(), None),
             Self::Skip(reason) => (Status::NotReached, reason.clone(), None),
             Self::Fail(failure) => {
-                let status = match failure.severity {
+                let status = match failure.diagnostic.severity {
                     Severity::Error => Status::Fail,
                     Severity::Warning => Status::Warning,
-                    Severity::Advice => Status::Note,
+                    Severity::Note => Status::Note,
                 };
-                (status, text::cut(&failure.lines()[0], STDERR_CHARS_MAX), failure.saved.clone())
+                (status, failure.diagnostic.reason.clone(), failure.saved.clone())
             }
         };
         Ruling { criterion, status, reason, saved }
@@ -176,7 +145,9 @@ impl Outcome {
         let failure = self.error().filter(|_| self.is_failure_of("init"));
         match failure.filter(|it| it.complaint.as_ref().is_some_and(|it| !it.is_addressed)) {
             None => Start::Answered,
-            Some(Failure { ended: Some(_), traceback: None, .. }) => Start::Ended,
+            Some(Failure {
+                record: Some(Record { ended: Some(_), traceback: None, .. }), ..
+            }) => Start::Ended,
             Some(_) => Start::Failed,
         }
     }
@@ -186,44 +157,10 @@ impl Outcome {
     pub(super) fn cause(&self) -> Option<[String; 3]> {
         let Outcome::Fail(failure) = self else { return None };
         let complaint = failure.complaint.as_ref()?.text.clone();
-        let last = |lines: &[String]| lines.last().cloned().unwrap_or_default();
-        Some([complaint, last(&failure.problem), last(&failure.stderr)])
-    }
-
-    /// Writes the outcome.
-    pub(super) fn write(
-        &self,
-        task: &str,
-        name: &str,
-        detail: Detail,
-        out: &mut dyn Write,
-    ) -> io::Result<()> {
-        let separator = if task.is_empty() { "" } else { ": " };
-        let title = format!("{task}{separator}{name}");
-        match self {
-            Outcome::Pass { took } => writeln!(out, "  pass  {title} ({} ms)", took.as_millis()),
-            Outcome::Skip(reason) => writeln!(out, "  skip  {title}: {reason}"),
-            Outcome::Fail(failure) => {
-                let label = match failure.severity {
-                    Severity::Error => "FAIL",
-                    Severity::Warning => "WARN",
-                    Severity::Advice => "note",
-                };
-                if detail == Detail::Below {
-                    return writeln!(out, "  {label}  {title} (see below)");
-                }
-                writeln!(out, "  {label}  {title}")?;
-                if let Some(complaint) =
-                    failure.complaint.as_ref().filter(|_| detail == Detail::Above)
-                {
-                    return writeln!(out, "        {}, as above", complaint.text);
-                }
-                for line in failure.lines() {
-                    writeln!(out, "        {line}")?;
-                }
-                Ok(())
-            }
-        }
+        let (record, last) = (failure.record.as_ref()?, |lines: &[String]| {
+            lines.last().cloned().unwrap_or_default()
+        });
+        Some([complaint, last(&record.problem.lines()), last(&record.stderr)])
     }
 }
 
@@ -237,74 +174,31 @@ impl fmt::Display for Outcome {
     }
 }
 
-impl Failure {
-    /// A broken rule of a task, with the messages that show it.
-    pub(super) fn of_rule(rule: &str, text: String, messages: Vec<String>) -> Self {
-        Self {
-            name: rule.to_owned(),
-            severity: Severity::Error,
-            saved: None,
-            complaint: None,
-            is_unknown: false,
-            step: text,
-            code: Vec::new(),
-            sent: Vec::new(),
-            problem: messages,
-            transcript: Vec::new(),
-            unread: Vec::new(),
-            stderr: Vec::new(),
-            stderr_of: None,
-            ended: None,
-            traceback: None,
-            notes: Vec::new(),
-        }
+impl From<Diagnostic> for Failure {
+    fn from(diagnostic: Diagnostic) -> Self {
+        let summary = diagnostic.reason.clone();
+        Self { diagnostic, summary, saved: None, complaint: None, is_unknown: false, record: None }
     }
+}
 
-    /// The description of a failure.
-    pub(super) fn lines(&self) -> Vec<String> {
-        let complaint = self.complaint.as_ref().map(|complaint| &complaint.text);
-        let mut lines = Vec::new();
-        if let Some(traceback) = &self.traceback {
-            let node = self.stderr_of.as_deref().unwrap_or("the node");
-            lines.push(format!("{node} wrote a traceback to stderr: {}", traceback.error));
-            lines.extend(traceback.lines.iter().map(|line| format!("  | {line}")));
-        }
-        lines.push(complaint.unwrap_or(&self.step).clone());
-        // A complaint only says that an answer is wrong, so the difference comes before the code.
-        let (difference, messages) =
-            self.problem.split_at(complaint.map_or(0, |_| self.problem.len()));
-        lines.extend(difference.iter().map(|line| format!("  {line}")));
-        lines.extend(self.code.iter().cloned());
-        let mut part = |title: &str, content: &mut dyn Iterator<Item = String>| {
-            let mut content = content.peekable();
-            if content.peek().is_some() && !title.is_empty() {
-                lines.push(title.to_owned());
-            }
-            lines.extend(content.map(|line| format!("  {line}")));
-        };
-        part(
-            if self.code.is_empty() { "" } else { "The messages:" },
-            &mut messages.iter().cloned(),
-        );
-        let earlier = self.transcript.len().saturating_sub(TRANSCRIPT_LINES_SHOWN);
-        let note = (earlier > 0).then(|| format!("… {earlier} earlier"));
-        let shown = self.transcript[earlier..].iter().cloned();
-        part("the dialogue so far:", &mut note.into_iter().chain(shown));
-        part("printed after that:", &mut self.unread.iter().map(|line| format!("< {line}")));
-        let title = match &self.stderr_of {
-            Some(node) => format!("from the stderr of {node}:"),
-            None => "its stderr, last lines:".to_owned(),
-        };
-        let stderr = self.stderr.iter().filter(|_| self.traceback.is_none());
-        part(&title, &mut stderr.map(|line| format!("| {}", text::cut(line, STDERR_CHARS_MAX))));
-        lines.extend(self.ended.iter().chain(&self.notes).cloned());
-        lines
+impl From<Diagnostic> for Outcome {
+    fn from(diagnostic: Diagnostic) -> Self {
+        Self::Fail(Box::new(diagnostic.into()))
+    }
+}
+
+impl Failure {
+    /// A case that has failed for this reason.
+    pub(super) fn of_case(name: &str, summary: String, record: Record) -> Self {
+        let diagnostic = record.verbatim(name, &summary);
+        Self { summary, record: Some(record), ..diagnostic.into() }
     }
 }
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}\n{}", self.name, self.lines().join("\n"))
+        f.write_str(&self.diagnostic.rule)?;
+        self.diagnostic.rows(false).iter().try_for_each(|row| write!(f, "\n{}", row.render(false)))
     }
 }
 
@@ -322,7 +216,7 @@ impl Summary {
         match outcome {
             Outcome::Pass { .. } => self.passed += 1,
             Outcome::Skip(_) => self.skipped += 1,
-            Outcome::Fail(failure) if failure.severity != Severity::Error => {}
+            Outcome::Fail(failure) if failure.diagnostic.severity != Severity::Error => {}
             Outcome::Fail(failure) => {
                 self.failed += 1;
                 let why =

@@ -48,8 +48,11 @@ impl Request {
         )
     }
 
-    /// Explains why `line` isn't the expected answer.
-    pub(super) fn complaint(&self, line: &[u8]) -> String {
+    /// Explains why `line` isn't the expected answer, and says whether that needs the differences in detail.
+    pub(super) fn complaint(&self, line: &[u8]) -> (String, bool) {
+        if !is_message(line) {
+            return ("the node prints a line to stdout that isn't a message".to_owned(), true);
+        }
         let line = json(line);
         let text = |key| match line.as_ref()?.field("body")?.field(key)? {
             Json::Text(text) => Some(text.plain.as_str()),
@@ -63,7 +66,7 @@ impl Request {
             line.as_ref().and_then(|it| it.field("body")?.field("in_reply_to")).is_some();
         if let Some(dest) = end("dest").filter(|&dest| dest != self.src && !is_reply) {
             let kind = crate::text::cut(text("type").unwrap_or("message"), NAME_CHARS_MAX);
-            return match end("src") == Some(dest) {
+            let text = match end("src") == Some(dest) {
                 true => format!("the node sends a `{kind}` to itself"),
                 false => format!(
                     "the node sends a `{kind}` to {} where its answer to `{}` is expected",
@@ -71,15 +74,24 @@ impl Request {
                     self.kind
                 ),
             };
+            return (text, false);
         }
         match (text("type"), text("text")) {
             (Some("error"), Some(why)) => {
-                format!("the node answers `{}` with an error: {why}", self.kind)
+                let why = crate::text::cut(why, 4 * NAME_CHARS_MAX);
+                (format!("the node answers `{}` with an error: {why}", self.kind), false)
             }
-            (Some("error"), None) => format!("the node answers `{}` with an error", self.kind),
-            _ => format!("the node's answer to `{}` is wrong", self.kind),
+            (Some("error"), None) => {
+                (format!("the node answers `{}` with an error", self.kind), false)
+            }
+            _ => (format!("the node's answer to `{}` is wrong", self.kind), true),
         }
     }
+}
+
+/// Whether a line is meant as a message, whatever its flaws are. A debug print is not.
+pub(super) fn is_message(line: &[u8]) -> bool {
+    json(line).is_some_and(|it| it.field("body").is_some())
 }
 
 fn json(line: &[u8]) -> Option<Json> {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::diagnostic::Diagnostic;
 use super::{Case, Summary, Verdict};
 use crate::testbed::Clock;
 
@@ -77,13 +78,42 @@ pub enum Start {
 /// A part of the report, at the moment at which it is written.
 #[derive(Clone, Copy, Debug)]
 pub enum News<'a> {
-    /// A ruling, with the lines that describe its failure.
-    Ruling(&'a Ruling, &'a [String]),
-    /// A line about the whole check.
-    Remark(&'a str),
+    /// A ruling, with the description of its failure.
+    Ruling(&'a Ruling, Option<&'a Diagnostic>),
+    /// The check is at this stage.
+    Phase(Phase),
+    /// The search of a task has ended.
+    Searched(Extent),
+    /// A node has written a traceback that no failure shows.
+    Crash(&'a Diagnostic),
     /// The id and the status of a rule whose ruling is still to come. A broken rule may yet turn out
     /// to build on another broken rule, and then counts as not reached.
     Preview(&'a str, Status),
+}
+
+/// A stage of a check.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[non_exhaustive]
+pub enum Phase {
+    Samples,
+    /// A first run shows how the nodes forward a value.
+    Probing,
+    /// This many scenarios have ended, of this many.
+    Playing(usize, usize),
+    /// A scenario is played again, to rule out a coincidence.
+    Confirming,
+    Shrinking,
+}
+
+/// How far a search has got.
+#[derive(Clone, Copy, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Extent {
+    pub scenarios: usize,
+    /// The scenarios that have ended early.
+    pub cut_short: usize,
+    /// Whether the search has given up on slow nodes.
+    pub is_slow: bool,
 }
 
 /// All results of a check.
@@ -99,6 +129,8 @@ pub struct Results {
     pub start: Start,
     /// Whether a search has given up on slow nodes. Passed samples then make no pass.
     pub is_undecided: bool,
+    /// The requests that the node doesn't know, if a task was skipped for that.
+    pub unknown: Vec<String>,
 }
 
 impl Results {

@@ -5,19 +5,19 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::case::{Case, Expected, Outgoing, Step};
-use super::compare::cut;
+use super::compare::{Problem, cut};
+use super::diagnostic::{Diagnostic, Severity};
 use super::dialogue::{Dialogue, EXIT_GRACE, Printed};
 use super::difference::Pairing;
 use super::pattern::Variables;
-use super::report::{Complaint, Failure, Outcome, Severity};
+use super::record::{Entry, Record};
+use super::report::{Complaint, Failure, Outcome};
 use super::request::Request;
 use super::unknown::{self, Inquiry, Optional};
 use super::{Options, Program, strict, twin};
 use crate::lines::flaw;
 use crate::process::HostError;
 
-/// Only this many last lines of stderr are shown after a failure.
-const STDERR_LINES_SHOWN: usize = 20;
 /// Only this many further printed lines are shown after a failure.
 const UNREAD_LINES_SHOWN: usize = 3;
 /// How long to wait for further lines after a failure.
@@ -25,7 +25,6 @@ const UNREAD_GRACE: Duration = Duration::from_millis(20);
 /// In a built-in case, a node that prints this many lines before an answer floods its output.
 const SKIPPED_MAX: usize = 20_000;
 
-pub(super) const MAY_BE_SLOW: &str = "if your node needs longer, raise --time-limit";
 const NOT_FLUSHED: &str = "it prints its answers only when its buffer is full or its input ends: flush \
                            stdout after each line, in Python with print(line, flush=True)";
 const READS_ALL: &str = "it answers only when its input ends: handle each line as you read it, in \
@@ -83,9 +82,7 @@ pub(super) fn play(
         }
         if let Err(problem) = session.play(step) {
             let place = format!("step {} of {}, {}", index + 1, case.steps.len(), step.describe());
-            let is_unknown = session.has_failed_at_unknown();
-            let failure = Failure { is_unknown, ..session.fail(place, problem) };
-            return Ok(Outcome::Fail(Box::new(failure)));
+            return Ok(Outcome::Fail(Box::new(session.fail(place, problem))));
         }
     }
     if case.exact
@@ -94,9 +91,12 @@ pub(super) fn play(
         let step = "after the last step (the case is exact)".to_owned();
         return Ok(Outcome::Fail(Box::new(session.fail(step, problem))));
     }
-    Ok(session
-        .warning
-        .map_or(Outcome::Pass { took: started.elapsed() }, |it| Outcome::Fail(Box::new(it))))
+    Ok(session.warning.map_or(Outcome::Pass { took: started.elapsed() }, Outcome::from))
+}
+
+fn unexpected(expected: &str, line: &[u8]) -> Problem {
+    let printed = format!("printed   {}", cut(&String::from_utf8_lossy(line)));
+    Problem::new(vec![format!("expected  {expected}"), printed], Vec::new())
 }
 
 struct Session<'a> {
@@ -119,13 +119,10 @@ struct Session<'a> {
     /// The error in the answer to a request.
     complaint: Option<Complaint>,
     is_built_in: bool,
-    warning: Option<Failure>,
+    warning: Option<Diagnostic>,
     /// All lines sent and printed, for the report.
-    transcript: Vec<String>,
+    transcript: Vec<Entry>,
 }
-
-/// A description of an error, in lines.
-type Problem = Vec<String>;
 
 impl Session<'_> {
     fn play(&mut self, step: &Step) -> Result<(), Problem> {
@@ -133,7 +130,7 @@ impl Session<'_> {
             Step::Send(outgoing) => {
                 let line = self.outgoing(outgoing);
                 self.prepare_for(&line);
-                self.note("> ", &line);
+                self.transcript.push(Entry::Sent(line.clone()));
                 self.sent.push(line.clone());
                 self.process.send(line);
                 Ok(())
@@ -148,7 +145,7 @@ impl Session<'_> {
             Step::Wait(time) => {
                 self.process.sleep(*time);
                 self.deadline += *time;
-                self.transcript.push(format!("- waited {} ms", time.as_millis()));
+                self.transcript.push(Entry::Step(format!("waited {} ms", time.as_millis())));
                 Ok(())
             }
             Step::Close => {
@@ -158,7 +155,7 @@ impl Session<'_> {
             Step::Exit(code) => self.exit(*code),
             Step::ExpectStderr(text) => match self.process.wait_for_stderr(text, self.deadline) {
                 true => Ok(()),
-                false => Err(vec![format!("no line of stderr has {text:?} in it")]),
+                false => Err(format!("no line of stderr has {text:?} in it").into()),
             },
         }
     }
@@ -188,11 +185,8 @@ impl Session<'_> {
         match self.process.next_line(Instant::now() + EXIT_GRACE) {
             Printed::Nothing | Printed::Closed | Printed::TooLong => Ok(()),
             Printed::Line(line) => {
-                self.note("< ", &line);
-                Err(vec![
-                    "expected  nothing more".into(),
-                    format!("printed   {}", cut(&String::from_utf8_lossy(&line))),
-                ])
+                self.on_printed(&line);
+                Err(unexpected("nothing more", &line))
             }
         }
     }
@@ -226,17 +220,19 @@ impl Session<'_> {
             flaw.take_if(|_| self.is_built_in && strict::is_only_surplus(request.as_ref(), line))
         {
             let printed = format!("printed   {}", cut(&String::from_utf8_lossy(line)));
-            self.warning.get_or_insert(Failure {
+            self.warning.get_or_insert(Diagnostic {
                 severity: Severity::Warning,
-                notes: vec!["Maelstrom and `gossiper test` refuse this answer.".to_owned()],
-                ..Failure::of_rule(&self.case.name, cut(&text), vec![printed])
+                comparison: vec![printed],
+                details: vec!["Maelstrom and `gossiper test` refuse this answer.".to_owned()],
+                ..Diagnostic::new(&self.case.name, &text)
             });
         }
         let is_flawed = flaw.is_some();
         let result = match flaw {
-            Some(flaw) => {
-                Err(vec![format!("printed   {}", cut(&String::from_utf8_lossy(line))), flaw])
-            }
+            Some(flaw) => Err(Problem::new(
+                vec![format!("printed   {}", cut(&String::from_utf8_lossy(line)))],
+                vec![flaw],
+            )),
             None if self.case.strict => {
                 let line = strict::with_list(line);
                 expected.check(&line, self.options.bytes, &mut self.variables)
@@ -252,11 +248,16 @@ impl Session<'_> {
         result
     }
 
-    fn complain(&mut self, request: &Request, text: String, line: Option<&[u8]>) {
+    fn complain(
+        &mut self,
+        request: &Request,
+        (text, is_vague): (String, bool),
+        line: Option<&[u8]>,
+    ) {
         let answer = line.map(strict::answer);
         let is_addressed = line.is_some_and(|line| request.is_answered_by(line));
         self.complaint =
-            Some(Complaint { request: request.kind.clone(), text, answer, is_addressed });
+            Some(Complaint { request: request.kind.clone(), text, is_vague, answer, is_addressed });
     }
 
     /// The next printed line. The expected lines decide how long to wait, and what to report if
@@ -289,7 +290,7 @@ impl Session<'_> {
         let (problem, complaint) = match printed {
             Ok(Printed::Line(line)) => {
                 self.has_printed = true;
-                self.note("< ", &line);
+                self.on_printed(&line);
                 return Ok(line);
             }
             Ok(Printed::Nothing) | Err(_) if lacks_line_break => {
@@ -319,18 +320,13 @@ impl Session<'_> {
         };
         if let Some(request) = request(&self.sent) {
             let text = format!("{complaint} `{}`", request.kind);
-            self.complain(&request, text, None);
+            self.complain(&request, (text, false), None);
         }
-        let mut report: Problem =
-            expected.iter().map(|e| format!("expected  {}", cut(&e.shown()))).collect();
-        report.push(problem);
+        let rows = expected.iter().map(|e| format!("expected  {}", cut(&e.shown()))).collect();
         // Only a node that is still running, and hasn't crashed, may be slow.
         let may_be_slow =
             complaint == "the node doesn't answer" && self.process.stderr().traceback().is_none();
-        if self.is_built_in && may_be_slow {
-            report.push(MAY_BE_SLOW.into());
-        }
-        Err(report)
+        Err(Problem { rows, findings: vec![problem], may_be_slow })
     }
 
     /// Whether the case has failed at one of the optional requests, which the node doesn't know.
@@ -378,14 +374,16 @@ impl Session<'_> {
 
     /// Explains how `line` differs from the most similar expected line.
     fn nearest(&self, left: &[&Expected], line: &[u8]) -> Problem {
-        let mut report = vec![match left.len() {
+        let intro = match left.len() {
             1 => "it is not the one line still expected:".to_owned(),
             count => format!("it is none of the {count} lines still expected; the nearest:"),
-        }];
+        };
+        let mut report = Problem::default();
         if let Some(nearest) = left.iter().min_by_key(|e| e.distance(line, &self.variables)) {
             let difference = nearest.check(line, self.options.bytes, &mut self.variables.clone());
-            report.extend(difference.err().unwrap_or_default());
+            report = difference.err().unwrap_or_default();
         }
+        report.rows.insert(0, intro);
         report
     }
 
@@ -394,7 +392,7 @@ impl Session<'_> {
         loop {
             let line = self.line(&[expected]).map_err(|mut report| {
                 if skipped > 0 {
-                    report.push(format!("{skipped} other lines came"));
+                    report.findings.push(format!("{skipped} other lines came"));
                 }
                 report
             })?;
@@ -410,9 +408,9 @@ impl Session<'_> {
                 if let Some(request) = Request::answered_by(expected, &self.sent) {
                     let text =
                         format!("the node floods stdout instead of answering `{}`", request.kind);
-                    self.complain(&request, text, None);
+                    self.complain(&request, (text, false), None);
                 }
-                return Err(vec![format!("{skipped} other lines came")]);
+                return Err(format!("{skipped} other lines came").into());
             }
         }
     }
@@ -421,79 +419,82 @@ impl Session<'_> {
         match self.process.next_line(Instant::now() + time) {
             Printed::Nothing => {}
             Printed::Closed if self.process.is_open() => {
-                return Err(vec!["the node has closed its stdout while its stdin is open".into()]);
+                return Err("the node has closed its stdout while its stdin is open"
+                    .to_owned()
+                    .into());
             }
             Printed::Closed => {}
-            Printed::TooLong => return Err(vec!["the node printed a line without end".into()]),
+            Printed::TooLong => {
+                return Err("the node printed a line without end".to_owned().into());
+            }
             Printed::Line(line) => {
-                self.note("< ", &line);
-                return Err(vec![
-                    format!("expected  nothing for {} ms", time.as_millis()),
-                    format!("printed   {}", cut(&String::from_utf8_lossy(&line))),
-                ]);
+                self.on_printed(&line);
+                return Err(unexpected(&format!("nothing for {} ms", time.as_millis()), &line));
             }
         }
         self.deadline += time;
-        self.transcript.push(format!("- silence for {} ms", time.as_millis()));
+        self.transcript.push(Entry::Step(format!("silence for {} ms", time.as_millis())));
         Ok(())
     }
 
     fn close(&mut self) {
         self.process.close();
-        self.transcript.push("- stdin closed".into());
+        self.transcript.push(Entry::Step("stdin closed".into()));
     }
 
     fn exit(&mut self, code: i32) -> Result<(), Problem> {
         match self.process.wait_for_exit(self.deadline) {
             Some(status) if status.code() == Some(code) => {
-                self.transcript.push(format!("- exited with {code}"));
+                self.transcript.push(Entry::Step(format!("exited with {code}")));
                 Ok(())
             }
             Some(status) => {
-                Err(vec![format!("expected an exit with {code}, but it ended with {status}")])
+                Err(format!("expected an exit with {code}, but it ended with {status}").into())
             }
-            None if self.process.is_open() => Err(vec![format!(
+            None if self.process.is_open() => Err(format!(
                 "it did not exit within the time limit of {:?}; its stdin is still open",
                 self.limit
-            )]),
-            None => Err(vec![format!(
+            )
+            .into()),
+            None => Err(format!(
                 "it did not exit within the time limit of {:?} though its stdin was closed",
                 self.limit
-            )]),
+            )
+            .into()),
         }
     }
 
-    fn note(&mut self, mark: &str, line: &[u8]) {
-        self.transcript.push(format!("{mark}{}", cut(&String::from_utf8_lossy(line))));
+    fn on_printed(&mut self, line: &[u8]) {
+        self.transcript.push(Entry::Printed(line.to_vec()));
     }
 
     fn fail(mut self, step: String, problem: Problem) -> Failure {
-        let status = self.process.ended();
-        let grace = if status.is_some() { EXIT_GRACE } else { UNREAD_GRACE };
-        let deadline = Instant::now() + grace;
-        let mut unread = Vec::new();
-        while unread.len() < UNREAD_LINES_SHOWN
+        // The record comes first, because the questions for an unknown request are no part of the failure.
+        self.process.sleep(UNREAD_GRACE);
+        let mut record = Record { sent: self.sent.clone(), ..Record::of(&mut self.process) };
+        let is_unknown = self.has_failed_at_unknown();
+        let deadline =
+            Instant::now() + if record.ended.is_some() { EXIT_GRACE } else { Duration::ZERO };
+        while record.unread.len() < UNREAD_LINES_SHOWN
+            && self.sent == record.sent
             && let Printed::Line(line) = self.process.next_line(deadline)
         {
-            unread.push(cut(&String::from_utf8_lossy(&line)));
+            record.unread.push(cut(&String::from_utf8_lossy(&line)));
         }
+        let has_answer = self.complaint.as_ref().is_some_and(|it| it.answer.is_some());
+        if let Some(Entry::Printed(line)) = self.transcript.last().filter(|_| has_answer) {
+            record.wrong = Some(line.clone());
+        }
+        let summary = match (&self.complaint, problem.findings.last()) {
+            (Some(complaint), _) => complaint.text.clone(),
+            (None, Some(finding)) => format!("{step}: {finding}"),
+            (None, None) => format!("{step}: the node prints another line"),
+        };
+        let record = Record { step: Some(step), problem, transcript: self.transcript, ..record };
         Failure {
-            name: self.case.name.clone(),
-            severity: Severity::Error,
-            saved: None,
             complaint: self.complaint,
-            is_unknown: false,
-            step,
-            code: Vec::new(),
-            sent: self.sent,
-            problem,
-            transcript: self.transcript,
-            unread,
-            stderr: self.process.stderr().tail(STDERR_LINES_SHOWN),
-            stderr_of: None,
-            traceback: self.process.stderr().traceback(),
-            notes: Vec::new(),
-            ended: status.map(|status| format!("the process had ended ({status})")),
+            is_unknown,
+            ..Failure::of_case(&self.case.name, summary, record)
         }
     }
 }

@@ -19,6 +19,8 @@ pub(super) struct Stderr {
     /// For each [`wording`], the lines from its first use to its last.
     wordings: BTreeMap<String, Range<u64>>,
     tracebacks: Detector,
+    /// The first exception that has ended a thread or a task, with its number among the tracebacks.
+    uncaught: Option<(usize, Traceback)>,
 }
 
 impl Stderr {
@@ -30,6 +32,13 @@ impl Stderr {
         self.wordings.entry(wording).or_insert(self.count..self.count).end = self.count + 1;
         self.count += 1;
         self.tracebacks.push(&line);
+        let number = self.tracebacks.count();
+        if self.uncaught.as_ref().is_none_or(|it| it.0 == number)
+            && let Some(last) = self.tracebacks.last().filter(|it| it.is_uncaught())
+            && self.uncaught.as_ref().is_none_or(|it| it.1 != *last)
+        {
+            self.uncaught = Some((number, last.clone()));
+        }
         if self.lines.len() == LINES_MAX {
             self.lines.pop_front();
         }
@@ -51,9 +60,9 @@ impl Stderr {
         self.wordings.values().cloned().collect()
     }
 
-    /// The first traceback or panic.
+    /// The first exception that has ended a thread or a task, or else the first traceback or panic.
     pub(super) fn traceback(&self) -> Option<Traceback> {
-        self.tracebacks.first().cloned()
+        self.uncaught.as_ref().map(|it| &it.1).or(self.tracebacks.first()).cloned()
     }
 
     /// The last `count` lines.

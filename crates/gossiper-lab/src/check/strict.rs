@@ -11,7 +11,7 @@ pub(super) fn flaw(request: Option<&Request>, line: &[u8]) -> Option<String> {
     let parsed = match Parsed::of(line) {
         Ok(parsed) => parsed,
         Err(flaw) if flaw.is_empty() => {
-            return Some("it is not a message; print what isn't one to stderr".into());
+            return Some("debug output belongs on stderr".into());
         }
         Err(flaw) => return Some(flaw),
     };

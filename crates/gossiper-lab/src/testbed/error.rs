@@ -93,16 +93,26 @@ pub(crate) fn system(what: &'static str) -> impl Fn(io::Error) -> HostError {
 pub struct Escape {
     predicate: String,
     is_busy: bool,
+    line: Option<u32>,
 }
 
 impl Escape {
     pub(super) fn new(predicate: impl Into<String>) -> Self {
-        Self { predicate: predicate.into(), is_busy: false }
+        Self { predicate: predicate.into(), is_busy: false, line: None }
     }
 
     /// The program has run without waiting.
     pub(super) fn busy(predicate: impl Into<String>) -> Self {
         Self { is_busy: true, ..Self::new(predicate) }
+    }
+
+    pub(super) fn at(self, line: Option<u32>) -> Self {
+        Self { line, ..self }
+    }
+
+    /// The first line of the busy loop, if an observed run has found it.
+    pub fn line(&self) -> Option<u32> {
+        self.line
     }
 
     /// The program is in another language, so its author doesn't expect virtual time.

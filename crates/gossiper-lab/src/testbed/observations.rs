@@ -4,6 +4,7 @@
 //! virtual time reports only a [`Holdup`]. The host never opens a source file: each line comes as text.
 
 mod choice;
+mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -11,6 +12,9 @@ use std::hash::{DefaultHasher, Hasher as _};
 use gossiper_core::Instant;
 use memchr::{memchr, memmem};
 use serde::{Deserialize, Serialize};
+
+use self::source::File;
+pub(crate) use self::source::{Kind, Statement, file_of, number_of};
 
 const MARK: &[u8] = b"\0gossiper:seen ";
 
@@ -36,14 +40,12 @@ struct Place {
     line: SourceLine,
     /// Equal for the lines of one function.
     function: u64,
-    /// The number of the function's next line that has code.
-    next: u32,
 }
 
 /// The lines that have run for one cause: an input, or the end of a sleep.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Span {
-    id: SpanId,
+    pub(crate) id: SpanId,
     /// The time of the cause, in nanoseconds.
     pub(crate) at: u64,
     /// The text of the input. Only its [`Digest`] and its `kind` are kept.
@@ -51,16 +53,26 @@ pub(crate) struct Span {
     /// The type of the input.
     #[serde(skip)]
     pub(crate) kind: Option<String>,
+    /// The sender of the input.
+    #[serde(skip)]
+    pub(crate) sender: Option<String>,
     pub(crate) is_timed: bool,
     /// The lines in the order of their first run, each with the error that it has raised.
-    lines: Vec<(Site, Option<String>)>,
+    pub(crate) lines: Vec<(Site, Option<String>)>,
     /// The lines that have read the input, before the span began.
     reading: Vec<Site>,
     /// The functions that have got the input as an argument.
     handlers: Vec<u64>,
     /// The last line that has started a thread, a task, or a delayed call.
-    started: Option<Site>,
+    pub(crate) started: Option<Site>,
+    /// For each function, the line that has called it first.
+    callers: Vec<(u64, Site)>,
+    /// The values that each statement has read in its latest run, if the span is in the program's focus.
+    pub(crate) values: Values,
 }
+
+/// For some statements, the names that they have read, each with a short form of its value.
+pub(crate) type Values = Vec<(Site, Vec<(String, String)>)>;
 
 /// The state of the program when it has made a line of output.
 #[derive(Clone, Debug, Deserialize)]
@@ -69,7 +81,9 @@ pub(crate) struct Origin {
     /// The number of lines that the span had by then.
     after: usize,
     /// The calls that were in progress, the innermost first.
-    candidates: Vec<Site>,
+    pub(crate) candidates: Vec<Site>,
+    /// The span's values by then.
+    pub(crate) values: Values,
 }
 
 #[derive(Deserialize)]
@@ -132,6 +146,7 @@ struct Holdup {
 #[serde(default)]
 struct Report {
     sites: Vec<(Site, Place)>,
+    files: Vec<(Site, File)>,
     spans: Vec<Span>,
     outputs: Vec<Output>,
     threads: Option<Vec<Thread>>,
@@ -155,6 +170,8 @@ impl Digest {
 #[derive(Debug, Default)]
 pub(crate) struct Observations {
     places: BTreeMap<Site, Place>,
+    /// Each file, by the site of its line 0.
+    files: BTreeMap<Site, File>,
     spans: BTreeMap<SpanId, Span>,
     inputs: BTreeMap<Digest, SpanId>,
     /// The origin of the latest output with each text.
@@ -189,6 +206,7 @@ impl Observations {
 
     fn add(&mut self, now: Instant, report: Report) {
         self.places.extend(report.sites);
+        self.files.extend(report.files);
         for mut span in report.spans {
             if let Some(text) = span.input.take() {
                 let message: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
@@ -196,6 +214,7 @@ impl Observations {
                 let lines = if kind == "init" { &mut self.for_init } else { &mut self.for_others };
                 lines.extend(span.lines.iter().map(|it| it.0).chain(span.reading.drain(..)));
                 span.kind = Some(kind.to_owned());
+                span.sender = message["src"].as_str().map(str::to_owned);
                 self.inputs.insert(Digest::of(text.as_bytes()), span.id);
             }
             self.spans.insert(span.id, span);

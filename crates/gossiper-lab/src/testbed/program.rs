@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::observations::SpanId;
 use super::python::Python;
 use super::{Error, Escape, Host, Output, os, script};
 use crate::lines;
@@ -50,6 +52,8 @@ pub struct Program {
     pub(super) may_run_ahead: bool,
     pub(crate) has_races: bool,
     pub(crate) is_observed: bool,
+    /// The spans in which an observed node also reports the values that its statements read.
+    pub(crate) focus: Vec<Range<SpanId>>,
     /// The busy loop because of which the program runs in real time.
     pub(crate) busy_loop: Option<Escape>,
 }
@@ -67,6 +71,7 @@ impl Program {
             may_run_ahead: true,
             has_races: false,
             is_observed: false,
+            focus: Vec::new(),
             busy_loop: None,
         }
     }
@@ -95,6 +100,11 @@ impl Program {
     /// The same program, whose nodes report the lines that they run. Real time ignores it.
     pub(crate) fn observed(&self) -> Self {
         Self { is_observed: true, ..self.clone() }
+    }
+
+    /// The same observed program, whose nodes also report their values in these spans.
+    pub(crate) fn focused(self, focus: impl IntoIterator<Item = Range<SpanId>>) -> Self {
+        Self { focus: focus.into_iter().collect(), ..self }
     }
 
     /// Gives each node an interpreter of its own, as on systems that can't fork.

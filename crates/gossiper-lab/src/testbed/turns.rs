@@ -11,7 +11,7 @@
 //! | stderr | `\0gossiper:seen JSON\n` | News for the node's `Observations`, anywhere in a turn. |
 //! | stderr | `\0gossiper:idle FREE TIMER POLLS\n` | All threads wait. The work lasts until `FREE`, and the next timer is due at `TIMER`. `POLLS` counts the turn's looks at the clock and at files. |
 //! | stderr | `\0gossiper:escape REASON\n` | The node has ended, because it would have left virtual time. |
-//! | stderr | `\0gossiper:busy REASON\n` | The node has ended, because it runs without waiting. |
+//! | stderr | `\0gossiper:busy LINE REASON\n` | The node has ended, because it runs without waiting. LINE begins its loop, or is 0. |
 //!
 //! A node writes nothing between a report and its next turn, so a report is always at the end of
 //! its stderr. Otherwise, stdout belongs to the program.
@@ -198,8 +198,10 @@ impl Turns {
         if let Some(reason) = report.strip_prefix("escape ") {
             return Err(Escape::new(reason.replace(char::is_control, " ")));
         }
-        if let Some(reason) = report.strip_prefix("busy ") {
-            return Err(Escape::busy(reason.replace(char::is_control, " ")));
+        if let Some((line, reason)) = report.strip_prefix("busy ").and_then(|it| it.split_once(' '))
+        {
+            let line = line.parse().ok().filter(|&it| it > 0);
+            return Err(Escape::busy(reason.replace(char::is_control, " ")).at(line));
         }
         let mut numbers = report.strip_prefix("idle ").unwrap_or_default().split(' ');
         let [Some(free), Some(timer), Some(polls)] =

@@ -17,6 +17,28 @@ const HEADERS: [&str; 9] = [
     "libc++abi: terminating due to uncaught", // C++ with Clang
 ];
 
+/// Parts of the errors with which runtimes report that the machine lacks something.
+pub(super) const SHORTAGES: [&str; 8] = [
+    "can't start new thread",           // Python
+    "MemoryError",                      // Python, Ruby, and the JVM's `OutOfMemoryError`
+    "failed to spawn thread",           // Rust
+    "can't create Thread",              // Ruby
+    "can't allocate lock",              // Python
+    "Resource temporarily unavailable", // EAGAIN
+    "Cannot allocate memory",           // ENOMEM
+    "Too many open files",              // EMFILE
+];
+/// With these lines, asyncio introduces the traceback of a task or a callback that has ended.
+const ASYNCIO: [&str; 2] = ["Task exception was never retrieved", "Exception in callback "];
+
+/// Whether the first line of a traceback says that a thread or a task has ended.
+pub(super) fn ends_thread(line: &str) -> bool {
+    line.starts_with("Exception in thread ")
+        || line.starts_with("thread '")
+        || ASYNCIO.iter().any(|it| line.contains(it))
+        || is_ruby_error(line)
+}
+
 /// How a line begins a traceback.
 pub(super) struct Opening {
     /// This many of the preceding lines belong to the traceback.
@@ -36,7 +58,9 @@ pub(super) fn opening(line: &str, recent: &[String]) -> Option<Opening> {
     let is_rust = line.starts_with("thread '");
     if is_python_header(line) {
         let thread = recent.last().is_some_and(|it| it.starts_with("Exception in thread "));
-        here(usize::from(thread), State::BeforeException { foreign: 0 })
+        // asyncio names the task or the callback in a line of its own.
+        let task = back(|it| ASYNCIO.iter().any(|intro| it.contains(intro))).filter(|&it| it <= 2);
+        here(task.unwrap_or(usize::from(thread)), State::BeforeException { foreign: 0 })
     } else if ["SyntaxError: ", "IndentationError: ", "TabError: "]
         .iter()
         .any(|it| line.starts_with(it))
@@ -99,6 +123,18 @@ pub(super) fn is_unindented_frame(line: &str) -> bool {
         });
     is_call
         || ["Caused by: ", "created by ", "stack backtrace:"].iter().any(|it| line.starts_with(it))
+}
+
+/// A line of a frame in Rust's standard library: `3: core::option::unwrap_failed`, or the place below that.
+/// A backtrace has so many of them that the program's own frames would be cut out.
+pub(super) fn is_frame_of_rust(line: &str) -> bool {
+    let line = line.trim_start();
+    let function = line.split_once(": ").filter(|it| it.0.parse::<u32>().is_ok()).map(|it| it.1);
+    let crates = ["std::", "core::", "alloc::", "__rust", "rust_begin_unwind"];
+    function
+        .is_some_and(|it| crates.iter().any(|name| it.trim_start_matches('<').starts_with(name)))
+        || line.starts_with("at ")
+            && ["/rustc/", "/rustlib/src/"].iter().any(|it| line.contains(it))
 }
 
 /// `goroutine 7 [running]:`

@@ -37,6 +37,17 @@ pub struct Traceback {
 }
 
 impl Traceback {
+    /// Whether the runtime says that the error has ended a thread or a task. A program may also log the
+    /// traceback of an error that it has dealt with.
+    pub(crate) fn is_uncaught(&self) -> bool {
+        self.lines.first().is_some_and(|it| forms::ends_thread(it))
+    }
+
+    /// Whether the machine has refused a thread, memory, or a file, so that the program may be innocent.
+    pub(crate) fn is_shortage(&self) -> bool {
+        forms::SHORTAGES.iter().any(|it| self.lines.iter().any(|line| line.contains(it)))
+    }
+
     fn add(&mut self, line: &str) {
         if self.lines.len() == LINES_MAX {
             self.lines.remove(LINES_MAX / 2);
@@ -169,6 +180,7 @@ impl Detector {
                 traceback.name(&error);
                 self.state = State::Frames;
             }
+            State::Frames if forms::is_frame_of_rust(line) => return true,
             State::Frames if is_indented || forms::is_unindented_frame(line) => {}
             State::Frames => return false,
         }

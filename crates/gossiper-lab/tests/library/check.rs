@@ -66,7 +66,7 @@ fn a_missing_answer_is_named_without_waiting_for_the_time_limit() {
     let (summary, out) =
         play_quickly("unanswered", "read -r _; answer init_ok 1; while read -r _; do :; done");
     assert_eq!(summary.failed, 2, "{out}");
-    assert!(out.contains("the node doesn't answer `read`\n"), "{out}");
+    assert!(out.contains("The node doesn't answer `read`.\n"), "{out}");
     assert!(out.contains("the node doesn't answer `read`, as above"), "{out}");
 }
 
@@ -103,10 +103,10 @@ fn a_node_whose_output_is_buffered_gets_advice_to_flush() {
 }
 
 #[test]
-fn output_that_is_no_message_counts_as_a_wrong_answer() {
+fn output_that_is_no_message_is_named() {
     let (summary, out) = play_quickly("debug-output", "read -r _; echo hello; cat");
     assert_eq!((summary.failed, summary.skipped), (1, 1), "{out}");
-    assert!(out.contains("the node's answer to `init` is wrong"), "{out}");
+    assert!(out.contains("prints a line to stdout that isn't a message"), "{out}");
     assert!(out.contains("to stderr"), "{out}");
 }
 

@@ -4,10 +4,10 @@
 use std::io::sink;
 use std::path::PathBuf;
 
-use gossiper_lab::check::results::News;
+use gossiper_lab::check::results::{News, Phase};
 use gossiper_lab::check::{Options, Program, Scope, Search, Task, Verdict, search_tasks};
-use gossiper_lab::testbed::Error;
 use gossiper_lab::testbed::os::worker::call;
+use gossiper_lab::testbed::{Error, Escape};
 use serde_json::{Value, json};
 
 use super::{CheckArgs, FAILURES, PUBLISHED, built_in, criteria, load};
@@ -27,41 +27,66 @@ pub(crate) fn run(args: &CheckArgs) -> Result<u8, Failure> {
         timing: args.search.clock.timing(),
         published: Some(&published.cases),
         folder: Some(&folder),
-        progress: &|text| tell(json!({ "kind": "progress", "text": text })),
         listener: &on_news,
         ..Search::default()
     };
     tell(json!({ "kind": "criteria", "criteria": criteria(task).map_err(bad)? }));
-    let (kind, reason) = match search_tasks(&files, &program, &options, scope, search, &mut sink())
-    {
+    let ending = match search_tasks(&files, &program, &options, scope, search, &mut sink()) {
         Ok(results) => {
             if let Some(file) = results.rulings.iter().find_map(|it| it.saved.as_deref()) {
-                tell(json!({ "kind": "recording", "json": play::page::recording(file)? }));
+                let (json, loses_gossip) = (play::page::recording(file)?, task.loses_gossip());
+                tell(json!({ "kind": "recording", "json": json, "loses_gossip": loses_gossip }));
             }
-            let kind = match results.verdict() {
-                Verdict::Pass => "pass",
-                Verdict::Fail => "fail",
-                Verdict::Unknown => "undecided",
-            };
-            (kind, results.skipped)
+            match results.verdict() {
+                Verdict::Pass => json!({ "kind": "pass" }),
+                Verdict::Fail => json!({ "kind": "fail" }),
+                Verdict::Unknown if !results.unknown.is_empty() => {
+                    json!({ "kind": "not_started", "unknown": results.unknown })
+                }
+                Verdict::Unknown => json!({ "kind": "undecided", "reason": results.skipped }),
+            }
         }
-        Err(Error::Escaped(why)) if why.is_busy() => ("endless", why.to_string()),
-        Err(Error::Escaped(why)) => ("refused", why.to_string()),
+        Err(Error::Escaped(why)) => escaped(&why),
         Err(Error::Host(error)) => return Err(crash(error)),
     };
-    call::<()>(("end", kind, reason));
+    call::<()>(("end", ending));
     Ok(0)
+}
+
+/// The ending of a job whose program can't run in virtual time.
+pub(crate) fn escaped(why: &Escape) -> Value {
+    match why.is_busy() {
+        true => json!({ "kind": "endless", "reason": why.to_string(), "line": why.line() }),
+        false => json!({ "kind": "refused", "reason": why.to_string() }),
+    }
 }
 
 fn on_news(news: News<'_>) {
     tell(match news {
-        News::Ruling(ruling, lines) => {
+        News::Ruling(ruling, diagnostic) => {
             let mut ruling = json!(ruling);
-            ruling["lines"] = lines.into();
+            ruling["diagnostic"] = json!(diagnostic);
             json!({ "kind": "ruling", "ruling": ruling })
         }
         News::Preview(id, status) => json!({ "kind": "preview", "id": id, "status": status }),
-        News::Remark(text) => json!({ "kind": "remark", "text": text }),
+        News::Phase(phase) => {
+            let (phase, counts) = match phase {
+                Phase::Samples => ("samples", None),
+                Phase::Probing => ("probing", None),
+                Phase::Playing(played, total) => ("playing", Some((played, total))),
+                Phase::Confirming => ("confirming", None),
+                Phase::Shrinking => ("shrinking", None),
+                _ => return,
+            };
+            let (played, total) = counts.unzip();
+            json!({ "kind": "progress", "phase": phase, "played": played, "total": total })
+        }
+        News::Searched(extent) => {
+            let mut news = json!(extent);
+            news["kind"] = "searched".into();
+            news
+        }
+        News::Crash(diagnostic) => json!({ "kind": "crash", "diagnostic": diagnostic }),
     });
 }
 

@@ -1,12 +1,14 @@
 //! A report leads to the function with the mistake, also if a later handler sends the wrong message.
 
-use super::{check, each, python};
+use std::collections::BTreeSet;
+
+use super::{check, code_lines, each, python};
 
 const FILE: &str = "crates/gossiper/tests/tasks/handlers.py";
 const SOURCE: &str = include_str!("handlers.py");
 
-/// Each mistake replaces a part of one line. One of the report's first two lines of code must be in
-/// the function with that line.
+/// Each mistake replaces a part of one line. The report must show code of the function with that
+/// line, and no line twice.
 fn expect_leads(task: &str, mistakes: &[(&str, &str)]) {
     let Some(python) = python() else { return };
     let function =
@@ -18,9 +20,10 @@ fn expect_leads(task: &str, mistakes: &[(&str, &str)]) {
         let (_, text) = check(&python, FILE, &[(old, new)], &args);
         let wrong =
             function(1 + SOURCE.lines().position(|it| it.contains(old.trim_end())).unwrap());
-        let places = text.split_once("  FAIL  ").unwrap_or_default().1.split("node.py:").skip(1);
-        let numbers = places.filter_map(|it| it.split(' ').next()?.parse().ok());
-        assert!(numbers.take(2).any(|it| function(it) == wrong), "{new}: {text}");
+        let lines = code_lines(&text);
+        assert!(lines.iter().any(|it| function(it.0) == wrong), "{new}: {text}");
+        let numbers: BTreeSet<_> = lines.iter().map(|it| it.0).collect();
+        assert_eq!(numbers.len(), lines.len(), "a line is shown twice: {text}");
     });
 }
 

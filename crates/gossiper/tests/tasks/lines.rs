@@ -4,7 +4,7 @@ use std::fs;
 
 use gossiper_lab::recording::{Event, Recording};
 
-use super::{Changes, Folder, check, each, gossiper_in, python, root};
+use super::{Changes, Folder, check, code_lines, each, gossiper_in, python, root};
 
 const QUICK: [&str; 2] = ["--fail-fast", "--no-shrink"];
 const SLEEP_THEN_LOCK: &str = "        time.sleep(INTERVAL)\n        with lock:\n";
@@ -42,9 +42,9 @@ fn every_message_names_its_cause_whichever_way_it_takes_through_the_program() {
         let args =
             [&["check", "--task=fanout"], &QUICK, &["--virtual", "main.py"], way].map(|it| *it);
         let (_, text) = gossiper_in(&folder.0, args.as_flattened(), "");
-        assert!(text.contains("ran these lines for the `gossip`:"), "{way:?}: {text}");
-        let marked = text.lines().find(|it| it.trim_start().starts_with("> main.py:"));
-        assert!(marked.is_some_and(|it| it.ends_with("# gossip")), "{way:?}: {text}");
+        assert!(text.contains("handles the `gossip` from n"), "{way:?}: {text}");
+        let marked: Vec<_> = code_lines(&text).into_iter().filter(|it| it.1 == '>').collect();
+        assert!(matches!(marked[..], [it] if it.2.contains("# gossip")), "{way:?}: {text}");
 
         let saved = Recording::open(&folder.0.join("store/check/fanout-seed-1.play")).unwrap();
         let mut named = 0;
@@ -65,7 +65,8 @@ fn a_missing_forward_shows_the_handler_and_the_error_that_it_has_swallowed() {
     let call = r#"        learn(body["message"], src, hops=body.get("hops", 0) + 1)"#;
     let swallows =
         "        try:\n            body['ttl']\n        except KeyError:\n            pass";
-    let says = ["for the `gossip`:", "node.py:«'ttl'»  body['ttl']  (raised KeyError: 'ttl')"];
+    let says =
+        ["handles the `gossip`", "«'ttl'» >             body['ttl']  <- raises KeyError: 'ttl'"];
     let text = expect("fanout", &[(call, swallows)], &[], 1, &says);
     assert!(!text.contains(r#"== "topology""#), "{text}");
 }
@@ -82,15 +83,14 @@ fn a_timer_that_has_returned_is_not_told_to_start() {
 fn a_timer_that_fires_once_leads_to_its_callback() {
     let once = "def tick():\n    gossip_round()  # once\nt = threading.Timer(1, tick); t.daemon = True; t.start()";
     let start = "threading.Thread(target=timer, daemon=True).start()";
-    let says =
-        ["came there from this line:", "node.py:«# once»", "ran these lines", "has returned"];
+    let says = ["«# once» |     gossip_round()  # once", "has returned"];
     expect("rounds", &[(start, once)], &[], 1, &says);
 }
 
 #[test]
 fn a_program_without_a_timer_is_told_how_to_start_one() {
     let start = "threading.Thread(target=timer, daemon=True).start()";
-    let says = ["The main thread waits for input at line «sys.stdin».", "starts no timer", start];
+    let says = ["starts no timer", start];
     expect("rounds", &[(start, "")], &[], 1, &says);
     let pool =
         "from concurrent import futures; pool = futures.ThreadPoolExecutor(); pool.submit(int)";
@@ -104,7 +104,7 @@ fn a_deadlock_names_both_lines_in_a_scenario_and_in_a_sample() {
     let in_timer = format!("{SLEEP_THEN_LOCK}            peers and lock.acquire()\n");
     expect("hybrid", &[(SLEEP_THEN_LOCK, &in_timer)], &[], 1, &says);
     let says =
-        ["The main thread waits at line «lock.acquire» for the lock", "for the `broadcast`:"];
+        ["handles the `broadcast`", "The main thread waits at line «lock.acquire» for the lock"];
     let text = expect("rounds", &[("known = len(values)", "lock.acquire()")], &[], 1, &says);
     assert!(!text.contains("raise --time-limit"), "{text}");
 }
@@ -126,10 +126,10 @@ fn a_lost_value_shows_the_sync_that_has_displaced_it() {
     let Some(python) = python() else { return };
     let args = ["--task", "rounds", "--no-shrink"];
     let (_, text) = check(&python, "examples/rounds.py", &[(sync, &clears)], &args);
-    let (_, failure) = text.split_once("but doesn't any more").unwrap_or_else(|| panic!("{text}"));
-    let (code, messages) = failure.split_once("The messages:").unwrap();
-    assert!(code.contains("values.clear()"), "{text}");
-    assert!(messages.lines().take(6).any(|it| it.contains("\"gossip_sync\"")), "{text}");
+    let (story, _) = text.split_once("but doesn't any more").unwrap_or_else(|| panic!("{text}"));
+    let (_, failure) = story.rsplit_once("  FAIL  ").unwrap();
+    assert!(code_lines(failure).iter().any(|it| it.2.contains("values.clear()")), "{text}");
+    assert!(failure.lines().take(7).any(|it| it.contains("  gossip_sync  ")), "{text}");
 }
 
 #[test]
@@ -140,7 +140,7 @@ fn a_value_that_has_become_a_string_leads_to_the_line_that_has_sent_it() {
         &keys,
         &[],
         1,
-        &["has changed its type", "the string", "> node.py:«fromkeys»"],
+        &[r#"messages={"v1": null}"#, "«fromkeys» |", "has changed its type", r#"the string "v1""#],
     );
 }
 
@@ -150,7 +150,7 @@ fn sleeping_with_a_lock_is_a_warning_only_if_requests_wait_for_it() {
     let loops = "def timer() -> None:\n    while len(peers) < 3:\n        time.sleep(0.4)\n        \
                  with lock: gossip_round()\n";
     let late = ("def timer() -> None:\n", loops);
-    let says = ["WARN", "line «sleep(0.3)» sleeps while its thread holds a lock"];
+    let says = ["WARN", "Line «sleep(0.3)» sleeps while its thread holds a lock"];
     expect("rounds", &[late, (SLEEP_THEN_LOCK, LOCK_THEN_SLEEP)], &[], 0, &says);
     let private =
         "        with threading.Lock():\n            time.sleep(INTERVAL)\n        with lock:\n";
@@ -181,7 +181,13 @@ fn nodes_that_keep_requests_waiting_end_a_search_in_real_time_as_undecided() {
 fn a_swallowed_recursion_error_names_its_line() {
     let call = r#"learn(body["message"], src, hops=body.get("hops", 0) + 1)"#;
     let recurses = "def dive(): dive()\n        try: dive()\n        except Exception: pass";
-    expect("fanout", &[(call, recurses)], &[], 1, &["def dive(): dive()  (raised RecursionError"]);
+    expect(
+        "fanout",
+        &[(call, recurses)],
+        &[],
+        1,
+        &["def dive(): dive()  <- raises RecursionError"],
+    );
 }
 
 #[test]
@@ -201,6 +207,83 @@ fn a_thread_says_how_long_it_sleeps_and_where_it_has_ended() {
 #[test]
 fn a_sample_that_fails_only_as_a_pipe_shows_its_handler() {
     let late = "late = __import__('threading').Timer(0.3, reply, [message], {'messages': values}); late.daemon = True; late.start()";
-    let says = ["sample piped in", "node.py:«late =»", "sleeps for 0.3 s"];
+    let says = ["«late =» |", "sleeps for 0.3 s", "sample piped in"];
     expect("fanout", &[("reply(message, messages=values)", late)], &["--time-limit=60s"], 1, &says);
+}
+
+#[test]
+fn a_missing_fallback_shows_the_lost_forward_the_late_check_and_the_values_of_that_moment() {
+    let no_timer = ("threading.Thread(target=timer, daemon=True).start()", "");
+    let changes = [no_timer, ("TIMEOUT = 0.5", "TIMEOUT = 500")];
+    let says =
+        [" is down.", "message=v", "lost", "check_acks_ok", "TIMEOUT = 500", "«del pending» - "];
+    let text = expect("failure", &changes, &[], 1, &says);
+    for row in text.lines().filter(|it| it.contains("check_acks_ok")) {
+        let at: u32 = row.split_whitespace().next().unwrap().parse().unwrap();
+        assert!(at >= 500, "{text}");
+    }
+    // The forward is missing from `pending` while it is recorded, and waits there at the check.
+    assert!(text.contains("pending = {}") && text.matches("pending = {").count() == 2, "{text}");
+}
+
+#[test]
+fn taking_values_runs_no_code_of_the_program() {
+    let Some(_) = python() else { return };
+    let spies = r#"
+def spy(*_):
+    open("spied", "w").close()
+class Meta(type):
+    __repr__ = __getattr__ = spy
+class Spy(metaclass=Meta):
+    __repr__ = __str__ = __getattr__ = __iter__ = __len__ = __bool__ = __format__ = spy
+    lazy = property(spy)
+    def __init__(self):
+        self.plain = 7
+class Table(dict):
+    __repr__ = __iter__ = __getitem__ = __missing__ = __len__ = items = spy
+class Text(str):
+    __repr__ = __getitem__ = __len__ = spy
+thing, table = Spy(), Table(key=Text("text"))
+def handle("#;
+    let test = "if thing is None and (thing.lazy, thing.gone, table['gone'], thing.plain):";
+    let append = r#"values.append(body["message"])"#;
+    let program = fs::read_to_string(root().join("examples/starter.py")).unwrap();
+    let program = program.replace("\ndef handle(", spies);
+    let folder = Folder::new();
+    folder
+        .write("main.py", &program.replace(append, &format!("{append}\n            {test} pass")));
+    let (_, text) =
+        gossiper_in(&folder.0, &["check", "main.py", "--task=fanout", "--fail-fast"], "");
+    for value in ["thing = Spy(plain=7)", "table = {'key': 'text'}", "values = []"] {
+        assert!(text.contains(value), "{value}: {text}");
+    }
+    assert!(!folder.0.join("spied").exists(), "{text}");
+}
+
+#[test]
+fn a_debug_print_is_the_only_fact_and_the_headline() {
+    let prints = (
+        r#"reply(message, messages=values)"#,
+        "print('got', body); reply(message, messages=values)",
+    );
+    let says = ["n1 prints: got {", "line «'got'»", "<- prints to stdout", "isn't a message"];
+    let text = expect("fanout", &[prints], &["--samples"], 1, &says);
+    assert_eq!(code_lines(&text).iter().filter(|it| it.1 == '>').count(), 1, "{text}");
+}
+
+#[test]
+fn a_wrong_count_is_not_blamed_on_the_checkers_own_request() {
+    let crashes = (
+        "    with lock:\n        if body",
+        "    assert body['type'] != 'unheard_of'\n    with lock:\n        if body",
+    );
+    let changes = [("len(values) - known", "len(values)"), crashes];
+    let text = expect(
+        "rounds",
+        &changes,
+        &["--samples"],
+        1,
+        &["new_count=3", "len(values)", "expected 2, got 3"],
+    );
+    assert!(!text.contains("unheard_of") && !text.contains("traceback"), "{text}");
 }

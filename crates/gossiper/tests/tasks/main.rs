@@ -21,12 +21,15 @@ mod rust;
 #[path = "../rust_examples/mod.rs"]
 mod rust_examples;
 mod samples;
+#[cfg(unix)]
+mod screen;
 #[path = "../skip/mod.rs"]
 mod skip;
 mod solutions;
 mod start_page;
 mod starter;
 mod timers;
+mod verdicts;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -166,6 +169,16 @@ fn with_variant<T>(python: &str, file: &str, changes: Changes<'_>, run: impl Fn(
     let node = folder.0.join("node.py");
     fs::write(&node, text).unwrap();
     run(&format!("'{python}' -S '{}'", node.display()))
+}
+
+/// The lines of code in a report, each with its number, its mark, and its text.
+fn code_lines(report: &str) -> Vec<(usize, char, &str)> {
+    let parse = |row| {
+        let (number, rest) = str::trim_start(row).split_once(' ')?;
+        let mark = rest.chars().next().filter(|it| "|->".contains(*it))?;
+        Some((number.parse().ok()?, mark, rest[1..].strip_prefix(' ')?))
+    };
+    report.lines().filter_map(parse).collect()
 }
 
 /// Tests all items, several at a time.

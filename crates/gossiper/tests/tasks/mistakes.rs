@@ -115,7 +115,7 @@ fn failure() {
             ),
             (&[(r#"timed_out=new["failures"]"#, "timed_out=0")], "its `timed_out` add up to 0"),
             (&[(r#"direct_sent=new["direct"]"#, "direct_sent=0")], "its `direct_sent` add up to 0"),
-            (&[(r#"total["direct"] += 1"#, "pass")], "direct messages, but its"),
+            (&[(r#"total["direct"] += 1"#, "pass")], ", but its `direct_"),
             (&[("return children + [far", "return children or [far")], "behind the silent"),
         ],
     );
@@ -141,7 +141,7 @@ fn hybrid() {
                 "goes round in circles",
             ),
             (&[("            for peer in random", resend)], "although every copy arrives"),
-            (&[(r#"body.get("hops", 0) + 1"#, "1")], "reports 1 hops"),
+            (&[(r#"body.get("hops", 0) + 1"#, "1")], "reports 1 hop for"),
             (
                 &[fast, ("min(K, len(peers))", "min(K, len(peers)) * any(values)")],
                 "0 never reaches",
@@ -162,7 +162,7 @@ fn hybrid() {
 }
 
 #[test]
-fn a_traceback_comes_first_and_replaces_the_listing() {
+fn a_traceback_is_the_headline_and_shows_only_the_programs_frames() {
     let Some(python) = python() else { return };
     let dies_when_empty = [("    while True:", "    while values[-1] is not None:")];
     let (code, text) = check(
@@ -173,8 +173,12 @@ fn a_traceback_comes_first_and_replaces_the_listing() {
     );
     let (_, failure) =
         text.split_once("FAIL  rounds: A timer makes a round").unwrap_or_else(|| panic!("{text}"));
-    assert!(failure.lines().nth(1).unwrap().contains("traceback to stderr: IndexError"), "{text}");
-    assert!(code == Some(1) && !failure.contains("The threads of"), "{text}");
+    assert!(
+        failure.contains("is not None:  <- IndexError") && failure.contains("values = []"),
+        "{text}"
+    );
+    assert!(failure.contains("traceback to stderr: IndexError"), "{text}");
+    assert!(code == Some(1) && !failure.contains("threading.py"), "{text}");
 }
 
 #[test]
@@ -234,6 +238,10 @@ fn a_failure_hides_no_other_rule() {
         assert!(text.contains(says), "{says}: {text}");
     }
     // The `read` that lacks the value is later than the value.
-    let mut excerpt = text.lines().skip_while(|it| !it.contains("The messages:"));
-    assert!(excerpt.nth(2).unwrap().contains("read_ok"), "{text}");
+    let mut excerpt = text.lines().skip_while(|it| !it.contains("FAIL  fanout: `read` lists"));
+    assert!(
+        excerpt.by_ref().any(|it| it.contains("message=0"))
+            && excerpt.next().unwrap().contains("read_ok"),
+        "{text}"
+    );
 }

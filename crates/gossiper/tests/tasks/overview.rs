@@ -1,4 +1,4 @@
-//! `gossiper check` without `--task`, and the arrangement of a report on a terminal.
+//! `gossiper check` without `--task`.
 
 use super::{Changes, check, each, python};
 
@@ -111,31 +111,4 @@ fn a_node_that_stops_reading_at_any_unknown_request_has_started_no_task() {
         (r#"print(f"unknown type: {kind}", file=sys.stderr)"#, "import time; time.sleep(9999)");
     let (code, text) = check(&python, NODE, &[deaf], &[]);
     assert_eq!((code, text.matches("not started;").count()), (Some(0), 4), "{text}");
-}
-
-#[test]
-#[cfg(unix)]
-fn a_terminal_gets_the_first_failure_last_and_passes_only_on_request() {
-    let Some(python) = python() else { return };
-    let folder = super::Folder::new();
-    let node = super::grade::example("fanout").replace(" if peer != source]", "]");
-    folder.write("main.py", &node.replace("if value not in", "if value and value not in"));
-    for flags in [&[][..], &["--list-passed"]] {
-        let output = std::process::Command::new(&python)
-            .args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])", super::GOSSIPER])
-            .args(["check", "main.py", "--task", "fanout", "--no-shrink"])
-            .args(flags)
-            .current_dir(&folder.0)
-            .output()
-            .unwrap();
-        let text = String::from_utf8(output.stdout).unwrap();
-        let (before, last) = text.rsplit_once("  FAIL  ").expect(&text);
-        assert!(before.contains("FAIL  fanout: A value never goes back"), "{text}");
-        assert!(
-            last.starts_with("fanout: `read` lists") && last.contains("Run it again"),
-            "{text}"
-        );
-        assert!(last.lines().last().unwrap().contains(" passed, "), "{text}");
-        assert_eq!(text.contains("  pass  "), !flags.is_empty(), "{text}");
-    }
 }

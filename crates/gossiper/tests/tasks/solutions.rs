@@ -273,10 +273,7 @@ fn the_starter_fails_nothing_until_it_is_asked_for_a_task() {
         &["--task", "fanout", "--no-shrink", "--fail-fast"],
     );
     assert_eq!(code, Some(1), "{text}");
-    assert!(
-        text.contains("to no peer") && text.contains("ran these lines for the `broadcast`"),
-        "{text}"
-    );
+    assert!(text.contains("to no peer") && text.contains("handles the `broadcast`"), "{text}");
     let (code, text) =
         check(&python, "examples/starter.py", &[], &["--task", "fanout", "--samples"]);
     assert_eq!(code, Some(0), "{text}");

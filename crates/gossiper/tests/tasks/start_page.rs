@@ -43,7 +43,13 @@ fn the_page_leads_from_the_starter_to_four_passes() {
         };
         for failure in blocks(section, "text") {
             let (code, text) = check(&starter);
-            assert!(code == Some(1) && text.contains(failure), "{text}");
+            assert_eq!(code, Some(1), "{text}");
+            // Another Python may shrink the scenario to other nodes and times.
+            let plain =
+                |line: &str| line.replace(|it: char| it.is_ascii_digit(), "").trim().to_owned();
+            for line in failure.lines() {
+                assert!(text.lines().any(|it| plain(it) == plain(line)), "{line}: {text}");
+            }
         }
         let (code, text) = check(&solution(&starter, section));
         assert_eq!(code, Some(0), "{text}");

@@ -65,10 +65,13 @@ fn compare(task: Task, program: &Program) -> BTreeSet<String> {
         let Some((judged, meaning)) = judged.zip(meaning) else { continue };
         let mut values: Vec<i64> = meaning.carried.iter().map(|it| it.parse().unwrap()).collect();
         values.sort_unstable();
-        assert_eq!(meaning.role, judged.role, "{judged} of {program:?}");
+        assert_eq!(meaning.role, judged.role, "{judged:?} of {program:?}");
         // An acknowledgement may name values, but passes none on.
-        assert!(values == *judged.values || meaning.route == Route::Ack, "{judged} of {program:?}");
-        assert!(meaning.route != Route::Tree || judged.role == Role::Push, "{judged}");
+        assert!(
+            values == *judged.values || meaning.route == Route::Ack,
+            "{judged:?} of {program:?}"
+        );
+        assert!(meaning.route != Route::Tree || judged.role == Role::Push, "{judged:?}");
         routes.insert(format!("{:?}", meaning.route));
     }
     routes

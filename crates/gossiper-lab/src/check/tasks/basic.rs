@@ -21,9 +21,10 @@ use super::subject::Subject;
 use super::task::Task;
 use super::trace::Trace;
 use super::violation::{Lead, Violation};
-use super::{player, replay, verdicts};
+use super::{explain, player};
 use crate::check::Options;
-use crate::check::report::{Failure, Outcome};
+use crate::check::diagnostic::Diagnostic;
+use crate::check::report::Outcome;
 use crate::check::results::{Criterion, Source};
 use crate::testbed::{Error, Program};
 
@@ -56,12 +57,12 @@ pub(in crate::check) fn criterion() -> Criterion {
     Criterion { id: "three-nodes".into(), name: SENTENCE.into(), source: Source::Task }
 }
 
-/// Returns the outcome, and the lines of a traceback that the outcome doesn't show.
+/// Returns the outcome, and a traceback that the outcome doesn't show.
 pub(in crate::check) fn judge(
     program: &Program,
     options: &Options,
     has_topology: bool,
-) -> Result<(Outcome, Vec<String>), Error> {
+) -> Result<(Outcome, Option<Diagnostic>), Error> {
     let started = Instant::now();
     // The network of this task carries every kind of message, and an observed run has no task's requests.
     let subject = Subject::new(Task::Hybrid, program, options);
@@ -85,17 +86,16 @@ pub(in crate::check) fn judge(
             Some(it) => Outcome::not_reached(&format!("{} sends a message to itself", it.from)),
             None => Outcome::Pass { took: started.elapsed() },
         };
-        return Ok((outcome, verdicts::describe(run.traceback)));
+        return Ok((outcome, run.traceback.as_ref().map(explain::traceback)));
     };
-    let mut notes = breach.violation.notes.clone();
-    notes.push(match has_topology {
+    let mut draft = Diagnostic::new(SENTENCE, "");
+    draft.background.push(match has_topology {
         true => format!("The scenario: the topology is the line n1, n2, n3, and {story}."),
         false => format!("The scenario: three nodes get no topology, and {story}."),
     });
     run.breaches.insert(CONDUCT, breach);
-    let run = replay::with_code(&subject, &run, CONDUCT).unwrap_or(run);
-    let failure = verdicts::failure(&subject, CONDUCT, &run, 0, None);
-    Ok((Outcome::Fail(Box::new(Failure { name: SENTENCE.into(), notes, ..failure })), Vec::new()))
+    let run = explain::observe(&subject, &run, CONDUCT).unwrap_or(run);
+    Ok((explain::breach(&subject, &run, CONDUCT, draft).into(), None))
 }
 
 fn scenario(has_topology: bool) -> Scenario {

@@ -14,17 +14,18 @@ use super::settings::Search;
 use super::subject::Subject;
 use super::task::Task;
 use super::trace::{self, Trace};
-use super::verdicts::{self, Verdicts, describe};
-use super::{generate, player, rules};
+use super::verdicts::{self, Verdicts};
+use super::{explain, generate, player, rules};
 use crate::check::Options;
 use crate::check::clock::Timekeeper;
+use crate::check::diagnostic::Diagnostic;
 use crate::check::files::{Log, RULES};
-use crate::check::results::Results;
+use crate::check::results::{News, Phase, Results};
 use crate::testbed::{Error, Program};
 
 impl Rerun {
     /// Judges a program by the broken rule, and writes the outcome to `out`. A rule that this rule
-    /// takes for granted is also reported if it is broken. Of `search`, only the clock and the callback
+    /// takes for granted is also reported if it is broken. Of `search`, only the clock, the layout, and the callback
     /// for progress count.
     ///
     /// # Errors
@@ -34,7 +35,7 @@ impl Rerun {
         &self,
         program: &crate::check::Program,
         options: &Options,
-        Search { timing, progress, .. }: Search<'_>,
+        Search { timing, progress, layout, .. }: Search<'_>,
         out: &mut dyn Write,
     ) -> Result<Results, Error> {
         let (task, rule, heading) = (self.task, self.rule(), Path::new(RULES));
@@ -49,7 +50,7 @@ impl Rerun {
             ..Search::default()
         };
         let (nodes, mut log) = (Timekeeper::new(&program.command, timing)?, Log::new(out));
-        log.progress = progress;
+        (log.progress, log.layout) = (progress, layout);
         let say = |line: &str| Ok(log.remark(heading, line)?);
         let verdicts = nodes.play(say, |program| task.search(program, options, search))?;
         let is_broken = |place: usize| verdicts.rules[place].error().is_some();
@@ -83,11 +84,12 @@ impl Task {
             Subject { is_strict: search.is_strict, ..Subject::new(self, program, options) };
         let mut evidence = Evidence::default();
         if self != Self::Rounds {
+            (search.listener)(News::Phase(Phase::Probing));
             (search.progress)(&format!("{}: waiting for the first forwards", self.name()));
             let probe = player::observe(&subject, &generate::probe(self));
             subject.forwards = forwards(&probe.trace);
             if probe.is_slow || probe.breaches.values().any(|it| it.violation.ends_search) {
-                evidence.add(&subject, search.seed, probe.into(), &|_| {});
+                evidence.add(&subject, search.seed, probe.into(), &|_, _| {});
             }
         }
         let aim = if search.fails_fast { Aim::FirstFailure } else { Aim::EveryRule };
@@ -95,7 +97,8 @@ impl Task {
             if evidence.broken.keys().any(|&rule| subject.fails_by(rule)) {
                 break;
             }
-            let say = |what: &str| {
+            let say = |phase, what: &str| {
+                (search.listener)(News::Phase(phase));
                 verdicts::preview(&subject, None, search);
                 (search.progress)(&format!("{}, seed {seed}: {what}", self.name()));
             };
@@ -112,11 +115,11 @@ impl Task {
 }
 
 /// Whether a program pushes different values to different peers. Fanout has no request of its own, so
-/// this is the only sign that the task was started. Otherwise, returns the lines of a traceback, if any.
+/// this is the only sign that the task was started. Otherwise, returns a traceback, if any.
 pub(in crate::check) fn probe_fanout(
     program: &Program,
     options: &Options,
-) -> Result<Result<(), Vec<String>>, Error> {
+) -> Result<Result<(), Option<Diagnostic>>, Error> {
     let task = Task::Fanout;
     let subject = Subject::new(task, program, options);
     let run = player::observe(&subject, &generate::probe(task));
@@ -128,7 +131,7 @@ pub(in crate::check) fn probe_fanout(
     let chooses = choices
         .iter()
         .any(|one| choices.iter().any(|other| !one.is_subset(other) && !other.is_subset(one)));
-    Ok(if chooses { Ok(()) } else { Err(describe(run.traceback)) })
+    Ok(if chooses { Ok(()) } else { Err(run.traceback.as_ref().map(explain::traceback)) })
 }
 
 /// The shapes in which the nodes of a probe first pass on most values: to the next node of a line, or

@@ -15,7 +15,7 @@ const LAYERS: [&[&str]; 5] = [
     // The search for a run that breaks a rule.
     &["generate", "shrink", "player", "schedule", "replay", "search", "rerun", "save"],
     // The report.
-    &["code", "settings", "verdicts", "judge", "basic", "agreement", "layers"],
+    &["explain", "settings", "verdicts", "judge", "basic", "agreement", "layers"],
 ];
 
 /// The path of a module, from `check` on.

@@ -11,9 +11,6 @@ pub(super) use crate::dialect::Role;
 use crate::recording::Cause;
 use crate::text;
 
-/// A body is quoted up to this many characters.
-const BODY_CHARS_MAX: usize = 140;
-
 /// A value that the checker broadcasts: 0, or a number with nine digits. No counter or timestamp is
 /// mistaken for such a number, and it fits in 32 bits.
 pub(super) type Value = i64;
@@ -164,24 +161,5 @@ impl Message {
     /// The moment of its delivery. A message that wasn't delivered gives the moment it was sent.
     pub(super) fn arrived(&self) -> Moment {
         self.delivered.unwrap_or(self.sent)
-    }
-}
-
-impl fmt::Display for Message {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The type comes first, so that it survives the cut.
-        let body: Json = serde_json::from_str(&self.body).unwrap_or_default();
-        let fields = body.as_object().into_iter().flatten();
-        let (kind, rest): (Vec<_>, Vec<_>) = fields.partition(|(name, _)| *name == "type");
-        let fields = kind.into_iter().chain(rest);
-        let fields: Vec<String> = fields.map(|(name, field)| format!("{name:?}:{field}")).collect();
-        let body = text::cut(&format!("{{{}}}", fields.join(",")), BODY_CHARS_MAX);
-        let fate = match (self.lost, self.link()) {
-            (Some(Cause::Down), _) => "  (the receiver is down)",
-            (Some(_), _) => "  (lost)",
-            (None, Some(_)) if self.is_injected => "  (sent by the checker)",
-            _ => "",
-        };
-        write!(f, "{:>5} ms  {} -> {}  {body}{fate}", self.sent.at.as_millis(), self.from, self.to)
     }
 }

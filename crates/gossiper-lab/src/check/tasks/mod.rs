@@ -4,6 +4,7 @@
 //! checker as their `network`, and records a `trace`. The `rules` judge that trace, and know nothing
 //! else. `search` plays many scenarios, and makes one that fails smaller with `shrink`. `save` turns the
 //! run into a file for `gossiper play` and for `rerun`, and `verdicts` gives each rule its outcome.
+//! `judge` has the entry points.
 //!
 //! A sound node must pass on any machine, which takes four precautions:
 //!
@@ -19,14 +20,16 @@
 //!
 //! In virtual time, the same precautions apply, and a run also repeats exactly. `schedule` then makes the
 //! whole search independent of the machine, and `replay` confirms that each failure comes back. A further
-//! replay observes the program, so that `code` can show the lines behind the failure.
+//! replay observes the program, so that `explain` can show the lines behind the failure.
+//!
+//! The files form layers, which the test `layers` lists: nothing below the rules imports them.
 
 #[cfg(test)]
 mod agreement;
 pub(super) mod basic;
 mod capacity;
-mod code;
 mod dialect;
+mod explain;
 mod flood;
 mod generate;
 pub(super) mod judge;

@@ -316,7 +316,7 @@ impl<'a> Network<'a> {
                 let text = format!("{node} sends a message to itself");
                 let init = self.trace.logs[&node].requests.first().map(|&it| Lead::Handled(it));
                 return Err(Violation::new(text, [&self.trace[id]])
-                    .see([Lead::Sent(id)])
+                    .see([Lead::Wrong(id)])
                     .see(init)
                     .into());
             }

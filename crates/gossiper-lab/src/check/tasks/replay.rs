@@ -6,6 +6,7 @@ use super::player;
 use super::run::{Aim, Run};
 use super::subject::Subject;
 use crate::testbed::Escape;
+use crate::testbed::observations::SpanId;
 
 /// Plays a run again, up to its breach of a rule. If the nodes act differently, something outside of
 /// virtual time decides what they do, and the search is halted.
@@ -16,10 +17,16 @@ pub(super) fn confirm(subject: &Subject<'_>, run: &Run, rule: usize) {
     }
 }
 
-/// The same run with the lines of the program. The observer may disturb a program, for example one that
+/// The same run with the lines of the program, and with the values in these spans. The observer may disturb a program, for example one that
 /// recurses deeply. Such a failure is reported without lines, so the observer never changes a verdict.
-pub(super) fn with_code(subject: &Subject<'_>, run: &Run, rule: usize) -> Option<Run> {
-    let program = &subject.is_virtual().then(|| subject.program.observed())?;
+pub(super) fn with_code(
+    subject: &Subject<'_>,
+    run: &Run,
+    rule: usize,
+    spans: &[SpanId],
+) -> Option<Run> {
+    let focus = spans.iter().map(|&it| it..it.saturating_add(1));
+    let program = &subject.is_virtual().then(|| subject.program.observed().focused(focus))?;
     let (forwards, broken) = (subject.forwards.clone(), subject.broken_rules().into());
     let mut again =
         repeat(&Subject { program, forwards, broken, error: None.into(), ..*subject }, run, rule)?;

@@ -21,6 +21,7 @@ use super::subject::Subject;
 use super::task::Task;
 use super::{player, shrink};
 use crate::check::clock::Timing;
+use crate::check::results::Phase;
 use crate::recording::{NODES_MAX, Recording};
 use crate::testbed::Clock;
 
@@ -119,13 +120,14 @@ impl Rerun {
         &self,
         subject: &Subject<'_>,
         evidence: &mut Evidence,
-        say: &dyn Fn(&str),
+        say: &dyn Fn(Phase, &str),
     ) {
         let (rule, seed) = (self.rule(), self.seed);
         let broken = self.broken.iter().filter_map(|id| self.place(id));
         let gauge =
             Gauge::new(Terms { broken: broken.fold(0, |all, it| all | (1 << it)), end: None });
-        let progress = |what: &str| say(&format!("the saved scenario; waiting for {what}"));
+        let progress =
+            |what: &str| say(Phase::Confirming, &format!("the saved scenario; waiting for {what}"));
         let run =
             Rc::new(player::play(subject, &self.scenario, Aim::Rule(rule), &gauge, &progress));
         // The search has ruled out a coincidence, and in virtual time no load can fake a breach.

@@ -47,7 +47,7 @@ pub(super) struct Run {
     pub(super) undecided: Option<usize>,
     /// For each rule, how often the run has put it to the test.
     pub(super) cases: Vec<usize>,
-    /// The first traceback of any node.
+    /// A traceback of some node, if possible of an uncaught exception.
     pub(super) traceback: Option<(Node, Traceback)>,
     pub(super) terms: Terms,
     /// The work that the run has taken in virtual time. A unit is about as much as one short message.

@@ -21,7 +21,7 @@ use crate::testbed::os;
 /// A shorter pause isn't worth a line of the script.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
-/// Writes the file. Returns the commands that use it, as lines for the report.
+/// Writes the file. Returns the commands that show the run, and that play it again.
 pub(super) fn write(
     subject: &Subject<'_>,
     run: &Run,
@@ -60,8 +60,8 @@ pub(super) fn write(
     let file = os::quote(&path.display().to_string());
     let program = os::quote(&os::join_program(crate::testbed::as_typed(command)));
     Ok([
-        format!("Watch this run: gossiper play --web --recording {file} {program}"),
-        format!("Run it again: gossiper check --rerun {file} {program}"),
+        format!("gossiper play --web --recording {file} {program}"),
+        format!("gossiper check --rerun {file} {program}"),
     ])
 }
 

@@ -13,6 +13,7 @@ use super::schedule::{Schedule, play_all};
 use super::subject::Subject;
 use super::violation::Holdup;
 use super::{generate, player, replay, shrink};
+use crate::check::results::Phase;
 use crate::traceback::Traceback;
 
 /// How often a scenario is played again to confirm a violation that load could have faked.
@@ -53,7 +54,7 @@ impl Evidence {
         subject: &Subject<'_>,
         seed: u64,
         aim: Aim,
-        say: &dyn Fn(&str),
+        say: &dyn Fn(Phase, &str),
     ) {
         let scenarios = generate::scenarios(subject.task, seed);
         let mut played = 0;
@@ -62,7 +63,10 @@ impl Evidence {
             let schedule = Schedule { aim, terms, width: usize::MAX, head: 3, deadline: None };
             let progress = |ended, what: &str| {
                 let (ended, all) = (first + ended, scenarios.len());
-                say(&format!("{ended} of {all} scenarios played; waiting for {what}"))
+                say(
+                    Phase::Playing(ended, all),
+                    &format!("{ended} of {all} scenarios played; waiting for {what}"),
+                )
             };
             play_all(subject, &scenarios[first..], &schedule, progress, |run| {
                 played += 1;
@@ -86,12 +90,15 @@ impl Evidence {
         subject: &Subject<'_>,
         seed: u64,
         run: Rc<Run>,
-        say: &dyn Fn(&str),
+        say: &dyn Fn(Phase, &str),
     ) {
         self.played += 1;
         self.cut_short += usize::from(!run.is_complete);
         self.undecided.extend(run.undecided);
-        self.traceback = self.traceback.take().or_else(|| run.traceback.clone());
+        if self.traceback.as_ref().is_none_or(|it| !is_own_crash(&it.1)) {
+            let is_worse = |it: &(Node, Traceback)| self.traceback.is_none() || is_own_crash(&it.1);
+            self.traceback = run.traceback.clone().filter(is_worse).or(self.traceback.take());
+        }
         self.holdup = self.holdup.take().or_else(|| run.holdup.clone());
         if run.is_slow {
             self.is_slow = true;
@@ -101,7 +108,10 @@ impl Evidence {
             self.tested.extend((0..run.cases.len()).filter(|&it| run.cases[it] > 0));
         }
         let rules = rules::of(subject.task);
-        self.accept(subject, seed, &run, |rule| !rules[rule].needs_repeat);
+        // A race may not come back, but no load on the machine can fake the crash that it has caused.
+        self.accept(subject, seed, &run, |rule| {
+            !rules[rule].needs_repeat || follows_crash(&run, rule)
+        });
         let mut seen: BTreeSet<usize> = run.breaches.keys().copied().collect();
         for &rule in run.breaches.keys() {
             self.suspects.insert(rule);
@@ -113,6 +123,7 @@ impl Evidence {
                     break;
                 }
                 say(
+                    Phase::Confirming,
                     "a rule seems broken; playing the scenario again, in case that was a coincidence",
                 );
                 // In virtual time, only another seed changes the nodes' timing and their choices.
@@ -125,7 +136,7 @@ impl Evidence {
                 let again = player::play(subject, &scenario, Aim::Rule(rule), &gauge, &|_| {});
                 let again = Rc::new(again);
                 self.accept(subject, seed, &again, |it| {
-                    !rules[it].needs_repeat || seen.contains(&it)
+                    !rules[it].needs_repeat || seen.contains(&it) || follows_crash(&again, it)
                 });
                 seen.extend(again.breaches.keys());
                 self.suspects.extend(again.breaches.keys());
@@ -154,6 +165,17 @@ impl Evidence {
             }
         }
     }
+}
+
+/// Whether an exception has ended a node's thread, and not because the machine lacks something.
+pub(super) fn is_own_crash(traceback: &Traceback) -> bool {
+    traceback.is_uncaught() && !traceback.is_shortage()
+}
+
+/// Whether a run has broken a rule after a node's own crash, on a machine that has refused the nodes nothing.
+fn follows_crash(run: &Run, rule: usize) -> bool {
+    let tracebacks = || run.breaches[&rule].stderr.values().filter_map(|it| it.0.as_ref());
+    tracebacks().any(Traceback::is_uncaught) && !tracebacks().any(Traceback::is_shortage)
 }
 
 /// Returns the smallest run that was found to break the same rule.

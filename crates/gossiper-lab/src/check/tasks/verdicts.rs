@@ -4,25 +4,23 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::message::Node;
 use super::network::WAITS_FACTOR;
 use super::rules::{self, CONDUCT};
 use super::run::Run;
-use super::search::{self, Evidence};
+use super::search::{self, Evidence, is_own_crash};
 use super::settings::Search;
 use super::subject::Subject;
-use super::violation::{Holdup, Lead};
-use super::{replay, save};
-use crate::check::listing::quote;
-use crate::check::report::{Failure, Outcome, Severity};
-use crate::check::results::{News, Status};
+use super::{explain, save};
+use crate::check::diagnostic::{Diagnostic, Severity};
+use crate::check::report::{Failure, Outcome};
+use crate::check::results::{Extent, News, Phase, Status};
 use crate::text::counted;
-use crate::traceback::Traceback;
 
 /// The result of a search.
 pub(in crate::check) struct Verdicts {
-    /// The lines that show a node's traceback, if there was one.
-    pub(in crate::check) traceback: Vec<String>,
+    /// A node's traceback, if there was one.
+    pub(in crate::check) traceback: Option<Diagnostic>,
+    pub(in crate::check) extent: Extent,
     /// The outcome of each rule, in the order of the task's list.
     pub(in crate::check) rules: Vec<Outcome>,
     /// A sentence about the whole search.
@@ -49,20 +47,23 @@ impl Verdicts {
                 ));
             }
             let Some((seed, run)) = evidence.broken.get(&rule) else {
-                if let Some(holdup) = evidence.holdup.as_ref().filter(|_| rule == CONDUCT) {
-                    return Outcome::Fail(Box::new(warning(subject, holdup)));
+                if let Some(warning) =
+                    (rule == CONDUCT).then(|| warning(subject, &evidence)).flatten()
+                {
+                    return warning.into();
                 }
                 return doubt(&evidence, rule, first.is_some())
                     .map_or(Outcome::Pass { took }, Outcome::not_reached);
             };
             let (mut run, is_first) = (Rc::clone(run), first == Some(rule));
             if is_first && search.shrinks && !run.breaches[&rule].violation.ends_search {
+                (search.listener)(News::Phase(Phase::Shrinking));
                 let say = |what: &str| {
                     (search.progress)(&format!("{}, seed {seed}: {what}", subject.task.name()))
                 };
                 run = search::shrink(subject, rule, run, &say);
             }
-            let run = replay::with_code(subject, &run, rule).map_or(run, Rc::new);
+            let run = explain::observe(subject, &run, rule).map_or(run, Rc::new);
             Outcome::Fail(Box::new(failure(
                 subject,
                 rule,
@@ -76,7 +77,12 @@ impl Verdicts {
             rules,
             is_slow: evidence.is_slow && first.is_none(),
             remark: remark(subject, &evidence, first.is_some(), search, took),
-            traceback: describe(evidence.traceback),
+            traceback: evidence.traceback.as_ref().map(explain::traceback),
+            extent: Extent {
+                scenarios: evidence.played,
+                cut_short: evidence.cut_short,
+                is_slow: evidence.is_slow,
+            },
         }
     }
 }
@@ -86,7 +92,8 @@ impl Verdicts {
 pub(super) fn preview(subject: &Subject<'_>, evidence: Option<&Evidence>, search: Search<'_>) {
     for (place, rule) in rules::of(subject.task).iter().enumerate() {
         let is_passed = |it: &Evidence| {
-            doubt(it, place, false).is_none() && (place != CONDUCT || it.holdup.is_none())
+            doubt(it, place, false).is_none()
+                && (place != CONDUCT || warning(subject, it).is_none())
         };
         let status = match subject.is_broken(place) {
             _ if subject.broken_premise(place).is_some() => Status::NotReached,
@@ -153,94 +160,47 @@ their answers for {limit:?} in all. That is {WAITS_FACTOR} times --time-limit, w
     )
 }
 
-pub(super) fn describe(traceback: Option<(Node, Traceback)>) -> Vec<String> {
-    let Some((node, Traceback { error, lines, .. })) = traceback else { return Vec::new() };
-    let lines = lines.iter().map(|line| format!("  | {line}"));
-    [format!("{node} wrote a traceback to stderr: {error}")].into_iter().chain(lines).collect()
-}
-
-/// Describes a thread that sleeps with a lock. Virtual time can't show its full harm.
-fn warning(subject: &Subject<'_>, Holdup { node, kind, waited, lines }: &Holdup) -> Failure {
-    let ([sleeper, waiter], waited) = (lines.each_ref().map(|it| it.number), waited.as_millis());
-    let text = format!(
-        "line {sleeper} sleeps while its thread holds a lock, and a `{kind}` to {node} has waited \
-         {waited} ms for that lock at line {waiter}; release the lock before the sleep"
-    );
-    let note = "In real time, a thread that takes its lock again at once can keep requests waiting \
-                for minutes. Only --strict makes this a failure.";
-    Failure {
-        severity: if subject.is_strict { Severity::Error } else { Severity::Warning },
-        notes: vec![note.to_owned()],
-        ..Failure::of_rule(
-            rules::of(subject.task)[CONDUCT].sentence,
-            text,
-            lines.each_ref().map(quote).into(),
-        )
-    }
+/// A warning about the nodes' conduct, although no run has broken that rule.
+fn warning(subject: &Subject<'_>, evidence: &Evidence) -> Option<Diagnostic> {
+    let rule = rules::of(subject.task)[CONDUCT].sentence;
+    // A broken rule shows the crash in its own run.
+    let has_failed = evidence.broken.keys().any(|&it| subject.fails_by(it));
+    let crash = evidence.traceback.as_ref().filter(|it| is_own_crash(&it.1) && !has_failed);
+    let mut warning = match crash {
+        Some(crash) => Diagnostic { rule: rule.to_owned(), ..explain::traceback(crash) },
+        None => explain::holdup(rule, evidence.holdup.as_ref()?),
+    };
+    warning.severity = if subject.is_strict { Severity::Error } else { Severity::Warning };
+    warning.hint("Only --strict makes this a failure.", Some("--strict"));
+    Some(warning)
 }
 
 /// Describes the rule that a run breaks, and saves the run.
-pub(super) fn failure(
+fn failure(
     subject: &Subject<'_>,
     place: usize,
     run: &Run,
     seed: u64,
     folder: Option<&Path>,
 ) -> Failure {
-    let (rule, breach) = (&rules::of(subject.task)[place], &run.breaches[&place]);
-    let violation = &breach.violation;
-    // The nodes that the violation names come first.
-    let words: Vec<&str> = violation.text.split(|it: char| !it.is_alphanumeric()).collect();
-    let logs =
-        breach.stderr.iter().filter(|(_, (_, lines))| !lines.is_empty() && !rule.is_advice());
-    let log = logs.min_by_key(|(node, (traceback, _))| {
-        (
-            traceback.is_none(),
-            words.iter().position(|&word| word == node.to_string()).unwrap_or(usize::MAX),
-        )
-    });
-    let has_traceback = log.is_some_and(|(_, (traceback, _))| traceback.is_some());
-    let (trace, code) = (&run.trace, &run.trace.code);
-    let mut failure =
-        Failure::of_rule(rule.sentence, violation.text.clone(), code.excerpt(trace, violation));
-    // A traceback is the better explanation.
-    if !has_traceback && subject.fails_by(place) {
-        failure.code = code.explain(trace, violation);
-        if rules::of_timer(subject.task) == Some(place)
-            && let Some(&Lead::Timer(node, _)) = violation.leads.first()
-        {
-            failure.code.extend(code.timer_advice(node));
-        }
-        let busy_loop = subject.program.busy_loop.as_ref();
-        failure
-            .code
-            .extend(busy_loop.map(|why| format!("In virtual time, gossiper saw that {why}.")));
+    let (rule, mut saved) = (&rules::of(subject.task)[place], None);
+    let mut draft = Diagnostic::new(rule.sentence, "");
+    draft.background.push(rule.provenance());
+    if subject.fails_by(place) {
+        let scenario = run.scenario.prefix(run.breaches[&place].steps_played).summary();
+        draft.background.push(format!("The scenario, from seed {seed}: {scenario}."));
     }
-    if let Some((node, (traceback, lines))) = log {
-        (failure.stderr_of, failure.stderr) = (Some(node.to_string()), lines.clone());
-        failure.traceback.clone_from(traceback);
-    }
-    if !subject.fails_by(place) {
-        failure.severity = Severity::Advice;
-        failure.notes.push(rule.provenance());
-        return failure;
-    }
-    let scenario = run.scenario.prefix(breach.steps_played).summary();
-    failure.notes.clone_from(&violation.notes);
-    failure
-        .notes
-        .extend([rule.provenance(), format!("The scenario, from seed {seed}: {scenario}.")]);
     if let Some(folder) = folder {
         let path = folder.join(format!("{}-seed-{seed}.play", subject.task.name()));
         match save::write(subject, run, place, seed, &path) {
-            Ok(commands) => {
-                failure.notes.extend(commands);
-                failure.saved = Some(path);
+            Ok([watch, rerun]) => {
+                (draft.next.watch, draft.next.rerun, saved) =
+                    (Some(watch), Some(rerun), Some(path));
             }
-            Err(error) => failure
-                .notes
-                .push(format!("The run can't be saved as {}: {error}.", path.display())),
+            Err(error) => {
+                draft.hint(format!("The run can't be saved as {}: {error}.", path.display()), None)
+            }
         }
     }
-    failure
+    Failure { saved, ..explain::breach(subject, run, place, draft).into() }
 }

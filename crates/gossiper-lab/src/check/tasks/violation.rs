@@ -16,9 +16,11 @@ const MESSAGES_SHOWN: usize = 6;
 pub(super) enum Lead {
     /// The line that has sent this message.
     Sent(Id),
+    /// The same, for a message that breaks the rule.
+    Wrong(Id),
     /// The lines with which the receiver has handled this message.
     Handled(Id),
-    /// The lines for the `topology` that has told a node its neighbors, or else for its `init`.
+    /// The lines for a node's `topology` or `init`, if they set a variable that the first lead reads.
     Setup(Node),
     /// The last line with which a handler of a node has started a thread or a timer.
     Started(Node),
@@ -39,6 +41,24 @@ impl Lead {
         Self::Sent(message.id)
     }
 
+    pub(super) fn wrong(message: &Message) -> Self {
+        Self::Wrong(message.id)
+    }
+
+    /// The node whose work it is.
+    pub(super) fn node(self, trace: &Trace) -> Option<Node> {
+        match self {
+            Self::Sent(id) | Self::Wrong(id) | Self::TimerBefore(id) => trace[id].from.node(),
+            Self::Handled(id) => trace[id].to.node(),
+            Self::Setup(node)
+            | Self::Started(node)
+            | Self::LastInput(node)
+            | Self::LastOutput(node)
+            | Self::Timer(node, _)
+            | Self::Threads(node) => Some(node),
+        }
+    }
+
     pub(super) fn handled(message: &Message) -> Self {
         Self::Handled(message.id)
     }
@@ -56,6 +76,10 @@ pub(super) struct Violation {
     pub(super) messages: Vec<Id>,
     /// Sentences that follow the messages.
     pub(super) notes: Vec<String>,
+    /// How long the checker has waited for a missing message.
+    pub(super) waited: Option<Duration>,
+    /// Whether a reply is missing, so that `msg_id` and `in_reply_to` play a part.
+    pub(super) lacks_reply: bool,
     /// Whether the node hangs or floods. Each further scenario would take minutes to show the same.
     pub(super) ends_search: bool,
 }
@@ -66,7 +90,15 @@ impl Violation {
             messages.into_iter().take(MESSAGES_SHOWN).map(|it| it.id).collect();
         messages.sort_unstable();
         messages.dedup();
-        Self { text, leads: Vec::new(), messages, notes: Vec::new(), ends_search: false }
+        Self {
+            text,
+            leads: Vec::new(),
+            messages,
+            notes: Vec::new(),
+            waited: None,
+            lacks_reply: false,
+            ends_search: false,
+        }
     }
 
     pub(super) fn see(mut self, leads: impl IntoIterator<Item = Lead>) -> Self {
@@ -110,9 +142,24 @@ impl Violation {
 
     /// Says that the checker has given up waiting after this time.
     pub(super) fn waited(self, time: Duration) -> Self {
-        self.note(format!(
-            "gossiper has waited {time:?} for this, a time that grows with --time-limit."
-        ))
+        Self { waited: Some(time), ..self }
+    }
+
+    pub(super) fn unanswered(self) -> Self {
+        Self { lacks_reply: true, ..self }
+    }
+
+    /// Unless the rule names its leads, the last message of a node is the wrong one. If an earlier input of that
+    /// node is among the messages, the message is wrong in the light of that input.
+    pub(super) fn leads(&self, trace: &Trace) -> Vec<Lead> {
+        let mut shown = trace.all(&self.messages).rev();
+        match shown.find(|it| !it.is_injected).filter(|_| self.leads.is_empty()) {
+            None => self.leads.clone(),
+            Some(wrong) => {
+                let input = shown.find(|it| it.to == wrong.from && it.delivered.is_some());
+                [Lead::wrong(wrong)].into_iter().chain(input.map(Lead::handled)).collect()
+            }
+        }
     }
 }
 

@@ -86,7 +86,9 @@ impl Host {
             }
         };
         let [races, observed] = [self.program.has_races, self.program.is_observed].map(u8::from);
-        let settings = format!("{} {} {races} {observed}\n", chance.next_u64(), epoch.as_nanos());
+        let focus = self.program.focus.iter().map(|it| format!(" {} {}", it.start, it.end));
+        let (seed, epoch, focus) = (chance.next_u64(), epoch.as_nanos(), String::from_iter(focus));
+        let settings = format!("{seed} {epoch} {races} {observed}{focus}\n");
         node.stdin.push(&[settings.as_bytes()]);
         node.turns = Some(Turns::new(self.virtual_now + Duration::from_micros(start_us)));
     }

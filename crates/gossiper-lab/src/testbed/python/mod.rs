@@ -11,7 +11,7 @@ use super::{Escape, Script, os};
 
 const LOADER: &str = include_str!("loader.py");
 /// Each module imports only earlier ones.
-const MODULES: [(&str, &str); 13] = [
+const MODULES: [(&str, &str); 15] = [
     ("scheduler", include_str!("bootstrap/scheduler.py")),
     ("sites", include_str!("bootstrap/sites.py")),
     ("waits", include_str!("bootstrap/waits.py")),
@@ -22,6 +22,8 @@ const MODULES: [(&str, &str); 13] = [
     ("forks", include_str!("bootstrap/forks.py")),
     ("proactor", include_str!("bootstrap/proactor.py")),
     ("census", include_str!("bootstrap/census.py")),
+    ("outline", include_str!("bootstrap/outline.py")),
+    ("values", include_str!("bootstrap/values.py")),
     ("tracer", include_str!("bootstrap/tracer.py")),
     ("observer", include_str!("bootstrap/observer.py")),
     ("main", include_str!("bootstrap/main.py")),

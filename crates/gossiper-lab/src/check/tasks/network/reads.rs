@@ -66,7 +66,7 @@ impl Network<'_> {
         let as_is = received().find(|it| !it.is_injected && it.body.contains(&text));
         let carrier =
             as_is.or_else(|| received().rfind(|it| value.is_none_or(|value| it.has(value))));
-        let sent = Lead::Sent(as_is.map_or(read, |it| it.id));
+        let sent = as_is.map_or(Lead::Wrong(read), Lead::sent);
         Violation::new(sentence, carrier.into_iter().chain([&trace[read]]))
             .see([sent])
             .see(carrier.map(|it| Lead::Handled(it.id)))

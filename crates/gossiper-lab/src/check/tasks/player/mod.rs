@@ -120,7 +120,8 @@ impl<'a> Player<'a> {
             undecided,
             ..
         } = self;
-        let traceback = stderr.iter().find_map(|(&node, it)| Some((node, it.traceback()?)));
+        let tracebacks = stderr.iter().filter_map(|(&node, it)| Some((node, it.traceback()?)));
+        let traceback = tracebacks.min_by_key(|(_, it)| !it.is_uncaught());
         Run {
             scenario: scenario.clone(),
             trace,

@@ -194,10 +194,17 @@ impl Player<'_> {
                 && it.kind().starts_with(request.kind())
                 && it.kind() != request.kind()
         });
+        // A node may treat a value that it knows differently.
+        let first = request.to.node().zip(request.values.first());
+        let first =
+            first.and_then(|(node, &it)| self.trace().copies(node, it, request.sent).next());
+        let first = first.filter(|it| it.id != request.id);
+        let known = if first.is_some() { " for a value that it already has" } else { "" };
         let violation = Violation::new(
-            format!("{} doesn't answer `{}`", request.to, request.kind()),
-            [request].into_iter().chain(stray),
+            format!("{} doesn't answer `{}`{known}", request.to, request.kind()),
+            [request].into_iter().chain(stray).chain(first),
         )
+        .unanswered()
         .waited(TICK * self.trace().patience());
         Err(violation
             .see([Lead::Handled(request.id)])

@@ -56,7 +56,7 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                 );
                 return Err(violation
                     .see(copies.into_iter().map(Lead::handled))
-                    .see([Lead::sent(read)]));
+                    .see([Lead::wrong(read)]));
             }
             if read.values.len() < known
                 && let Some((_, lost)) = log.listed.iter().find(|(_, value)| !read.has(*value))
@@ -73,7 +73,7 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                 return Err(Violation::new(text, earlier.into_iter().chain(cause).chain([read]))
                     .see([lead])
                     .see(round.map(Lead::sent))
-                    .see([Lead::sent(read)]));
+                    .see([Lead::wrong(read)]));
             }
         }
     }
@@ -107,8 +107,7 @@ fn stores(trace: &Trace, findings: &mut Findings) -> Judged {
                 let read = trace.logs[&node].reads.last().map(|&it| &trace[it]);
                 Violation::new(text, [offer].into_iter().chain(read))
                     .see([Lead::Handled(offer.id)])
-                    .see(read.map(Lead::sent))
-                    .see([Lead::sent(offer)])
+                    .see(read.map(Lead::wrong))
             })?;
         }
     }

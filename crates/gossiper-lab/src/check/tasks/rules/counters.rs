@@ -248,13 +248,12 @@ fn timeouts_in(trace: &Trace, ledger: &Ledger<'_>, unit: Unit, claims: &[Claim<'
                 let counter =
                     late.clone().find_map(reaction).unwrap_or(Lead::TimerBefore(claim.answer.id));
                 let ignored = late.clone().find(|it| reaction(it).is_none());
-                let ack = ignored.and_then(|it| fallback::other_ack(trace, it.push));
+                let leads = ignored.map(|it| fallback::leads(trace, it.push, it.value));
+                let leads = leads.into_iter().flatten().filter(|it| !matches!(it, Lead::Setup(_)));
                 claim
                     .wrong(truth, late.map(|it| it.push).take(3))
-                    .see(ack.map(Lead::handled))
-                    .see([counter])
-                    .see(ignored.map(|it| Lead::sent(it.push)))
-                    .see([Lead::sent(claim.answer)])
+                    .see(leads)
+                    .see([counter, Lead::wrong(claim.answer)])
             })?;
         } else if claim.count > high {
             strikes.add(|| {
@@ -270,7 +269,7 @@ fn timeouts_in(trace: &Trace, ledger: &Ledger<'_>, unit: Unit, claims: &[Claim<'
                     .wrong(truth, shown.flatten())
                     .see([Lead::TimerBefore(claim.answer.id)])
                     .see(last_ack(trace, ledger, answered))
-                    .see([Lead::sent(claim.answer)])
+                    .see([Lead::wrong(claim.answer)])
             })?;
         }
     }
@@ -304,8 +303,12 @@ fn direct(
                 let until = claim.answer.sent.tick + SLACK;
                 let (low, high) = (before(&certain, &claim.asked.tick), before(&possible, &until));
                 if claim.is_below(low) || claim.count > high && until <= trace.now.tick {
-                    let truth = format!("{node} has sent {} direct messages", between(low, high));
-                    let shown = pushes().filter(|it| !it.is_forward).map(|it| it.push).take(4);
+                    let noun = if (low, high) == (1, 1) { "message" } else { "messages" };
+                    let truth = format!("{node} has sent {} direct {noun}", between(low, high));
+                    let shown = pushes()
+                        .filter(|it| !it.is_forward && it.push.sent.tick < until)
+                        .map(|it| it.push)
+                        .take(4);
                     strikes.add(|| {
                         // Without any direct message, the node has counted something that it has received or forwarded.
                         let input = trace
@@ -316,7 +319,7 @@ fn direct(
                         claim
                             .wrong(truth, shown)
                             .see(counter)
-                            .see([Lead::sent(claim.answer), Lead::TimerBefore(claim.answer.id)])
+                            .see([Lead::wrong(claim.answer), Lead::TimerBefore(claim.answer.id)])
                     })?;
                 }
             }
@@ -417,10 +420,10 @@ fn pending_leads(
         Some(Awaited { push, .. }) => [
             fallback::other_ack(trace, push).map(Lead::handled),
             Some(Lead::sent(push)),
-            Some(Lead::sent(answer)),
+            Some(Lead::wrong(answer)),
         ],
         None => [
-            Some(Lead::sent(answer)),
+            Some(Lead::wrong(answer)),
             last_ack(trace, ledger, answer.sent),
             Some(Lead::TimerBefore(answer.id)),
         ],

@@ -6,7 +6,7 @@ use super::ledger::ledgers;
 
 use super::rule::{Findings, Judged, Rule, Strikes};
 use super::{fallback, tree};
-use crate::check::tasks::message::{Message, Node, names};
+use crate::check::tasks::message::{Message, Node, Role, names};
 use crate::check::tasks::trace::{TOO_EARLY, Trace};
 use crate::check::tasks::violation::{Lead, Violation};
 
@@ -42,13 +42,19 @@ fn acknowledges(trace: &Trace, findings: &mut Findings) -> Judged {
                         format!("{} doesn't acknowledge a forward of {}", forward.to, relay.value);
                     let back = trace.messages[forward.id..]
                         .iter()
+                        .filter(|it| it.sent > delivered && it.role != Role::Push)
                         .find(|it| (it.from, it.to) == (forward.to, forward.from));
-                    let violation = Violation::new(text, [forward].into_iter().chain(back))
-                        .unhandled(trace, forward)
-                        .see([Lead::sent(back.unwrap_or(forward))]);
+                    let first = forward
+                        .to
+                        .node()
+                        .and_then(|to| trace.copies(to, relay.value, delivered).next());
+                    let violation =
+                        Violation::new(text, [forward].into_iter().chain(back).chain(first))
+                            .unhandled(trace, forward)
+                            .see(back.map(Lead::sent));
                     match back {
-                        Some(_) => violation.note(NAMING),
-                        None => violation,
+                        Some(_) => violation.unanswered().note(NAMING),
+                        None => violation.unanswered(),
                     }
                 })?;
             }
@@ -89,7 +95,9 @@ fn not_late(trace: &Trace, findings: &mut Findings) -> Judged {
                     "{from} bypasses the silent {to} only after {after} ms, although it got `check_acks` earlier"
                 );
                 strikes.add(|| {
+                    let request = ledger.checks.iter().find(|it| it.1.id == answer.id);
                     Violation::new(text, [awaited.push, answer, direct])
+                        .see(request.map(|it| Lead::handled(it.0)))
                         .see([direct, awaited.push].map(Lead::sent))
                 })?;
             }
@@ -138,17 +146,15 @@ fn bypasses(trace: &Trace, findings: &mut Findings) -> Judged {
                         format!("{value} never reaches {node} behind the silent {}", names(silent))
                     }
                 };
-                let shown = [origin.cause]
-                    .into_iter()
-                    .chain(lost())
-                    .chain(pushes().filter(|it| it.lost.is_none()));
-                let violation = Violation::new(text, shown);
                 let forward = fallback::nearest(trace, *node, &lost().collect::<Vec<_>>());
-                match forward.and_then(|it| Some((it, it.from.node()?))) {
-                    Some((forward, sender)) => violation
+                match forward {
+                    Some(forward) => Violation::new(text, fallback::story(trace, forward, value))
                         .see(fallback::leads(trace, forward, value))
-                        .instead(trace, sender, origin.cause.sent),
-                    None => violation.overdue(trace, origin.node, origin.cause.sent),
+                        .see(forward.from.node().map(Lead::Threads)),
+                    None => {
+                        let shown = [origin.cause].into_iter().chain(lost()).chain(pushes());
+                        Violation::new(text, shown).overdue(trace, origin.node, origin.cause.sent)
+                    }
                 }
             })?;
         }

@@ -3,9 +3,31 @@
 //! Three parts of a program share such a forward: one records it, one clears it at an acknowledgement, and
 //! one finds its timeout. The node's later messages and counters show how far the forward has got.
 
+use std::time::Duration;
+
+use super::ledger::OVERDUE;
 use crate::check::tasks::message::{Message, Node, Role, Value};
 use crate::check::tasks::trace::{TOO_EARLY, Trace};
 use crate::check::tasks::violation::Lead;
+
+/// The time for which a node awaits an acknowledgement.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A lost forward, and what its sender has done after the timeout: its direct messages, or else its answer to the
+/// first `check_acks` that must have found the timeout.
+pub(super) fn story<'a>(trace: &'a Trace, forward: &'a Message, value: Value) -> Vec<&'a Message> {
+    let Some(node) = forward.from.node() else { return vec![forward] };
+
+    let mut after: Vec<_> = reactions(trace, forward, value).take(3).collect();
+    if after.is_empty() {
+        let checks = trace.answered(node, "check_acks").into_iter();
+        let mut answers = checks.map(|it| it.1).filter(|it| it.sent.at > forward.sent.at + TIMEOUT);
+        let counted = answers.clone().find(|it| it.fields["timed_out"] != 0);
+        after
+            .extend(counted.or_else(|| answers.find(|it| it.sent.at >= forward.sent.at + OVERDUE)));
+    }
+    [forward].into_iter().chain(after).collect()
+}
 
 /// The leads for a forward whose fallback is missing or incomplete, the likeliest first.
 pub(super) fn leads(trace: &Trace, forward: &Message, value: Value) -> Vec<Lead> {
@@ -15,7 +37,7 @@ pub(super) fn leads(trace: &Trace, forward: &Message, value: Value) -> Vec<Lead>
     let pushes = || later().filter(|it| it.role == Role::Push);
     let is_next_to =
         |node: Node, it: &Message| it.to.node().is_some_and(|to| trace.cluster.is_link(node, to));
-    let (timer, setup) = (Lead::Timer(node, forward.sent.at), Lead::Setup(node));
+    let (timer, setup) = (Lead::Timer(node, forward.sent.at + TIMEOUT), Lead::Setup(node));
 
     // The fallback has run. Either it has missed nodes, or its receivers don't pass the value on.
     if let Some(first) = reactions(trace, forward, value).next() {
@@ -26,20 +48,19 @@ pub(super) fn leads(trace: &Trace, forward: &Message, value: Value) -> Vec<Lead>
         return [Lead::sent(first)].into_iter().chain(second).chain([setup]).collect();
     }
     let is_positive = |it: &Message, field| it.fields[field].as_u64().is_some_and(|it| it > 0);
-    let has_counted =
-        later().any(|it| is_positive(it, "timed_out") || is_positive(it, "total_failures"));
-    let still_waits = later()
-        .rfind(|it| it.kind() == "check_acks_ok")
-        .is_some_and(|it| is_positive(it, "pending"));
-    let has_bypassed_others = pushes().any(|it| !is_next_to(node, it));
+    let checks = || later().filter(|it| it.kind() == "check_acks_ok");
+    let has_counted = checks().any(|it| is_positive(it, "timed_out"));
+    let still_waits = checks().next_back().is_some_and(|it| is_positive(it, "pending"));
     let ack = other_ack(trace, forward).map(Lead::handled);
-    if has_bypassed_others || !has_counted && !still_waits {
-        // The node has forgotten the forward, at an acknowledgement or at a later forward.
-        let next =
-            pushes().find(|it| it.sent.at < forward.sent.at + TOO_EARLY && is_next_to(node, it));
-        return ack.into_iter().chain([Lead::sent(next.unwrap_or(forward)), timer]).collect();
+    let next = pushes().find(|it| it.sent.at < forward.sent.at + TOO_EARLY && is_next_to(node, it));
+    if still_waits && !has_counted {
+        return [timer, Lead::sent(forward)].into_iter().chain(ack).collect();
     }
-    [timer, if has_counted { setup } else { Lead::sent(forward) }].into_iter().chain(ack).collect()
+    if has_counted && ack.is_none() && next.is_none() {
+        return vec![timer, setup];
+    }
+    // The node has forgotten the forward, at an acknowledgement or at a later forward.
+    ack.into_iter().chain([Lead::sent(next.unwrap_or(forward)), timer]).collect()
 }
 
 /// The sender's pushes of the value after the timeout of a forward.

@@ -71,7 +71,7 @@ fn once(trace: &Trace, findings: &mut Findings) -> Judged {
         // Either the handler of the last copy doesn't ask whether the value is new, or that of the first didn't note it.
         let leads = |push: &Message| {
             let copies = trace.copies(node, value, push.sent).rev();
-            copies.map(Lead::handled).chain([Lead::sent(push)]).collect::<Vec<_>>()
+            copies.map(Lead::handled).chain([Lead::wrong(push)]).collect::<Vec<_>>()
         };
         let again = || {
             // If every node has got the value twice, K is unknown, and only the last push is certainly spare.
@@ -93,7 +93,7 @@ fn once(trace: &Trace, findings: &mut Findings) -> Judged {
                 let text = format!("{node} sends {value} to {} more than once", twice[0].to);
                 let is_reaction = trace.copies(node, value, twice[1].sent).count() > 1;
                 return Err(Violation::new(text, twice)
-                    .see([Lead::sent(twice[1])])
+                    .see([Lead::wrong(twice[1])])
                     .see(leads(twice[1]).into_iter().filter(|_| is_reaction)));
             }
             None if known.pushes.len() > fanout && has_sample => {

@@ -8,6 +8,7 @@ use super::tree::PROMPT;
 use crate::check::tasks::message::{Id, Message, Moment, Node, Role, Value};
 use crate::check::tasks::trace::{Known, PATIENCE, Trace};
 use crate::check::tasks::violation::{Lead, Violation};
+use crate::text::counted;
 
 pub(super) const ALONG_TREE: Rule =
     Rule::new("along-tree", "A forward keeps to the tree", along_tree)
@@ -175,28 +176,30 @@ fn delivery_info(trace: &Trace, findings: &mut Findings) -> Judged {
                     [first, answer].into_iter().chain(later()),
                 )
                 .see(later().map(Lead::handled))
-                .see([Lead::sent(answer)]));
+                .see([Lead::wrong(answer)]));
             } else if !(*path == "tree" && by_tree || *path == "gossip" && by_gossip) {
                 let path = if by_tree { "tree" } else { "gossip" };
                 let text = format!(
                     "{value} first reached {node} by {path}, so `delivered_via` must be \"{path}\" for good"
                 );
                 let shown = arrival.into_iter().chain(later()).chain([answer]);
-                return Err(Violation::new(text, shown).see(handlers()).see([Lead::sent(answer)]));
+                return Err(Violation::new(text, shown).see(handlers()).see([Lead::wrong(answer)]));
             } else if *path == "tree"
                 && let Some(least) = due.first()
                 && let hops = count(answer, "hops")?
                 && !due.contains(&hops)
             {
                 let text = format!(
-                    "{node} reports {hops} hops for {value} instead of {least}: the origin has 0, and each link adds one"
+                    "{node} reports {} for {value} instead of {least}: the origin has 0, and each link adds one",
+                    counted(hops, "hop")
                 );
                 return Err(Violation::new(
                     text,
                     [answer].into_iter().chain(trace.route(known, value)),
                 )
                 .see(handlers())
-                .see(arrival.into_iter().chain([answer]).map(Lead::sent)));
+                .see(arrival.map(Lead::sent))
+                .see([Lead::wrong(answer)]));
             } else {
                 continue;
             };
@@ -239,7 +242,7 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
             let leads = || {
                 let counter =
                     miscounted(trace, node, answer, [(counts[0], tree), (counts[1], gossip)]);
-                counter.map(Lead::handled).into_iter().chain([Lead::sent(answer)])
+                counter.map(Lead::handled).into_iter().chain([Lead::wrong(answer)])
             };
             if counts[0] + counts[1] != counts[2] {
                 return Err(Violation::new(
@@ -254,7 +257,7 @@ fn stats(trace: &Trace, findings: &mut Findings) -> Judged {
             for ((field, count), [low, high]) in fields.zip([tree, gossip, total]) {
                 if count < low || count > high && is_complete {
                     let text = format!(
-                        "{node} first got {} values from clients or the tree, and {} by gossip, so `{field}` must be {}",
+                        "of its values, {node} first got {} from clients or the tree, and {} by gossip, so `{field}` must be {}",
                         between(tree[0], tree[1]),
                         between(gossip[0], gossip[1]),
                         between(low, high)

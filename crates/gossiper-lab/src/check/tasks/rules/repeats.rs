@@ -102,7 +102,7 @@ fn ends(trace: &Trace, findings: &mut Findings) -> Judged {
                 text,
                 ack.into_iter().chain(spare.filter(|it| it.to == first.to)),
             )
-            .see([Lead::sent(first)])
+            .see([Lead::wrong(first)])
             .see(ack.map(Lead::handled))
             .see([Lead::Sent(known.pushes[0])]));
         }
@@ -164,7 +164,7 @@ fn again(trace: &Trace, value: Value, known: &Known, push: &Message) -> Violatio
     // A direct message is the answer to a missing acknowledgement, whatever else has arrived.
     let is_direct = push.link().is_some_and(|(from, to)| !trace.cluster.is_link(from, to));
     match ack.filter(|_| repeat.is_none() || is_direct) {
-        Some(ack) => violation.see([Lead::handled(ack), Lead::sent(first), Lead::sent(push)]),
+        Some(ack) => violation.see([Lead::handled(ack), Lead::sent(first), Lead::wrong(push)]),
         None => violation,
     }
 }

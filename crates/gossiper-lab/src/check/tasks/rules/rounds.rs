@@ -90,7 +90,7 @@ pub(super) fn lacks(trace: &Trace, node: Node, sync: &Message) -> Violation {
     );
     let shown = trace.all(&log.values[&value].arrivals).take(1).chain([sync]);
     Violation::new(text, shown)
-        .see([Lead::Sent(sync.id)])
+        .see([Lead::wrong(sync)])
         .see(log.values[&value].arrivals.first().map(|&it| Lead::Handled(it)))
 }
 

@@ -73,7 +73,7 @@ impl Rule {
         let origin = match self.origin {
             Origin::Task => "This rule is the course's.",
             Origin::Implied => "Every task takes this rule for granted.",
-            Origin::Advice => "This is gossiper's advice, which fails a node only with --strict.",
+            Origin::Advice => "This is gossiper's advice.",
         };
         match self.ours {
             "" => origin.to_owned(),

@@ -79,8 +79,10 @@ fn spreads(trace: &Trace, findings: &mut Findings, need: Need) -> Judged {
                 .see([Lead::handled(offer), Lead::sent(offer)]));
         }
         let lost = trace.messages.iter().filter(is_across).find(|it| it.has(value));
-        let gossip = recent()
-            .filter(|it| it.role != Role::Client && having.iter().any(|&node| it.from == node));
+        let gossip = recent().filter(|it| {
+            !matches!(it.role, Role::Client | Role::Reply)
+                && having.iter().any(|&node| it.from == node)
+        });
         let violation = Violation::new(
             format!("{text}: {why}"),
             origin.into_iter().chain(lost).chain(gossip.take(3)),

@@ -9,7 +9,7 @@ use crate::check::tasks::trace::Trace;
 use crate::check::tasks::violation::{Lead, Violation};
 use crate::text::counted;
 
-const LIMIT: &str = "the interval must be shorter than --time-limit";
+const LIMIT: &str = "the interval must be shorter than the time limit";
 
 pub(super) const ROUNDS: Rule =
     Rule::new("timer", "A timer makes a round in every interval", timed_rounds)

@@ -90,7 +90,7 @@ impl<'a> Relay<'a> {
                 let earlier =
                     if after < 2 { Lead::Setup(node) } else { Lead::Sent(self.known.pushes[0]) };
                 let violation =
-                    Violation::new(text, [self.cause, push]).see([Lead::sent(push), earlier]);
+                    Violation::new(text, [self.cause, push]).see([Lead::wrong(push), earlier]);
                 return Err(if trace.task == Task::Hybrid {
                     violation.note(GOSSIP_MARK)
                 } else {

@@ -7,4 +7,5 @@ wait. `threads`, `sources`, and `streams` send the standard library's waits to t
 
 In the replay of a failure, `observer` reports the lines that `tracer` has followed, and the threads
 that `census` has found. `sites` names those lines, and `waits` says what a thread is waiting for.
+`outline` describes the statements of a file, and `values` shows what a statement reads.
 """

@@ -141,9 +141,9 @@ def prepare(early_modules: set[str]) -> Callable[[], NoReturn]:
 
 
 def start(path: str, compiled: dict[bytes, CodeType]) -> NoReturn:
-    seed, epoch, has_races, is_observed = SCHEDULER.connect()
+    seed, epoch, has_races, is_observed, *focus = SCHEDULER.connect()
     if is_observed:
-        observer.install()
+        observer.install(focus)
     sources.begin(seed, epoch)
     if has_races:
         streams.provoke_races(seed)

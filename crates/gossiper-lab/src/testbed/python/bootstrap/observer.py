@@ -15,20 +15,22 @@ from typing import Any
 
 from . import sites
 from .census import Census
+from .outline import outline_of
 from .scheduler import POLLS_MAX, SCHEDULER, Waiter, patch
-from .sites import innermost, own_stack, site_of
+from .sites import FILES, innermost, own_stack, site_of
 from .threads import Lock
 from .tracer import Span, Tracer, arguments, bodies, remember
 
 
 class Observer:
-    def __init__(self) -> None:
+    def __init__(self, focus: list[range]) -> None:
         self.census = Census()
-        self.tracer = Tracer(self.census)
+        self.tracer = Tracer(self.census, focus)
         self.outputs: list[dict[str, Any]] = []
         # The latest texts from `json.dumps`. Another thread may print them, and isn't their cause.
         self.encoded: dict[str, None] = {}
         self.unfinished = ""
+        self.outlined: set[str] = set()
 
     def on_output(self, text: str, message: object) -> None:
         """Notes the lines that may have caused a message. The host chooses one of them."""
@@ -45,7 +47,7 @@ class Observer:
                 candidates += first[2]
                 span = span if span.input or span.is_timed else first[1]
         output = {"text": text, "kind": kind, "span": span.id, "after": len(span.lines)}
-        self.outputs.append({**output, "candidates": candidates})
+        self.outputs.append({**output, "candidates": candidates, "values": [*span.values.items()]})
 
     def passes_on(self, frame: FrameType, kind: str) -> bool:
         """Whether a function has got the message from its caller, as `send(dest, body)` does."""
@@ -54,9 +56,12 @@ class Observer:
 
     def report(self, threads: list[dict[str, Any]] | None) -> None:
         changed = self.tracer.changed
-        spans = [{**vars(it), "lines": list(it.lines.items())} for it in changed.values()]
-        has_timer = SCHEDULER.timers_set > 0
-        sites.report(spans=spans, outputs=self.outputs, threads=threads, has_timer=has_timer)
+        spans = [it.report() for it in changed.values()]
+        new = [it for it in FILES.items() if it[1] and it[0] not in self.outlined]
+        self.outlined.update(name for name, _ in new)
+        files = [(site, outline_of(name).report()) for name, site in new]
+        news = {"files": files, "spans": spans, "outputs": self.outputs}
+        sites.report(**news, threads=threads, has_timer=SCHEDULER.timers_set > 0)
         changed.clear()
         self.outputs.clear()
 
@@ -174,8 +179,9 @@ class Observer:
             patch(asyncio.BaseEventLoop, create_task=create_task, call_at=call_at)
 
 
-def install() -> None:
-    observer = Observer()
+def install(focus: list[int]) -> None:
+    """`focus` has the start and the end of each range of spans whose values the host wants."""
+    observer = Observer(list(map(range, focus[::2], focus[1::2])))
     observer.watch_messages()
     observer.watch_turns()
     observer.watch_threads()

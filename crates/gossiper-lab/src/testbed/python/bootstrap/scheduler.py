@@ -107,9 +107,12 @@ class Scheduler:
         self.take_turn()
         return settings
 
-    def escape(self, reason: str, is_busy: bool = False) -> NoReturn:
-        """Ends a node that does what virtual time can't control. The reason follows "it"."""
-        kind = "busy" if is_busy else "escape"
+    def escape(self, reason: str, busy_at: int | None = None) -> NoReturn:
+        """Ends a node that does what virtual time can't control. The reason follows "it".
+
+        A node that never waits gives the line of its loop as `busy_at`, or 0 if that is unknown.
+        """
+        kind = "escape" if busy_at is None else f"busy {busy_at}"
         write(self.reports, f"\0gossiper:{kind} {reason}\n".encode(errors="replace"))
         real_exit(1)
 
@@ -134,7 +137,7 @@ class Scheduler:
     def count_poll(self) -> None:
         self.polls += 1
         if self.polls > POLLS_MAX:
-            self.escape("polls in a busy loop, without sleeping", is_busy=True)
+            self.escape("polls in a busy loop, without sleeping", busy_at=0)
 
     def wake(self, waiter: Waiter) -> None:
         if not waiter.is_over:

@@ -44,17 +44,13 @@ def site_of(frame: FrameType, number: int | None = None) -> int:
     number = number or frame.f_lineno or code.co_firstlineno
     site = FILES[code.co_filename] + number
     if site not in SITES:
-        from dis import findlinestarts
-
         path = os.path.realpath(code.co_filename)
         inner = path.removeprefix(os.path.join(FILES.folder, ""))
-        later = [it for _, it in findlinestarts(code) if it and it > number]
         SITES[site] = {
             "file": os.path.basename(path) if inner == path else inner,
             "number": number,
             "text": linecache.getline(code.co_filename, number).strip()[:TEXT_CHARS_MAX],
             "function": FILES[code.co_filename] + code.co_firstlineno,
-            "next": min(later, default=number),
         }
         unreported.append(site)
     return site

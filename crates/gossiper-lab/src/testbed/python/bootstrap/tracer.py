@@ -17,8 +17,10 @@ from types import CodeType, FrameType
 from typing import Any
 
 from .census import Census, summary
+from .outline import outline_of
 from .scheduler import SCHEDULER
 from .sites import FILES, SITES, own_stack, quote, site_of
+from .values import of_class, read
 
 # After this much CPU time in one turn, the program is in a loop. The host's watchdog allows 2 s.
 LOOP_SECONDS = 1.5
@@ -30,6 +32,8 @@ OBJECTS_MAX = 4096
 ITEMS_MAX = 8
 # These errors end a loop, a generator, or a wait, and are no accident.
 SIGNALS = {"StopIteration", "StopAsyncIteration", "GeneratorExit", "Empty", "TimeoutError"}
+# In one span, values are taken before at most this many statements.
+READINGS_MAX = 5000
 CO_VARARGS, CO_VARKEYWORDS = 4, 8
 SPAN_IDS = count()
 
@@ -48,6 +52,15 @@ class Span:
         self.handlers: list[int] = []
         # The last site that has started a thread, a task, or a delayed call.
         self.started: int | None = None
+        # For each function, the site that has called it first.
+        self.callers: dict[int, int] = {}
+        # If the span is in focus, the values that each statement has read in its latest run.
+        self.values: dict[int, list[tuple[str, str]]] = {}
+        self.readings = 0
+
+    def report(self) -> dict[str, Any]:
+        pairs = {it: list(vars(self)[it].items()) for it in ("lines", "callers", "values")}
+        return {**vars(self), **pairs}
 
 
 def bodies(values: Iterable[Any], depth: int = 3) -> Iterator[dict[str, Any]]:
@@ -59,12 +72,13 @@ def bodies(values: Iterable[Any], depth: int = 3) -> Iterator[dict[str, Any]]:
             if type(body) is dict and type(body.get("type")) is str:
                 yield body
         elif depth and (kind is list or issubclass(kind, tuple)):
-            yield from bodies(islice(value, ITEMS_MAX), depth - 1)
-        elif depth and kind.__dictoffset__ and not issubclass(kind, type):
+            items = tuple.__iter__(value) if issubclass(kind, tuple) else value
+            yield from bodies(islice(items, ITEMS_MAX), depth - 1)
+        elif depth and of_class(kind, "__dictoffset__") and not issubclass(kind, type):
             # Unlike `vars`, this call runs no `__getattribute__` of the program.
             with suppress(AttributeError, TypeError):
                 fields = object.__getattribute__(value, "__dict__")
-                if "body" in fields or hasattr(kind, "__dataclass_fields__"):
+                if "body" in fields or "__dataclass_fields__" in of_class(kind, "__dict__"):
                     yield from bodies(islice(fields.values(), ITEMS_MAX), depth - 1)
 
 
@@ -96,8 +110,12 @@ class Tracer:
     The key of each table is the `id` of a body. The table holds the body, so no `id` is reused.
     """
 
-    def __init__(self, census: Census) -> None:
+    def __init__(self, census: Census, focus: list[range]) -> None:
         self.census = census
+        # The ids of the spans whose values the host wants.
+        self.focus = focus
+        # The statement that each frame of such a span has run last, by the frame's `id`.
+        self.statements: dict[int, int] = {}
         self.span = Span()
         self.changed: dict[int, Span] = {}
         self.inputs: dict[int, tuple[object, Span]] = {}
@@ -138,6 +156,9 @@ class Tracer:
             function = file + code.co_firstlineno
             if self.follow(arguments(frame), caller) and function not in self.span.handlers:
                 self.span.handlers.append(function)
+            if function not in self.span.callers and (own := next(own_stack(caller), None)):
+                self.span.callers[function] = site_of(own)
+            self.statements.pop(id(frame), None)
             if has_silent_loop(code):
                 frame.f_trace_opcodes = True
             return self.on_event
@@ -159,6 +180,8 @@ class Tracer:
             if FILES[frame.f_code.co_filename] + (frame.f_lineno or 0) not in span.lines:
                 span.lines[site_of(frame)] = None
                 self.changed[span.id] = span
+            if self.focus and any(span.id in it for it in self.focus):
+                self.take_values(frame)
             self.countdown -= 1
             if self.countdown < 0:
                 self.look_for_loop(frame)
@@ -171,6 +194,31 @@ class Tracer:
             span.lines[site_of(frame)] = summary(value[1])
             self.changed[span.id] = span
         return self.on_event
+
+    def take_values(self, frame: FrameType) -> None:
+        """Notes the values of the statement that is about to run."""
+        span, code = self.span, frame.f_code
+        # A comprehension or a lambda is a part of a statement that has already begun.
+        if span.readings >= READINGS_MAX or (code.co_name[0] == "<" and code.co_name != "<module>"):
+            return
+        outline = outline_of(code.co_filename)
+        first = outline.firsts.get(frame.f_lineno)
+        if not first or self.statements.get(id(frame)) == first:
+            return
+        self.statements[id(frame)], site = first, FILES[code.co_filename] + first
+        # `for` reads its collection only once.
+        if site in span.values and outline.statements[first]["kind"] == "loop":
+            return
+        span.readings += 1
+        self.changed[span.id] = span
+        # The program must not get an error of the observer, for example near the recursion limit.
+        with suppress(Exception):
+            found = read(frame, outline.paths.get(first, []))
+            span.values[site] = [(name, text) for name, it, text in found if not self.is_input(it)]
+
+    def is_input(self, value: object) -> bool:
+        """Whether a value is an input or its envelope, which a report shows as a message."""
+        return type(value) is not list and any(id(it) in self.inputs for it in bodies([value], 1))
 
     def follow(self, values: list[Any], frame: FrameType | None) -> bool:
         """Notices the messages that a frame passes on. Returns whether an input is among them."""
@@ -199,4 +247,5 @@ class Tracer:
         self.loop.append((len(list(own_stack(frame))), site_of(frame)))
         if len(self.loop) > LOOP_LINES:
             # The head of the loop is the first line of the outermost function that still moves.
-            SCHEDULER.escape(f"runs the busy loop at {quote(min(self.loop)[1])}", is_busy=True)
+            head = min(self.loop)[1]
+            SCHEDULER.escape(f"runs the busy loop at {quote(head)}", SITES[head]["number"])

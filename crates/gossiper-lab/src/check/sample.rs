@@ -1,0 +1,205 @@
+//! Explains a failed sample of the course as a rule is explained: with a few messages, and the code behind them.
+//!
+//! A sample runs in a plain process, so its input is played once more, to an observed node in virtual time.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::clock::Timekeeper;
+use super::code::excerpts;
+use super::code::focus::{Focus, Viewer, named_field, place};
+use super::code::threads::Owed;
+use super::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
+use super::diagnostic::{Diagnostic, Event, Topic, sentence};
+use super::record::{Entry, Record};
+use super::report::Failure;
+use super::request::{Request, is_message};
+use crate::lines::flaw;
+use crate::testbed::observations::{Digest, Observations, SpanId};
+use crate::testbed::{Error, Host, Output, Program};
+
+/// The node's time for each line. It covers the node's start, and no usual timer fires in it.
+const PAUSE: Duration = Duration::from_millis(25);
+/// The spans whose values are taken. A sample has far fewer, unless a timer spins.
+const SPANS_MAX: SpanId = 2000;
+const EVENTS_MAX: usize = 6;
+const OUTPUT_CHARS_MAX: usize = 70;
+
+/// The observations of a node that has got a sample's input, and the lines that it has printed.
+#[derive(Default)]
+struct Replay {
+    seen: Observations,
+    printed: Vec<Vec<u8>>,
+}
+
+/// Replaces the verbatim report of a failure. `rerun` is the command that plays the sample again.
+pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure, rerun: String) {
+    let Some(record) = &failure.record else { return };
+    let complaint = failure.complaint.as_ref();
+    let mut it = Diagnostic::new(&failure.diagnostic.rule, &failure.summary);
+    (it.severity, it.next.rerun) = (failure.diagnostic.severity, Some(rerun));
+    let findings = &record.problem.findings;
+    match &record.wrong {
+        Some(_) if complaint.is_none_or(|it| it.is_vague) && !findings.is_empty() => {
+            it.set_reason(&format!("{}: {}", failure.summary, findings.join("; ")));
+        }
+        Some(_) => {}
+        None => {
+            it.comparison.clone_from(&record.problem.rows);
+            it.details.extend(findings.iter().map(|it| sentence(it)));
+        }
+    }
+    if let Some(line) = record.wrong.as_ref().filter(|it| !is_message(it)) {
+        it.topic = Topic::Output;
+        if flaw::of(line).is_empty() {
+            it.hint(
+                "Log with `print(..., file=sys.stderr)` in Python, or with `eprintln!` in Rust.",
+                None,
+            );
+        }
+    }
+    record.add_ending(&mut it);
+
+    let mut may_be_slow = record.problem.may_be_slow;
+    let replay = match nodes.observed().map(|it| replay(it, &record.sent)) {
+        Some(Ok(replay)) => replay,
+        Some(Err(Error::Escaped(why))) if record.wrong.is_none() && why.is_busy() => {
+            it.details.push(format!("When the node gets this input, {why}."));
+            may_be_slow = false;
+            Replay::default()
+        }
+        _ => Replay::default(),
+    };
+    let viewer = Viewer { node: None, seen: &replay.seen };
+    let mut foci = match &record.traceback {
+        Some(traceback) => Vec::from_iter(viewer.crashed(traceback)),
+        None => foci(&viewer, record, &replay.printed),
+    };
+    if record.traceback.is_none() && (record.wrong.is_none() || complaint.is_none()) {
+        let span = record.sent.last().and_then(|it| replay.seen.handling(Digest::of(it)));
+        for culprit in viewer.culprits(Owed::Reaction(span.and_then(|it| replay.seen.span(it)))) {
+            it.details.push(culprit.sentence);
+            may_be_slow &= !culprit.is_stuck;
+            let place = usize::from(!culprit.is_stuck).min(foci.len());
+            foci.splice(place..place, culprit.foci);
+        }
+    }
+    if may_be_slow {
+        it.hint("If your node needs longer, raise --time-limit.", Some("--time-limit"));
+    }
+    it.events = events(record, &replay.seen, &it);
+    let code = excerpts::of(&excerpts::choose(foci), it.free_rows(), &str::to_owned);
+    if !code.is_empty() {
+        (it.excerpts, it.stderr) = (code, None);
+    }
+    failure.diagnostic = it;
+}
+
+fn json(line: &[u8]) -> Value {
+    serde_json::from_slice(line).unwrap_or_default()
+}
+
+fn replay(program: Program, sent: &[Vec<u8>]) -> Result<Replay, Error> {
+    let mut host = Host::new(program.without_forks().focused(Some(0..SPANS_MAX)), 1, 0)?;
+    host.start(0, None)?;
+    let mut printed = Vec::new();
+    for line in sent {
+        host.write(0, line);
+        let end = host.now() + PAUSE;
+        while host.now() < end {
+            host.wait(end)?;
+            while let Some((_, output)) = host.take() {
+                if let Output::Line(line) = output {
+                    printed.push(line.to_vec());
+                }
+            }
+        }
+    }
+    Ok(Replay { seen: std::mem::take(host.observations(0)), printed })
+}
+
+/// The work that may explain the failure, the likeliest first.
+fn foci<'a>(viewer: &Viewer<'a>, record: &Record, printed: &[Vec<u8>]) -> Vec<Focus<'a>> {
+    let seen = viewer.seen;
+    if record.wrong.as_ref().is_some_and(|it| !is_message(it)) {
+        let stray = printed.iter().find(|it| !is_message(it));
+        return Vec::from_iter(stray.and_then(|it| viewer.printed(seen.origin(it)?)));
+    }
+    let handled = |line: &Vec<u8>| Some(viewer.ran(seen.span(seen.handling(Digest::of(line))?)?));
+    // A node that is stuck hasn't read the last lines.
+    let request = record.sent.iter().rev().find_map(handled);
+    let Some(wrong) = record.wrong.as_deref().map(json) else { return Vec::from_iter(request) };
+    // The replay may number its messages differently, or draw other peers.
+    let same = printed
+        .iter()
+        .find(|it| json(it) == wrong)
+        .or_else(|| printed.iter().rfind(|it| json(it)["body"]["type"] == wrong["body"]["type"]));
+    let mut answer = same.and_then(|it| viewer.sent(seen.origin(it)?, json(it) == wrong));
+    let finding =
+        record.problem.findings.first().map_or("", |it| it.split(':').next().unwrap_or(it));
+    answer.iter_mut().for_each(|it| it.field = named_field(finding, &wrong["body"]));
+    // A wrong answer may report what an earlier input has stored.
+    let has_value = |line: &&Vec<u8>| {
+        ["message", "messages"].iter().any(|it| json(line)["body"].get(it).is_some())
+    };
+    let stored = record.sent.iter().rev().skip(1).find(has_value).and_then(handled);
+    let is_own_work = record.sent.last().is_some_and(|it| has_value(&it));
+    [answer, request, stored.map(|it| if is_own_work { it.optional() } else { it })]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// The requests with values, the last request, and what has come in the place of its answer.
+fn events(record: &Record, seen: &Observations, failure: &Diagnostic) -> Vec<Event> {
+    let last = record.sent.last().and_then(|it| Request::parse(it));
+    let is_answer = |line: &[u8]| last.as_ref().is_some_and(|it| it.is_answered_by(line));
+    let has_answer =
+        record.transcript.iter().any(|it| matches!(it, Entry::Printed(it) if is_answer(it)));
+    // The ids matter if the node has sent something else in the place of the answer.
+    let shows_ids = !has_answer && failure.topic == Topic::Messages;
+    let event = |entry: &Entry| {
+        let (line, is_sent) = match entry {
+            Entry::Sent(line) => (line, true),
+            Entry::Printed(line) => (line, false),
+            Entry::Step(_) => return None,
+        };
+        let place = place(seen.origin(line).and_then(|it| seen.line(seen.cause(it)?)));
+        let (message, is_wrong) = (json(line), record.wrong.as_ref() == Some(line));
+        if !is_message(line) {
+            let text = clip(String::from_utf8_lossy(line).trim_end(), OUTPUT_CHARS_MAX);
+            let place = seen.origin(line).map_or(place, |it| {
+                self::place(it.candidates.first().and_then(|&it| seen.line(it)))
+            });
+            return Some(Event::Output { at: None, from: "n1".to_owned(), text, place });
+        }
+        let is_last = record.sent.last() == Some(line);
+        let wanted = |name: &str, _: &Value| !is_id(name) || shows_ids && (is_last || !is_sent);
+        let fields = body::fields(&message["body"], wanted, "", &str::to_owned);
+        let name =
+            |it: &Value| clip(&it.as_str().map_or(it.to_string(), str::to_owned), NAME_CHARS_MAX);
+        let kind = name(&message["body"]["type"]);
+        let is_setup = ["init", "topology"].contains(&kind.as_str());
+        let is_stray = !is_sent
+            && message["body"]["in_reply_to"].is_null()
+            && message["dest"].as_str().is_some_and(|it| it.starts_with('c'));
+        let is_misaddressed =
+            !is_sent && shows_ids && last.as_ref().is_some_and(|it| kind.starts_with(&it.kind));
+        (is_wrong || is_last || is_stray || is_misaddressed || is_sent && !is_setup).then(|| {
+            Event::Message {
+                at: None,
+                from: name(&message["src"]),
+                to: name(&message["dest"]),
+                kind,
+                fields,
+                fate: (is_last && !has_answer && record.wrong.is_none())
+                    .then(|| "no answer".to_owned()),
+                place,
+                is_wrong,
+            }
+        })
+    };
+    let mut events: Vec<Event> = record.transcript.iter().filter_map(event).collect();
+    events.split_off(events.len().saturating_sub(EVENTS_MAX))
+}

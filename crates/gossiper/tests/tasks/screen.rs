@@ -1,0 +1,84 @@
+//! On a terminal, a check shows one failure, which fits on the screen together with the summary.
+
+use std::process::Command;
+
+use super::grade::example;
+use super::{Folder, GOSSIPER, Permit, code_lines, each, python};
+
+/// Checks a program on a terminal, with or without colors.
+fn on_terminal(python: &str, program: &str, args: &[&str], has_color: bool) -> String {
+    let (folder, _permit) = (Folder::new(), Permit::wait_for(1));
+    folder.write("main.py", program);
+    let output = Command::new(python)
+        .args([
+            "-c",
+            "import pty, sys; pty.spawn(sys.argv[1:])",
+            "sh",
+            "-c",
+            "exec \"$@\" 2>/dev/null",
+        ])
+        .args(["sh", GOSSIPER, "check", "main.py"])
+        .args(args)
+        .envs([("TERM", "xterm"), ("NO_COLOR", if has_color { "" } else { "1" })])
+        .env_remove("CLICOLOR")
+        .current_dir(&folder.0)
+        .output()
+        .unwrap();
+    String::from_utf8(output.stdout).unwrap().replace('\r', "")
+}
+
+#[test]
+fn the_last_screen_has_the_rule_the_mistake_and_the_headline() {
+    let Some(python) = python() else { return };
+    let mistakes = [
+        ("fanout", " if peer != source]", "]  # mistake", "where it came from"),
+        ("rounds", "time.sleep(INTERVAL)", "time.sleep(500)  # mistake", "makes no round"),
+        ("failure", r#"pop(body["in_reply_to"], None)"#, "clear()  # mistake", "its `"),
+        ("hybrid", r#""gossip", hops=1)"#, "'tree', hops=1)  # mistake", "by gossip"),
+    ];
+    each(&mistakes, |&(task, old, new, says)| {
+        let program = example(task).replace(old, new);
+        let text = on_terminal(&python, &program, &["--task", task, "--fail-fast"], false);
+        let screen = &text[text.rfind("  FAIL  ").expect(&text)..];
+        let rows: usize = screen.lines().map(|it| it.chars().count().div_ceil(100).max(1)).sum();
+        assert!(rows < 30, "{rows} rows: {text}");
+        // The line has its indentation.
+        let wrong = program.lines().find(|it| it.contains("# mistake")).unwrap();
+        assert!(code_lines(screen).iter().any(|it| it.2.starts_with(wrong)), "{text}");
+        let end: Vec<_> = screen.lines().rev().take(4).collect();
+        assert!(end[0].contains(" passed, ") && end[1].contains("Run it again: "), "{text}");
+        assert!(end[3].contains(says), "{text}");
+    });
+}
+
+#[test]
+fn other_failures_get_one_line_unless_a_flag_asks_for_all() {
+    let Some(python) = python() else { return };
+    let node = example("fanout").replace(" if peer != source]", "]");
+    let node = node.replace("if value not in", "if value and value not in");
+    let check = |flags: &[&str], has_color| {
+        on_terminal(
+            &python,
+            &node,
+            &[&["--task", "fanout", "--no-shrink"], flags].concat(),
+            has_color,
+        )
+    };
+    let text = check(&["--list-passed"], false);
+    let (before, last) = text.rsplit_once("  FAIL  ").expect(&text);
+    assert!(
+        before.contains("FAIL  fanout: A value never goes back") && before.contains("--show-all"),
+        "{text}"
+    );
+    assert!(before.contains("  pass  ") && code_lines(before).is_empty(), "{text}");
+    assert!(last.starts_with("fanout: `read` lists") && !text.contains('\x1b'), "{text}");
+
+    let text = check(&[], true);
+    assert!(text.contains("\x1b[31m") && !text.contains("  pass  "), "{text}");
+
+    let text = check(&["--show-all"], false);
+    assert!(
+        text.contains("where it came from") && text.contains("This rule is the course's"),
+        "{text}"
+    );
+}
