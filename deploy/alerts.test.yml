@@ -131,6 +131,8 @@ tests:
       - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="stuck-while-its-node-restarts"}', values: 0x30 stale _ 0x97}
       - {series: 'gossiper_reader_behind{job="gossiperd",reader="stuck-while-messages-expire"}', values: 500-1x130}
       - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="stuck-while-messages-expire"}', values: 0x130}
+      - {series: 'gossiper_reader_behind{job="gossiperd",reader="stuck",instance="cut-off"}', values: 0x130}
+      - {series: 'gossiper_status{job="gossiperd",instance="cut-off",status="isolated"}', values: 1x130}
       - {series: 'gossiper_reader_behind{job="gossiperd",reader="slow"}', values: 3x130}
       - {series: 'gossiper_reader_acknowledged_timestamp_seconds{job="gossiperd",reader="slow"}', values: 0x49 1x49 2x30}
       - {series: 'gossiper_reader_behind{job="gossiperd",reader="idle"}', values: 0x130}

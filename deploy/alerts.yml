@@ -13,7 +13,7 @@ groups:
         # If a link fails for Prometheus, too, no scrape sees the node isolated. A restart makes two changes.
         expr: changes(up{job=~"gossiperd.*"}[10m]) > 6
         for: 0m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: Prometheus has lost the node more than three times in ten minutes. Run gossiperd members.
       - alert: GossiperNotStoring
@@ -104,7 +104,8 @@ groups:
           summary: A reader has over 10,000 unacknowledged messages.
       - alert: GossiperReaderStuck
         expr: >
-          min by (job, reader) (last_over_time(gossiper_reader_behind[5m])) > 0
+          min by (job, reader) (last_over_time(gossiper_reader_behind[5m])
+          unless on (job, instance) max_over_time(gossiper_status{status="isolated"}[5m]) == 1) > 0
           and max by (job, reader) (changes(gossiper_reader_acknowledged_timestamp_seconds[5m])) == 0
         for: 1h
         labels: {severity: warning}

@@ -221,19 +221,19 @@ impl Task {
     }
 
     fn carry_out(&mut self) {
-        let mut storing = None;
+        let mut storing = Vec::new();
         for output in self.node.outputs() {
             match output {
                 Output::Send { to, packet } => _ = self.links.send(to, packet),
                 Output::Visit(member) => self.links.change(|links, now| links.visit(member, now)),
                 Output::Settle => self.links.change(|links, now| links.settle(now)),
-                Output::Storing(is_storing) => storing = Some(is_storing),
+                Output::Storing(is_storing) => storing.push(is_storing),
                 Output::Require(format) => {
                     _ = self.links.change(|links, now| links.require(format, now))
                 }
             }
         }
-        if let Some(is_storing) = storing {
+        for is_storing in storing {
             self.links
                 .set_storing(is_storing, self.node.backlog().failure(Instant::now()).as_deref());
         }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::Links;
 use super::cause::{Cause, detail};
 use super::connect::Error;
+use super::knock::Answer;
 use crate::codec::ALPN;
 use crate::endpoint::{addressee, transport};
 
@@ -43,7 +44,7 @@ impl Links {
             hosts.iter().map(|host| self.clone().resolve(host.clone())).collect();
         let (mut to, mut errors) = (EndpointAddr::new(id), Vec::new());
         let mut options = ConnectOptions::new();
-        let mut has_met_stranger = false;
+        let (mut has_met_stranger, mut has_other_secret) = (false, false);
         loop {
             let deadline = Instant::now() + RESOLVE_DELAY;
             while let Ok(Some(Ok(lookup))) = timeout_at(deadline, lookups.join_next()).await {
@@ -70,7 +71,10 @@ impl Links {
                     let (links, at) = (self.clone(), to.addrs.clone());
                     self.spawn(async move { _ = links.attempt_with(other, &at).await });
                 }
-                tokio::join!(self.knock(to.addrs.clone()), sleep(OTHER_KEY_TIME));
+                let (answer, ()) =
+                    tokio::join!(self.knock(to.addrs.clone()), sleep(OTHER_KEY_TIME));
+                // At a shared address such as 172.17.0.1, the stranger is this node, which understands the knock.
+                has_other_secret = answer == Answer::Stranger;
                 // iroh also dials the addresses that it remembers.
                 let known = self.0.endpoint.remote_info(id).await;
                 if hosts.len() == 1 && known.is_some_and(|known| known.addrs().count() == 1) {
@@ -89,7 +93,7 @@ impl Links {
                     _ if is_wrong_key(&error) => Some(Cause::Stranger),
                     _ => Cause::of_error(&error),
                 };
-                self.on_failed(&to, cause, has_met_stranger);
+                self.on_failed(&to, cause, has_other_secret);
                 errors.extend((errors.is_empty() || !to.is_empty()).then(|| error.to_string()));
                 return Err(Failure::Other(errors.join("; ")));
             }

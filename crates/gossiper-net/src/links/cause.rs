@@ -159,14 +159,18 @@ impl Cause {
 
 /// Makes foreign words fit into one line.
 pub(super) fn detail(text: &str) -> Arc<str> {
-    let printable = text.chars().map(|char| if char.is_control() { ' ' } else { char });
+    // The separators of lines and paragraphs, and the bidirectional overrides and isolates.
+    let is_active = |char: char| {
+        char.is_control() || matches!(char, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let printable = text.chars().map(|char| if is_active(char) { ' ' } else { char });
     String::from_iter(printable.take(DETAIL_MAX)).into()
 }
 
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NoAnswer => "no answer, and nothing arrives from it",
+            Self::NoAnswer => "no answer, and nothing arrives from its address",
             Self::OneWay => "no answer, although its own packets arrive",
             Self::Silent => "no answer",
             Self::Stopped => "it has shut down",

@@ -77,8 +77,14 @@ impl Links {
             Ok(opened) => self.spawn(self.clone().run(opened, None)),
             Err(error) => {
                 tracing::debug!(peer = %connection.remote_id().fmt_short(), ?error, "refused");
-                let reason =
-                    if let Error::Refused(reason) = error { reason } else { Reason::Refused };
+                let reason = match error {
+                    Error::Refused(reason) => reason,
+                    Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
+                        Reason::Refused
+                    }
+                    // After a timeout or in an overload, the peer must not blame its secret.
+                    Error::Io(_) => Reason::Closed,
+                };
                 let is_member =
                     matches!(reason, Reason::Replaced | Reason::SameName | Reason::NotStoring);
                 self.0.stats.connections_refused.add(u64::from(!is_member));
@@ -89,7 +95,7 @@ impl Links {
                     _ = timeout(GREETING_TIMEOUT, connection.closed()).await;
                 }
                 let error = self.state().outages.storage_error.clone();
-                match error.filter(|_| reason == Reason::NotStoring) {
+                match error.filter(|it| !it.is_empty() && reason == Reason::NotStoring) {
                     // Only a node that has proved its membership gets this reason.
                     Some(error) => {
                         let words = format!("{}: {error}", reason.words());

@@ -65,7 +65,7 @@ impl State {
 impl Links {
     /// A node that can't store closes its connections, and tells members why when they dial.
     pub(crate) fn set_storing(&self, is_storing: bool, error: Option<&io::Error>) {
-        let error = error.map_or("the disk has failed".into(), ToString::to_string);
+        let error = error.map(ToString::to_string).unwrap_or_default();
         self.state().outages.storage_error = (!is_storing).then(|| detail(&error));
         self.change(|links, now| links.set_storing(is_storing, now));
     }
@@ -79,12 +79,12 @@ impl Links {
         &self,
         to: &EndpointAddr,
         cause: Option<Cause>,
-        has_met_stranger: bool,
+        has_other_secret: bool,
     ) {
         let mut state = self.state();
         if let Some((name, cause)) = state.links.dialed_name(to_key(&to.id)).zip(cause) {
             let dialed = to.ip_addrs().copied().collect();
-            state.outages.on_failed(&name, cause, dialed, has_met_stranger, Instant::now());
+            state.outages.on_failed(&name, cause, dialed, has_other_secret, Instant::now());
         }
     }
 
@@ -112,8 +112,11 @@ impl Gossiper {
     #[must_use]
     pub fn health(&self) -> BTreeMap<String, Health> {
         let (state, now) = (self.0.links.state(), Instant::now());
+        let is_sparse = state.links.greeting(now).sparse.is_some();
         let others = state.links.members().status().filter(|it| it.member.name != self.0.name);
-        others.map(|it| (it.member.name.clone(), state.outages.health(it, now))).collect()
+        others
+            .map(|it| (it.member.name.clone(), state.outages.health(it, is_sparse, now)))
+            .collect()
     }
 
     /// Says so if another running node has this node's name.

@@ -1,6 +1,7 @@
 //! Remembers why the connection to each member has failed, and when it last worked.
 //!
-//! This is a record for operators. Nothing in it decides which connections a node keeps.
+//! This is a record for operators. It affects connections in one way: a node doesn't dial back to the known twin of a
+//! connected member.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
@@ -104,6 +105,8 @@ struct Record {
     open: Option<Open>,
     /// The last failure, and its time.
     failure: Option<(Cause, Instant)>,
+    /// When the last connection began. An earlier failure says nothing about the present.
+    connected_at: Option<Instant>,
     /// When the last connection that worked has ended.
     worked_until: Option<Instant>,
     /// When the first dial since the last connection has failed.
@@ -137,7 +140,7 @@ pub(super) struct Outages {
     probes: HashMap<String, Cause>,
     /// When a member last said that it talks to another node with this node's name.
     displaced: Option<Instant>,
-    /// Why this node can't store messages.
+    /// Why this node can't store messages. The text is empty if the error is unknown.
     pub(super) storage_error: Option<Arc<str>>,
 }
 
@@ -166,7 +169,7 @@ impl Outages {
     pub(super) fn on_connected(&mut self, name: &str, run: Run, connection: usize, now: Instant) {
         let record = self.records.entry(name.to_owned()).or_default();
         let old = record.open.replace(Open { connection, since: now, run: run.clone() });
-        record.failing_since = None;
+        (record.connected_at, record.failing_since) = (Some(now), None);
         record.dialed.drain(..).for_each(|address| _ = self.heard.remove(&address));
         if let Some(old) = old {
             record.note_loss(run, old.run, now);
@@ -221,14 +224,14 @@ impl Outages {
         }
     }
 
-    /// Dialing a node at these addresses has failed. With `has_met_stranger`, a node with another key has
-    /// answered at one of them. That alone says little, because machines share addresses such as 172.17.0.1.
+    /// Dialing a node at these addresses has failed. With `has_other_secret`, a node with another secret has
+    /// answered at one of them. That may be the member, if it is known to run.
     pub(super) fn on_failed(
         &mut self,
         name: &str,
         cause: Cause,
         dialed: Vec<SocketAddr>,
-        has_met_stranger: bool,
+        has_other_secret: bool,
         now: Instant,
     ) {
         self.note_displacement(Some(&cause), now);
@@ -247,14 +250,15 @@ impl Outages {
         }
         record.dialed = dialed;
         let failing_for = now - *record.failing_since.get_or_insert(now);
-        let cause = match (cause, &record.failure) {
-            (Cause::NoAnswer, _) if is_heard && has_met_stranger => Cause::Stranger,
-            (Cause::NoAnswer, _) if is_heard => Cause::OneWay,
-            (Cause::NoAnswer | Cause::Closed, Some((Cause::Stopped, _))) => Cause::Stopped,
-            // Dials cross, and a member may still have the connection to this node's last run.
-            (Cause::Replaced, _) if failing_for <= DEAD_WITHIN => return,
-            (cause, _) => cause,
-        };
+        let cause =
+            match (cause, record.failure.as_ref().filter(|it| Some(it.1) >= record.connected_at)) {
+                (Cause::NoAnswer, _) if is_heard && has_other_secret => Cause::Stranger,
+                (Cause::NoAnswer, _) if is_heard => Cause::OneWay,
+                (Cause::NoAnswer | Cause::Closed, Some((Cause::Stopped, _))) => Cause::Stopped,
+                // Dials cross, and a member may still have the connection to this node's last run.
+                (Cause::Replaced, _) if failing_for <= DEAD_WITHIN => return,
+                (cause, _) => cause,
+            };
         record.failure = Some((cause, now));
     }
 
@@ -286,8 +290,8 @@ impl Outages {
         }
     }
 
-    /// The health of another member.
-    pub(super) fn health(&self, status: Status<'_>, now: Instant) -> Health {
+    /// The health of another member. In a sparse cluster, a node connects to only some members.
+    pub(super) fn health(&self, status: Status<'_>, is_sparse: bool, now: Instant) -> Health {
         let (name, unknown) = (&status.member.name, Record::default());
         let record = self.records.get(name).unwrap_or(&unknown);
         let outages = record.outages.iter().filter(|&&at| now - at < RECENT).count();
@@ -300,16 +304,16 @@ impl Outages {
             return Health { cause, last_worked: None, outages };
         }
         // In a large cluster, a member also works without a connection to this node.
-        let is_reported = status.member.is_down;
-        let last_worked = if is_reported && status.since > self.started {
-            Some(status.since)
-        } else {
-            record.worked_until
+        let last_worked = match is_sparse {
+            true => Some(status.since).filter(|&since| since > self.started),
+            false => record.worked_until,
         };
         let cause = (self.storage_error.as_ref().map(|_| Cause::LocalNotStoring))
             .or(same_name)
-            .or_else(|| failure(&|at| !is_reported || at >= status.since))
-            .or(is_reported.then_some(Cause::Reported));
+            .or_else(|| {
+                failure(&|at| Some(at) >= record.connected_at && !(is_sparse && at < status.since))
+            })
+            .or((is_sparse && status.member.is_down).then_some(Cause::Reported));
         Health { cause, last_worked, outages }
     }
 }

@@ -29,7 +29,7 @@ const clusterTree = new ZoneTrees($("cluster-tree"), "The tree. The table of nod
 const showMembers = memberTable($("members"), "Nodes", ["Node", "State", "Parent", "Lag in messages", "Received per\u00a0second", "Published per\u00a0second"], (it) => [
   [el("span", { class: `dot ${STALE[it.status] ? "behind" : toneOf(it)}` }, STALE[it.status] ?? STATES[toneOf(it)]), it.address && el("span", { class: "address small", title: it.address }, it.address)],
   it.uplink ? el("span", { class: "parent", title: it.uplink }, it.uplink) : isRoot(it) ? `(${rootWord()})` : "–",
-  it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) ? undefined : it.behind),
+  it.behind ? el("span", { class: "warn" }, isAway(it) && "about ", num(it.behind)) : num(isAway(it) || it.status === "isolated" ? undefined : it.behind),
   num(it.delivered_per_s),
   num(it.published_per_s),
 ]);

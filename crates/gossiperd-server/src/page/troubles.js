@@ -11,6 +11,9 @@
 const TROUBLES_MAX = 8;
 
 /** @param {Member} member */
+const isOver = ({ state, outages, reason }) => state === "up" && Boolean(outages) && reason !== "same_name";
+
+/** @param {Member} member */
 function historyOf({ state, last_worked_s: seconds, outages = 0 }) {
   const time = (/** @type {number} */ it) => (it < 60 ? `${it} s` : duration(it * 1e6));
   const worked = seconds === undefined ? "not reached since this node started" : `last worked ${time(seconds)} ago`;
@@ -32,7 +35,7 @@ export function showTroubles(me, members) {
       { "data-key": it.name },
       el("strong", {}, it.name),
       " ",
-      el("span", {}, it.error),
+      el("span", {}, isOver(it) && "is up again. The cause of its last outage: ", it.error),
       " ",
       el("span", { class: "small" }, it.name === me ? "this node" : historyOf(it)),
     ),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossiperd_api::cluster::{Cluster, FormerMember, Members};
 use gossiperd_api::request::Leaving;
-use gossiperd_client::remote::{Remote, Status, refusal};
+use gossiperd_client::remote::{NodeState, Remote, Status, refusal};
 use gossiperd_process::output::print;
 use reqwest::Method;
 use tokio::time::timeout;
@@ -88,6 +88,10 @@ pub(crate) async fn members(args: MembersArgs) -> Result<(), Failure> {
 
 /// Each member's lag, by name. The list matters most when a node is in trouble, so it doesn't depend on this.
 async fn lags(node: &Remote) -> Option<HashMap<String, u64>> {
+    // An isolated node can only compare with itself, and would call itself up to date.
+    if node.status().is_some_and(|status| status.state == NodeState::Isolated) {
+        return None;
+    }
     let request = node.request(Method::GET, &["v1", "cluster"]).ok()?;
     let cluster: Cluster = timeout(LAGS_TIME, node.call_same_node(request)).await.ok()?.ok()?;
     Some(cluster.members.into_iter().filter_map(|it| Some((it.name, it.behind?))).collect())

@@ -10,7 +10,7 @@ use crate::support::{Cluster, Node, TOKEN, run, stdout, wait_until};
 const TROUBLESHOOTING: &str = include_str!("../../../../docs/daemon/troubleshooting.md");
 
 /// Waits until the line of a member has these words, and returns the member as JSON.
-pub(crate) fn wait_for_words(at: &Node, member: &str, words: &str) -> Value {
+fn wait_for_words(at: &Node, member: &str, words: &str) -> Value {
     let url = at.api.url();
     wait_until(&format!("{} says of {member}: {words}", at.name), || {
         let lines = stdout(&["members", "--url", &url], "");
@@ -54,7 +54,9 @@ fn a_healthy_node_repeats_the_error_of_a_members_disk() {
         nodes[1].api.call("POST /v1/topics/t/messages", "x").unwrap().0 == 503
     });
     let own = wait_for_words(&nodes[1], "b", "status isolated  it can't store messages: ");
-    let seen = wait_for_words(&nodes[0], "b", own["error"].as_str().unwrap());
+    let seen = wait_for_words(&nodes[0], "b", "it can't store messages: ");
+    assert!(seen["error"].as_str().unwrap().contains("b/log"), "{seen}");
+    assert!(own["behind"].is_null(), "an isolated node can't know its lag: {own}");
     assert_eq!([&own["reason"], &seen["reason"]], ["not_storing"; 2]);
     assert_eq!(wait_for_words(&nodes[1], "a", "can't store")["reason"], "local_not_storing");
 }

@@ -3,6 +3,7 @@
 //!
 //! Each node runs in its own network namespace. This takes Linux, root, `ip`, `tc`, and `nft`.
 
+mod diagnosis;
 mod life;
 mod operations;
 mod zones;

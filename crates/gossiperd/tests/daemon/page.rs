@@ -30,7 +30,10 @@ fn the_page_follows_a_message_past_a_killed_root() {
     page.wait_for("#story", "a is down");
     page.wait_for("#members [data-key=a]", "about");
     page.wait_for("#members [data-key=a]", &nodes[0].address["a@".len()..]);
-    page.wait_for("#troubles [data-key=a]", "no answer, and nothing arrives from it last worked");
+    page.wait_for(
+        "#troubles [data-key=a]",
+        "no answer, and nothing arrives from its address last worked",
+    );
 
     nodes[0].start();
     page.wait_for("#story", "Every node has received it");

@@ -11,6 +11,7 @@ const ADDRESS: &str = "10.0.0.2:7000";
 struct Story {
     outages: Outages,
     member: Member,
+    is_sparse: bool,
 }
 
 impl Story {
@@ -20,6 +21,7 @@ impl Story {
         Self {
             outages: Outages::new(&Links::new(me, 1, vec![], 0, now).greeting(now), now),
             member,
+            is_sparse: false,
         }
     }
 
@@ -40,9 +42,9 @@ impl Story {
         self.outages.on_closed("b", opened as usize, Some(cause), self.at(second));
     }
 
-    fn fail(&mut self, cause: Cause, has_met_stranger: bool, second: u64) {
+    fn fail(&mut self, cause: Cause, has_other_secret: bool, second: u64) {
         let dialed = vec![ADDRESS.parse().unwrap()];
-        self.outages.on_failed("b", cause, dialed, has_met_stranger, self.at(second));
+        self.outages.on_failed("b", cause, dialed, has_other_secret, self.at(second));
     }
 
     fn hear(&mut self, second: u64) {
@@ -53,7 +55,7 @@ impl Story {
     fn health(&self, is_up: bool, second: u64) -> Health {
         let since = self.at(second - 1);
         let status = Status { member: &self.member, is_connected: is_up, is_up, since };
-        self.outages.health(status, self.at(second))
+        self.outages.health(status, self.is_sparse, self.at(second))
     }
 }
 
@@ -102,7 +104,19 @@ fn silence_keeps_a_shutdown_until_the_member_is_heard_for_a_while() {
 }
 
 #[test]
-fn a_stranger_at_one_of_several_addresses_counts_only_if_the_member_runs() {
+fn a_shutdown_says_nothing_about_a_later_run() {
+    let mut story = Story::new();
+    story.connect(1, 0);
+    story.close(0, Cause::Stopped, 10);
+    story.connect(2, 20);
+    story.outages.on_closed("b", 20, None, story.at(5_000));
+    assert_eq!(story.health(false, 5_001).cause, None);
+    story.fail(Cause::NoAnswer, false, 5_010);
+    assert_eq!(story.health(false, 5_010).cause, Some(Cause::NoAnswer));
+}
+
+#[test]
+fn another_secret_at_one_of_several_addresses_counts_only_if_the_member_runs() {
     let mut story = Story::new();
     story.fail(Cause::NoAnswer, true, 10);
     assert_eq!(story.health(false, 10).cause, Some(Cause::NoAnswer));
@@ -129,8 +143,10 @@ fn a_large_cluster_passes_on_what_other_members_report() {
     let mut story = Story::new();
     story.connect(1, 0);
     story.close(0, Cause::Stopped, 10);
-    story.member.is_down = true;
+    story.is_sparse = true;
     let last_worked = Some(story.at(4_999));
+    assert_eq!(story.health(false, 5_000), Health { last_worked, ..Health::default() });
+    story.member.is_down = true;
     let expected = Health { cause: Some(Cause::Reported), last_worked, outages: 0 };
     assert_eq!(story.health(false, 5_000), expected);
 }
