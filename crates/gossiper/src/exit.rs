@@ -4,6 +4,8 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use gossiper_lab::testbed::Escape;
+
 /// A node did something wrong, missed the limits of a challenge, or failed a case.
 pub(crate) const FAILED: u8 = 1;
 /// Nothing went wrong, but too little happened to tell.
@@ -25,21 +27,35 @@ Exit codes, for every command:
 pub(crate) struct Failure {
     code: u8,
     text: String,
+    /// Set if the cause is a program that can't run in virtual time.
+    escape: Option<Escape>,
+}
+
+#[cfg_attr(not(target_family = "wasm"), expect(dead_code, reason = "only the page asks"))]
+impl Failure {
+    pub(crate) fn escape(&self) -> Option<&Escape> {
+        self.escape.as_ref()
+    }
 }
 
 /// The user has to fix the arguments or a file.
 pub(crate) fn bad(error: impl Display) -> Failure {
-    Failure { code: BAD_ARGUMENTS, text: error.to_string() }
+    Failure { code: BAD_ARGUMENTS, text: error.to_string(), escape: None }
+}
+
+/// The user has asked for virtual time, but the program can't run in it.
+pub(crate) fn escaped(why: Escape, error: impl Display) -> Failure {
+    Failure { escape: Some(why), ..bad(error) }
 }
 
 /// The command could not do its work.
 pub(crate) fn crash(error: impl Display) -> Failure {
-    Failure { code: CRASHED, text: error.to_string() }
+    Failure { code: CRASHED, text: error.to_string(), escape: None }
 }
 
 /// Returns the exit code, and explains a failure on stderr.
 pub(crate) fn with(result: Result<u8, Failure>) -> ExitCode {
-    let code = result.unwrap_or_else(|Failure { code, text }| {
+    let code = result.unwrap_or_else(|Failure { code, text, .. }| {
         // If stderr is closed, there is nothing left to do.
         let _ = writeln!(io::stderr(), "error: {text}");
         code

@@ -1,10 +1,9 @@
-//! The command line of gossiper. The build for the static page has only `check` and `play`.
+//! The command line of gossiper. The build for the static page has only `check`, `compare`, and `play`.
 #![cfg_attr(target_family = "wasm", allow(dead_code, reason = "the page has no terminal"))]
 
 mod check;
 #[cfg(any(unix, windows))]
 mod cli;
-#[cfg(any(unix, windows))]
 mod compare;
 #[cfg(any(unix, windows))]
 mod examples;

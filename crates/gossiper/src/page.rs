@@ -5,12 +5,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
+use gossiper_lab::testbed::os::worker::call;
 
-use crate::{check, exit, play};
+use crate::{check, compare, exit, play};
 
 #[derive(Parser)]
 enum Command {
     Check(check::CheckArgs),
+    Compare(compare::CompareArgs),
     Play(play::PlayArgs),
     /// Print a saved run as the page reads it; the site's build does that for its opening animation
     Recording {
@@ -19,11 +21,17 @@ enum Command {
 }
 
 pub(crate) fn main() -> ExitCode {
-    exit::with(match Command::parse() {
+    let result = match Command::parse() {
         Command::Check(args) => check::page::run(&args),
+        Command::Compare(args) => compare::page::run(&args),
         Command::Play(args) => play::page::run(&args),
         Command::Recording { file } => play::page::recording(&file)
             .and_then(|json| stdout().write_all(json.as_bytes()).map_err(exit::crash))
             .map(|()| 0),
-    })
+    };
+    exit::with(result.or_else(|failure| {
+        let Some(why) = failure.escape() else { return Err(failure) };
+        call::<()>(("end", check::page::escaped(why)));
+        Ok(0)
+    }))
 }

@@ -6,33 +6,19 @@
 //! can't disturb each other.
 
 use std::io::{IsTerminal as _, Write as _, stderr};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, thread};
 
-use gossiper_lab::compare::{self, Design, LOAD, Measurement, Setting};
-use gossiper_lab::process::{self, ProcessConfig, Report};
-use gossiper_lab::testbed::{Program, Strays};
+use gossiper_lab::compare::Design;
+use gossiper_lab::process;
+use gossiper_lab::testbed::Strays;
 use indicatif::{ProgressBar, ProgressStyle};
 
+use super::plan::{Job, Outcome, play};
 use crate::exit::{Failure, crash};
 use crate::flags::ClockArgs;
-
-/// A cluster has the machine to itself for this long after its broadcasts should have ended.
-const SETTLING: Duration = Duration::from_millis(300);
-
-/// One run.
-pub(super) struct Job<'a> {
-    pub(super) setting: Setting,
-    pub(super) name: &'a str,
-    pub(super) program: &'a Program,
-    pub(super) seed: u64,
-}
-
-/// The measurement of a run, or why it ended early. `None` if it was interrupted or never started.
-pub(super) type Outcome = Option<Result<Measurement, String>>;
 
 /// Plays all jobs on `threads` threads, until `stop` is set. The outcomes have the jobs' order. The
 /// error says why a program couldn't be started at all, or can't run in virtual time.
@@ -80,35 +66,6 @@ pub(super) fn play_all(
     progress.bar.finish_and_clear();
     let _ = fs::remove_dir(logs);
     result.map(|()| outcomes.into_inner().unwrap_or_else(PoisonError::into_inner))
-}
-
-/// Plays one run. Calls `on_settled` from the time on at which another cluster may start.
-fn play(
-    design: &Design,
-    job: &Job<'_>,
-    logs: &Path,
-    clock: ClockArgs,
-    stop: &AtomicBool,
-    mut on_settled: impl FnMut(),
-) -> Result<Outcome, Failure> {
-    let config = ProcessConfig {
-        command: job.program.command().to_vec(),
-        log_folder: logs.to_owned(),
-        reports_stderr: false,
-        owns_children: false,
-    };
-    let run = design.run(&job.setting, job.seed).map_err(crash)?;
-    let mut observe = |report: Report<'_>| {
-        if let Report::Tick(run, now) = report
-            && run.main_since().is_some_and(|start| now >= start + LOAD + SETTLING)
-        {
-            on_settled();
-        }
-    };
-    let hosted = process::play_program(run, job.program.clone(), &config, stop, &mut observe)
-        .map_err(|error| clock.failure(job.name, error))?;
-    let measured = compare::measure(hosted.run, hosted.lateness_ms);
-    Ok(Some(measured).filter(|it| it.is_ok() || !stop.load(Ordering::Relaxed)))
 }
 
 /// A bar on a terminal, and otherwise a line for each quarter of the runs.

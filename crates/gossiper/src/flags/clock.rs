@@ -4,7 +4,7 @@ use clap::Args;
 use gossiper_lab::check::Timing;
 use gossiper_lab::testbed::{Clock, Error, Program};
 
-use crate::exit::{Failure, bad, crash};
+use crate::exit::{Failure, crash, escaped};
 
 const CLOCK: &str = "Clock";
 
@@ -74,10 +74,13 @@ impl ClockArgs {
         };
         match error {
             Error::Host(error) => crash(error),
-            Error::Escaped(why) => bad(format!(
-                "{name} cannot run in virtual time, because {why}. Leave out {flags} to run it in \
-                 real time"
-            )),
+            Error::Escaped(why) => {
+                let text = format!(
+                    "{name} cannot run in virtual time, because {why}. Leave out {flags} to run it \
+                     in real time"
+                );
+                escaped(why, text)
+            }
         }
     }
 }
