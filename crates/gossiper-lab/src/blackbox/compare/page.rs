@@ -12,7 +12,7 @@ const STYLES: [&str; 4] = [
 ];
 
 /// In this order, because they use each other. They share a scope.
-const SCRIPTS: [&str; 9] = [
+const SCRIPTS: [&str; 11] = [
     include_str!("../../../assets/report/base.js"),
     include_str!("../../../assets/simulation/run.js"),
     include_str!("../../../assets/report/theme.js"),
@@ -20,6 +20,8 @@ const SCRIPTS: [&str; 9] = [
     include_str!("../../../assets/report/chart.js"),
     include_str!("../../../assets/report/gestures.js"),
     include_str!("../../../assets/report/table.js"),
+    include_str!("../../../assets/compare/figures.js"),
+    include_str!("../../../assets/compare/coverage.js"),
     include_str!("../../../assets/compare/growth.js"),
     include_str!("../../../assets/compare/compare.js"),
 ];
