@@ -50,13 +50,16 @@ export const distance = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
 /** The center of each node and their common radius, in pixels. */
 export function layout(trace, hasLinks, width, height) {
   const isCrowded = trace.nodes.length > 12;
-  const margin = { x: Math.min(width * 0.14, isCrowded ? 40 : 110), top: isCrowded ? 58 : 68, bottom: isCrowded ? 32 : 56 };
+  // On a low stage, the margins shrink, but the lowest nodes keep the room for their labels.
+  const scale = Math.min(1, height / 330);
+  const [top, bottom] = isCrowded ? [58 * scale, 32] : [68 * scale, Math.max(42, 56 * scale)];
+  const margin = { x: Math.min(width * 0.14, isCrowded ? 40 : 110), top, bottom };
   const tall = Math.max(height - margin.top - margin.bottom, 40);
   const fit = (units, stretch) => {
     const wide = Math.min(width - 2 * margin.x, tall * stretch);
     const places = units.map(({ x, y }) => ({ x: (width - wide) / 2 + x * wide, y: margin.top + y * tall }));
     const gap = Math.min(200, ...places.flatMap((a, index) => places.slice(0, index).map((b) => distance(a, b))));
-    return { places, gap, radius: Math.max(8, Math.min(gap * 0.36, isCrowded ? 20 : 34, width / 15, height / 13)) };
+    return { places, gap, radius: Math.max(8, Math.min(gap * 0.36, isCrowded ? 20 : 34, width / 15, Math.max(16, height / 13))) };
   };
   const oval = Math.max(0.1, Math.min(isCrowded ? 2.4 : 1.6, (width - 2 * margin.x) / tall));
   const round = fit(ring(trace, oval), oval);

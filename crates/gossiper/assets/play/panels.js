@@ -8,14 +8,15 @@ import { count, el, onTheme } from "./report.js";
 import { change, focusedValue, goLive, onRefresh, refresh, reveal, select, send, showOpened, state } from "./state.js";
 import { byId, errorOf, followEnd, setText, sync, textItem, tinted, valueItems } from "./view.js";
 
+/** Each symbol's name, its meaning, its look, and whether a message between nodes is drawn with it. */
 const LEGEND = [
-  ["tree", "Passes a new value on along a link of the topology", { role: "tree" }],
-  ["gossip", "Belongs to the periodic gossip, or is a push to a random peer", { role: "gossip" }],
-  ["bypass", "Goes around a neighbor that hasn’t acknowledged", { role: "bypass" }],
-  ["duplicate", "The receiver already has its values", { role: "tree", duplicate: true }],
-  ["no value", "Carries no value", { role: "gossip", tones: [] }],
-  ["ack", "Answers another message", { role: "ack" }],
-  ["lost", "Never arrives", { role: "tree", isLost: true }],
+  ["tree", "Passes a new value on along a link of the topology", { role: "tree" }, (it) => it.role === "tree"],
+  ["gossip", "Belongs to the periodic gossip, or is a push to a random peer", { role: "gossip" }, (it) => it.role === "gossip"],
+  ["bypass", "Goes around a neighbor that hasn’t acknowledged", { role: "bypass" }, (it) => it.role === "bypass"],
+  ["duplicate", "The receiver already has its values", { role: "tree", duplicate: true }, (it) => it.duplicate && it.role !== "ack"],
+  ["no value", "Carries no value", { role: "gossip", tones: [] }, (it) => it.values.length === 0 && it.role !== "ack"],
+  ["ack", "Answers another message", { role: "ack" }, (it) => it.role === "ack"],
+  ["lost", "Never arrives", { role: "tree", isLost: true }, (it) => it.fails !== undefined],
 ];
 
 const HINTS = {
@@ -33,9 +34,17 @@ function showLegend() {
     trail(pen, way, 0, 1, look.role, 0.8);
     marker(pen, way, 1, 7, { tones: ["type-0"], ...look });
     if (look.isLost) [["panel", 5], ["bad", 2.5]].forEach(([tone, width]) => cross(pen, way(1), 6, tone, width));
-    return el("li", { title }, canvas, name);
+    return el("li", { title, hidden: true }, canvas, name);
   });
   byId("legend").replaceChildren(...items);
+}
+
+/** Leaves only the symbols that occur in the trace in sight. */
+function filterLegend() {
+  const { messages } = state.trace;
+  LEGEND.forEach(([, , , occurs], place) => {
+    byId("legend").children[place].hidden = !messages.some((it) => it.role !== "client" && occurs(it));
+  });
 }
 
 export function showBanners() {
@@ -184,6 +193,6 @@ export function startPanels() {
   onRefresh(() => {
     document.body.classList.toggle("opened", state.trace === state.opened);
     setText(byId("program"), state.trace.head.program);
-    for (const show of [showBanners, showStrip, showCaption, showFindings, showDetails]) show();
+    for (const show of [showBanners, showStrip, showCaption, filterLegend, showFindings, showDetails]) show();
   });
 }

@@ -21,6 +21,7 @@ const laneHeight = () => Math.max(2, Math.min(14, Math.floor(100 / state.trace.n
 export function drawTimeline(wall) {
   const { trace, t } = state;
   const [width, lane] = [canvas.clientWidth, laneHeight()];
+  setText(byId("time"), moment(t / 1000));
   if (width === 0) return;
   const bottom = TOP + lane * trace.nodes.length;
   canvas.style.height = `${bottom + BOTTOM}px`;
@@ -72,7 +73,6 @@ export function drawTimeline(wall) {
   stroke(pen, "accent", 2);
   circle(pen, { x: x(t), y: TOP - 2 }, 3.5);
   fill(pen, "accent");
-  setText(byId("time"), moment(t / 1000));
 }
 
 export function togglePause() {
