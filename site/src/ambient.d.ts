@@ -21,27 +21,58 @@ declare module "built:files.json" {
   export default files;
 }
 
+declare module "built:steps.json" {
+  const steps: Record<import("./protocol.js").TaskName, string[]>;
+  export default steps;
+}
+
+declare module "compare:figures.js" {
+  type Comparison = import("./protocol.js").Comparison;
+  type Row = import("./protocol.js").Row;
+  type Spread = import("./protocol.js").Spread;
+  export interface Look {
+    color: string;
+    width: number;
+    dash?: number[];
+  }
+  type Format = (value: number) => string;
+  export const COLUMNS: [title: string, key: string, format: Format, definition: string][];
+  export function cell(spread: Spread | null, key: string, format: Format): HTMLElement;
+  export function swatch(look: Look): SVGElement;
+  export function coveragePanel(
+    box: HTMLElement, comparison: Comparison, one: Comparison["cases"][number], options: { lines: (Row & { look: Look })[]; height: number },
+  ): { remove(): void; plot: { width: number; height: number; setSize(size: { width: number; height: number }): void } };
+}
+
 declare module "play:main.js";
 
 declare module "play:report.js" {
   type Child = Node | string | null | undefined | Child[];
   export function el<Tag extends keyof HTMLElementTagNameMap>(tag: Tag, props?: object, ...children: Child[]): HTMLElementTagNameMap[Tag];
   export function icon(paths: string[], props?: object): SVGElement;
-  export function count(number: number, noun: string): string;
+  export function listed(words: string[]): string;
+  export function ms(time: number): string;
+  export function count(number: number, noun: string, plural?: string): string;
   export function startTheme(): void;
   export function setTheme(name: string): void;
   export function onTheme(listener: () => void): void;
 }
 
+declare module "play:view.js" {
+  export function errorOf(crash: { text: string }): string;
+}
+
 declare module "play:state.js" {
   interface Trace {
     now: number;
-    nodes: { name: string; stderr: { at: number; line: string }[] }[];
+    nodes: { name: string; stderr: { at: number; line: string }[]; crashes: { at: number; text: string }[] }[];
+    network(time: number): { loss: number; latency: number };
     messages: { at: number; role: string }[];
     byId: Map<number | undefined, { source?: { number: number } }>;
   }
   export const state: {
     trace?: Trace;
+    status: { topology?: string };
     t: number;
     isPlaying: boolean;
     isFollowing: boolean;

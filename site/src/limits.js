@@ -14,6 +14,6 @@ export const FILES_MAX = 256;
 export const STORED_BYTES_MAX = 96 * MIB;
 /** The page ends a worker that gives no sign of life for this long. Only a loop within C code does that. */
 export const SILENT_SECONDS_MAX = 20;
-/** The page shows this many lines of a report or of stderr, and this many characters of each line. */
+/** The page shows this many lines of the nodes' stderr, and this many characters of each line. */
 export const LINES_SHOWN_MAX = 200;
 export const LINE_CHARS_MAX = 1000;

@@ -42,6 +42,8 @@ function download(urls) {
   return `${([...names].reduce((sum, name) => sum + gzipSync(readFileSync(join(PUBLIC, name))).length, 0) / 1e6).toFixed(2)} MB`;
 }
 
+const hasVerdict = () => Boolean(document.querySelector("#verdict[data-kind]:not([data-kind=running])"));
+
 const programs = [...solutions().filter(({ name }) => name.startsWith("example")), ...mutants(process.argv[2] ?? "9")];
 const site = await startBrowser();
 try {
@@ -60,15 +62,20 @@ try {
   await measure("cold start", () => user.page.goto(site.url).then(() => user.sees("#loading[hidden]")));
   const early = site.requests.filter((url) => !/\.bin|worker|sandbox/.test(url));
   console.log(`download with gzip: ${download(early)} until the cluster moves, ${download(site.requests)} in all`);
-  const times = [];
+  /** @type {Record<"checks" | "measurements", number[]>} */
+  const times = { checks: [], measurements: [] };
   for (const { name, task, code } of programs) {
     await user.page.click(`#task-${task}`);
     await user.paste(code);
     await sleep(PAUSE);
-    times.push(await measure(name, () => user.page.click("#check").then(() => user.verdict())));
+    // A measurement begins together with a pass. As for a user, the check's worker may not yet have freed its memory then.
+    times.checks.push(await measure(name, () => user.page.click("#check").then(() => user.page.waitForFunction(hasVerdict, { polling: "mutation" }))));
+    if (await user.page.$("#figures[aria-busy=true]")) times.measurements.push(await measure(`${name}, measured`, () => user.figures()));
   }
-  const median = times.sort((one, other) => one - other)[times.length >> 1];
-  console.log(`median of ${times.length} checks: ${median.toFixed(1)} s, in ${await site.browser.version()}, at a load of ${loadavg()[1]}`);
+  for (const [kind, all] of Object.entries(times)) {
+    console.log(`median of ${all.length} ${kind}: ${all.sort((one, other) => one - other)[all.length >> 1].toFixed(1)} s`);
+  }
+  console.log(`in ${await site.browser.version()}, at a load of ${loadavg()[1]}`);
 } finally {
   await site.close();
 }

@@ -7,11 +7,18 @@ import { bundle, PLAY } from "./bundle.js";
 import { buildManual } from "./manual.js";
 import { compressed, gate, intro, library, licenses, sha256, workbench } from "./parts.js";
 import { PUBLIC, PYODIDE, readText, ROOT, SITE } from "./paths.js";
+import { stepsIn } from "./steps.js";
 import { withOnlyExports } from "./wasm.js";
 
-/** The pages load only the site's files, and can't turn a text into HTML. CodeMirror adds its styles inline. */
-const POLICY = "default-src 'none'; script-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; connect-src 'self'; " +
-  "frame-src 'self'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
+const stageScript = await bundle("stage/main.js");
+/** @param {string} script */
+const hashSource = (script) => `'sha256-${sha256(script).toString("base64")}'`;
+/**
+ * The page loads only the site's files, and can't turn a text into HTML. CodeMirror adds its styles inline. The stage is a
+ * frame from a blob, and so inherits this policy.
+ */
+const POLICY = `default-src 'none'; script-src 'self' ${hashSource(stageScript)}; style-src 'self' 'unsafe-inline'; img-src 'self' data:; ` +
+  "connect-src 'self'; frame-src 'self' blob:; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 /** @type {Map<string, string | Uint8Array>} */
 const site = new Map();
@@ -30,21 +37,24 @@ const policyTag = (policy) => `<meta http-equiv="Content-Security-Policy" conten
 function filled(text, replacements) {
   for (const [old, fresh] of Object.entries(replacements)) {
     if (!text.includes(old)) throw new Error(`the page no longer has ${old}`);
-    text = text.replaceAll(old, fresh);
+    text = text.replaceAll(old, () => fresh);
   }
   return text;
 }
 
 async function sandboxPage() {
   const script = await bundle("worker/sandbox.js");
-  const policy = `default-src 'none'; script-src 'sha256-${sha256(script).toString("base64")}' 'wasm-unsafe-eval'; worker-src blob:`;
+  const policy = `default-src 'none'; script-src ${hashSource(script)} 'wasm-unsafe-eval'; worker-src blob:`;
   return `<!doctype html><meta charset="utf-8">${policyTag(policy)}<title>Sandbox</title><script>${script}</script>\n`;
 }
 
+/** One file, so that the page can keep it in memory. The page around the frame has the landmark `main`. */
 const stagePage = async () => filled(readText(PLAY, "page.html"), {
+  "<main": "<div",
+  "</main>": "</div>",
   "<title>": `${policyTag(POLICY)}\n<title>`,
-  "play.css": add("stage.css", await bundle("stage/stage.css")).url,
-  "main.js": add("stage.js", await bundle("stage/main.js")).url,
+  '<link rel="stylesheet" href="play.css">': `<style>${await bundle("stage/stage.css")}</style>`,
+  ' src="main.js">': `>${stageScript}`,
 });
 
 const program = workbench();
@@ -59,13 +69,14 @@ const files = {
   sandbox: add("sandbox.html", await sandboxPage()),
   stage: add("stage.html", await stagePage()),
 };
+const steps = stepsIn(readText(ROOT, "docs/learn/start.md"));
 site.set("licenses.txt", await licenses());
 site.set("index.html", filled(readText(SITE, "src/page/index.html"), {
   "{{policy}}": POLICY,
   "{{version}}": /^version = "(.*)"/m.exec(readText(ROOT, "Cargo.toml"))?.[1] ?? "",
   "{{logo}}": add("logo.svg", readText(SITE, "src/page/logo.svg")).url,
   "{{style}}": add("page.css", await bundle("page/page.css")).url,
-  "{{script}}": add("page.js", await bundle("page/main.js", { "files.json": JSON.stringify(files) })).url,
+  "{{script}}": add("page.js", await bundle("page/main.js", { "files.json": JSON.stringify(files), "steps.json": JSON.stringify(steps) })).url,
 }));
 
 rmSync(PUBLIC, { recursive: true, force: true });

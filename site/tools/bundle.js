@@ -5,12 +5,19 @@ import { build } from "esbuild";
 import { readText, ROOT, SITE } from "./paths.js";
 
 export const PLAY = join(ROOT, "crates/gossiper/assets/play");
-const REPORT = join(ROOT, "crates/gossiper-lab/assets/report");
+export const ASSETS = join(ROOT, "crates/gossiper-lab/assets");
+const REPORT = join(ASSETS, "report");
 
 /** The report's scripts share one scope. As in play/web/assets.rs, an export makes them a module. */
 const reportModule = () => `${readText(REPORT, "base.js")}\n${readText(REPORT, "theme.js")}
-export { color, count, el, faint, icon, listed, moment, ms, onTheme, startTheme };
+export { bytes, color, compacted, count, el, faint, grouped, icon, inFrame, listed, moment, ms, num, onTheme, startTheme };
 export function setTheme(name) { theme = name; showTheme(); }`;
+
+/** The chart and the table's cells from the page of `gossiper compare`. As there, no chart has the time of a run as its axis. */
+const compareModule = () => `import { bytes, color, compacted, el, faint, grouped, inFrame, ms, num, onTheme } from "play:report.js";
+const spanS = 0;
+${["uplot/uPlot.iife.min.js", "report/chart.js", "report/gestures.js", "compare/figures.js", "compare/coverage.js"].map((it) => readText(ASSETS, it)).join("\n")}
+export { cell, COLUMNS, coveragePanel, swatch };`;
 
 /** @param {string} entry A file in `src`. @param {Record<string, string | Uint8Array>} built The modules `built:NAME`. */
 export async function bundle(entry, built = {}) {
@@ -21,8 +28,10 @@ export async function bundle(entry, built = {}) {
       onResolve({ filter: /report\.js$/ }, ({ path, resolveDir }) =>
         path.startsWith("play:") || resolveDir === PLAY ? { path: "report.js", namespace: "report" } : undefined);
       onResolve({ filter: /^play:/ }, ({ path }) => ({ path: join(PLAY, path.split(":")[1]) }));
+      onResolve({ filter: /^compare:/ }, ({ path }) => ({ path, namespace: "compare" }));
       onResolve({ filter: /^built:/ }, ({ path }) => ({ path: path.split(":")[1], namespace: "built" }));
       onLoad({ filter: /./, namespace: "report" }, () => ({ contents: reportModule() }));
+      onLoad({ filter: /./, namespace: "compare" }, () => ({ contents: compareModule() }));
       onLoad({ filter: /./, namespace: "built" }, ({ path }) => ({ contents: built[path], loader: path.endsWith(".json") ? "json" : "binary" }));
     },
   };

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { File, OpenFile, PreopenDirectory, WASI } from "@bjorn3/browser_wasi_shim";
 import { decode } from "../src/text.js";
+import { ASSETS } from "./bundle.js";
 import { PYODIDE, readText, ROOT, SITE, WORK } from "./paths.js";
 
 const TARGET = "wasm32-wasip1";
@@ -80,6 +81,7 @@ export async function licenses() {
     ...texts(runtimes, join(SITE, "licenses"), /^NOTICE/),
     ...texts("gossiper", ROOT),
     ...texts(runtimes, join(SITE, "licenses"), /^(?!NOTICE)/),
+    ...texts("uPlot", join(ASSETS, "uplot")),
     ...packages.flatMap(([path, { version }]) => texts(`${path.replace("node_modules/", "")} ${version}`, join(SITE, path))),
     await cached(readText(ROOT, "Cargo.lock"), async () => run("python3", "-B", "packaging/notices.py", TARGET, "gossiper")),
   ].join("\n");

@@ -93,10 +93,17 @@ export class Visitor {
   async verdict() {
     await this.sees("#verdict[data-kind]:not([data-kind=running], [data-kind=playing])");
     return this.page.$eval("section#verdict", (verdict) => {
-      const items = [...document.querySelectorAll("#rules:not([hidden]) li:not([data-status=waiting])")];
+      const items = [...document.querySelectorAll("#rules:not([hidden]) li[data-id]:not([data-status=waiting])")];
       const rules = Object.fromEntries(items.map((it) => [it.getAttribute("data-id"), it.getAttribute("data-status")]));
       return { kind: verdict.dataset.kind, text: verdict.innerText, rules };
     });
+  }
+
+  /** Waits until nothing is being measured, and reads the cells of each row of the figures. @returns {Promise<Record<string, string[]>>} */
+  async figures() {
+    await this.sees("#figures[aria-busy=false]");
+    return this.page.$$eval("#figures:not([hidden]) tbody tr", (rows) =>
+      Object.fromEntries(rows.map((row) => [row.getAttribute("data-id"), [...row.querySelectorAll("td")].map((it) => it.textContent)])));
   }
 
   /** @param {string} task @param {string} code */

@@ -13,6 +13,9 @@ import { STARTER, TASKS } from "./tasks.js";
 
 /** @import { TaskName } from "../protocol.js" */
 
+/** @param {TaskName} task */
+const numberOf = (task) => `${TASK_NAMES.indexOf(task) + 1}`;
+
 export class Desk {
   #drafts = new Drafts(() => localStorage);
   #isSaving = true;
@@ -22,16 +25,16 @@ export class Desk {
   onOpen = () => {};
   onEdit = () => {};
   editor = new Editor(byId("editor"), () => {
-    this.#isGuestEdited = !byId("guest").hidden;
+    this.#isGuestEdited = this.hasGuest;
     const why = this.#isSaving && this.#drafts.save(this.task, this.editor.code);
     if (why) notify(`Your draft isn’t saved, because ${why}. Press Download to keep it.`);
     this.onEdit();
   });
 
   constructor() {
-    byId("tasks").append(...TASK_NAMES.map((name, index) => {
+    byId("tasks").append(...TASK_NAMES.map((name) => {
       const tab = button(TASKS[name].title, () => name === this.task || this.openDraft(name));
-      tab.prepend(el("b", {}, `${index + 1}`));
+      tab.prepend(el("b", {}, numberOf(name)));
       tab.id = `task-${name}`;
       return tab;
     }));
@@ -45,13 +48,33 @@ export class Desk {
     };
     this.#acceptFiles();
     addEventListener("storage", ({ key }) => key === keyOf(this.task) && this.#followOtherTab());
-    addEventListener("beforeunload", (event) => (this.#isGuestEdited || this.#drafts.unsaved.size > 0) && event.preventDefault());
+    addEventListener("beforeunload", (event) => (this.#isGuestEdited || this.#drafts.hasUnsaved) && event.preventDefault());
     this.openDraft(this.task);
+  }
+
+  /** Whether the editor shows another program than the task's draft. */
+  get hasGuest() {
+    return !byId("guest").hidden;
+  }
+
+  /** @param {TaskName} task */
+  draftOf(task) {
+    return this.#drafts.load(task) ?? STARTER;
+  }
+
+  /** Shows on each task's tab whether its draft has passed. @param {(task: TaskName) => boolean} hasPassed */
+  showPasses(hasPassed) {
+    for (const task of TASK_NAMES) {
+      const [tab, isPassed] = [byId(`task-${task}`), hasPassed(task)];
+      if (tab.hasAttribute("data-passed") === isPassed) continue;
+      tab.toggleAttribute("data-passed", isPassed);
+      tab.querySelector("b")?.replaceChildren(isPassed ? el("span", { role: "img", "aria-label": "Passed:" }, "✓") : numberOf(task));
+    }
   }
 
   /** @param {TaskName} task */
   openDraft(task) {
-    if (this.#open(task, this.#drafts.load(task) ?? STARTER, "")) this.#drafts.lastTask = task;
+    if (this.#open(task, this.draftOf(task), "")) this.#drafts.lastTask = task;
   }
 
   /** Returns whether the user has agreed. @param {string} introduction @param {string} code */
@@ -69,8 +92,9 @@ export class Desk {
     for (const name of TASK_NAMES) byId(`task-${name}`).setAttribute("aria-pressed", `${name === task}`);
     byId("idea").textContent = TASKS[task].idea;
     byId("steps").replaceChildren(...TASKS[task].steps.map((step) => el("li", {}, prose(step))));
+    byId("section").setAttribute("href", TASKS[task].section);
     byId("experiment-text").textContent = TASKS[task].experiment;
-    this.editor.open(code);
+    this.editor.open(code, introduction ? undefined : task);
     this.onOpen();
     return true;
   }

@@ -17,6 +17,9 @@ export const button = (label, onclick) => el("button", { type: "button", onclick
 /** Shows the parts between backticks as code. @param {string} text */
 export const prose = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? el("code", {}, part) : part));
 
+/** Opens or folds a `details` element. @param {string} id @param {boolean} isOpen */
+export const unfold = (id, isOpen) => byId(id).toggleAttribute("open", isOpen);
+
 /** @param {string} text */
 export function notify(text) {
   const notice = byId("notice");

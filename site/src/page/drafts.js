@@ -3,6 +3,7 @@
 //   gossiper-draft-rounds    {"version":1,"code":"…"}
 //   gossiper-task            rounds
 
+import { Store } from "./store.js";
 import { parseTask } from "./submission.js";
 
 /** @import { TaskName } from "../protocol.js" */
@@ -13,65 +14,34 @@ const TASK_KEY = "gossiper-task";
 /** @param {TaskName} task */
 export const keyOf = (task) => `gossiper-draft-${task}`;
 
-/** @param {string | null} text @returns {string | undefined} */
-function parse(text) {
-  try {
-    const { version, code } = JSON.parse(text ?? "");
-    return version === VERSION && typeof code === "string" ? code : undefined;
-  } catch {
-    return undefined;
-  }
-}
-
 export class Drafts {
-  #storage;
-  /** The drafts that the storage hasn't taken. They last as long as the page. @type {Map<TaskName, string>} */
-  unsaved = new Map();
+  #store;
 
-  /** @param {() => Pick<Storage, "getItem" | "setItem">} storage Even naming `localStorage` may throw. */
+  /** @param {ConstructorParameters<typeof Store>[0]} storage */
   constructor(storage) {
-    this.#storage = storage;
+    this.#store = new Store(storage, VERSION, ({ code }) => typeof code === "string");
   }
 
-  /** @param {string} key */
-  #read(key) {
-    try {
-      return this.#storage().getItem(key);
-    } catch {
-      return null;
-    }
+  /** Whether a reload would lose a draft. */
+  get hasUnsaved() {
+    return this.#store.unsaved.size > 0;
   }
 
-  /** @param {string} key @param {string} text */
-  #write(key, text) {
-    try {
-      this.#storage().setItem(key, text);
-      return true;
-    } catch {
-      return false;
-    }
-  }
-
-  /** @param {TaskName} task */
+  /** @param {TaskName} task @returns {string | undefined} */
   load(task) {
-    return this.unsaved.get(task) ?? parse(this.#read(keyOf(task)));
+    return this.#store.load(keyOf(task))?.code;
   }
 
   /** Returns why the draft won't survive a reload, if it won't. @param {TaskName} task @param {string} code */
   save(task, code) {
-    this.unsaved.set(task, code);
-    const stored = this.#read(keyOf(task));
-    if (stored !== null && parse(stored) === undefined) return "another version of this page keeps its draft there";
-    if (!this.#write(keyOf(task), JSON.stringify({ version: VERSION, code }))) return "the browser’s storage is full or turned off";
-    this.unsaved.delete(task);
-    return undefined;
+    return this.#store.save(keyOf(task), { code });
   }
 
   get lastTask() {
-    return parseTask(this.#read(TASK_KEY)) ?? "fanout";
+    return parseTask(this.#store.read(TASK_KEY)) ?? "fanout";
   }
 
   set lastTask(task) {
-    this.#write(TASK_KEY, task);
+    this.#store.write(TASK_KEY, task);
   }
 }

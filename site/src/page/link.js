@@ -22,6 +22,9 @@ export async function pack({ code, task, seed }) {
   return `#v=${VERSION}&task=${task}&seed=${seed}&code=${text.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "")}`;
 }
 
+/** The manual links to a task with a fragment such as `#task=rounds`. @param {string} fragment */
+export const taskIn = (fragment) => parseTask(/^#task=(\w+)$/.exec(fragment)?.[1]);
+
 /** Returns nothing once the text exceeds the limit. @param {string} packed */
 async function inflate(packed) {
   const bytes = Uint8Array.from(atob(packed.replaceAll("-", "+").replaceAll("_", "/")), (it) => it.charCodeAt(0));

@@ -3,28 +3,51 @@
 import { startTheme } from "play:report.js";
 import { messageOf } from "../text.js";
 import { Desk } from "./desk.js";
-import { byId, inputById, notify, showDialog } from "./dom.js";
+import { byId, inputById, notify, showDialog, unfold } from "./dom.js";
 import { download, downloadRuntime } from "./downloads.js";
 import { Jobs } from "./jobs.js";
-import { pack, unpack } from "./link.js";
+import { pack, taskIn, unpack } from "./link.js";
+import { Measurements } from "./measurements.js";
 import { Runner } from "./runner.js";
 import { openSandbox } from "./sandbox.js";
 import { parseSeed } from "./submission.js";
 import { TASKS } from "./tasks.js";
-import { openTheater, recorded } from "./theater.js";
+import { closeIntro, loadStage, openTheater, recorded } from "./theater.js";
 
 /** @import { Submission } from "../protocol.js" */
 
 startTheme();
 const hasJspi = typeof WebAssembly === "object" && "Suspending" in WebAssembly;
-const intro = download("intro").then((it) => it.text());
+/** The opening animation runs until the user edits, runs, or measures a program, and doesn't return. */
+let isWelcome = true;
+let seed = 1;
 const desk = new Desk();
 const runner = hasJspi ? startRunner() : refuseBrowser();
-const jobs = new Jobs(runner, desk.editor);
+const measurements = new Measurements(runner, desk);
+const jobs = new Jobs(runner, desk, measurements);
 
 async function showIntro() {
-  const fetch = recorded(await intro);
-  if (byId("verdict").hidden) await openTheater({ mode: "intro", fetch });
+  const [intro] = await Promise.all([download("intro").then((it) => it.text()), loadStage().catch(() => {})]);
+  if (isWelcome) await openTheater({ mode: "intro", fetch: recorded(intro) });
+}
+
+function endWelcome() {
+  isWelcome = false;
+  byId("welcome").hidden = true;
+  closeIntro();
+}
+
+/** Shows what is known about the program that the editor has opened. A solved task needs its figures more than its steps. */
+function showOpened() {
+  measurements.onOpen();
+  unfold("task", !measurements.isSolved);
+  if (!byId("figures").hidden) endWelcome();
+}
+
+/** @param {number} next */
+function setSeed(next) {
+  seed = next;
+  inputById("seed").value = `${seed}`;
 }
 
 /** @returns {Promise<never>} */
@@ -32,7 +55,7 @@ function refuseBrowser() {
   byId("unsupported").hidden = false;
   byId("unsupported").append(byId("install-steps").cloneNode(true));
   byId("loading").hidden = true;
-  for (const id of ["check", "play", "try-own", "try-solution"]) inputById(id).disabled = true;
+  for (const id of ["check", "play", "try-own", "try-solution", "try-examples", "examples", "measure"]) inputById(id).disabled = true;
   showIntro();
   return new Promise(() => {});
 }
@@ -55,18 +78,19 @@ async function startRunner() {
 /** @param {string} id @param {(submission: Submission) => unknown} use */
 function onSubmit(id, use) {
   byId(id).onclick = () => {
-    const seed = parseSeed(inputById("seed").value.trim());
-    if (seed === undefined) notify("The seed must be a whole number of up to 15 digits, such as 1.");
-    else use({ code: desk.editor.code, task: desk.task, seed });
+    endWelcome();
+    use({ code: desk.editor.code, task: desk.task, seed });
   };
 }
 
 async function openLink() {
   const fragment = location.hash;
+  const task = taskIn(fragment);
+  if (task) return desk.openDraft(task);
   try {
     const shared = await unpack(fragment);
     if (!shared || !desk.openGuest("This program comes from a link. It runs when you press Check or Play.", shared.code, shared.task)) return;
-    inputById("seed").value = `${shared.seed}`;
+    setSeed(shared.seed);
     history.replaceState(null, "", fragment);
   } catch (error) {
     notify(messageOf(error));
@@ -92,19 +116,39 @@ async function copyLink() {
 }
 
 runner.catch((error) => notify(`Python hasn’t started: ${messageOf(error)}. Reload the page to try again.`));
-desk.onEdit = () => jobs.onEdit();
+desk.onEdit = () => {
+  endWelcome();
+  jobs.onEdit();
+  measurements.onEdit();
+};
 desk.onOpen = () => {
   // Otherwise, a reload would bring back a shared program that the user has left.
   history.replaceState(null, "", location.pathname + location.search);
-  if (byId("verdict").hidden) return;
-  jobs.clear();
-  showIntro();
+  // A link's seed must not stick to the user's own drafts.
+  setSeed(1);
+  if (!isWelcome) jobs.clear();
+  showOpened();
 };
 onSubmit("check", (it) => jobs.check(it));
 onSubmit("play", (it) => jobs.play(it, "Each node runs your program"));
-onSubmit("try-own", (it) => jobs.play(it, "The experiment, with your program", `experiment ${it.task}`));
-onSubmit("try-solution", (it) => jobs.play({ ...it, code: TASKS[it.task].solution }, "The experiment, with our solution", `experiment ${it.task}`));
+onSubmit("try-own", (it) => jobs.play(it, "The experiment, with your program", true));
+onSubmit("try-solution", (it) => jobs.play({ ...it, code: TASKS[it.task].solution }, "The experiment, with our solution", true));
+onSubmit("try-examples", () => {
+  jobs.clear();
+  unfold("task", false);
+  measurements.showExamples(true);
+});
 onSubmit("share", share);
+byId("seed").onchange = () => {
+  const typed = parseSeed(inputById("seed").value.trim());
+  if (typed === undefined) notify("The seed must be a whole number of up to 15 digits, such as 1.");
+  setSeed(typed ?? seed);
+};
+byId("reseed").onclick = () => {
+  setSeed(parseSeed(`${seed + 1}`) ?? 1);
+  byId("check").focus();
+  byId("check").click();
+};
 byId("stop").onclick = () => jobs.stop();
 byId("copy").onclick = copyLink;
 byId("install").onclick = () => showDialog("installing");
@@ -112,7 +156,9 @@ byId("wide").onclick = () => (byId("wide").textContent = byId("desk").toggleAttr
 addEventListener("keydown", (event) => {
   if (event.key !== "Enter" || !(event.ctrlKey || event.metaKey)) return;
   event.preventDefault();
+  if (event.target === byId("seed")) byId("check").focus();
   byId("check").click();
 });
 addEventListener("hashchange", openLink);
+showOpened();
 openLink();

@@ -2,6 +2,7 @@
 // can find what an earlier program has left there.
 
 import { SILENT_SECONDS_MAX } from "../limits.js";
+import { messageOf } from "../text.js";
 
 /** @import { Downloads, Ending, FromWorker, Job, News, ToWorker } from "../protocol.js" */
 
@@ -10,10 +11,24 @@ const START_SECONDS_MAX = 30;
 /** A worker that is asked to stop, but stays silent for this long, is replaced. */
 const STOP_SECONDS_MAX = 2;
 /** @type {Ending} */
-const STOPPED = { kind: "stopped", reason: "" };
+const STOPPED = { kind: "stopped" };
 /** @type {Ending} */
 const SILENT = { kind: "endless", reason: `it has spent ${SILENT_SECONDS_MAX} s in a single call of a built-in function` };
 const NO_WORKER = "its frame doesn’t answer. The frame may have crashed, or the server’s headers may forbid frames or workers";
+
+/** @typedef {{ onNews?(news: News): void, onStart?(): void }} Listeners */
+
+/**
+ * Runs a job once Python has started. If Python doesn't start, the ending says so.
+ * @param {Promise<Runner>} runner @param {Job} job @param {AbortSignal} signal @param {Listeners} listeners @returns {Promise<Ending>}
+ */
+export async function runOn(runner, job, signal, listeners = {}) {
+  try {
+    return await (await runner).run(job, signal, listeners);
+  } catch (error) {
+    return { kind: "crashed", reason: `Python hasn’t started: ${messageOf(error)}. Reload the page to try again.` };
+  }
+}
 
 export class Runner {
   #startWorker;
@@ -75,7 +90,7 @@ export class Runner {
 
   /**
    * Runs a job once the earlier ones have ended.
-   * @param {Job} job @param {AbortSignal} signal @param {{ onNews?(news: News): void, onStart?(): void }} listeners
+   * @param {Job} job @param {AbortSignal} signal @param {Listeners} listeners
    * @returns {Promise<Ending>}
    */
   run(job, signal, { onNews = () => {}, onStart }) {

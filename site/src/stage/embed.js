@@ -2,15 +2,20 @@
 
 import { el } from "play:report.js";
 import { change, onRefresh, send, session, showOpened, state } from "play:state.js";
+import { errorOf } from "play:view.js";
 import { LINES_SHOWN_MAX } from "../limits.js";
 import { button, byId, inputById } from "../page/dom.js";
-import { cut } from "../page/report.js";
+import { cut } from "../text.js";
 
 /** The keys that hold, step, drop, and go to the present need a live cluster. */
 const LIVE_KEYS = /^[hsdl]$/i;
+/** An exception becomes a headline. The node's details have its whole text. */
+const ERROR_CHARS_MAX = 160;
 
 export const frame = /** @type {HTMLIFrameElement & { show: import("../page/theater.js").Show }} */ (frameElement);
 const { show } = frame;
+/** An experiment that the user has typed changes the settings, but not on the user's behalf. */
+let hasExperiment = false;
 
 /** Calls a function once the trace is on the stage. @param {() => void} start */
 function onShown(start) {
@@ -50,7 +55,37 @@ function startFailure() {
   });
 }
 
+/** Reports each setting that changes. Links that were given one by one fit no other cluster, so only a named topology counts. */
+function reportSettings() {
+  /** @type {Record<string, unknown> | undefined} */
+  let before;
+  onRefresh(() => {
+    const { trace, status: { topology = "" } } = state;
+    if (!trace || hasExperiment) return;
+    const { loss, latency } = trace.network(Infinity);
+    const now = { nodes: trace.nodes.length, loss: Math.round(loss * 100), latency: Math.round(latency), ...(/^\w+$/.test(topology) ? { topology } : {}) };
+    const changes = Object.entries(now).filter(([name, value]) => before && before[name] !== value);
+    before = now;
+    if (changes.length > 0) show.onSettings?.(Object.fromEntries(changes));
+  });
+}
+
+/** Reports the first traceback, with the last line of the program that Python names in it. */
+function reportCrash() {
+  let isReported = false;
+  onRefresh(() => {
+    const node = state.trace?.nodes.find(({ crashes }) => crashes.length > 0);
+    if (!node || isReported) return;
+    isReported = true;
+    const [crash] = node.crashes;
+    const line = [...crash.text.matchAll(/File "[^"]*main\.py", line (\d+)/g)].at(-1)?.[1];
+    show.onCrash?.({ node: node.name, error: errorOf(crash).slice(0, ERROR_CHARS_MAX), line: Number(line) || undefined });
+  });
+}
+
 function startLive() {
+  reportSettings();
+  reportCrash();
   onShown(() => show.command && send(show.command));
   byId("now").after(button("Save", () => show.onSave?.()));
   onRefresh(() => {
@@ -62,6 +97,7 @@ function startLive() {
 
 /** The command `save` would write to the worker's memory, so it acts like the button. @type {typeof session.fetch} */
 async function fetchOrSave(url, options) {
+  hasExperiment ||= /^\s*experiment\b/.test(options?.body ?? "");
   if (!/^\s*save\b/.test(options?.body ?? "")) return show.fetch(url, options);
   show.onSave?.();
   return Response.json({});

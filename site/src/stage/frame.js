@@ -11,8 +11,10 @@ function followTheme() {
 
 function followSize() {
   inner.style.fontSize = getComputedStyle(outer).fontSize;
-  inner.style.setProperty("--screen", `${outer.clientHeight}px`);
-  frame.style.height = `${document.body.offsetHeight + 1}px`;
+  // Beside the editor, the page gives the frame its height. On a phone, the frame is as high as its content.
+  const isFitted = getComputedStyle(frame).position === "absolute";
+  inner.classList.toggle("fitted", isFitted);
+  frame.style.height = isFitted ? "" : `${document.body.offsetHeight + 1}px`;
 }
 
 followTheme();

@@ -1,6 +1,6 @@
 // The folder /dev, through which gossiper's `testbed/os/browser` reaches the machine.
 
-import { Fd, PreopenDirectory, wasi } from "@bjorn3/browser_wasi_shim";
+import { ConsoleStdout, Fd, PreopenDirectory, wasi } from "@bjorn3/browser_wasi_shim";
 import { Pipe } from "../machine/files.js";
 import { decode, encode } from "../text.js";
 
@@ -82,6 +82,7 @@ export class Devices extends PreopenDirectory {
 
   /** @param {string[]} path */
   #open([kind, id, number]) {
+    if (kind === "null") return new ConsoleStdout(() => {});
     if (kind === "poll") return new Service((time) => this.machine.wait(new DataView(time.buffer).getFloat64(0, true)));
     if (kind === "worker") return new Service((request) => this.#call(JSON.parse(decode(request))));
     const pipe = this.machine.processes.get(Number(id))?.pipes[Number(number)];

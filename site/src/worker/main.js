@@ -2,6 +2,7 @@
 
 import gate from "built:gate.wasm";
 import trampoline from "built:trampoline.wasm";
+import { argumentsOf } from "../commands.js";
 import { Clock } from "../machine/clock.js";
 import { Refusal } from "../machine/errors.js";
 import { FileSystem, HOME, LIBRARY } from "../machine/files.js";
@@ -44,8 +45,8 @@ function pulse() {
 /** @param {News} news */
 function tell(news) {
   if (news.kind === "progress") {
-    const [phase, at] = [news.text.replace(/\d+|;.*| \(.*/g, ""), Date.now()];
-    if (!phase || (phase === lastProgress.phase && Math.abs(at - lastProgress.at) < PROGRESS_EVERY)) return;
+    const [phase, at] = [news.phase, Date.now()];
+    if (phase === lastProgress.phase && Math.abs(at - lastProgress.at) < PROGRESS_EVERY) return;
     lastProgress = { phase, at };
   }
   post({ kind: "news", news });
@@ -67,13 +68,13 @@ async function boot(downloads) {
 }
 
 /** @param {Job} job @returns {Promise<Ending>} */
-async function run({ command, task, seed, code: text }) {
-  const code = encode(text);
+async function run(job) {
+  const code = encode(job.code);
   const files = new FileSystem({ [LIBRARY]: runtime.library, [`${HOME}/main.py`]: code });
-  const machine = new Machine(runtime.modules, files, new Clock(command === "play"), pulse);
+  const machine = new Machine(runtime.modules, files, new Clock(job.command === "play"), pulse);
   const launcher = new Launcher(machine, runtime.image);
   /** @type {Ending} */
-  let ending = { kind: "stopped", reason: "" };
+  let ending = { kind: "stopped" };
   /** @type {Functions} */
   const functions = {
     prepare: (args, environment) => launcher.prepare(args, environment),
@@ -84,11 +85,10 @@ async function run({ command, task, seed, code: text }) {
     request: () => requests.shift(),
     answer: (id, status, body) => post({ kind: "answer", id, status, body }),
     news: tell,
-    end: (kind, reason) => void (ending = { kind, reason }),
+    end: (result) => void (ending = result),
   };
-  const args = [command, "main.py", `--seed=${seed}`, "--virtual", command === "check" ? `--task=${task}` : "--web"];
   try {
-    await runWorkbench(runtime.gossiper, { args, code, machine, functions });
+    await runWorkbench(runtime.gossiper, { args: argumentsOf(job), code, machine, functions });
   } catch (error) {
     if (!isStopped) ending = { kind: error instanceof Refusal ? "refused" : "crashed", reason: messageOf(error) };
   }

@@ -13,8 +13,8 @@ async function expectRecovery() {
 
 export function accidents() {
   test("a syntax error is marked", async () => {
-    await expectVerdict("rounds", "import sys\nif sys\n", "fail", /can’t read.*SyntaxError/s);
-    await user.sees(".marked", "if sys");
+    await expectVerdict("rounds", "import sys\nif sys\n", "fail", /SyntaxError/);
+    await user.sees(".fact", "if sys");
   });
 
   test("a program that the page can't run gets a reason, and no verdict", async () => {
@@ -42,20 +42,19 @@ export function accidents() {
   test("Stop ends even a loop within C code", async () => {
     await user.paste("any(iter(int, 1))");
     await page.click("#check");
-    await user.sees("#verdict-texts", "waiting for the answers");
+    await user.sees("#verdict-texts", "Playing the samples");
     await page.click("#stop");
     assert.equal((await user.verdict()).kind, "stopped");
     await expectRecovery();
   });
 
   slowTest("an endless loop in the search is marked", async () => {
-    await expectVerdict("rounds", atBroadcast("while len(values) > 4: pass"), "endless", /busy loop at main\.py:\d+/);
-    await user.sees(".marked", "while len(values) > 4");
+    await expectVerdict("rounds", atBroadcast("while len(values) > 4: pass"), "endless", /busy loop/);
+    await user.sees(".fact", "while len(values) > 4");
   });
 
-  test("an endless loop in a sample is marked", async () => {
-    await expectVerdict("fanout", example("starter", ["reply(messages=values)", "while True: pass"]), "fail", /Show line/);
-    await user.sees(".marked", "while True: pass");
+  test("an endless loop in a sample is named", async () => {
+    await expectVerdict("fanout", example("starter", ["reply(messages=values)", "while True: pass"]), "fail", /busy loop at main\.py:\d+.*while True: pass/);
   });
 
   slowTest("a loop within C code is ended and explained", async () => {
@@ -63,5 +62,5 @@ export function accidents() {
     await expectRecovery();
   });
 
-  slowTest("endless output is ended", () => expectVerdict("rounds", "while True: print('x' * 9999)", "fail", /sample/i));
+  slowTest("endless output is ended", () => expectVerdict("rounds", "while True: print('x' * 9999)", "fail", /prints|stdout/));
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { example, expectVerdict, page, slowTest, user } from "./support.js";
+import { example, expectVerdict, marked, page, slowTest, user } from "./support.js";
 
 const STORE = '            values.append(body["message"])\n';
 const UNKNOWN = '    elif "in_reply_to" not in body:';
@@ -80,9 +80,21 @@ export function checking() {
     await stage.click("[data-tab=messages]");
     await stage.type("#filter", "init_ok");
     await stage.$eval("#messages .item", (it) => it.click());
-    await user.sees(".marked", "reply()");
-    await page.$$eval("#failure button", (rows) => rows.findLast((it) => /"broadcast".*\n/.test(it.textContent)).click());
-    await user.sees(".marked", "send(peer");
+    await user.sees(".pointed", "reply()");
+    await page.click("#failure .wrong button");
+    await user.sees(".pointed", "send(peer");
+  });
+
+  test("a debug print is the headline and the only red line, and gets no animation", async () => {
+    await expectVerdict("fanout", SOLUTIONS.fanout.replace(STORE, `${STORE}            print("got", values)\n`), "fail", /print/);
+    assert.deepEqual(await marked(".fact"), ['print("got", values)']);
+    assert.equal(await page.$("#theater iframe"), null);
+  });
+
+  test("without a fact, the lines that ran are shaded, and none is red", async () => {
+    await expectVerdict("fanout", example("starter"), "fail", /K different peers/);
+    assert.deepEqual(await marked(".fact"), []);
+    assert.ok((await marked(".ran")).includes(STORE.trim()));
   });
 
   test("a broken rule shows before the search ends, and stays after Stop", async () => {
@@ -97,20 +109,21 @@ export function checking() {
         document.querySelector("#stop").click();
       }).observe(document.querySelector("#rules"), { childList: true, subtree: true });
     }));
-    assert.doesNotMatch(progress, /shrinking/);
+    assert.doesNotMatch(progress, /as short as possible/);
     const { kind, rules } = await user.verdict();
     assert.deepEqual([kind, Object.values(rules).includes("fail")], ["stopped", true]);
   });
 
   test("a deadlock names the lines of its threads", async () => {
-    await expectVerdict("rounds", example("rounds", ["    if values:", "    if len(values) > 4 and lock.acquire() or values:"]), "fail", /broken/i);
-    assert.match(await user.text("#failure"), /waits at line \d+ for the lock that line \d+ holds/);
+    await expectVerdict("rounds", example("rounds", ["    if values:", "    if len(values) > 4 and lock.acquire() or values:"]), "fail", /./);
+    assert.match(await user.text("#output"), /waits at line \d+ for the lock that line \d+ holds/);
   });
 
   for (const [task, code] of Object.entries(SOLUTIONS)) {
     (task === "fanout" ? test : slowTest)(`the task ${task} can be solved from the starter`, async () => {
       assert.match((await user.check(task, example("starter"))).kind, /fail|undecided/);
-      await expectVerdict(task, code, "pass", /keeps every rule.*doesn’t find races/s);
+      await expectVerdict(task, code, "pass", /keeps every rule/);
+      assert.deepEqual((await user.figures())[task].length, 6);
     });
   }
 }

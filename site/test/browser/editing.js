@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
+import { readText, SITE } from "../../tools/paths.js";
 import { inOldBrowser, page, user } from "./support.js";
 
 const shown = () => user.text(".cm-content");
@@ -8,7 +11,35 @@ export function editing() {
   test("the page opens on a moving cluster and on the starter", async () => {
     await user.sees("#values", "at 7 of 7 nodes", await user.stage());
     assert.match(await shown(), /A starter.*press Check/);
-    await (await user.stage()).click("#pause");
+    await user.paste("edited = 1");
+    assert.equal(await page.$("#theater iframe"), null);
+  });
+
+  test("each task keeps its undo history", async () => {
+    await user.paste("pasted_into_the_wrong_task = 1");
+    await page.click("#task-rounds");
+    await page.click("#task-fanout");
+    await page.focus(".cm-content");
+    await user.pressWithControl("z");
+    assert.doesNotMatch(await shown(), /wrong_task/);
+    await user.pressWithControl("y");
+    assert.match(await shown(), /wrong_task/);
+  });
+
+  test("the search finds a word that is out of sight", async () => {
+    await user.paste(`needle = 1\n${"x = 0\n".repeat(500)}`);
+    await user.pressWithControl("f");
+    await page.keyboard.type("needle\n");
+    await user.sees(".cm-searchMatch-selected", "needle");
+    await page.keyboard.press("Escape");
+    assert.equal(await page.$(".cm-search"), null);
+  });
+
+  test("a link from the manual opens its task", async () => {
+    await page.evaluate(() => location.assign("#task=failure"));
+    await user.sees("#task-failure[aria-pressed=true]");
+    assert.match(await user.text("#steps"), /pending, including those in timed_out/);
+    await page.click("#task-fanout");
   });
 
   test("a solution and a dropped file replace the draft only on request, and that can be undone", async () => {
@@ -61,6 +92,19 @@ export function editing() {
     });
     await user.sees(".cm-content", "second = 2");
   });
+
+  for (const file of readdirSync(join(SITE, "test/releases"))) {
+    test(`the drafts and a link in ${file} open in the page`, async () => {
+      const { drafts, storage, links } = JSON.parse(readText(SITE, "test/releases", file));
+      await page.evaluate((items) => Object.assign(localStorage, items), storage);
+      await inOldBrowser(links[1].fragment, async (other) => {
+        await other.sees("#guest:not([hidden])", "comes from a link");
+        assert.equal(await other.text(".cm-line"), links[1].code.split("\n")[0]);
+        await other.page.click("#task-failure");
+        assert.equal(await other.text(".cm-content"), drafts.failure.replace("\n", ""));
+      });
+    });
+  }
 
   test("a shared program leaves the draft alone, and runs only after a click", async () => {
     await page.click("#task-hybrid");

@@ -6,6 +6,8 @@ import { accidents } from "./accidents.js";
 import { checking } from "./checking.js";
 import { editing } from "./editing.js";
 import { hosting } from "./hosting.js";
+import { laptop } from "./laptop.js";
+import { measuring } from "./measuring.js";
 import { playing } from "./playing.js";
 import { sandbox } from "./sandbox.js";
 import { site, user } from "./support.js";
@@ -13,7 +15,7 @@ import { site, user } from "./support.js";
 describe("the site", () => {
   after(site.close);
   // The checks come after the accidents, and so also show that the page recovers.
-  for (const group of [editing, accidents, checking, playing, hosting]) group();
+  for (const group of [editing, accidents, checking, measuring, laptop, playing, hosting]) group();
   test("no script of the page has failed", () => assert.deepEqual(user.errors, []));
   // These tests cause errors, and take the worker away.
   sandbox();

@@ -17,6 +17,28 @@ export function playing() {
     assert.equal((await user.verdict()).kind, "stopped");
   });
 
+  test("Play keeps its size and loss after an edit, and gives the first two tasks no tree", async () => {
+    await page.click("#task-rounds");
+    await user.paste(example("rounds"));
+    await page.click("#play");
+    let stage = await user.stage();
+    await stage.select("#count", "3");
+    await stage.waitForFunction(() => document.querySelectorAll("#nodes button").length === 3);
+    await stage.type("#command", "loss 30%\n");
+    await user.sees("#loss-shown", "30 %", stage);
+    await user.paste(example("rounds", ["else 1.0", "else 0.5"]));
+    await page.click("#play");
+    stage = await user.stage();
+    await user.sees("#loss-shown", "30 %", stage);
+    assert.deepEqual(await stage.$$eval("#count, #topology", (all) => all.map((it) => it.value)), ["3", "none"]);
+    await stage.type("#command", "n1 broadcast 1\n");
+    await user.sees("#legend li:not([hidden])", "gossip", stage);
+    assert.doesNotMatch(await stage.$eval("#legend", (it) => it.innerText), /tree|bypass/);
+    await stage.type("#command", "heal\n");
+    await stage.waitForFunction(() => document.querySelector("#loss").value === "0");
+    await page.click("#stop");
+  });
+
   test("Play explains a program that needs real time", async () => {
     await user.paste("open(0)");
     await page.click("#play");

@@ -29,6 +29,9 @@ export async function expectVerdict(task, code, kind, pattern) {
   return verdict;
 }
 
+/** The texts of the editor's lines that have a mark. */
+export const marked = (selector) => page.$$eval(`.cm-line:is(${selector})`, (lines) => lines.map((it) => it.textContent.trim()));
+
 /** Opens a second tab. Its browser seems to lack JSPI, so it loads no Python. */
 export async function inOldBrowser(fragment, use) {
   const other = new Visitor(await site.browser.newPage());

@@ -1,0 +1,65 @@
+// A browser leaves a window of about 1366×650 on a common laptop.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { readText, SITE } from "../../tools/paths.js";
+import { example, expectVerdict, page, user } from "./support.js";
+
+const AXE = readText(join(SITE, "node_modules/axe-core/axe.min.js"));
+
+async function expectInSight(...selectors) {
+  for (const selector of selectors) {
+    const { top, bottom } = await page.$eval(selector, (it) => it.getBoundingClientRect().toJSON());
+    assert.ok(top >= 0 && bottom > top && bottom <= 650, `${selector} lies from ${top} to ${bottom}`);
+  }
+  const lines = await page.$eval(".cm-scroller", (it) => (it.clientHeight - 4) / parseFloat(getComputedStyle(it).lineHeight));
+  assert.ok(lines >= 24, `the editor has ${lines} lines`);
+}
+
+async function expectAccessible() {
+  const stage = await (await page.$("#theater iframe"))?.contentFrame();
+  for (const frame of stage ? [stage, page] : [page]) await frame.evaluate(AXE);
+  const { violations } = await page.evaluate(() => globalThis.axe.run({ exclude: "#sandbox" }));
+  assert.deepEqual(violations.flatMap(({ id, nodes }) => nodes.map(({ target }) => `${id}: ${target}`)), []);
+}
+
+export function laptop() {
+  test("on a laptop, a task's steps are in sight, and a guest and the search leave the editor its lines", async () => {
+    await page.setViewport({ width: 1366, height: 650 });
+    await page.click("#task-failure");
+    await page.click("#starter");
+    await page.focus(".cm-content");
+    await user.pressWithControl("f");
+    await expectInSight("#steps", ".cm-search", "#check");
+    await page.click("#leave");
+  });
+
+  test("on a laptop, the figures, the question, and the next task are in sight", async () => {
+    await expectVerdict("fanout", example("fanout", ["K = 2", "K = 3"]), "pass", /Passed/i);
+    await user.figures();
+    await expectInSight("#verdict", "#reading", "#try", "#table", "#charts", "#next");
+    await expectAccessible();
+  });
+
+  test("on a laptop, a failure's sentence and evidence are in sight", async () => {
+    await expectVerdict("fanout", example("fanout", [" if peer != source]", "]"]), "fail", /where it came from/);
+    await user.stage();
+    await expectInSight("#verdict", "#failure");
+    await expectAccessible();
+  });
+
+  test("on a laptop, a crash in Play is marked, and the findings are in sight", async () => {
+    await page.click("#task-failure");
+    await user.paste(example("failure", ['values.append(body["message"])', 'values.append(body["mesage"])']));
+    await page.click("#play");
+    const stage = await user.stage();
+    await stage.type("#command", "n1 broadcast 1\n");
+    await user.sees("#verdict-title", "KeyError: 'mesage'");
+    await user.sees(".fact", "mesage");
+    await expectInSight("#verdict", "#theater", "#stderr");
+    assert.ok(await stage.$eval("#observations", (it) => it.getBoundingClientRect().bottom <= innerHeight));
+    await expectAccessible();
+    await page.click("#stop");
+  });
+}
