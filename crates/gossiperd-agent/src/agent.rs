@@ -70,6 +70,11 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// The stage under which the cluster keeps the agent's revisions.
+    fn stage(&self) -> &str {
+        self.stage.as_deref().unwrap_or_default()
+    }
+
     pub(super) fn has(&self, hook: Hook) -> bool {
         self.hooks.contains(&hook)
     }
@@ -177,6 +182,10 @@ impl Rounds {
             self.step(news, source).await;
             reply = port.ask(Request::Step(Box::new(self.output()))).await;
         }
+        // An agent that stops during its first round must be able to withdraw what it has announced.
+        if !self.service.unproven.is_empty() {
+            self.report.get_or_insert_default();
+        }
         if let Some(status) = self.output().status {
             port.tell(Notice::Last(Box::new(status)));
         }
@@ -196,6 +205,7 @@ impl Rounds {
                 is_due =
                     self.service.folder.meta().is_unfilled || rollout.has_gate_moved(&self.topic);
             }
+            is_due |= rollout.take_name(&mut self.service);
             is_informed &= rollout.peers.is_complete();
         }
         let now = self.service.port.now();
@@ -228,10 +238,11 @@ impl Rounds {
         let awaits_node = self.phase == Phase::AwaitsNode;
         let status =
             |report| Status::new(report, self.rollout.as_ref(), &self.service, &self.topic);
-        // A report without an arrival would replace the one from which the agent may still learn its arrival.
-        let is_joining = awaits_node
-            && settings.stage.is_some()
-            && self.rollout.as_ref().is_some_and(|it| it.arrival(&self.service).is_none());
+        // A report would replace the one from which the agent may still learn its arrival, and what its name holds.
+        let has_arrived =
+            self.rollout.as_ref().is_some_and(|it| it.arrival(&self.service).is_some());
+        let is_joining =
+            !self.service.has_name() || awaits_node && settings.stage.is_some() && !has_arrived;
         Output {
             status: self.report.clone().filter(|_| !is_joining).map(status),
             pause: if awaits_node { STEP_AT_START } else { STEP_EVERY.min(settings.health_every) },
@@ -344,10 +355,8 @@ impl Rounds {
             return Ok(());
         }
         self.topic.claim(&mut self.service.folder)?;
-        if let Some(rollout) = &mut self.rollout
-            && (rollout.peers.is_known || self.phase > Phase::AwaitsNode)
-        {
-            rollout.join(&mut self.service, &self.topic);
+        if let Some(rollout) = &mut self.rollout {
+            rollout.join(&mut self.service, &self.topic)?;
         }
         *fates = if self.service.folder.meta().is_unfilled {
             self.fill().await?

@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
-use gossiperd_api::rollout::Revision;
+use gossiperd_api::answer::Revisions;
 use gossiperd_api::rollout::change::Changes;
 use gossiperd_api::rollout::stage::SetId;
 use gossiperd_client::agents::departures;
@@ -154,8 +154,8 @@ impl Worker {
                     nodes.ask(async |it| fetch_record(it, topic, stage).await.map(Reply::Record))
                 }
                 Request::GoodRevisions => nodes.ask(async |it| {
-                    let good = fetch_good(it, topic, stage).await?;
-                    Ok(Reply::Record(StageRecord { good, ..StageRecord::default() }))
+                    let kept = fetch_kept(it, topic, stage).await?;
+                    Ok(Reply::Record(StageRecord { kept, ..StageRecord::default() }))
                 }),
                 Request::Report(status) => {
                     nodes.ask(async |_| outbox.store(*status).await.map(|()| Reply::Report))
@@ -189,27 +189,34 @@ impl Nodes {
     }
 }
 
-async fn fetch_good(node: &Remote, topic: &str, stage: &str) -> Result<Vec<(SetId, u64)>, Failure> {
-    let good = match fetch_revisions(node, topic).await {
+fn has_any(kept: &Revisions, stage: &str) -> bool {
+    kept.all().iter().any(|it| it.good.contains_key(stage))
+}
+
+async fn fetch_kept(node: &Remote, topic: &str, stage: &str) -> Result<Revisions, Failure> {
+    let kept = match fetch_revisions(node, topic).await {
         // Releases up to 0.5.0 keep no revisions.
-        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => Vec::new(),
-        revisions => Revision::good_for(&revisions?, stage),
+        Err(error) if refusal(&error) == Some(StatusCode::NOT_FOUND) => Revisions::default(),
+        kept => kept?,
     };
     // A node that has replaced another one can have the topic before it has the revisions.
     if let Some(status) =
         node.status().filter(|it| !it.is_caught_up() && it.state != NodeState::Isolated)
-        && good.is_empty()
+        && !has_any(&kept, stage)
     {
         return Err(format!("{} is {status}", node.origin()).into());
     }
-    Ok(good)
+    Ok(kept)
 }
 
 async fn fetch_record(node: &Remote, topic: &str, stage: &str) -> Result<StageRecord, Failure> {
-    let good = fetch_good(node, topic, stage).await?;
-    let departures =
-        if good.is_empty() { Vec::new() } else { departures(node, topic, Some(stage)).await? };
-    Ok(StageRecord { good, departures })
+    let kept = fetch_kept(node, topic, stage).await?;
+    let departures = if has_any(&kept, stage) {
+        departures(node, topic, Some(stage)).await?
+    } else {
+        Vec::new()
+    };
+    Ok(StageRecord { kept, departures })
 }
 
 async fn fetch_files(node: &Remote, topic: &str, revision: &SetId) -> Result<Changes, Failure> {

@@ -45,6 +45,15 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
+    /// The status that the reporter sends next. Until that is stored, no round may rely on the previous report.
+    fn take(&self, statuses: &mut watch::Receiver<Option<Status>>) -> Option<Status> {
+        let newest = statuses.borrow_and_update();
+        if *self.stored.borrow() != newest.as_ref()?.report.rollout.unproven {
+            self.stored.send_replace(Unproven::default());
+        }
+        newest.clone()
+    }
+
     /// Returns once a node has a report with the unproven changes of this status.
     pub(super) async fn store(&self, status: Status) -> Result<(), Failure> {
         let (unproven, mut stored) =
@@ -127,7 +136,7 @@ impl<'a> Reporter<'a> {
         _ = self.warn_of_namesake().await;
         let mut noted = String::new();
         loop {
-            let Some(mut status) = statuses.borrow_and_update().clone() else { continue };
+            let Some(mut status) = self.outbox.take(&mut statuses) else { continue };
             // The heartbeat comes first, so that a new agent never looks dead.
             let beaten = self.beat(&status).await?;
             status.report.rollout.unkept = claims.make(status.claim.take()).await;
@@ -208,17 +217,14 @@ impl<'a> Reporter<'a> {
         {
             // A write that fails may still have been stored.
             self.sent_report = None;
-            if *self.outbox.stored.borrow() != report.rollout.unproven {
-                self.outbox.stored.send_replace(Unproven::default());
-            }
             let write = Write::new(&self.reports, &self.args.name, Reach::default());
             Write { value: Some(serde_json::to_vec(&report)?), lifetime, ..write }
                 .send(&self.node)
                 .await?;
-            self.outbox.stored.send_replace(report.rollout.unproven.clone());
             (self.sent_report, self.next_report) =
-                (Some(report), lifetime.map(|ttl| start + ttl / 2));
+                (Some(report.clone()), lifetime.map(|ttl| start + ttl / 2));
         }
+        self.outbox.stored.send_replace(report.rollout.unproven);
         Ok(())
     }
 
@@ -242,23 +248,30 @@ impl<'a> Reporter<'a> {
         Ok(())
     }
 
-    /// The report goes only after the cluster has the agent's failures.
-    async fn deregister(&self, last: Option<Status>) -> Result<(), Failure> {
+    /// The report goes only after the cluster has the agent's failures. Returns a line for the log.
+    async fn deregister(&mut self, last: Option<Status>) -> Result<&'static str, Failure> {
         let (name, reach) = (&self.args.name, Reach::default());
-        for departure in last.ok_or("no node has answered")?.departures(name) {
+        let last = last.ok_or("no node has answered")?;
+        for departure in last.departures(name) {
             let (key, value) = (departure.key(), Some(serde_json::to_vec(&departure)?));
             let write = Write::new(&self.heartbeats, &key, reach);
             Write { value, lifetime: Some(DEPARTURE_TTL), ..write }.send(&self.node).await?;
         }
-        Write::new(&self.reports, name, reach).send(&self.node).await.map(drop)
+        if let Some(report) = last.last_report() {
+            self.report(report).await?;
+            return Ok(
+                "leaves its report, because an agent of this name has died with changes that are still unproven",
+            );
+        }
+        Write::new(&self.reports, name, reach).send(&self.node).await.map(|_| "deregistered")
     }
 
     /// Ends the heartbeat, so that the agent's word doesn't outlast it.
-    pub(super) async fn finish(self, last: Option<Status>) {
+    pub(super) async fn finish(mut self, last: Option<Status>) {
         if self.args.deregister {
             let outcome = timeout(DEREGISTER_TIME, self.deregister(last)).await;
             note(&match outcome.unwrap_or_else(|_| Err("no node has answered".into())) {
-                Ok(()) => "deregistered".into(),
+                Ok(line) => line.into(),
                 Err(error) => format!(
                     "can't deregister: {error}. If this agent is gone for good: {}",
                     gossiperd_api::rollout::command(

@@ -6,6 +6,8 @@
 //! | the replicated keys, and the writer | `cluster.rs` |
 //! | a machine with its agent and its service | `machine.rs`, `disk.rs` |
 //! | the rules, judged by the files that each service runs | `checker.rs`, `facts.rs` |
+//! | the holds that failures and deaths must leave | `holds.rs` |
+//! | deadly changes, replacements, failed returns, and pipelines | `mishaps.rs` |
 //! | the bound within which a change arrives, and the answers of `--wait-applied` | `arrival.rs` |
 //!
 //! `SEEDS=0..10000 cargo test -p gossiperd-agent seeds_keep` runs more seeds. A single seed prints its trace.
@@ -15,7 +17,9 @@ mod checker;
 mod cluster;
 pub(super) mod disk;
 mod facts;
+mod holds;
 mod machine;
+mod mishaps;
 
 use std::collections::BTreeMap;
 use std::env;
@@ -35,6 +39,7 @@ const START_GRACE: u64 = 8;
 const DEAD_AFTER: u64 = 15;
 const HOOK_TIMEOUT: u64 = 20;
 const SEEDS_BEFORE_ACCIDENTS: [u64; 6] = [301_908, 302_174, 307_235, 308_533, 745_367, 745_731];
+const SEEDS_BEFORE_MISHAPS: [u64; 5] = [910_293, 2_000_745, 2_002_493, 2_007_221, 3_000_521];
 
 /// Keys with their values. The first word of a value says how a service takes it.
 type Files = BTreeMap<String, String>;
@@ -49,6 +54,7 @@ struct World {
     deaths: Vec<Evidence>,
     /// Numbers values and machines.
     count: u32,
+    has_mishaps: bool,
 }
 
 impl World {
@@ -127,8 +133,8 @@ impl World {
                 self.machines[at].outage_until =
                     until.min(self.cluster.now + 1 + self.pick(8) as u64)
             }
-            17 | 18 => self.machines[at].crash(&self.cluster, until, true),
-            19 => self.machines[at].crash(&self.cluster, until, false),
+            17 | 18 => self.machines[at].crash(&mut self.cluster, until, true),
+            19 => self.machines[at].crash(&mut self.cluster, until, false),
             20 | 21 => self.machines[at].partition(&self.cluster, until + 10),
             22 | 23 => _ = self.add_machine(self.machines[at].stage),
             choice @ 26..29 => self.tamper_with_change(at, (choice == 26).then_some(until))?,
@@ -156,16 +162,16 @@ impl World {
         let (at, until) = (self.pick(self.machines.len()), self.cluster.now + self.pick(12) as u64);
         match self.pick(16) {
             0 | 1 => {
-                self.machines[at].kill(&self.cluster);
+                self.machines[at].kill(&mut self.cluster);
                 self.add_machine(self.machines[at].stage);
                 self.wait(1)?;
             }
             2 => self.add_machine(self.machines[at].stage).no_dns_until = until,
             3 => {
-                self.machines[at].is_fragile = true;
+                self.machines[at].dies_after = Some(0);
                 self.change("deadly");
                 self.wait(DEAD_AFTER)?;
-                self.machines.iter_mut().for_each(|it| it.is_fragile = false);
+                self.machines.iter_mut().for_each(|it| it.dies_after = None);
             }
             _ => {}
         }
@@ -207,7 +213,7 @@ impl World {
         let (files, pause) = (self.cluster.shared.files.clone(), 4 * SOAK);
         let until = self.cluster.now + 2 * pause + 1;
         let last = self.machines.iter_mut().filter(|it| it.stage == STAGES.len() - 1);
-        last.for_each(|it| it.crash(&self.cluster, until, false));
+        last.for_each(|it| it.crash(&mut self.cluster, until, false));
         self.change("fine");
         let first = self.cluster.shared.files.clone();
         self.wait(pause)?;
@@ -242,14 +248,16 @@ impl World {
 }
 
 fn simulate(seed: u64, is_traced: bool) -> Judged {
-    // Accidents would give these seeds other events than those with which they have found their faults.
+    // Accidents and mishaps would give these seeds other events than those with which they have found their faults.
     let has_accidents = seed % 2 == 1 && !SEEDS_BEFORE_ACCIDENTS.contains(&seed);
+    let is_kept = SEEDS_BEFORE_ACCIDENTS.contains(&seed) || SEEDS_BEFORE_MISHAPS.contains(&seed);
     let mut world = World {
         random: Random(hash(seed, 1)),
         cluster: Cluster::new(is_traced),
         machines: Vec::new(),
         deaths: Vec::new(),
         count: 0,
+        has_mishaps: seed % 4 >= 2 && !is_kept,
     };
     for stage in [0, 1, 2, world.pick(2)] {
         world.add_machine(stage);
@@ -263,6 +271,9 @@ fn simulate(seed: u64, is_traced: bool) -> Judged {
         world.wait(pause)?;
         if has_accidents {
             world.accident()?;
+        }
+        if world.has_mishaps {
+            world.mishap()?;
         }
     }
     world.recover()?;
@@ -288,8 +299,7 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
-    let later = [910_293, 2_000_745, 2_002_493, 2_007_221, 3_000_521];
-    for seed in SEEDS_BEFORE_ACCIDENTS.into_iter().chain(later) {
+    for seed in SEEDS_BEFORE_ACCIDENTS.into_iter().chain(SEEDS_BEFORE_MISHAPS) {
         assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
     }
 }
@@ -300,31 +310,36 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
     // The search begins at a seed that is known to work, which only saves time.
     for (part, rule, first_seed) in [
         (Rule::AllEarlierStages, "rule 1", 17),
-        (Rule::ReturnSkipsGate, "rule 2", 119),
-        (Rule::FailureHoldsReturn, "rule 2", 506),
+        (Rule::ReturnSkipsGate, "rule 2", 124),
+        (Rule::FailureHoldsReturn, "rule 2", 599),
         (Rule::ReturnSoaks, "rule 2", 35),
         (Rule::UndoErasesProofs, "rule 2", 97),
         (Rule::ReturnUndoesAll, "rule 2", 15),
-        (Rule::ReturnBecomesBase, "rule 3", 10),
-        (Rule::MissingFileStaysGood, "rule 3", 2),
+        (Rule::ReturnBecomesBase, "rule 3", 28),
+        (Rule::MissingFileStaysGood, "rule 3", 4),
         (Rule::RollbackIsWhole, "rule 3", 4),
         (Rule::NewMachineAwaitsRecord, "rule 4", 8),
         (Rule::FailedProbeRollsBack, "rule 3", 1),
-        (Rule::FailingReloadRollsBack, "rule 3", 78),
+        (Rule::FailingReloadRollsBack, "rule 3", 88),
         (Rule::ServiceMayStart, "rule 3", 5),
         (Rule::NewMachineInherits, "rule 4", 8),
-        (Rule::FailureOutlastsAgent, "rule 4", 46),
+        (Rule::FailureOutlastsAgent, "rule 4", 51),
         (Rule::FailureBarsRevision, "rule 5", 0),
         (Rule::RepeatLiftsBar, "rule 5", 8),
-        (Rule::PastBelongsToStage, "arrival: a rollback", 7),
+        (Rule::PastBelongsToStage, "arrival: a rollback", 24),
         (Rule::NewcomerHoldsNothing, "arrival: Good", 1),
-        (Rule::RestartMakesNoNewcomer, "rule 1", 13),
-        (Rule::ProvenDeathHoldsNothing, "arrival: Good", 2),
-        (Rule::UnprovenDeathHolds, "rule 7", 0),
-        (Rule::TrialIsAnnounced, "rule 7", 5),
+        (Rule::RestartMakesNoNewcomer, "rule 1", 23),
+        (Rule::ProvenDeathHoldsNothing, "arrival: Good", 12),
+        (Rule::UnprovenDeathHolds, "rule 7", 13),
+        (Rule::TrialIsAnnounced, "rule 7", 51),
         (Rule::RepeatEndsDeath, "arrival: Repeat", 0),
         (Rule::ReloadAtStartIsPending, "waiting: it fails", 1),
-        (Rule::SearchRepeats, "arrival: a new machine", 3),
+        (Rule::SearchRepeats, "arrival: a new machine", 4),
+        (Rule::OnlyPersonRepeats, "hold", 10),
+        (Rule::InheritedIsUnproven, "hold", 10),
+        (Rule::NameKeepsHold, "hold", 10),
+        (Rule::OnlyAnnouncedCounts, "waiting: it fails Good", 14),
+        (Rule::WorkingRevisionStays, "return", 3),
     ] {
         TAKEN_OUT.set(Some(part));
         let found = (first_seed..first_seed + 500).find_map(|seed| {

@@ -133,6 +133,9 @@ pub struct Reader {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Revisions {
     pub revisions: Vec<Revision>,
+    /// The undone revisions that stay until a return has passed. Releases up to 0.7.0 leave them out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undone: Vec<Revision>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

@@ -7,19 +7,25 @@
 //! | name revisions, their proofs, and their failures | `stage.rs` |
 //! | decide which revisions are good, and which to keep | `ledger.rs` |
 //! | follow one change through the reports, for `--wait-applied` | `progress.rs` |
+//! | find the changes that a person has to repeat | `holds.rs` |
+//! | derive an agent's state | `state.rs` |
 //! | describe a rollout for the person on call | `overview.rs`, `rejected.rs` |
 
 pub mod change;
+mod holds;
 mod ledger;
 mod overview;
 pub mod progress;
 mod rejected;
 pub mod report;
 pub mod stage;
+mod state;
 
+pub use self::holds::Holds;
 pub use self::ledger::{Claim, Fact, Ledger, Revision};
-pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage, State};
+pub use self::overview::{Difference, Hashes, Machine, Observed, Overview, Remedy, Stage};
 pub use self::rejected::{RejectedValue, rejected_values};
+pub use self::state::{Head, State};
 
 /// A command that can be pasted into a shell.
 pub fn command(name: &str, arguments: &[&str], flags: &[String]) -> String {

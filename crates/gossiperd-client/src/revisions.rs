@@ -6,7 +6,7 @@ use gossiperd_api::request::Paging;
 use gossiperd_api::rollout::change::{self, Change, Changes};
 use gossiperd_api::rollout::report::Stamp;
 use gossiperd_api::rollout::stage::SetId;
-use gossiperd_api::rollout::{Overview, RejectedValue, Revision};
+use gossiperd_api::rollout::{Overview, RejectedValue};
 use reqwest::{Method, StatusCode};
 
 use crate::pages::{LIMIT, key_history};
@@ -30,9 +30,9 @@ async fn request_overview(node: &Remote, topic: &str) -> Result<Overview, Failur
     node.call(request).await
 }
 
-pub async fn fetch_revisions(node: &Remote, topic: &str) -> Result<Vec<Revision>, Failure> {
+pub async fn fetch_revisions(node: &Remote, topic: &str) -> Result<Revisions, Failure> {
     let request = node.request(Method::GET, &["v1", "topics", topic, "revisions"])?;
-    Ok(node.call::<Revisions>(request).await?.revisions)
+    node.call(request).await
 }
 
 /// Visits the key, the bytes, and the message of each file of a kept revision.

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use gossiperd_api::rollout::change::{Change, release_id};
-use gossiperd_api::rollout::report::Differences;
+use gossiperd_api::rollout::change::{Change, Changes, release_id};
+use gossiperd_api::rollout::report::{Differences, Report};
 use gossiperd_api::rollout::stage::{Rule, SetId};
 
 use super::batches::{Batch, are_together};
@@ -96,23 +96,22 @@ impl Rounds {
     ///
     /// The folder counts as filled only at the end, so after an error or a crash, all of this is repeated.
     async fn inherit(&mut self) -> Result<(), String> {
-        let Self { service, topic, rollout: Some(rollout), searches, .. } = self else {
+        let Self { service, topic, rollout: Some(rollout), searches, report, .. } = self else {
             return Ok(());
         };
         if !rollout.peers.is_known {
             return Err("no node has listed the other agents".into());
         }
-        let StageRecord { mut good, departures } = service.port.record().await?;
-        let is_recorded = !good.is_empty();
-        good.retain(|_| Rule::NewMachineInherits.holds());
+        let StageRecord { kept, departures } = service.port.record().await?;
         let wanted = service.folder.revision_with(&topic.diff(&service.folder));
-        rollout.learn_past(good, topic, &wanted);
-        let good = rollout.past.good.clone();
-        // If the topic has returned to the older one, the newer one is undone.
-        if let Some((set, _)) = good.iter().min_by_key(|it| it.0 != wanted)
+        rollout.learn_past(kept, service.settings.stage(), topic, &wanted);
+        let heritage = rollout.heritage(service, topic, &wanted, &departures);
+        let is_recorded = !heritage.is_empty();
+        if let Some((set, _)) = heritage.first().filter(|_| Rule::NewMachineInherits.holds())
             && !has_files(&service.folder)
             && searches.good.as_ref() != Some(set)
-            && !install(service, topic, set, &wanted, searches.retries).await?
+            && !install(rollout, service, topic, report.as_ref(), set, &wanted, searches.retries)
+                .await?
         {
             service.port.note(format!(
                 "can't take the stage's last good revision {}: the check rejects it, or a file is in the way",
@@ -124,11 +123,13 @@ impl Rounds {
 
         let (revision, unwritten) =
             (service.folder.revision(), |error| format!("can't write: {error}"));
-        let inherited = good.iter().find(|it| it.0 == revision);
+        let inherited = heritage.iter().find(|it| it.0 == revision);
         if let Some(&(_, version)) = inherited {
             rollout.notice(service).map_err(unwritten)?;
             // The topic's own revision gets the topic's version.
-            rollout.trial.inherit(if revision == wanted { 0 } else { version });
+            let is_good = rollout.past.good.iter().any(|it| it.0 == revision)
+                && version > rollout.trial.undone_at(&revision);
+            rollout.trial.inherit(if revision == wanted { 0 } else { version }, !is_good);
             rollout.store(service).map_err(unwritten)?;
         }
         let failure =
@@ -177,7 +178,9 @@ impl Rounds {
         let Some(changes) = self.fallback().rebuild(differences).await? else { return Ok(false) };
         // Reading the histories can take seconds.
         if let Some(rollout) = &mut self.rollout {
-            rollout.listen(&mut self.service).await;
+            let (service, topic) = (&mut self.service, &mut self.topic);
+            announce(rollout, service, topic, self.report.as_ref(), set, &changes).await?;
+            rollout.listen(service).await;
             if rollout.fallbacks().iter().all(|it| it.0 != *set) {
                 return Err(format!("the earlier stage no longer vouches for {}", set.short()));
             }
@@ -246,10 +249,26 @@ fn has_files(folder: &Folder) -> bool {
         .any(|(key, it)| it.hash.is_some() && !folder.meta().strays.contains(key))
 }
 
-/// Returns whether the folder has got this revision, which the cluster keeps. The topic has `wanted`.
-async fn install(
+/// An inherited revision is unproven on this machine, as far as a later stage still waits for it.
+async fn announce(
+    rollout: &mut Rollout,
     service: &mut Service,
     topic: &mut Topic,
+    last: Option<&Report>,
+    revision: &SetId,
+    files: &Changes,
+) -> Result<(), String> {
+    let keys = rollout.awaited_keys(revision, files, topic);
+    rollout.announce(&keys, service, topic, last).await?;
+    rollout.begin_soak(service).map_err(|error| format!("can't write: {error}"))
+}
+
+/// Returns whether the folder has got this revision, which the cluster keeps. The topic has `wanted`.
+async fn install(
+    rollout: &mut Rollout,
+    service: &mut Service,
+    topic: &mut Topic,
+    last: Option<&Report>,
     revision: &SetId,
     wanted: &SetId,
     retries: u32,
@@ -266,6 +285,7 @@ async fn install(
     if !topic.source.is_caught_up && files.iter().any(lags) {
         return Err("the node hasn't caught up with the stage's last good revision".into());
     }
+    announce(rollout, service, topic, last, revision, &files).await?;
     let mut fallback =
         Fallback { service, newest: &topic.changes, open: &mut topic.open, error: None };
     let is_installed = fallback.install_revision(revision, files).await?;

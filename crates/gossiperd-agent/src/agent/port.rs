@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use gossiperd_api::answer::Revisions;
 use gossiperd_api::rollout::change::{Change, Changes};
 use gossiperd_api::rollout::stage::{Departure, Peers, SetId};
 
@@ -61,8 +62,8 @@ pub(crate) enum Reply {
 /// The cluster's record of the agent's stage.
 #[derive(Default)]
 pub(crate) struct StageRecord {
-    /// Its good revisions with their versions, newest first.
-    pub(crate) good: Vec<(SetId, u64)>,
+    /// The revisions of all stages.
+    pub(crate) kept: Revisions,
     pub(crate) departures: Vec<Departure>,
 }
 
@@ -158,9 +159,9 @@ impl Port {
         }
     }
 
-    pub(super) async fn good_revisions(&self) -> Result<Vec<(SetId, u64)>, String> {
+    pub(super) async fn good_revisions(&self) -> Result<Revisions, String> {
         match self.ask(Request::GoodRevisions).await {
-            Reply::Record(record) => Ok(record.good),
+            Reply::Record(record) => Ok(record.kept),
             other => Err(other.excuse("the good revisions")),
         }
     }

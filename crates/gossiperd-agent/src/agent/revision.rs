@@ -85,7 +85,9 @@ impl Rollout {
         } else if let Err(reason) = mended.and(service.keep_recorded(&diff, plan).await) {
             // Not even an override ends this wait, because the machine would have no way back.
             fates = self.hold(diff.keys(), reason);
-        } else if let Err(reason) = self.announce(service, topic, last_report).await {
+        } else if let Err(reason) =
+            self.announce(&self.new_keys(service, topic), service, topic, last_report).await
+        {
             fates = self.hold(diff.keys(), reason);
         } else if let Some(reason) = self.ask_gate_again(service, topic).await {
             fates = self.hold(diff.keys(), reason);
@@ -115,11 +117,7 @@ impl Rollout {
         settled: &Records,
     ) -> io::Result<Result<(), Setback>> {
         self.trial.settle_credit();
-        let unsoaked = self.trial.state().unsoaked.clone();
-        if service.settings.deregister {
-            self.trial.set_unsoaked(service.unproven.keys().cloned().collect());
-            self.store(service)?;
-        }
+        self.begin_soak(service)?;
         service.folder.reserve();
         let steps = Vec::from_iter(plan.steps.keys().map(|key| plan.step(key, &topic.changes)));
         let outcome = service.transact(&steps, settled).await;
@@ -132,8 +130,6 @@ impl Rollout {
                 meta.barred.clear();
                 meta.is_unfilled &= self.trial.set().is_empty();
             })?;
-        } else {
-            self.trial.set_unsoaked(unsoaked);
         }
         Ok(outcome)
     }

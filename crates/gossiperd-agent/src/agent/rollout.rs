@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use gossiperd_api::rollout::report::Differences;
-use gossiperd_api::rollout::stage::{Peers, RejectedFile, Rejection, Rule, SOAK, SetId};
+use gossiperd_api::rollout::stage::{Peers, RejectedFile, Rejection, Rule, SOAK, SetId, Unproven};
 
 use super::past::Past;
 use super::port::{Hook, Reply, Request};
@@ -33,6 +33,8 @@ pub(super) struct Rollout {
     /// The last missing files that couldn't be [written again](Self::mend), with their hashes.
     pub(super) unmended: Diff,
     pub(super) retry: Option<Retry>,
+    /// The changes that this process has announced and written, until they pass a soak. A rollback leaves them here.
+    pub(super) tried: Unproven,
     pub(super) summary: Summary,
     pub(super) past: Past,
     /// The version of the topic's last write, and when this process has first handled that write.
@@ -68,6 +70,7 @@ impl Rollout {
             obstacle,
             unmended,
             retry,
+            tried: Unproven::default(),
             summary,
             past,
             last_write,
@@ -119,7 +122,7 @@ impl Rollout {
             _ => {}
         }
         self.next_probe = service.port.now() + service.settings.health_every;
-        let has_soaked = self.end_soak();
+        let has_soaked = self.end_soak(service);
         // The next round stores it, or reports why it can't.
         _ = self.store(service);
         has_soaked || facts(&self.trial) != before || could_wait && self.trial.rollback().is_some()
@@ -178,7 +181,7 @@ impl Rollout {
         // The files of another cluster are no revision of this one.
         let is_foreign = service.folder.meta().is_unfilled && service.folder.file_count() > 0;
         self.trial.set_intact(!is_foreign && service.folder.is_intact(&topic.open));
-        self.end_soak();
+        self.end_soak(service);
         self.summary = Summary::new(&self.trial, &service.folder, topic);
         noticed.and(self.store(service))
     }

@@ -41,6 +41,9 @@ pub(super) struct Service {
     pub(super) is_starting: bool,
     /// With `--deregister`: the changes that may have killed the machine if it dies now.
     pub(super) unproven: Unproven,
+    /// The unproven changes in the report that the agent has found under its name, until it has soaked them. The
+    /// last holder of the name has died with them. It is `None` until a node has sent the reports.
+    pub(super) taken_over: Option<Unproven>,
 }
 
 impl Service {
@@ -60,6 +63,7 @@ impl Service {
             starts_until,
             is_starting,
             unproven,
+            taken_over: None,
         }
     }
 

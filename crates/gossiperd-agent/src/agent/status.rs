@@ -6,7 +6,9 @@ use gossiperd_api::rollout::change::Change;
 use gossiperd_api::rollout::report::{
     Differences, EARLIER_BYTES, REJECTIONS_BYTES, Report, json_len,
 };
-use gossiperd_api::rollout::stage::{Departure, Heartbeat, Rejection, SOAK, SetId, millis};
+use gossiperd_api::rollout::stage::{
+    Departure, Heartbeat, Rejection, SOAK, SetId, Unproven, millis,
+};
 use gossiperd_api::rollout::{Claim, report};
 
 use super::Hook;
@@ -25,6 +27,8 @@ pub(crate) struct Status {
     pub(crate) heartbeat: Heartbeat,
     /// The revisions that the cluster should keep.
     pub(crate) claim: Option<Claim>,
+    /// The changes that an agent of this name has died with. They outlast a deregistration.
+    pub(crate) hold_of_name: Unproven,
     /// The milliseconds that later stages wait for.
     soaks: BTreeSet<u64>,
 }
@@ -111,7 +115,7 @@ impl Status {
             (peers.is_known && !topic.source.is_foreign).then(|| rollout.claim(service, topic));
         let (heartbeat, soaks) =
             (heartbeat.unwrap_or_default(), peers.soaks.clone().unwrap_or_default());
-        Self { report, heartbeat, claim, soaks }
+        Self { report, heartbeat, claim, hold_of_name: service.hold_of_name(topic), soaks }
     }
 
     /// The healthy time grows all the time. That is only worth a write when it opens or closes a gate.
@@ -130,6 +134,13 @@ impl Status {
     /// The records of its rejections that the agent must store before it deregisters.
     pub(crate) fn departures(&self, agent: &str) -> Vec<Departure> {
         Departure::all_of(agent, &self.report.rollout)
+    }
+
+    /// The report that the agent must leave when it deregisters, if removing it would end a dead machine's hold.
+    pub(crate) fn last_report(self) -> Option<Report> {
+        let Self { mut report, hold_of_name, .. } = self;
+        report.rollout.unproven = hold_of_name;
+        Some(report).filter(|it| !it.rollout.unproven.is_empty())
     }
 }
 

@@ -9,7 +9,7 @@ use super::{DEAD_AFTER, Files, HOOK_TIMEOUT, Judged, SOAK, STAGES, START_GRACE, 
 
 /// After its boot, a machine runs its stage's files within this time. That allows for two requests that fail, for
 /// the start of the service, and for the pauses after reloads. A rollback has no other bound.
-const BOOT: u64 = START_GRACE + 10;
+pub(super) const BOOT: u64 = START_GRACE + 10;
 /// Machines die and reboot only this soon after a change, because each reboot begins a soak again. New machines
 /// keep coming until the end.
 const UNREST: u64 = 16;
@@ -48,6 +48,9 @@ impl World {
             self.deploy(Kind::Repeat)?;
         }
         self.staff_stages();
+        if self.has_mishaps && self.random.chance(3) {
+            return self.survive_a_failed_return();
+        }
         match self.pick(4) {
             0 => self.boot_without_dns(),
             1 => self.deploy(Kind::Bad).map(drop),
@@ -62,7 +65,7 @@ impl World {
     }
 
     /// A reload that hangs can delay the last soak.
-    fn await_record(&mut self) -> Judged {
+    pub(super) fn await_record(&mut self) -> Judged {
         for _ in 0..HOOK_TIMEOUT + BOOT {
             if self.cluster.is_recorded() {
                 return Ok(());
@@ -155,16 +158,11 @@ impl World {
             stamp: it.stamp.clone(),
             is_removal: it.value.is_none(),
         });
-        let reports = shared
-            .roster
-            .reports
-            .keys()
-            .map(|name| (name.clone(), self.cluster.reports[name].clone()));
         Some(Deploy {
             kind,
             files: shared.files.clone(),
             start: self.cluster.now,
-            progress: Some(Progress::new(changes.collect(), reports.collect(), false)),
+            progress: Some(Progress::new(changes.collect(), self.cluster.present_reports(), false)),
             deaths: self.deaths.len(),
             had_empty_stage: false,
         })
@@ -185,11 +183,11 @@ impl World {
     }
 
     fn churn(&mut self) {
-        let at = self.pick(self.machines.len());
+        let (at, back_at) = (self.pick(self.machines.len()), self.cluster.now + 2);
         match self.pick(20) {
             0 | 1 => _ = self.add_machine(self.machines[at].stage),
-            2 => self.machines[at].crash(&self.cluster, self.cluster.now + 2, true),
-            3 | 4 => self.machines[at].kill(&self.cluster),
+            2 => self.machines[at].crash(&mut self.cluster, back_at, true),
+            3 | 4 => self.machines[at].kill(&mut self.cluster),
             _ => {}
         }
     }
@@ -200,13 +198,13 @@ impl World {
         self.machines.iter().filter(has_booted).filter(|it| it.runs() != Some(&deploy.files))
     }
 
-    /// Whether a machine has died that knew of the change, and hadn't soaked it. No death holds a rollback.
+    /// Whether a machine has died that had written the change, and hadn't soaked it. No death holds a rollback.
     fn has_unproven_death(&self, deploy: &Deploy) -> bool {
         deploy.kind == Kind::Good
-            && self.deaths[deploy.deaths..].iter().any(|it| {
-                it.seen == self.cluster.shared.uploads
-                    && (it.files != deploy.files || it.soaked_at.is_none())
-            })
+            && self.deaths[deploy.deaths..]
+                .iter()
+                .flat_map(|it| &it.exposure)
+                .any(|it| it.files == deploy.files)
     }
 
     fn has_empty_stage(&self) -> bool {

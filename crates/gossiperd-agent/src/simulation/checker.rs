@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster::{Cluster, Shared};
 use super::facts::{Evidence, Facts};
-use super::{Files, Judged, SOAK, START_GRACE};
+use super::holds::Exposure;
+use super::{Files, Judged, SOAK, STAGES, START_GRACE};
 
 /// Rule 3 says "about 20 s".
 const RELOAD_FAILS: u64 = 20;
@@ -55,6 +56,8 @@ struct Attempt {
 #[derive(Default)]
 pub(super) struct Checker {
     pub(super) evidence: Evidence,
+    /// The last rollback, until the machine has reached a node.
+    pub(super) unreported: Option<Exposure>,
     run: Run,
     attempt: Option<Attempt>,
     awaits_reload: bool,
@@ -159,7 +162,7 @@ impl Checker {
         files: &Files,
         is_checking: bool,
         shared: &Shared,
-        facts: &Facts,
+        facts: &mut Facts,
     ) -> Judged {
         if *files == self.evidence.files {
             Ok(())
@@ -170,10 +173,36 @@ impl Checker {
                     files.keys().chain(ran.keys()).filter(|key| files.get(*key) != ran.get(*key));
                 self.evidence.unsoaked.extend(keys.map(|key| (key.clone(), self.run.upload)));
             }
+            self.evidence.exposure = self.exposure_to(files, shared, facts);
+            facts.begun[self.evidence.stage].insert(files.clone());
             self.judge_taking(files, shared, facts)
         } else {
             self.judge_rollback(files)
         }
+    }
+
+    fn exposure_to(&self, files: &Files, shared: &Shared, facts: &Facts) -> Option<Exposure> {
+        let stage = self.evidence.stage;
+        let mut exposure = Exposure::new(files, self.run.upload, stage + 1..STAGES.len());
+        if self.run.topic.as_ref() != Some(files) || self.run.is_overridden {
+            return None;
+        }
+        let ran = &self.evidence.files;
+        let is_inherited = ran.is_empty() && facts.soaked[stage].contains(files);
+        let known = facts.begun[stage + 1..].iter().flatten().chain([ran]);
+        let known =
+            known.chain(facts.soaked[stage].iter().filter(|_| ran.is_empty() && !is_inherited));
+        exposure.novel = files.clone();
+        exposure.novel.retain(|key, value| known.clone().all(|it| it.get(key) != Some(value)));
+        if !is_inherited {
+            return (!self.may_be_return(files, facts)).then_some(exposure);
+        }
+        // An inherited revision only concerns the stages that wait for it, as far as their agents show the order.
+        let has_agents = |stage| shared.evidence.values().any(|it| it.stage == stage);
+        exposure
+            .stages
+            .retain(|it| (stage + 1..=*it).all(has_agents) && !facts.begun[*it].contains(files));
+        (stage + 1 < STAGES.len()).then_some(exposure)
     }
 
     fn judge_taking(&self, files: &Files, shared: &Shared, facts: &Facts) -> Judged {
@@ -243,6 +272,7 @@ impl Checker {
             if self.undone.contains_key(files) || self.heard.contains_key(files) { 2 } else { 1 };
         let is_attended = |stage| live.iter().any(|(_, it)| it.stage == stage);
         ensure((0..stage).all(is_attended), 4, "it passes a stage without live agents", files)?;
+        shared.holds.judge(stage, files, &shared.decided, shared.now)?;
         let mut unsoaked = dead.iter().flat_map(|(_, it)| &it.unsoaked);
         let is_suspect = unsoaked.any(|(key, tried)| shared.upload_of(key) <= upload.min(*tried));
         ensure(!is_suspect, 7, "it takes a file that may have killed a machine", files)?;
@@ -268,6 +298,9 @@ impl Checker {
         )?;
         ensure(attempt.fallbacks.contains(files), 3, "this isn't its last good revision", files)?;
         self.evidence.failure = attempt.failed_at.map(|it| (self.evidence.files.clone(), it));
+        let later = self.evidence.stage + 1..STAGES.len();
+        self.unreported =
+            attempt.failed_at.map(|it| Exposure::new(&self.evidence.files, it, later));
         let fallbacks = self.maybe_good.keys().cloned().collect();
         self.attempt =
             (self.good.last() != Some(files)).then(|| Attempt { fallbacks, ..Attempt::default() });
@@ -369,6 +402,7 @@ impl Checker {
             return;
         }
         self.evidence.soaked_at = Some(now);
+        self.evidence.exposure.take_if(|it| it.files == *files);
         self.evidence.unsoaked.clear();
         facts.proofs[self.evidence.stage].insert(files.clone(), now);
         self.maybe_good.insert(files.clone(), now);

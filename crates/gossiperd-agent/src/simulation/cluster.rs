@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use gossiperd_api::rollout::change::{Change, Changes, Value, hash, override_value};
+use gossiperd_api::rollout::progress::Written;
 use gossiperd_api::rollout::report::{Report, Stamp};
 use gossiperd_api::rollout::stage::{Roster, SetId};
-use gossiperd_api::rollout::{Claim, Ledger, Revision};
+use gossiperd_api::rollout::{self, Claim, Head, Ledger, Observed, Overview, Revision};
 
 use super::facts::{Evidence, Facts};
+use super::holds::Holds;
 use super::{Files, Judged, KEYS, STAGES};
 use crate::agent::StageRecord;
 
-fn id(files: &Files) -> SetId {
+pub(super) fn id(files: &Files) -> SetId {
     SetId::of(files.iter().map(|(key, it)| (key, hash(it.as_bytes()))))
 }
 
@@ -26,6 +28,9 @@ pub(super) struct Shared {
     /// How many uploads there were, and when the last one was.
     pub(super) uploads: usize,
     pub(super) uploaded_at: u64,
+    /// For each key, the number of the last upload that a person has asked for.
+    pub(super) decided: BTreeMap<String, usize>,
+    pub(super) now: u64,
     /// The override, and the number of its upload.
     pub(super) release: Option<(String, usize)>,
     pub(super) roster: Roster,
@@ -36,6 +41,7 @@ pub(super) struct Shared {
     /// Only for the checker: the truth about each machine when it last reported, or when it left.
     pub(super) evidence: BTreeMap<String, Evidence>,
     pub(super) left: Vec<Evidence>,
+    pub(super) holds: Holds,
 }
 
 impl Shared {
@@ -49,17 +55,17 @@ impl Shared {
     }
 
     pub(super) fn expire(&mut self, now: u64) {
+        self.now = now;
         for (key, _) in self.expiries.extract_if(.., |_, end| *end <= now) {
             self.roster.heartbeats.remove(&key);
             self.edition += 1;
         }
     }
 
-    pub(super) fn remove_agent(&mut self, name: &str) -> Option<Evidence> {
+    pub(super) fn remove_report(&mut self, name: &str) {
         self.roster.reports.remove(name);
-        self.roster.heartbeats.retain(|key, _| key.split('/').nth(1) != Some(name));
+        self.evidence.remove(name);
         self.edition += 1;
-        self.evidence.remove(name)
     }
 }
 
@@ -100,12 +106,56 @@ impl Cluster {
         if !writes_all && files == self.shared.files {
             return;
         }
-        self.trace(format_args!("upload {files:?}"));
+        let differs = |key: &&str| writes_all || files.get(*key) != self.shared.files.get(*key);
+        self.write(&Vec::from_iter(KEYS.into_iter().filter(differs)), files, true);
+    }
+
+    /// Uploads the topic's own files with `--prune`. A person leaves out `--no-repeat`.
+    pub(super) fn run_pipeline(&mut self, no_repeat: bool) {
+        self.trace(format_args!("a pipeline runs with no_repeat={no_repeat}"));
+        let Shared { changes, files, roster, .. } = &self.shared;
+        let values = Vec::from_iter(files.keys().map(|key| Written {
+            key: key.clone(),
+            stamp: changes[key].stamp.clone(),
+            is_removal: false,
+        }));
+        let departures = roster.departures.values().cloned().collect();
+        let holds = rollout::Holds::new(self.present_reports(), departures, Some(&self.overview()));
+        let keys =
+            holds.repeats(no_repeat, false, &Vec::from_iter(&values), |it| !files.contains_key(it));
+        if !keys.is_empty() {
+            self.write(&Vec::from_iter(keys.keys().map(String::as_str)), files.clone(), !no_repeat);
+        }
+    }
+
+    pub(super) fn remove_report(&mut self, name: &str) {
+        self.trace(format_args!("a person removes the report of {name}"));
+        self.shared.remove_report(name);
+        self.shared.holds.on_removed_report(name);
+    }
+
+    pub(super) fn present_reports(&self) -> Vec<(String, Report)> {
+        self.shared.roster.reports.keys().map(|it| (it.clone(), self.reports[it].clone())).collect()
+    }
+
+    pub(super) fn overview(&self) -> Overview {
+        let observed = Observed {
+            topic: "t".into(),
+            changes: self.shared.changes.clone(),
+            head: Head::of(&self.shared.changes),
+            reports: self.present_reports(),
+            alive: self.shared.roster.clone(),
+            kept: self.ledger.revisions(),
+        };
+        observed.overview(|_| None)
+    }
+
+    fn write(&mut self, keys: &[&str], files: Files, is_by_person: bool) {
+        self.trace(format_args!("upload {keys:?} of {files:?}"));
         let shared = &mut self.shared;
         (shared.uploads, shared.uploaded_at) = (shared.uploads + 1, self.now);
-        for key in
-            KEYS.into_iter().filter(|key| writes_all || files.get(*key) != shared.files.get(*key))
-        {
+        for &key in keys {
+            shared.decided.extend(is_by_person.then(|| (key.into(), shared.uploads)));
             let stamp = Stamp {
                 id: Some(format!("a-1-{}", self.log.len())),
                 version: Some(shared.uploads as u64 * 1_000),
@@ -140,12 +190,18 @@ impl Cluster {
     }
 
     fn is_good_everywhere(&self, revision: &SetId) -> bool {
-        STAGES.iter().all(|stage| self.record_of(stage).good.iter().any(|it| it.0 == *revision))
+        let good = self.ledger.revisions().revisions;
+        STAGES
+            .iter()
+            .all(|stage| Revision::good_for(&good, stage).iter().any(|it| it.0 == *revision))
     }
 
     /// A revision that an agent calls undone loses its proofs everywhere, so the topic must really have returned.
-    pub(super) fn judge_undos(&self, report: &Report) -> Judged {
+    pub(super) fn judge_undos(&self, name: &str, report: &Report) -> Judged {
         let undone = &report.rollout.undone;
+        if self.reports.get(name).is_some_and(|it| it.rollout.undone == *undone) {
+            return Ok(());
+        }
         let mut kept =
             self.shared.revisions.iter().filter(|it| !self.facts.maybe_undone.contains(*it));
         match kept.find(|it| !undone.is_empty() && undone.contains_key(&id(it))) {
@@ -157,7 +213,7 @@ impl Cluster {
     /// The files that `gossiperd rollback` would write.
     pub(super) fn rollback_target(&self) -> Option<Files> {
         let target = Revision::to_return_to(
-            &self.ledger.revisions(),
+            &self.ledger.revisions().revisions,
             &id(&self.shared.files),
             &STAGES.into(),
         )?;
@@ -174,10 +230,7 @@ impl Cluster {
 
     pub(super) fn record_of(&self, stage: &str) -> StageRecord {
         let departures = self.shared.roster.departures.values().filter(|it| it.stage == stage);
-        StageRecord {
-            good: Revision::good_for(&self.ledger.revisions(), stage),
-            departures: departures.cloned().collect(),
-        }
+        StageRecord { kept: self.ledger.revisions(), departures: departures.cloned().collect() }
     }
 
     /// As a node does, it copies a revision only while the topic has it.

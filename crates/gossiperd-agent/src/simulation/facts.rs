@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::holds::Exposure;
 use super::{Files, STAGES};
 
 /// The outcomes of revisions, across all machines.
@@ -15,6 +16,8 @@ pub(super) struct Facts {
     pub(super) recorded: [Option<Files>; STAGES.len()],
     /// For each stage: the end of the last soak of each revision.
     pub(super) proofs: [BTreeMap<Files, u64>; STAGES.len()],
+    /// For each stage: the revisions that have been in one of its folders.
+    pub(super) begun: [BTreeSet<Files>; STAGES.len()],
     /// The revisions that were uploaded more than once.
     pub(super) repeated: BTreeSet<Files>,
 }
@@ -43,6 +46,8 @@ pub(super) struct Evidence {
     pub(super) seen: usize,
     /// The keys whose new files have been in the folder and surely lack a soak, with the number of the upload.
     pub(super) unsoaked: BTreeMap<String, usize>,
+    /// The last revision that it has begun, unless that is a return, or has passed its soak.
+    pub(super) exposure: Option<Exposure>,
 }
 
 impl Evidence {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossiper_member::model::random::Random;
 use gossiperd_api::rollout::Claim;
 use gossiperd_api::rollout::report::Report;
-use gossiperd_api::rollout::stage::{Heartbeat, Peers};
+use gossiperd_api::rollout::stage::{Heartbeat, Peers, Roster};
 
 use super::checker::Checker;
 use super::cluster::{Cluster, Shared};
@@ -53,14 +53,18 @@ struct Process {
 pub(super) struct Machine {
     pub(super) name: String,
     pub(super) stage: usize,
+    /// A replacement with another path leaves the heartbeat of its predecessor in place.
+    pub(super) folder: usize,
     /// Until then, probes fail for reasons that have nothing to do with files.
     pub(super) outage_until: u64,
     /// The revisions that don't work on this machine, although their values are fine.
     pub(super) fails_with: Vec<Files>,
     /// Until then, the check fails with any files, as it does while names don't resolve.
     pub(super) no_dns_until: u64,
-    /// A file that is `deadly` kills this machine during the reload.
-    pub(super) is_fragile: bool,
+    /// Until then, its node hasn't caught up, and lacks the report under its name.
+    pub(super) lags_until: u64,
+    /// A file that is `deadly` kills this machine once the service has run it this long, or with 0, during the reload.
+    pub(super) dies_after: Option<u64>,
     /// When the machine has last booted, or will boot.
     pub(super) down_until: u64,
     random: Random,
@@ -79,7 +83,10 @@ fn has(files: &Files, kind: &str) -> bool {
 
 impl Machine {
     pub(super) fn new(name: String, stage: usize, random: Random) -> Self {
-        let (outage_until, fails_with, disk, process, down_until, partition) = Default::default();
+        let (outage_until, fails_with, process, down_until, partition) = Default::default();
+        // This disk never fills up, and making the agent's reserve would take a fifth of a run.
+        let disk = Memory::default();
+        disk.contents().private.insert("reserve".into(), Vec::new());
         let (service, checker) = (Service::Starting(None), Checker::new(stage));
         Self {
             name,
@@ -94,7 +101,9 @@ impl Machine {
             partition,
             tampering: None,
             no_dns_until: 0,
-            is_fragile: false,
+            dies_after: None,
+            folder: 0,
+            lags_until: 0,
             checker,
         }
     }
@@ -112,17 +121,39 @@ impl Machine {
     }
 
     /// The machine goes for good, without a word.
-    pub(super) fn kill(&mut self, cluster: &Cluster) {
+    pub(super) fn kill(&mut self, cluster: &mut Cluster) {
         cluster.trace(format_args!("{} dies", self.name));
         self.down_until = u64::MAX;
+        self.fall_silent(cluster);
     }
 
-    pub(super) fn crash(&mut self, cluster: &Cluster, until: u64, is_reboot: bool) {
+    fn fall_silent(&self, Cluster { shared, .. }: &mut Cluster) {
+        let Some(mut exposure) = self.evidence().exposure.clone() else { return };
+        // A repeat doesn't speak for a machine that has gone on with its soak.
+        let reported = shared.evidence.get(&self.name).filter(|it| it.files == exposure.files);
+        exposure.upload = exposure.upload.max(reported.map_or(0, |it| it.seen));
+        shared.holds.on_death(&self.name, exposure, shared.now + DEAD_AFTER);
+    }
+
+    fn is_killed_by(&self, hook: Hook, now: u64) -> bool {
+        match (self.dies_after, hook, &self.service) {
+            (Some(0), Hook::Reload, _) => has(&self.files(), "deadly"),
+            (Some(delay), Hook::Health, Service::Running(files, since)) => {
+                has(files, "deadly") && now >= since + delay
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn crash(&mut self, cluster: &mut Cluster, until: u64, is_reboot: bool) {
         cluster.trace(format_args!(
             "{} {}",
             self.name,
             if is_reboot { "reboots" } else { "loses its agent" }
         ));
+        if self.process.is_some() {
+            self.fall_silent(cluster);
+        }
         (self.process, self.down_until) = (None, until);
         if is_reboot || matches!(self.service, Service::Starting(_)) {
             self.service = Service::Starting(None);
@@ -169,26 +200,33 @@ impl Machine {
 
     pub(super) fn heal(&mut self) {
         self.tampering.iter_mut().flat_map(|it| &mut it.edited_until).for_each(|it| *it = 0);
-        (self.outage_until, self.fails_with, self.down_until, self.no_dns_until, self.is_fragile) =
+        (self.outage_until, self.fails_with, self.down_until, self.no_dns_until, self.dies_after) =
             Default::default();
         self.partition.iter_mut().for_each(|it| it.1 = 0);
     }
 
     /// The machine goes for good. Its agent has `--deregister`.
-    pub(super) fn shut_down(self, cluster: &mut Cluster) {
+    pub(super) fn shut_down(mut self, cluster: &mut Cluster) {
         cluster.trace(format_args!("{} shuts down", self.name));
-        let Some(mut process) = self.process.filter(|_| self.partition.is_none()) else { return };
-        let (notices, _) =
+        let Some(mut process) = self.process.take() else { return };
+        let (mut notices, _) =
             process.agent.handle(Duration::from_secs(cluster.now - process.started), Reply::Stop);
-        if let Some(Notice::Last(status)) = notices.last() {
-            for departure in status.departures(&self.name) {
-                cluster
-                    .shared
-                    .roster
-                    .hear(&departure.key(), &serde_json::to_vec(&departure).unwrap());
-            }
-            cluster.shared.remove_agent(&self.name);
-            cluster.shared.left.push(self.checker.evidence.clone());
+        let Some(Notice::Last(status)) = notices.pop().filter(|_| self.partition.is_none()) else {
+            return self.fall_silent(cluster);
+        };
+        let shared = &mut cluster.shared;
+        for departure in status.departures(&self.name) {
+            shared.roster.hear(&departure.key(), &serde_json::to_vec(&departure).unwrap());
+        }
+        shared.roster.heartbeats.remove(&self.heartbeat_key());
+        shared.remove_report(&self.name);
+        shared.left.push(self.checker.evidence.clone());
+        if let Some(report) = status.last_report() {
+            shared.roster.reports.insert(self.name.clone(), Some(report.rollout.clone()));
+            shared
+                .evidence
+                .insert(self.name.clone(), Evidence { stage: self.stage, ..Evidence::default() });
+            cluster.reports.insert(self.name.clone(), Report { heartbeats: true, ..report });
         }
     }
 
@@ -247,7 +285,7 @@ impl Machine {
     }
 
     fn heartbeat_key(&self) -> String {
-        [STAGES[self.stage], &self.name, "0"].join("/")
+        format!("{}/{}/{}", STAGES[self.stage], self.name, self.folder)
     }
 
     /// Answers the agent until it has to wait.
@@ -267,7 +305,7 @@ impl Machine {
                 self.end_tampering();
             }
             let shared = self.partition.as_ref().map_or(&cluster.shared, |it| &it.0);
-            self.checker.on_folder(&self.files(), is_checking, shared, &cluster.facts)?;
+            self.checker.on_folder(&self.files(), is_checking, shared, &mut cluster.facts)?;
             // The truth about a machine that dies now mustn't depend on its last report.
             if is_checking
                 && self.partition.is_none()
@@ -280,23 +318,25 @@ impl Machine {
                 Request::Step(output) => {
                     process.due = now + output.grace.as_secs().max(1);
                     if let Some(status) = output.status.filter(|_| self.partition.is_none()) {
-                        cluster.judge_undos(&status.report)?;
+                        cluster.judge_undos(&self.name, &status.report)?;
                         self.publish(status, process, cluster);
                     }
                     return self.checker.on_step(self.partition.is_none(), cluster);
                 }
+                Request::Peers if now < self.lags_until && process.uploads.is_some() => {
+                    let mut roster = Roster { has_reports: Some(false), ..shared.roster.clone() };
+                    roster.reports.remove(&self.name);
+                    self.checker.on_failed_request();
+                    Reply::Peers(self.peers(&roster))
+                }
                 Request::Peers => {
                     if process.uploads.is_some() && process.peers.0 != Some(shared.edition) {
-                        let after = self.stage.checked_sub(1).map(|it| STAGES[it]);
                         self.checker.on_peers(shared);
-                        process.peers = (
-                            Some(shared.edition),
-                            shared.roster.peers(&self.name, Some(STAGES[self.stage]), after).into(),
-                        );
+                        process.peers = (Some(shared.edition), self.peers(&shared.roster));
                     }
                     Reply::Peers(process.peers.1.clone())
                 }
-                Request::Run(Hook::Reload) if self.is_fragile && has(&self.files(), "deadly") => {
+                Request::Run(hook) if self.is_killed_by(hook, now) => {
                     self.kill(cluster);
                     return Ok(());
                 }
@@ -328,6 +368,11 @@ impl Machine {
                 Request::Files(revision) => Reply::Files(cluster.archive[&revision].clone()),
             };
         }
+    }
+
+    fn peers(&self, roster: &Roster) -> Arc<Peers> {
+        let after = self.stage.checked_sub(1).map(|it| STAGES[it]);
+        roster.peers(&self.name, Some(STAGES[self.stage]), after).into()
     }
 
     fn notice(&mut self, notice: Notice, cluster: &Cluster) {
@@ -394,11 +439,14 @@ impl Machine {
             Hook::Reload => self.checker.on_reload(start, now, passes, &mut cluster.facts),
             Hook::Health => self.checker.on_probe(runs.filter(|_| passes), now, &mut cluster.facts),
         }
+        if self.evidence().soaked_at == Some(now) {
+            cluster.shared.holds.on_soak(&self.name, &self.checker.evidence.files);
+        }
         let outcome = if passes { Ok(()) } else { Err(format!("{hook:?} has failed")) };
         Reply::Run(outcome, Duration::from_secs(now - start))
     }
 
-    fn publish(&self, status: Status, process: &mut Process, cluster: &mut Cluster) {
+    fn publish(&mut self, status: Status, process: &mut Process, cluster: &mut Cluster) {
         if process.claim != status.claim {
             process.claim.clone_from(&status.claim);
             status.claim.iter().for_each(|it| cluster.claim(it));
@@ -409,12 +457,16 @@ impl Machine {
             shared.roster.heartbeats.insert(self.heartbeat_key(), status.heartbeat);
             shared.edition += 1;
         }
-        let report = Some(status.report.rollout.clone());
-        cluster.reports.insert(self.name.clone(), Report { heartbeats: true, ..status.report });
-        if shared.roster.reports.get(&self.name) != Some(&report) {
-            shared.roster.reports.insert(self.name.clone(), report);
+        let rollout = &status.report.rollout;
+        if shared.roster.reports.get(&self.name).and_then(Option::as_ref) != Some(rollout) {
+            shared.roster.reports.insert(self.name.clone(), Some(rollout.clone()));
             shared.edition += 1;
         }
+        cluster.reports.insert(self.name.clone(), Report { heartbeats: true, ..status.report });
         shared.evidence.insert(self.name.clone(), self.checker.evidence.clone());
+        shared.holds.on_report(&self.name);
+        if let Some(rollback) = self.checker.unreported.take() {
+            shared.holds.on_failure(&self.name, rollback);
+        }
     }
 }

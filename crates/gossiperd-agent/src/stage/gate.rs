@@ -133,10 +133,11 @@ impl Gate {
             let keys = unproven.unrepeated(wanted.changes);
             if !keys.is_empty() && Rule::UnprovenDeathHolds.holds() {
                 return Err(format!(
-                    "the stage {} has lost {agent}, which died before it had proven {}. If that change didn't kill \
-                     it, repeat the set or upload, or run: {}",
+                    "the stage {} has lost {agent}, which died before it had proven {}. If that change has killed \
+                     it, undo it, as with `{}`. Otherwise, repeat the set or upload, or run: {}",
                     witnesses.stage,
                     some_of(keys.into_iter()),
+                    command("rollback", &[&self.topic], &[]),
                     self.removal_of(agent)
                 ));
             }
@@ -224,7 +225,7 @@ fn check_departures(witnesses: &Witnesses, wanted: Wanted<'_>) -> Result<(), Str
     let mut all = stopped.chain(died.map(|(agent, rejection)| (agent, rejection)));
     match all.find(|it| wanted.is_barred_by(it.1) && Rule::FailureOutlastsAgent.holds()) {
         Some((agent, rejection)) => Err(format!(
-            "{} (that agent has left; to try these files again, repeat the set or upload)",
+            "{} (that agent has left; undo the change, or to try these files again, repeat the set or upload)",
             failed(&witnesses.stage, agent, &rejection.error)
         )),
         None => Ok(()),

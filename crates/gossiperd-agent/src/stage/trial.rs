@@ -194,11 +194,13 @@ impl Trial {
         self.date();
     }
 
-    /// The machine is new, and its stage vouches for the revision in the folder, which has this version.
-    pub(crate) fn inherit(&mut self, version: u64) {
+    /// The machine is new, and its stage has proven the revision in the folder at this version. An undone revision
+    /// only serves as the way back from a return.
+    pub(crate) fn inherit(&mut self, version: u64, is_undone: bool) {
         let TrialState { runs, good, base, fallback, .. } = &mut self.state;
-        runs.version = runs.version.max(version);
-        *good = Some(Tried { set: runs.set.clone(), version, ..Tried::default() });
+        let version = if is_undone { 0 } else { version };
+        (runs.version, runs.is_undone) = (runs.version.max(version), is_undone);
+        *good = Some(Tried { set: runs.set.clone(), version, is_undone, ..Tried::default() });
         (*base, *fallback) = (Some(runs.set.clone()), None);
         // The machine may have waited for an older revision. Inheriting a newer one is no return, and undoes nothing.
         self.wanted = None;

@@ -9,7 +9,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::rollout::stage::{SetId, UNDONE_MAX, Undone};
+use crate::answer::Revisions;
+use crate::rollout::stage::{Rule, SetId, UNDONE_MAX, Undone};
 
 /// How many good revisions a stage keeps. It also keeps the one that it runs, which may yet become good.
 const GOOD_MAX: usize = 2;
@@ -48,7 +49,8 @@ impl Claim {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fact {
     Runs(String, SetId),
-    /// It counts while its version is above that of the revision's undo.
+    /// It counts while its version is above that of the revision's undo. Otherwise, it only keeps the files until
+    /// the return has passed.
     Good(String, SetId),
     Undone(SetId),
 }
@@ -88,6 +90,9 @@ pub struct Revision {
     /// The stages that have proven it, each with the topic's version at that time.
     pub good: BTreeMap<String, u64>,
     pub revision: SetId,
+    /// If the revision is undone: the stages that have proven nothing since. They need it if the return fails.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub working: BTreeSet<String>,
 }
 
 impl Revision {
@@ -115,6 +120,22 @@ impl Revision {
     }
 }
 
+impl Revisions {
+    /// The undone revision that a stage keeps until the return has passed there, with the version of its proof.
+    pub fn working_for(&self, stage: &str) -> Option<(SetId, u64)> {
+        let working = self.undone.iter().filter(|it| it.working.contains(stage));
+        let proofs = working.filter_map(|it| Some((it.revision.clone(), *it.good.get(stage)?)));
+        proofs.max_by_key(|it| it.1)
+    }
+
+    /// The good and the undone revisions, newest first.
+    pub fn all(&self) -> Vec<&Revision> {
+        let mut all = Vec::from_iter(self.revisions.iter().chain(&self.undone));
+        all.sort_by_key(|it| Reverse(it.version()));
+        all
+    }
+}
+
 #[derive(Clone, Default)]
 pub struct Ledger(pub BTreeMap<Fact, u64>);
 
@@ -135,29 +156,49 @@ impl Ledger {
         self.0.keys().filter_map(Fact::needs).cloned().collect()
     }
 
-    /// The good ones among them, newest first.
-    pub fn revisions(&self) -> Vec<Revision> {
-        let mut all = BTreeMap::<_, BTreeMap<_, _>>::new();
+    /// Those among them that a stage has proven, newest first.
+    pub fn revisions(&self) -> Revisions {
+        let mut all = BTreeMap::new();
         for (fact, &version) in &self.0 {
-            if let Fact::Good(stage, set) = fact {
-                all.entry(set.clone()).or_default().insert(stage.clone(), version);
-            }
+            let Fact::Good(stage, set) = fact else { continue };
+            let empty = || Revision { revision: set.clone(), ..Revision::default() };
+            let it = all.entry((self.undo_of(set, version).is_some(), set)).or_insert_with(empty);
+            it.good.insert(stage.clone(), version);
+            it.working.extend(self.is_working(stage, set, version).then(|| stage.clone()));
         }
-        let mut all =
-            Vec::from_iter(all.into_iter().map(|(revision, good)| Revision { revision, good }));
-        all.sort_by_key(|it| Reverse(it.version()));
-        all
+        let list = |is_undone| {
+            let list = all.iter().filter(|it| it.0.0 == is_undone).map(|it| it.1.clone());
+            let mut list = Vec::from_iter(list);
+            list.sort_by_key(|it| Reverse(it.version()));
+            list
+        };
+        let mut undone = list(true);
+        undone.retain(|it| !it.working.is_empty());
+        Revisions { revisions: list(false), undone }
     }
 
-    /// Drops the proofs of undone revisions, and all facts beyond the limits.
+    /// The version of the undo that has erased a proof of this version.
+    fn undo_of(&self, set: &SetId, version: u64) -> Option<u64> {
+        self.0.get(&Fact::Undone(set.clone())).copied().filter(|undo| *undo >= version)
+    }
+
+    /// Whether a stage's proof is undone, and the stage has proven nothing since the undo.
+    fn is_working(&self, stage: &str, set: &SetId, version: u64) -> bool {
+        let has_passed = |undo| {
+            self.0.iter().any(|(fact, at)| {
+                *at >= undo && matches!(fact, Fact::Good(of, other) if of == stage && other != set)
+            })
+        };
+        self.undo_of(set, version).is_some_and(|undo| !has_passed(undo))
+            && Rule::WorkingRevisionStays.holds()
+    }
+
+    /// Drops the revisions whose undo has passed, and all facts beyond the limits.
     pub fn trim(&mut self) {
-        let mut facts = Vec::from_iter(self.0.iter().filter(|&(fact, version)| match fact {
-            Fact::Good(_, set) => self.0.get(&Fact::Undone(set.clone())) < Some(version),
-            _ => true,
-        }));
+        let mut facts = Vec::from_iter(&self.0);
         facts.sort_by_key(|it| Reverse(it.1));
         let (mut stages, mut kept, mut undone) = (BTreeMap::new(), BTreeSet::new(), 0);
-        facts.retain(|(fact, _)| {
+        facts.retain(|&(fact, &version)| {
             let (Fact::Runs(stage, set) | Fact::Good(stage, set)) = fact else {
                 undone += 1;
                 return undone <= UNDONE_MAX;
@@ -167,7 +208,10 @@ impl Ledger {
             }
             let is_good = matches!(fact, Fact::Good(..));
             let room = &mut stages.entry(stage).or_insert([1, GOOD_MAX])[usize::from(is_good)];
-            let has_room = *room > 0;
+            let is_replaced = is_good
+                && self.undo_of(set, version).is_some()
+                && !self.is_working(stage, set, version);
+            let has_room = *room > 0 && !is_replaced;
             if has_room {
                 *room -= 1;
                 kept.insert(set);
@@ -202,7 +246,7 @@ mod tests {
         }
         assert_eq!(ledger.kept(), [2, 3, 6, 7].map(id).into());
         let target = |ledger: &Ledger, current| {
-            Revision::to_return_to(&ledger.revisions(), &id(current), &stages)
+            Revision::to_return_to(&ledger.revisions().revisions, &id(current), &stages)
         };
         assert_eq!([7, 3, 2].map(|it| target(&ledger, it)), [Some(id(3)), Some(id(2)), None]);
         add(&mut ledger, Fact::Undone(id(3)), 8);
@@ -211,6 +255,27 @@ mod tests {
         assert_eq!(target(&ledger, 9), Some(id(2)));
         stages.iter().for_each(|it| add(&mut ledger, Fact::Good(it.to_string(), id(3)), 10));
         assert_eq!(target(&ledger, 9), Some(id(3)));
+    }
+
+    #[test]
+    fn an_undone_revision_stays_for_each_stage_until_the_return_has_passed_there() {
+        let mut ledger = Ledger::default();
+        let working = |it: &Ledger| ["canary", "fleet"].map(|of| it.revisions().working_for(of));
+        let prove = |ledger: &mut Ledger, stage: &str, number, version| {
+            add(ledger, Fact::Runs(stage.into(), id(number)), version);
+            add(ledger, Fact::Good(stage.into(), id(number)), version);
+        };
+        for (stage, number) in [("canary", 1), ("fleet", 1), ("canary", 2), ("fleet", 2)] {
+            prove(&mut ledger, stage, number, number);
+        }
+        add(&mut ledger, Fact::Undone(id(2)), 3);
+        assert_eq!(working(&ledger), [Some((id(2), 2)), Some((id(2), 2))]);
+        assert_eq!(Revision::good_for(&ledger.revisions().revisions, "fleet"), [(id(1), 1)]);
+        prove(&mut ledger, "fleet", 1, 3);
+        assert_eq!(working(&ledger), [Some((id(2), 2)), None]);
+        assert_eq!(ledger.revisions().undone[0].good.len(), 2);
+        prove(&mut ledger, "canary", 1, 3);
+        assert_eq!((ledger.kept(), ledger.revisions().undone), ([id(1)].into(), Vec::new()));
     }
 
     #[test]

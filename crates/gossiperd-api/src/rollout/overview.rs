@@ -3,15 +3,14 @@
 mod remedies;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{RejectedValue, Revision, command, rejected_values};
+use super::{Head, RejectedValue, Revision, State, command, rejected_values};
+use crate::answer::Revisions;
 use crate::rollout::change::{Change, Changes};
-use crate::rollout::report::{Report, Verdict, agent_of_heartbeat, topic_of_reports};
-use crate::rollout::stage::{Departure, OVERRIDE_KEY, Order, Roster, SetId};
-use crate::some_of;
+use crate::rollout::report::{Report, agent_of_heartbeat, topic_of_reports};
+use crate::rollout::stage::{Departure, Order, Roster, SetId};
 
 /// A stage lists this many of the files that differ.
 const FILES_MAX: usize = 100;
@@ -40,38 +39,13 @@ pub struct Stage {
     pub after: Option<String>,
     /// The revision that most of its machines run.
     pub revision: Option<SetId>,
-    /// Its last good revisions, newest first.
+    /// Its last good revisions, newest first. After a failed return, the first is the one that it has gone back to.
     pub good: Vec<SetId>,
     pub held: Option<String>,
     /// The first files in which the topic differs from what its machines run, and how many there are.
     pub differences: Vec<Difference>,
     pub different_files: usize,
     pub machines: Vec<Machine>,
-}
-
-/// A state of the metric `gossiper_agents`, or `Left`.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum State {
-    Applied,
-    Dead,
-    Failed,
-    /// The agent has `--deregister` and is dead, but its death doesn't hold the topic's revision.
-    Gone,
-    Held,
-    Lagging,
-    /// The agent has deregistered with a failure that still bars the topic's revision.
-    Left,
-    Soaking,
-    /// A state of a later release.
-    #[serde(untagged)]
-    Other(String),
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -87,6 +61,12 @@ pub struct Machine {
     pub state: State,
     pub revision: Option<SetId>,
     pub reason: Option<String>,
+}
+
+impl Machine {
+    pub fn is_live(&self) -> bool {
+        !matches!(self.state, State::Dead | State::Gone | State::Left)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -109,19 +89,20 @@ pub struct Observed {
     pub topic: String,
     /// The values, and the removals that agents have rejected.
     pub changes: Changes,
+    pub head: Head,
     pub reports: Vec<(String, Report)>,
     /// It has the heartbeats and the departures.
     pub alive: Roster,
-    pub revisions: Vec<Revision>,
+    pub kept: Revisions,
 }
 
 impl Observed {
     /// `files_of` looks up a revision that the cluster keeps.
     pub fn overview(&self, files_of: impl Fn(&SetId) -> Option<Hashes>) -> Overview {
         let values = || self.changes.iter().filter_map(|(key, it)| Some((key, it.hash()?)));
-        let revision = SetId::of(values());
+        let revision = self.head.revision.clone().unwrap_or_else(|| SetId::of(values()));
         let order = Order::of(self.reports.iter().map(|(agent, it)| (agent, &it.rollout)));
-        let mut stages = self.stages(&revision);
+        let mut stages = self.stages();
         stages.sort_by_cached_key(|it| (it.name.is_empty(), order.before(&it.name).len()));
         for stage in &mut stages {
             self.compare(stage, &revision, &files_of);
@@ -135,14 +116,14 @@ impl Observed {
         departures
             .extend(gone.iter().flat_map(|(agent, it)| Departure::all_of(agent, &it.rollout)));
         let is_cleared = |stage: &str, version| {
-            self.revisions.iter().any(|it| it.good.get(stage) > Some(&version))
+            self.kept.revisions.iter().any(|it| it.good.get(stage) > Some(&version))
         };
         let unkept = self.reports.iter().find_map(|(_, it)| it.rollout.unkept.as_ref());
         let unkept =
             unkept.map(|reason| format!("the cluster doesn't keep the agents' revision: {reason}"));
         let mut overview = Overview {
             files: values().count(),
-            rollback: Revision::to_return_to(&self.revisions, &revision, &self.proving_stages()),
+            rollback: self.rollback(&stages, &revision),
             rejected: rejected_values(&self.changes, reports, &departures, is_cleared),
             warnings: order.mistakes().into_iter().chain(unkept).collect(),
             remedies: Vec::new(),
@@ -153,71 +134,74 @@ impl Observed {
         overview
     }
 
+    /// After a return that has failed on most machines, the target is the revision that the return has undone. Like any
+    /// target, that revision needs the proofs of all stages.
+    fn rollback(&self, stages: &[Stage], current: &SetId) -> Option<SetId> {
+        let (Revisions { revisions, undone }, proving) = (&self.kept, self.proving_stages());
+        let machines = |of: &Revision| {
+            let all = stages.iter().flat_map(|it| &it.machines);
+            all.filter(|it| it.is_live() && it.revision.as_ref() == Some(&of.revision)).count()
+        };
+        let most = revisions.iter().map(machines).max().unwrap_or(0);
+        let working = undone.iter().find(|it| {
+            it.revision != *current
+                && machines(it) > most
+                && self.has_failed_return(it.version())
+                && proving.iter().all(|stage| it.good.contains_key(*stage))
+        });
+        let working = working.map(|it| it.revision.clone());
+        working.or_else(|| Revision::to_return_to(revisions, current, &proving))
+    }
+
     /// The stages that have agents, or that others wait for. If there are none, all that have ever proven anything.
     fn proving_stages(&self) -> BTreeSet<&str> {
         let named = self.reports.iter().flat_map(|(_, it)| [&it.rollout.stage, &it.rollout.after]);
         let named = BTreeSet::from_iter(named.filter_map(Option::as_deref));
-        let recorded = self.revisions.iter().flat_map(|it| it.good.keys().map(String::as_str));
+        let recorded = self.kept.revisions.iter().flat_map(|it| it.good.keys().map(String::as_str));
         if self.reports.is_empty() { recorded.collect() } else { named }
     }
 
-    fn stages(&self, revision: &SetId) -> Vec<Stage> {
+    fn stages(&self) -> Vec<Stage> {
         let heartbeats = self.alive.heartbeats.iter();
         let running = BTreeMap::from_iter(
             heartbeats.filter_map(|(key, it)| Some((agent_of_heartbeat(key)?, it))),
         );
-        let newest =
-            self.changes.iter().filter(|it| !it.1.has_ttl()).max_by_key(|it| it.1.stamp.version);
-        let written = newest.and_then(|it| it.1.stamp.version).unwrap_or(0);
         let mut stages =
             BTreeMap::from_iter(self.proving_stages().into_iter().map(|it| (it, Stage::default())));
         for (name, report) in &self.reports {
-            let (it, heartbeat) = (&report.rollout, running.get(&**name));
-            let runs = it.revision.clone().or_else(|| Some(heartbeat?.runs.clone()?.set));
-            let lags = match &runs {
-                Some(runs) => runs != revision || it.starting,
-                None => newest
-                    .is_some_and(|(key, it)| report.verdict(key, &it.stamp) == Verdict::Pending),
-            };
-            // An agent of version 0.4.1 reports an override as a key that it can't write.
-            let failure = report.failure().filter(|it| Some(*it) != report.error_of(OVERRIDE_KEY));
-            let is_dead = report.heartbeats && heartbeat.is_none();
-            let (state, reason) = match (failure, &it.held) {
-                _ if is_dead && it.deregisters => {
-                    let rejection =
-                        it.rejections.iter().find(|it| it.bars(revision, &self.changes, written));
-                    let keys =
-                        Some(it.unproven.unrepeated(&self.changes)).filter(|it| !it.is_empty());
-                    let doubt = keys.map(|keys| {
-                        format!("it died before it had proven {}", some_of(keys.into_iter()))
-                    });
-                    let reason = rejection.map(|it| it.error.clone()).or(doubt);
-                    (if reason.is_some() { State::Dead } else { State::Gone }, reason)
-                }
-                _ if is_dead => (State::Dead, failure.map(Into::into)),
-                (Some(error), _) => (State::Failed, Some(error.into())),
-                (_, Some(reason)) => (State::Held, Some(reason.clone())),
-                _ if lags => (State::Lagging, None),
-                _ => (if it.soaking { State::Soaking } else { State::Applied }, None),
-            };
+            let (it, heartbeat) = (&report.rollout, running.get(&**name).copied());
+            let (state, reason) = State::of(report, heartbeat, &self.head, &self.changes);
+            let revision = report.runs(heartbeat).cloned();
             let stage = stages.entry(it.stage.as_deref().unwrap_or_default()).or_default();
             stage.after = stage.after.take().or(it.after.clone());
             stage.held = stage.held.take().or(reason.clone().filter(|_| state == State::Held));
-            stage.machines.push(Machine { name: name.clone(), state, revision: runs, reason });
+            stage.machines.push(Machine { name: name.clone(), state, revision, reason });
         }
         for it in self.alive.departures.values() {
-            if it.rejection.bars(revision, &self.changes, written) {
+            if self.head.is_barred_by(&it.rejection, &self.changes) {
                 let (name, reason) = (it.agent.clone(), Some(it.rejection.error.clone()));
                 let machine = Machine { name, state: State::Left, revision: None, reason };
                 stages.entry(&it.stage).or_default().machines.push(machine);
             }
         }
-        let good =
-            |name| Revision::good_for(&self.revisions, name).into_iter().map(|it| it.0).collect();
-        stages
-            .into_iter()
-            .map(|(name, it)| Stage { name: name.into(), good: good(name), ..it })
-            .collect()
+        let complete = |(name, it): (&str, Stage)| {
+            let is_run = |set: &SetId| {
+                it.machines.iter().any(|it| it.is_live() && it.revision.as_ref() == Some(set))
+            };
+            let working = self.kept.working_for(name);
+            let working = working.filter(|it| is_run(&it.0) && self.has_failed_return(it.1));
+            let good = working.into_iter().chain(Revision::good_for(&self.kept.revisions, name));
+            Stage { name: name.into(), good: good.map(|it| it.0).collect(), ..it }
+        };
+        stages.into_iter().map(complete).collect()
+    }
+
+    /// Whether a good revision has failed after this version. Otherwise, machines are only late with a return.
+    fn has_failed_return(&self, version: u64) -> bool {
+        let reported = self.reports.iter().flat_map(|it| &it.1.rollout.rejections);
+        let mut all = reported.chain(self.alive.departures.values().map(|it| &it.rejection));
+        let is_good = |set: &SetId| self.kept.revisions.iter().any(|it| it.revision == *set);
+        all.any(|it| it.version > version && is_good(&it.revision))
     }
 
     /// Finds the stage's revision, and how the topic differs from the most common other one.
@@ -228,13 +212,12 @@ impl Observed {
         files_of: &impl Fn(&SetId) -> Option<Hashes>,
     ) {
         // The last report of a dead agent can be older than its files.
-        let is_live = |it: &Machine| !matches!(it.state, State::Dead | State::Gone | State::Left);
-        let has_live = stage.machines.iter().any(is_live);
+        let has_live = stage.machines.iter().any(Machine::is_live);
         let mut counts = BTreeMap::<_, usize>::new();
         stage
             .machines
             .iter()
-            .filter(|it| is_live(it) || !has_live && it.state == State::Dead)
+            .filter(|it| it.is_live() || !has_live && it.state == State::Dead)
             .flat_map(|it| &it.revision)
             .for_each(|it| *counts.entry(it).or_default() += 1);
         let most_common = |counts: &BTreeMap<&SetId, usize>| {
@@ -280,17 +263,5 @@ impl Overview {
             "the agents are left out: this token lacks `read {}`",
             topic_of_reports(topic)
         )];
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_state_of_a_later_release_is_shown_as_it_came() {
-        let [known, later]: [State; 2] = serde_json::from_str(r#"["gone","paused"]"#).unwrap();
-        assert_eq!(known, State::Gone);
-        assert_eq!(format!("{known:<8}{later:<8}"), "gone    paused  ");
     }
 }

@@ -9,6 +9,7 @@ use crate::Message;
 use crate::answer::Sent;
 
 /// A change that the command has made.
+#[derive(Clone)]
 pub struct Written {
     pub key: String,
     pub stamp: Stamp,

@@ -10,7 +10,7 @@ use std::ops::Not;
 use serde::{Deserialize, Serialize};
 
 pub use self::tally::Tally;
-use super::stage::{Arrival, Rejection, Returns, SetId, Undone, Unproven};
+use super::stage::{Arrival, Heartbeat, Rejection, Returns, SetId, Undone, Unproven};
 use crate::{MessageId, PAYLOAD_MAX, is_default};
 
 /// A report has room for at least this many changes, and an agent remembers as many removals.
@@ -333,6 +333,17 @@ impl Report {
     pub fn is_dispensable(&self) -> bool {
         let Rollout { deregisters, unproven, rejections, .. } = &self.rollout;
         *deregisters && unproven.is_empty() && rejections.is_empty()
+    }
+
+    /// The revision in the agent's folder. Version 0.5.0 says it only in its heartbeat.
+    pub fn runs<'a>(&'a self, heartbeat: Option<&'a Heartbeat>) -> Option<&'a SetId> {
+        self.rollout.revision.as_ref().or_else(|| Some(&heartbeat?.runs.as_ref()?.set))
+    }
+
+    /// The keys whose changes the agent's death may hold.
+    pub fn suspects(&self) -> impl Iterator<Item = &String> {
+        let Rollout { unproven, rejections, .. } = &self.rollout;
+        unproven.keys().chain(rejections.iter().flat_map(|it| it.files.keys()))
     }
 
     /// The error of whichever change of a key the agent has.

@@ -142,6 +142,11 @@ pub enum Rule {
     RepeatEndsDeath,
     ReloadAtStartIsPending,
     SearchRepeats,
+    OnlyPersonRepeats,
+    InheritedIsUnproven,
+    NameKeepsHold,
+    OnlyAnnouncedCounts,
+    WorkingRevisionStays,
 }
 
 thread_local! {

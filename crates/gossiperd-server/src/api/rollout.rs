@@ -6,15 +6,14 @@ use std::sync::{Arc, Mutex, Weak};
 
 use axum::extract::State;
 use axum::{Extension, Json};
-use gossiper_net::{Gossiper, Topic, literal};
+use gossiper_net::{Gossiper, literal};
 use gossiperd_api::answer::{Claimed, Keys, Revisions};
 use gossiperd_api::request::Paging;
-use gossiperd_api::rollout::change::{Change, Changes};
 use gossiperd_api::rollout::report::{
-    Report, Stamp, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
+    Report, agent_of_heartbeat, topic_of_heartbeats, topic_of_reports,
 };
 use gossiperd_api::rollout::stage::{Roster, SetId};
-use gossiperd_api::rollout::{Claim, Hashes, Observed, Overview, Revision, change};
+use gossiperd_api::rollout::{Claim, Hashes, Head, Observed, Overview, Revision};
 use gossiperd_api::{Code, Message};
 use serde::Deserialize;
 
@@ -24,7 +23,7 @@ use super::refusal::{Refusal, bad, not_found};
 use super::upload::Payload;
 use super::{blocking, blocking_steps, building};
 use crate::memory::lock;
-use crate::rollout::{Archive, File};
+use crate::rollout::{Archive, look_up, newest_change, values};
 use crate::tokens::Right;
 
 /// Several times the largest claim of an agent.
@@ -88,7 +87,7 @@ fn is_outvoted(
         return Ok(false);
     };
     // A whole fleet repeats the claim, and only the first one is worth reading all reports.
-    let recorded = Revision::good_for(&archive.ledger()?.revisions(), "");
+    let recorded = Revision::good_for(&archive.ledger()?.revisions().revisions, "");
     if recorded.iter().any(|it| it.0 == *set && it.1 >= *version) {
         return Ok(false);
     }
@@ -114,7 +113,7 @@ pub(super) async fn list(
     _: Params<Nothing>,
 ) -> Result<Json<Revisions>, Refusal> {
     let ledger = blocking(move || Archive::of(&gossiper, &name).ledger()).await??;
-    Ok(Json(Revisions { revisions: ledger.revisions() }))
+    Ok(Json(ledger.revisions()))
 }
 
 pub(super) async fn files(
@@ -169,11 +168,13 @@ pub(super) async fn overview(
         }
         let failed = reports.iter().flat_map(|it| &it.1.keys).filter(|it| it.1.error.is_some());
         let left = roster.departures.values().flat_map(|it| it.rejection.files.keys());
-        let unproven = reports.iter().flat_map(|it| it.1.rollout.unproven.keys());
-        let changes =
-            changes(&topic, archive.current()?, failed.map(|it| it.0).chain(left).chain(unproven))?;
-        let revisions = archive.ledger()?.revisions();
-        let observed = Observed { topic: name.clone(), changes, reports, alive: roster, revisions };
+        let suspects = reports.iter().flat_map(|it| it.1.suspects());
+        let mut changes = values(archive.current()?);
+        let head = Head::of(&changes).with(newest_change(&topic));
+        look_up(&topic, failed.map(|it| it.0).chain(left).chain(suspects), &mut changes)?;
+        let kept = archive.ledger()?.revisions();
+        let observed =
+            Observed { topic: name.clone(), changes, head, reports, alive: roster, kept };
         let mut overview = observed.overview(|revision| {
             let files = archive.files(revision, "").ok()??;
             files.map(|it| it.ok().map(|it| (it.key, it.hash))).collect::<Option<Hashes>>()
@@ -184,25 +185,4 @@ pub(super) async fn overview(
         Ok(Json(overview))
     };
     building(exchange.0, PAGE_MEMORY, read).await?
-}
-
-/// The topic's values, and the removals among some keys.
-fn changes<'a>(
-    topic: &Topic,
-    files: Vec<File>,
-    keys: impl Iterator<Item = &'a String>,
-) -> io::Result<Changes> {
-    let mut changes = Changes::from_iter(files.into_iter().map(|it| {
-        let value = Some(change::Value::without_bytes(it.hash, it.lifetime_ms.is_some()));
-        (it.key, Change { stamp: Stamp { id: Some(it.id), version: Some(it.version) }, value })
-    }));
-    for key in keys {
-        if !changes.contains_key(key)
-            && let Some(it) = topic.key_history(key, None).next().transpose()?
-        {
-            let stamp = Stamp { id: Some(it.message.id.to_string()), version: it.message.version };
-            changes.insert(key.clone(), Change { stamp, value: None });
-        }
-    }
-    Ok(changes)
 }

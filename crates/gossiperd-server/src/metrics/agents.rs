@@ -1,31 +1,44 @@
 //! Figures about the agents of `gossiperd sync`, from their reports and heartbeats.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
-use gossiper_net::{Currency, Gossiper, Message, literal};
-use gossiperd_api::rollout::change::{Change, Value, hash};
-use gossiperd_api::rollout::report::{
-    Report, Stamp, Verdict, agent_of_heartbeat, topic_of_heartbeats,
-};
-use gossiperd_api::rollout::stage::OVERRIDE_KEY;
+use gossiper_net::{Currency, Gossiper, MessageId, literal};
+use gossiperd_api::rollout::change::Changes;
+use gossiperd_api::rollout::report::{Report, agent_of_heartbeat, topic_of_heartbeats};
+use gossiperd_api::rollout::stage::Heartbeat;
+use gossiperd_api::rollout::{Head, State};
 
 use super::Metrics;
 use crate::memory::lock;
+use crate::rollout::{Archive, look_up, newest_change, values};
 use crate::tokens::{Right, Rights};
 
-/// An agent is in the first of these states that fits.
-const STATES: [&str; 7] = ["gone", "dead", "failed", "held", "lagging", "soaking", "applied"];
+/// Each stage has a series for each of these states.
+const STATES: [State; 7] = [
+    State::Gone,
+    State::Dead,
+    State::Failed,
+    State::Held,
+    State::Lagging,
+    State::Soaking,
+    State::Applied,
+];
 /// Finding the topics that have agents means looking at every name. That takes at most one part in this
 /// many of the time, so among a million topics, a new one shows some minutes late.
 const SEARCH_FACTOR: u32 = 100;
-/// A topic's newest change of a key is looked for among this many messages.
-const MESSAGES_MAX: usize = 8;
 
 /// The topics of reports, and when to search again. The nodes of one process have the same topics.
 static FOUND: Mutex<Option<(Vec<Arc<str>>, Instant)>> = Mutex::new(None);
+
+/// The heads for which a scrape has read all values of a topic.
+static HEADS: Mutex<BTreeMap<String, (Edition, Head)>> = Mutex::new(BTreeMap::new());
+
+/// A topic's last message and its number of keys. A write changes the message, and an expiry changes the number.
+type Edition = (Option<MessageId>, usize);
 
 /// The agents of one stage.
 #[derive(Default)]
@@ -67,6 +80,8 @@ fn topics_of_reports(gossiper: &Gossiper) -> Vec<Arc<str>> {
     }
     let topics = gossiper.stored_topics().filter(|it| it.keys > 0 && it.name.ends_with(".applied"));
     let topics = Vec::from_iter(topics.map(|it| it.name));
+    lock(&HEADS)
+        .retain(|name, _| topics.iter().any(|it| it.strip_suffix(".applied") == Some(name)));
     *found = Some((topics.clone(), start + start.elapsed() * SEARCH_FACTOR));
     topics
 }
@@ -75,68 +90,46 @@ fn topics_of_reports(gossiper: &Gossiper) -> Vec<Arc<str>> {
 fn count(gossiper: &Gossiper, reports: &str, stages: &mut BTreeMap<String, Stage>) {
     let Some(topic) = reports.strip_suffix(".applied") else { return };
     let heartbeats = gossiper.topic(topic_of_heartbeats(topic)).entries("").flatten();
-    let alive = heartbeats.filter_map(|it| Some(agent_of_heartbeat(&it.key?)?.to_owned()));
-    let (alive, newest) = (BTreeSet::from_iter(alive), newest_change(gossiper, topic));
+    let alive = BTreeMap::from_iter(heartbeats.filter_map(|it| {
+        let heartbeat: Heartbeat = serde_json::from_slice(&it.payload).unwrap_or_default();
+        Some((agent_of_heartbeat(&it.key?)?.to_owned(), heartbeat))
+    }));
+    let (files, mut changes) = (gossiper.topic(topic), Changes::new());
+    let brief = Head::default().with(newest_change(&files));
+    let whole = LazyCell::new(|| read_head(gossiper, topic).with(brief.newest.clone()));
     for message in gossiper.topic(reports).entries("").flatten() {
         // The topic may have this name by chance.
         let Ok(report) = serde_json::from_slice::<Report>(&message.payload) else { continue };
-        let is_dead = report.heartbeats && !message.key.is_some_and(|name| alive.contains(&*name));
-        let written = newest.as_ref().and_then(|it| it.1.version);
-        let fits = [
-            is_dead
-                && report.rollout.deregisters
-                && !holds_revision(gossiper, topic, &report, written),
-            is_dead,
-            has_failed(&report),
-            report.rollout.held.is_some(),
-            report.rollout.starting
-                || newest
-                    .as_ref()
-                    .is_some_and(|(key, it)| report.verdict(key, it) == Verdict::Pending),
-            report.rollout.soaking,
-        ];
+        let heartbeat = message.key.and_then(|name| alive.get(&*name));
+        let needs_values = report.runs(heartbeat).is_some() || brief.newest.is_none();
+        let head = if needs_values { &*whole } else { &brief };
+        // A key that can't be read counts as removed.
+        _ = look_up(&files, report.suspects().filter(|_| heartbeat.is_none()), &mut changes);
+        let (state, _) = State::of(&report, heartbeat, head, &changes);
         let stage = report.rollout.stage.unwrap_or_default();
         let labels = format!("topic=\"{}\",stage=\"{}\"", escape(topic), escape(&stage));
         let stage = stages.entry(labels).or_default();
-        stage.counts[fits.iter().position(|it| *it).unwrap_or(fits.len())] += 1;
+        stage
+            .counts
+            .iter_mut()
+            .zip(STATES)
+            .for_each(|(count, it)| *count += u64::from(it == state));
         stage.restarts = stage.restarts.max(report.rollout.restarts);
     }
 }
 
-/// Whether the report of a dead agent has an unproven change or a failure that no writer has ended.
-fn holds_revision(gossiper: &Gossiper, topic: &str, report: &Report, written: Option<u64>) -> bool {
-    let (topic, unproven) = (gossiper.topic(topic), &report.rollout.unproven);
-    let changes = unproven.keys().filter_map(|key| {
-        let newest = topic.key_history(key, None).next()?.ok()?.message;
-        let stamp = Stamp { id: Some(newest.id.to_string()), version: newest.version };
-        let value = topic
-            .get(key)
-            .ok()?
-            .map(|it| Value::without_bytes(hash(&it), newest.lifetime.is_some()));
-        Some((key.clone(), Change { stamp, value }))
-    });
-    !unproven.unrepeated(&changes.collect()).is_empty()
-        || report.rollout.rejections.iter().any(|it| Some(it.version) >= written)
-}
-
-/// An agent of version 0.4.1 reports an override as a key that it can't write.
-fn has_failed(report: &Report) -> bool {
-    let is_only_override = report.errors.len() == 1 && report.error_of(OVERRIDE_KEY).is_some();
-    report.failure().is_some() && !is_only_override
-}
-
-/// Comparing every key would read the whole topic at each scrape. An agent that lags lacks this change.
-fn newest_change(gossiper: &Gossiper, topic: &str) -> Option<(Arc<str>, Stamp)> {
-    let topic = gossiper.topic(topic);
-    // A key with a TTL is renewed all the time, so some agent would always be a moment behind.
-    let is_change = |it: &Message| {
-        it.key.as_deref().is_some_and(|key| key != OVERRIDE_KEY)
-            && it.lifetime.is_none_or(|it| it.is_zero())
-    };
-    let key = topic.newest(None).ok()?.take(MESSAGES_MAX).flatten().find(is_change)?.key?;
-    // The message that has arrived last may have lost against another one.
-    let winner = topic.key_history(&key, None).next()?.ok()?.message;
-    Some((key, Stamp { id: Some(winner.id.to_string()), version: winner.version }))
+/// Reads all values of a topic, unless the topic is unchanged since the last time.
+fn read_head(gossiper: &Gossiper, name: &str) -> Head {
+    let topic = gossiper.topic(name);
+    let last = topic.newest(None).ok().and_then(|mut it| Some(it.next()?.ok()?.id));
+    let edition = (last, topic.keys("", "").count());
+    if let Some((_, head)) = lock(&HEADS).get(name).filter(|it| it.0 == edition) {
+        return head.clone();
+    }
+    let files = Archive::of(gossiper, name).current();
+    let head = files.map(|it| Head::of(&values(it))).unwrap_or_default();
+    lock(&HEADS).insert(name.into(), (edition, head.clone()));
+    head
 }
 
 fn escape(label: &str) -> String {

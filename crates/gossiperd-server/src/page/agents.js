@@ -1,27 +1,27 @@
 // The `sync` agents of the open topic, and which changes they have applied. `rollout/report.rs` has
 // the format of their reports.
 
-/* global $, ROWS, action, api, byName, clock, count, duration, el, num, permissionsFor, refreshRollout, rolloutSummary, say, shortened, showKeyHistory, showTopic, stageRevision, topic, update, valueList */
+/* global $, ROWS, action, api, byName, clock, count, duration, el, num, permissionsFor, refreshRollout, rolloutSummary, say, shortened, showKeyHistory, showTopic, stageRevision, topic, update */
 
 /** The key that `gossiperd override` sets. It is no file. */
 const OVERRIDE_KEY = ".gossiper-sync/override";
 /** Heartbeats expire without a message, so the page reads them again after this many milliseconds. */
 const HEARTBEATS_EVERY = 3000;
 
-/** The reports for one topic, the id of the newest change among them, and the agents that are `alive`. */
+/** The reports for one topic, the id of the newest change among them, and the heartbeats of each name. */
 let reports = { topic: null, agents: [] };
 
 /** The agents that count. The summary of the rollout names those that are gone. */
-const agents = () => (reports.topic === topic ? reports.agents.filter((it) => !reports.gone?.has(it.name)) : []);
+const agents = () => (reports.topic === topic ? reports.agents.filter((it) => reports.machines?.get(it.name)?.state !== "gone") : []);
 
 function parseReport({ key: name, payload, time_ms }) {
   try {
-    const { keys, others = [], errors, problem, heartbeats, rollout } = JSON.parse(payload);
+    const { keys, others = [], errors, heartbeats, rollout } = JSON.parse(payload);
     const errorOf = ({ error }) => errors[error] && String(errors[error]);
     const handled = Object.entries(keys).map(([key, it]) => [key, { ...it, error: errorOf(it) }]);
     const rangesOf = (group) => Object.entries(group.ids).flatMap(([stream, ranges]) =>
       ranges.map(([first, last]) => ({ stream, first, last, error: errorOf(group) })));
-    return { name, time_ms, keys: new Map(handled), ranges: others.flatMap(rangesOf), problem, heartbeats, rollout: { ...rollout } };
+    return { name, time_ms, keys: new Map(handled), ranges: others.flatMap(rangesOf), heartbeats, rollout: { ...rollout } };
   } catch {
     // As for `--wait-applied`, any key of the topic is an agent.
     return { name, time_ms, keys: new Map(), ranges: [], rollout: {} };
@@ -132,25 +132,28 @@ function agentRows(fateAt, more = () => [], overview = null) {
 /** One row per agent, about one change. */
 export const appliedRows = (key, change) => (key === OVERRIDE_KEY ? [] : agentRows((agent) => fateOf(agent, key, change)));
 
-/** Why an agent's report can't be taken at its word, if there is a reason. */
-function doubtAbout({ name, heartbeats }) {
-  if (!heartbeats || !reports.alive) return null;
-  const running = reports.alive.get(name)?.length ?? 0;
-  if (running === 0) return "has no heartbeat: it is stopped, or can't reach this node";
-  return running > 1 ? `${num(running)} running agents have this name, and count as one` : null;
-}
+/** The tone and the words for each state. The node derives the state and its reason, in `rollout/state.rs`. */
+const AGENT_STATES = {
+  applied: ["up", "has applied the values above"],
+  soaking: ["behind", "has applied the values above, and is soaking"],
+  lagging: ["behind", "lagging"],
+  held: ["behind", "held"],
+  failed: ["trouble", "failed"],
+  dead: ["trouble", "has no heartbeat, so it is stopped, or can't reach this node"],
+};
 
-function stateOf(agent) {
-  const { held, soaking, unhealthy } = agent.rollout;
-  const failed = [...agent.keys].find(([key, it]) => it.error && key !== OVERRIDE_KEY);
+function describeAgent({ name, heartbeats, keys, rollout }) {
+  const running = (heartbeats && reports.alive?.get(name)?.length) || 0;
+  if (running > 1) return { tone: "trouble", text: `${num(running)} running agents have this name, and count as one` };
+  if (reports.overviewError) {
+    const errors = [...keys.values()].filter((it) => it.error).slice(0, 1).map((it) => `. It reports: ${it.error}`);
+    return { tone: "trouble", text: `its state is unknown: ${reports.overviewError}${errors}` };
+  }
+  const { state, reason } = reports.machines?.get(name) ?? {};
+  const [tone, words] = AGENT_STATES[state] ?? ["behind", "the node hasn't said its state"];
   // All changed files of a revision fail together, also the innocent ones.
-  const culprit = agent.rollout.rejections ? "the revision" : failed?.[0];
-  const trouble = doubtAbout(agent) ?? agent.problem ?? (failed && `${culprit} failed: ${failed[1].error}`) ?? (unhealthy && `failed: ${unhealthy}`);
-  if (trouble) return { tone: "trouble", text: String(trouble) };
-  if (held) return { tone: "behind", text: `held: ${held}` };
-  const missing = valueList.items.filter((it) => !it.damaged && it.key !== OVERRIDE_KEY && fateOf(agent, it.key, it).tone !== "up");
-  if (missing.length) return { tone: "behind", text: `hasn't applied ${missing.length > 1 ? count(missing.length, "value") : missing[0].key}` };
-  return soaking ? { tone: "behind", text: "has applied the values above, and is soaking" } : { tone: "up", text: "has applied the values above" };
+  const culprit = state === "failed" && !rollout.revision && [...keys].find(([, it]) => it.error === reason)?.[0];
+  return { tone, text: `${culprit ? `${culprit} ` : ""}${words}${reason ? `: ${reason}` : ""}` };
 }
 
 async function removeAgent(name) {
@@ -164,7 +167,7 @@ async function removeAgent(name) {
 export function showAgents() {
   $("agents").hidden = reports.topic !== topic || !reports.agents.length;
   update($("rollout"), rolloutSummary(reports.overview));
-  update($("agent-list"), agentRows(stateOf, ({ name, time_ms }) => [
+  update($("agent-list"), agentRows(describeAgent, ({ name, time_ms }) => [
     time_ms && el("span", { class: "small" }, `reported ${clock(time_ms)}`),
     reports.permissions.includes("write") &&
       el("button", { "aria-label": `Remove the agent: ${name}`, onclick: action("topic-error", () => removeAgent(name)) }, "Remove"),

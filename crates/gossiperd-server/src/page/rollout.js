@@ -12,13 +12,20 @@ const revisionName = (id) => el("code", { title: id }, id.slice(0, 8));
 /** @type {(stages: {machines: {name: string, state: string}[]}[]) => string[]} */
 const goneAgents = (stages) => stages.flatMap((it) => it.machines).filter((it) => it.state === "gone").map((it) => it.name);
 
-/** Puts the node's overview into `known`. An older node has none, and neither has a topic beyond the limits. */
+/** Puts the node's overview into `known`. A topic beyond the limits has none. */
 export async function refreshRollout(known) {
   const start = performance.now();
   if (start < known.nextOverview) return;
-  const hasRevisions = known.agents.some((it) => it.rollout.stage || it.rollout.revision || it.rollout.deregisters);
-  known.overview = hasRevisions ? await api("GET", ["topics", known.topic, "rollout"]).catch(() => null) : null;
-  known.gone = new Set(goneAgents(known.overview?.stages ?? []));
+  try {
+    known.overview = known.agents.length ? await api("GET", ["topics", known.topic, "rollout"]) : null;
+    known.overviewError = null;
+  } catch (error) {
+    known.overview = null;
+    known.overviewError = error.message;
+  }
+  // A machine that has left may have the name of a running one.
+  const machines = (known.overview?.stages ?? []).flatMap((it) => it.machines).filter((it) => it.state !== "left");
+  known.machines = new Map(machines.map((it) => [it.name, it]));
   known.nextOverview = start + (performance.now() - start) * ROLLOUT_FACTOR;
 }
 

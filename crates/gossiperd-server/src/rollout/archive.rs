@@ -173,11 +173,11 @@ impl Archive {
         key: &str,
     ) -> io::Result<BTreeMap<(u64, MessageId), (SetId, File)>> {
         let mut values = BTreeMap::new();
-        for it in self.ledger()?.revisions() {
+        for it in self.ledger()?.revisions().all() {
             let first = self.files(&it.revision, key)?.and_then(|mut it| it.next()?.ok());
             if let Some(file) = first.filter(|it| it.key == key) {
                 let id = file.id.parse().map_err(io::Error::other)?;
-                values.entry((file.version, id)).or_insert((it.revision, file));
+                values.entry((file.version, id)).or_insert((it.revision.clone(), file));
             }
         }
         Ok(values)
@@ -224,7 +224,8 @@ impl Archive {
         for (fact, version) in claim.facts().filter(|it| it.1 >= *versions.start()) {
             let next = ledger.with(&fact, version);
             // A request that was interrupted may have left a part of a revision, but never of a good one.
-            let is_good = |set: &SetId| ledger.revisions().iter().any(|it| it.revision == *set);
+            let is_good =
+                |set: &SetId| ledger.revisions().revisions.iter().any(|it| it.revision == *set);
             let is_doubtful =
                 ledger.0.contains_key(&fact) && fact.needs().is_some_and(|it| !is_good(it));
             if next.is_none() && !is_doubtful {

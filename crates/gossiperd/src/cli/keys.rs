@@ -184,6 +184,10 @@ pub(crate) struct ImportArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
+    /// Never repeat a value or a removal that a failed or dead agent holds; for pipelines
+    #[arg(long)]
+    pub(crate) no_repeat: bool,
+
     /// Only touch the keys that begin with this; any other key in the file is an error
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,

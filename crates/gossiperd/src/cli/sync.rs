@@ -178,6 +178,10 @@ pub(crate) struct UploadArgs {
     #[arg(long)]
     pub(crate) prune: bool,
 
+    /// Never repeat a value or a removal that a failed or dead agent holds; for pipelines
+    #[arg(long)]
+    pub(crate) no_repeat: bool,
+
     /// Put this before each path, as in `sites/`, and touch no other keys
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     pub(crate) prefix: String,

@@ -1,16 +1,16 @@
 //! `--wait-applied`: waits for the reports of a topic's `sync` agents.
 
 mod lines;
-mod rejections;
+pub(super) mod repeats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use gossiperd_api::rollout::State;
 pub(super) use gossiperd_api::rollout::progress::Written;
 use gossiperd_api::rollout::progress::{Fate, Outlook, Progress};
 use gossiperd_api::rollout::report::{CHANGES_MAX, Report, Rollout, Verdict, topic_of_reports};
 use gossiperd_api::rollout::stage::Order;
+use gossiperd_api::rollout::{Machine, State};
 use gossiperd_client::pages::key_history;
 use gossiperd_client::remote::{Remote, refusal};
 use gossiperd_client::revisions::fetch_overview;
@@ -19,7 +19,6 @@ use gossiperd_client::{agents, note};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::lines::Lines;
-pub(super) use self::rejections::Rejections;
 use crate::Failure;
 use crate::cli::{Client, WaitApplied};
 
@@ -201,10 +200,7 @@ impl Waiter {
                     .is_some_and(|it| it.is_client_error());
                 let Ok(overview) = overview else { return };
                 let machines = overview.stages.into_iter().flat_map(|it| it.machines);
-                machines
-                    .filter(|it| !matches!(it.state, State::Dead | State::Gone | State::Left))
-                    .map(|it| it.name)
-                    .collect()
+                machines.filter(Machine::is_live).map(|it| it.name).collect()
             }
             None => return,
         };

@@ -1,6 +1,6 @@
 //! `gossiperd rollback`: returns a whole topic to a revision that all stages have proven.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::error::Error;
 use std::fmt;
 use std::io::{self, IsTerminal as _};
@@ -122,7 +122,8 @@ pub(crate) async fn rollback(args: RollbackArgs) -> Result<(), Failure> {
 }
 
 async fn find_revision(node: &Remote, topic: &str, digits: &str) -> Result<SetId, Failure> {
-    let all = Vec::from_iter(fetch_revisions(node, topic).await?.into_iter().map(|it| it.revision));
+    let all = fetch_revisions(node, topic).await?;
+    let all = BTreeSet::from_iter(all.all().into_iter().map(|it| it.revision.clone()));
     match Vec::from_iter(all.iter().filter(|it| it.to_string().starts_with(digits)))[..] {
         [revision] => Ok(revision.clone()),
         _ => Err(format!(

@@ -60,6 +60,7 @@ pub(crate) async fn rollout(args: RolloutArgs) -> Result<(), Failure> {
     }
     paragraphs.extend(stages.iter().map(|stage| describe(stage, &overview)));
     let kept = fetch_revisions(&node, &args.topic).await?;
+    let kept = kept.all();
     if !kept.is_empty() {
         let lines = kept.iter().map(|it| describe_kept(it, &overview));
         paragraphs
@@ -91,6 +92,8 @@ fn describe_kept(kept: &Revision, overview: &Overview) -> String {
         "  (current)"
     } else if Some(&kept.revision) == overview.rollback.as_ref() {
         "  (target of rollback)"
+    } else if !kept.working.is_empty() {
+        "  (undone, and kept until the return has passed)"
     } else {
         ""
     };

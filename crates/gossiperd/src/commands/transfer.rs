@@ -15,7 +15,7 @@ use gossiperd_client::write::{Condition, Write};
 use gossiperd_process::output::print;
 use reqwest::Method;
 
-use super::applied::{self, Rejections, Waiter, Written};
+use super::applied::{self, Waiter, Written, repeats};
 use super::edits::Base;
 use super::format::Format;
 use super::history::preview;
@@ -119,24 +119,34 @@ pub(super) async fn import_keys(
         let condition = ids.get(write.key).copied().unwrap_or(Condition::Absent);
         writes.push(Write { condition: base.is_some().then_some(condition), ..write });
     }
-    // An agent tries a rejected change again when its key is written again.
-    let may_remove = |key: &str| {
-        args.prune && base.is_none() && key.starts_with(&args.prefix) && !is_spared(key)
+    // With `--prune`, a key that the file lacks has no value afterwards.
+    let is_removed = |key: &str| {
+        let may_remove = args.prune && base.is_none() && key.starts_with(&args.prefix);
+        may_remove && !is_spared(key) && !listed.contains(key)
     };
+    let planned = HashSet::<&str>::from_iter(writes.iter().map(|it| it.key));
+    let was_removed = |key: &str| is_removed(key) && !planned.contains(key);
+    let kept = file.entries().iter().filter(|it| !planned.contains(&*it.key));
+    let kept = Vec::from_iter(kept.filter_map(|it| awaited.get(&*it.key)));
+    let holds = repeats::fetch_holds(&node, &args.topic).await;
+    // A held removal fails the wait, as an unchanged value does.
+    let held_removals =
+        holds.keys(&[], |key| args.no_repeat && waiter.is_some() && was_removed(key));
+    // An agent tries a rejected change again when its key is written again.
+    let repeated = holds.repeats(args.no_repeat, !planned.is_empty(), &kept, was_removed);
+    let values = file.entries().iter().filter(|it| repeated.contains_key(&*it.key));
+    let removals = repeated.keys().filter(|key| was_removed(key));
+    let retries = values.map(|it| ImportStep::Change(it.clone()));
     let retries =
-        Rejections::fetch(&node, &args.topic).await.retries(&file, &plan, &awaited, may_remove);
+        Vec::from_iter(retries.chain(removals.map(|it| ImportStep::Remove(it.as_str().into()))));
+    let held_removals = repeats::removals(&node, &args.topic, held_removals).await;
+    awaited.extend(held_removals.into_iter().map(|it| (it.key.clone(), it)));
     for step in &retries {
         let write = write(&node, &args, step).map_err(unchanged)?;
         let condition = Some(ids.get(write.key).copied().unwrap_or(Condition::Absent));
         writes.push(Write { condition, ..write });
     }
-    if !retries.is_empty() {
-        let verb = if args.dry_run { "would write" } else { "writing" };
-        note(&format!(
-            "{verb} {} of the unchanged keys again, which an agent has rejected, or has died with",
-            retries.len()
-        ));
-    }
+    repeats::announce(&repeated, args.dry_run);
     let mut is_done = args.dry_run;
     let stopped =
         |error| format!("stopped; another run makes any changes that are missing: {error}");
@@ -196,7 +206,15 @@ pub(super) async fn import_keys(
         note(&format!("these keys differ from the file, but weren't edited, so they stay: {keys}"));
     }
     note(&summary(&plan, args.dry_run));
-    applied::wait(waiter.filter(|_| !args.dry_run), awaited.into_values().collect()).await
+    let waiter = waiter.filter(|_| !args.dry_run);
+    let has_waited = waiter.is_some();
+    let outcome = applied::wait(waiter, awaited.values().cloned().collect()).await;
+    if args.no_repeat && (outcome.is_err() || !has_waited) {
+        let values = Vec::from_iter(awaited.values().filter(|it| !it.is_removal));
+        let held = repeats::fetch_holds(node, &args.topic).await.keys(&values, is_removed);
+        repeats::advise(&held, &values, &args);
+    }
+    outcome
 }
 
 fn unchanged(error: Failure) -> Failure {

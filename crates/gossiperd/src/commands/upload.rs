@@ -25,7 +25,7 @@ struct Listing {
 }
 
 pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
-    let UploadArgs { topic, folder, dry_run, prune, prefix, reach, wait, client } = args;
+    let UploadArgs { topic, folder, dry_run, prune, no_repeat, prefix, reach, wait, client } = args;
     let refuse = |error: String| format!("nothing was uploaded: {error}");
     let mut listing = Listing::default();
     listing.read_folder(&folder, "").map_err(refuse)?;
@@ -45,7 +45,19 @@ pub(crate) async fn upload(args: UploadArgs) -> Result<(), Failure> {
         path.split('/').any(is_hidden) || paths.any(|it| listing.skipped.contains(it))
     };
     let (file, base, diff, prefix) = (None, None, dry_run, prefix.clone());
-    let args = ImportArgs { topic, file, base, diff, dry_run, prune, prefix, reach, wait, client };
+    let args = ImportArgs {
+        topic,
+        file,
+        base,
+        diff,
+        dry_run,
+        prune,
+        no_repeat,
+        prefix,
+        reach,
+        wait,
+        client,
+    };
     import_keys(args, entries.into_iter().collect(), None, is_spared).await
 }
 

@@ -30,7 +30,7 @@ fn set(host: &mut Host, changes: impl IntoIterator<Item = (u64, u64)>) -> Report
     host.now += STEP_EVERY;
     let output = host.step(
         Reply::Step(news.collect(), source),
-        &Peers { is_known: true, ..Peers::default() },
+        &Peers { is_known: true, has_all_reports: true, ..Peers::default() },
         &[],
     );
     output.status.unwrap().report

@@ -123,7 +123,9 @@ impl Trial {
         if self.state.runs.version == 0 {
             let earlier =
                 self.state.good.as_ref().map_or(0, |it| it.version).max(self.undone_at(set));
-            self.state.runs.version = earlier.saturating_add(1).max(*version);
+            // A return has passed once its proof is as new as its undos.
+            let undos = self.state.undone.values().copied();
+            self.state.runs.version = undos.fold(earlier.saturating_add(1).max(*version), u64::max);
             self.state.runs.is_undone = false;
             if self.state.runs.is_proven {
                 self.prove(0);

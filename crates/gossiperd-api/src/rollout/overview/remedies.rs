@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Machine, Observed, Overview, Remedy, State};
-use crate::rollout::RejectedValue;
+use super::{Machine, Observed, Overview, Remedy};
+use crate::rollout::State;
 use crate::rollout::report::{Cause, Report, topic_of_reports};
 use crate::rollout::stage::Rejection;
 use crate::some_of;
@@ -33,9 +33,6 @@ impl Observed {
             .chain(machines(State::Dead).filter(has_died_rejecting))
             .chain(machines(State::Failed).filter(blames_revision));
         let failed = Vec::from_iter(failed);
-        if !failed.is_empty() {
-            remedies.extend(self.way_back(overview));
-        }
         // A replacement only repeats the failure of its predecessor, and a machine that has rebooted is listed twice.
         let mut own = failed.iter().filter(|it| {
             !it.reason.as_ref().is_some_and(|reason| reason.starts_with(Rejection::SHARED))
@@ -63,7 +60,8 @@ impl Observed {
             .iter()
             .filter_map(|it| self.report_of(it))
             .flat_map(|it| it.rollout.unproven.unrepeated(&self.changes));
-        for key in BTreeSet::from_iter(unproven).iter().take(COMMANDS_MAX) {
+        let unproven = BTreeSet::from_iter(unproven);
+        for key in unproven.iter().take(COMMANDS_MAX) {
             remedies.extend(self.repetition(
                 format!("If the change of {key} has killed no machine, repeat it"),
                 key,
@@ -73,7 +71,8 @@ impl Observed {
             let advice = format!("Start the agent on {name}, or if it is gone for good, remove it");
             remedies.push(Remedy::new(advice, "remove", &[&topic_of_reports(topic), name]));
         }
-        if failed.is_empty() && machines(State::Held).next().is_some() {
+        let is_held = machines(State::Held).next().is_some();
+        if failed.is_empty() && is_held {
             let empty = overview
                 .stages
                 .iter()
@@ -84,6 +83,10 @@ impl Observed {
             let advice = |first| format!("{first}, or in an emergency, skip the stages");
             remedies.extend(first.map(|it| Remedy::new(advice(it), "override", &[topic])));
         }
+        // Each command so far would release a change that is held.
+        if !failed.is_empty() || !remedies.is_empty() && (is_held || !unproven.is_empty()) {
+            remedies.splice(..0, self.way_back(overview, !failed.is_empty(), unproven.first()));
+        }
         remedies
     }
 
@@ -91,24 +94,33 @@ impl Observed {
         self.reports.iter().find(|it| it.0 == machine.name).map(|it| &it.1)
     }
 
-    fn way_back(&self, overview: &Overview) -> Option<Remedy> {
-        let first = match overview.rejected.is_empty() {
-            true => "Repair the service".into(),
-            false => {
-                format!("Correct {}", some_of(overview.rejected.iter().map(|it| it.key.clone())))
-            }
+    fn way_back(
+        &self,
+        overview: &Overview,
+        has_failed: bool,
+        unproven: Option<&String>,
+    ) -> Option<Remedy> {
+        let first = if !overview.rejected.is_empty() {
+            format!("Correct {}, or", some_of(overview.rejected.iter().map(|it| it.key.clone())))
+        } else if has_failed {
+            "Repair the service, or".into()
+        } else {
+            "If the change may be harmful,".into()
         };
         if let Some(target) = &overview.rollback {
-            let advice = format!("{first}, or return to the revision {}", target.short());
+            let advice = format!("{first} return to the revision {}", target.short());
             return Some(Remedy::new(advice, "rollback", &[&self.topic]));
         }
-        let RejectedValue { key, instead, .. } = overview.rejected.first()?;
-        let name = if *instead == Some(None) { "remove" } else { "restore" };
-        Some(Remedy::new(
-            format!("{first}, or undo the change of {key}"),
-            name,
-            &[&self.topic, key],
-        ))
+        let mut differences = overview.stages.iter().flat_map(|it| &it.differences);
+        let (key, is_added) = match overview.rejected.first() {
+            Some(it) => (&it.key, it.instead == Some(None)),
+            None => match differences.find(|it| unproven.is_none_or(|key| *key == it.key)) {
+                Some(it) => (&it.key, it.change == "added"),
+                None => (unproven?, false),
+            },
+        };
+        let name = if is_added { "remove" } else { "restore" };
+        Some(Remedy::new(format!("{first} undo the change of {key}"), name, &[&self.topic, key]))
     }
 
     /// The command that makes the newest change of a key again. For a value with a TTL, that would be a renewal.

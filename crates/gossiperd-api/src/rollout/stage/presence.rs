@@ -26,8 +26,8 @@ impl Arrival {
     }
 }
 
-/// The changes that an agent knows of, and that haven't passed a soak on its machine. If the agent dies, any of
-/// these changes may have killed it.
+/// The changes that an agent has announced before writing them, and that haven't passed a soak on its machine. If the
+/// agent dies, any of these changes may have killed it.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unproven(BTreeMap<String, RejectedFile>);
 
@@ -53,6 +53,11 @@ impl Unproven {
 
     pub fn keys(&self) -> impl Iterator<Item = &String> {
         self.0.keys()
+    }
+
+    /// Drops the changes that a predicate accepts by key and hash, and returns whether there were any.
+    pub fn forget(&mut self, is_meant: impl Fn(&str, Option<&str>) -> bool) -> bool {
+        self.0.extract_if(.., |key, it| is_meant(key, it.hash.as_deref())).count() > 0
     }
 
     pub fn has(&self, key: &str, change: &Stamp) -> bool {

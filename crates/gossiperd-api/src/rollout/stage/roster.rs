@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Arrival, Departure, Heartbeat, Rejection, Returns, Rule, SetId, Undone, Unproven};
+use super::{Departure, Heartbeat, Rejection, Returns, Rule, SetId, Undone, Unproven};
 use crate::rollout::report::{Differences, Rollout, agent_of_heartbeat};
 use crate::some_of;
 
@@ -92,6 +92,8 @@ pub struct Witnesses {
 pub struct Peers {
     /// A node has sent all of this, although it may not have caught up.
     pub is_known: bool,
+    /// The reports are from a node that has caught up.
+    pub has_all_reports: bool,
     /// The earlier stages, the nearest first.
     pub before: Vec<Witnesses>,
     /// How the revisions of the nearest one differ from the topic.
@@ -107,8 +109,12 @@ pub struct Peers {
     /// The latest rejection of each revision by another agent of the same stage.
     pub rejections: BTreeMap<SetId, Rejection>,
     pub mistakes: Vec<String>,
-    /// The arrival in the agent's own report, if the stage has a report under that name.
-    pub own_arrival: Option<Arrival>,
+    /// How many agents of the same stage run each revision, by the version of the last undo that they know of.
+    pub running: BTreeMap<(SetId, u64), i64>,
+    /// The revisions that the agents of each later stage run.
+    pub later: BTreeMap<String, BTreeSet<SetId>>,
+    /// The stage's report under the agent's own name.
+    pub own: Option<Rollout>,
 }
 
 /// The reports of all agents, and the heartbeats of some stages.
@@ -150,7 +156,18 @@ impl Roster {
 
     pub fn peers(&self, name: &str, stage: Option<&str>, after: Option<&str>) -> Peers {
         let (mut peers, mut soaks) = (Peers::default(), BTreeSet::new());
+        let order = Order::of(self.readable());
+        let follows = |it: &&&str| order.before(it).iter().any(|it| Some(it.0) == stage);
+        let later = BTreeSet::from_iter(order.0.keys().filter(follows).copied());
         for (agent, it) in self.readable() {
+            if let Some((of, revision)) = it.stage.as_deref().zip(it.revision.clone()) {
+                if Some(of) == stage {
+                    let undo = it.undone.values().copied().max().unwrap_or(0);
+                    *peers.running.entry((revision, undo)).or_default() += 1;
+                } else if later.contains(of) {
+                    peers.later.entry(of.into()).or_default().insert(revision);
+                }
+            }
             for (revision, &version) in &it.undone {
                 if peers.undone.get(revision) < Some(&version) {
                     peers.undone.insert(revision.clone(), version);
@@ -168,7 +185,7 @@ impl Roster {
             if it.stage.as_deref() == stage && agent != name {
                 peers.count_colleague(it);
             } else if it.stage.as_deref() == stage {
-                peers.own_arrival = Some(it.arrival.clone().unwrap_or_default());
+                peers.own = Some(it.clone());
             }
         }
         let before = Vec::from_iter(
@@ -177,8 +194,9 @@ impl Roster {
         let has_heartbeats = before.iter().all(|it| self.has_heartbeats.contains_key(&it.stage));
         Peers {
             is_known: stage.is_none() || self.has_reports.is_some() && has_heartbeats,
+            has_all_reports: self.has_reports == Some(true),
             soaks: self.has_reports.map(|_| soaks),
-            mistakes: Order::of(self.readable()).mistakes(),
+            mistakes: order.mistakes(),
             before,
             ..peers
         }
@@ -241,6 +259,11 @@ impl Peers {
                 self.rejections.insert(it.revision.clone(), it.clone());
             }
         }
+    }
+
+    /// The later stages in which some agent doesn't run this revision.
+    pub fn waiting_for(&self, revision: &SetId) -> impl Iterator<Item = &String> {
+        self.later.iter().filter(move |(_, all)| all.iter().any(|it| it != revision)).map(|it| it.0)
     }
 
     /// Whether the gate's verdict is about the earlier stages, and not about the agent's own start.

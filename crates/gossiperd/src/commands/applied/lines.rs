@@ -71,7 +71,7 @@ impl Lines {
             Fate::Newcomer => "new: it has joined after the change, and isn't awaited".into(),
             Fate::Failed(error, _) => format!("failed: {error}"),
             Fate::Replaced(reason) => format!("replaced: {reason}"),
-            Fate::Died => "dead: it hadn't proven the change. If the change didn't kill it, repeat the set or upload".into(),
+            Fate::Died => "dead: it hadn't proven the change. If the change has killed it, undo the change. Otherwise, repeat it".into(),
             Fate::Holding(reason) => format!("dead: {reason}"),
             Fate::Unreplaced => "dead: no live agent has taken its place, so start one".into(),
             Fate::Stopped(reason) | Fate::Held(reason) => format!("held: {reason}"),

@@ -2,6 +2,7 @@
 
 mod autoscaling;
 mod clusters;
+mod holds;
 mod lagging;
 mod new_machines;
 mod nginx;

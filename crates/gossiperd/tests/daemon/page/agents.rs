@@ -30,3 +30,18 @@ fn agents_are_listed_by_stage_and_a_killed_one_is_in_trouble() {
     page.wait_for("#agent-list [data-key=web1]:has(.trouble)", "has no heartbeat");
     assert_eq!(page.printed(), [""; 0]);
 }
+
+#[test]
+fn an_agent_that_still_has_a_removed_file_lags() {
+    let cluster = Cluster::new();
+    let node = cluster.node("a", &[]);
+    node.api.expect(200, "PUT /v1/topics/t/keys/old", "1");
+    node.api.expect(200, "PUT /v1/topics/t/keys/site", "1");
+    let mut agent = Agent::new(&cluster, "web", &[&node], &["--dead-after=1h"]);
+    let Some(mut page) = open(&cluster, &node) else { return };
+    page.wait_for("#agent-list [data-key=web]:has(.up)", "has applied the values above");
+    agent.kill();
+    node.api.expect(200, "DELETE /v1/topics/t/keys/old", "");
+    page.wait_for("#agent-list [data-key=web]", "lagging: it hasn't applied the change of old");
+    assert_eq!(page.printed(), [""; 0]);
+}

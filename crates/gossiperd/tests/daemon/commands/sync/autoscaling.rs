@@ -4,16 +4,17 @@ use super::revisions::{paste, staged, wait_until_good};
 use super::*;
 use crate::upgrade::{LATEST, daemon_of};
 
-const CANARY: [&str; 3] = ["--stage=canary", "--soak=300ms", "--deregister"];
-const FLEET: [&str; 4] = ["--stage=fleet", "--after=canary", "--soak=300ms", "--deregister"];
+pub(super) const CANARY: [&str; 3] = ["--stage=canary", "--soak=300ms", "--deregister"];
+pub(super) const FLEET: [&str; 4] =
+    ["--stage=fleet", "--after=canary", "--soak=300ms", "--deregister"];
 
 /// A canary whose death shows soon. A file that says `deadly` kills it before it can report again.
-fn mortal(cluster: &Cluster, node: &Node) -> Agent {
+pub(super) fn mortal(cluster: &Cluster, node: &Node) -> Agent {
     let reload = "--reload=if grep -qs deadly mortal/*; then kill -9 $PPID; fi";
     staged(cluster, node, "mortal", &[&CANARY[..], &["--dead-after=5s", reload]].concat())
 }
 
-fn rollout(node: &Node) -> String {
+pub(super) fn rollout(node: &Node) -> String {
     stdout(&["rollout", "t", "--url", &node.api.url()], "").join("\n")
 }
 
@@ -218,11 +219,21 @@ fn an_override_says_what_it_does_to_unhealthy_agents() {
 #[test]
 #[ignore = "needs the latest release; .ci/run builds it"]
 fn released_agents_and_nodes_share_stages_with_machines_that_come_and_go() {
+    share_stages(LATEST);
+}
+
+#[test]
+#[ignore = "needs older releases; .ci/older-releases builds them"]
+fn an_older_release_shares_stages_with_machines_that_come_and_go() {
+    share_stages("0.6.0");
+}
+
+fn share_stages(version: &str) {
     let cluster = Cluster::new();
-    let node = cluster.node_of(&daemon_of(LATEST), "a", &[]);
+    let node = cluster.node_of(&daemon_of(version), "a", &[]);
     let url = format!("--url={}", node.api.url());
     let old =
-        |name, flags| Agent::of(Command::new(daemon_of(LATEST)), &cluster, name, &[&node], flags);
+        |name, flags| Agent::of(Command::new(daemon_of(version)), &cluster, name, &[&node], flags);
     let (_old_canary, old_fleet) = (old("oc", &CANARY[..]), old("of", &FLEET));
     let (mut victim, fleet) = (mortal(&cluster, &node), staged(&cluster, &node, "f", &FLEET));
     wait_for_agents(&node, "t", 4);
@@ -230,6 +241,9 @@ fn released_agents_and_nodes_share_stages_with_machines_that_come_and_go() {
     victim.kill();
     set(&node, "site", "2");
     fleet.wait_for_file("site", Some("2"));
-    stdout(&["remove", "t.applied", "mortal", &url], "");
+    // The gate of version 0.6.0 waits for a dead agent.
+    if version == "0.6.0" {
+        stdout(&["remove", "t.applied", "mortal", &url], "");
+    }
     old_fleet.wait_for_file("site", Some("2"));
 }
