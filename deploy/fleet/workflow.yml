@@ -5,6 +5,11 @@ on:
   push:
     branches: [main]
   workflow_dispatch:
+    inputs:
+      repeat:
+        description: Repeat a held change. Only choose this if the change hasn't harmed a machine.
+        type: boolean
+        default: false
 
 # One deploy runs at a time, and a newer job waits until the running job has ended.
 concurrency:
@@ -24,4 +29,5 @@ jobs:
       GOSSIPERD_TOKEN_FILE: /etc/gossiper/pipeline.token
     steps:
       - uses: actions/checkout@v4
-      - run: ./deploy
+      # A push has no inputs, so it never repeats a held change.
+      - run: ./deploy ${{ inputs.repeat && '--repeat' || '' }}

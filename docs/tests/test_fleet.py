@@ -104,6 +104,45 @@ def test_the_pipeline_deploys_the_newest_commit_and_the_operator_may_run_each_cu
     assert fleet.site("web2") == "hotfix"
 
 
+def test_only_a_manual_run_repeats_a_held_change(fleet: Fleet) -> None:
+    fleet.agent("nginx", "web1", stage="canary", check="test ! -e outage")
+    fleet.agent("nginx", "web2", stage="fleet", after="canary")
+    fleet.commit("first")
+    fleet.run("git clone -q origin job")
+    deploy = f"cd job; exec {EXAMPLE}/deploy"
+    fleet.run(deploy, "THE-PIPELINE")
+    fleet.commit("second")
+    fleet.run(f"touch outage; {deploy}", "THE-PIPELINE", code=1)
+    assert "deploy --repeat" in fleet.run(f"rm outage; {deploy}", "THE-PIPELINE", code=1)
+    assert fleet.site("web2") == "first"
+    fleet.run(f"{deploy} --repeat", "THE-PIPELINE")
+    assert fleet.site("web2") == "second"
+
+
+def test_an_expired_certificate_is_refused_unless_it_is_stored_already(fleet: Fleet) -> None:
+    def issue(name: str, days: int) -> None:
+        fleet.run(f"""
+            mkdir -p pairs; cd pairs; openssl genpkey -algorithm ed25519 -out {name}.key
+            openssl req -new -key {name}.key -subj /CN={name} |
+                openssl x509 -req -key {name}.key -days {days} -out {name}.crt
+        """)
+
+    upload = f"{EXAMPLE}/upload-certificates pairs 2>&1"
+    issue("shop", 30)
+    fleet.run(upload)
+    stored = fleet.run("gossiperd export certificates")
+    for name in ["shop", "forgotten"]:
+        issue(name, -1)
+        assert f"nothing was uploaded: {name}.crt has expired" in fleet.run(upload, code=1)
+    assert fleet.run("gossiperd export certificates") == stored
+
+    issue("shop", 60)
+    fleet.run("gossiperd set certificates forgotten.crt <pairs/forgotten.crt")
+    assert "warning: forgotten.crt has expired" in fleet.run(upload)
+    fleet.run("gossiperd get certificates shop.crt | cmp - pairs/shop.crt")
+    fleet.run(f"{EXAMPLE}/check-certificates pairs")
+
+
 def test_only_root_and_the_operator_can_read_a_private_key(fleet):
     fleet.agent("certificates", "web")
     fleet.run("gossiperd set certificates site.key secret --wait-applied")
