@@ -5,7 +5,8 @@
 //! quarters of what the other accounts leave.
 //!
 //! A lease whose end depends on the client is *evictable*. While no request waits for memory, such a
-//! client may be as slow as it likes. Otherwise, it loses its connection.
+//! client may be as slow as it likes. Otherwise, it loses its connection. A request that only waits its
+//! turn behind [brief](Pool::take_briefly) leases evicts nobody.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -120,6 +121,8 @@ struct State {
     held: BTreeMap<Account, usize>,
     /// The waiters of an account take turns, so small leases can't starve large ones.
     queues: BTreeMap<Account, Weak<tokio::sync::Mutex<()>>>,
+    /// Each brief lease of an account has a clone.
+    brief: BTreeMap<Account, Weak<()>>,
     evictable: BTreeMap<Ticket, Evictable>,
     tickets: u64,
 }
@@ -199,7 +202,7 @@ impl Pool {
 
     /// The bytes must have been added to the account.
     fn lease(self: &Arc<Self>, account: Account, bytes: usize) -> Lease {
-        Lease { pool: self.clone(), account, bytes, ticket: None }
+        Lease { pool: self.clone(), account, bytes, ticket: None, brief: None }
     }
 
     /// For bytes that are already in memory, and so must not wait for their turn.
@@ -235,10 +238,23 @@ impl Pool {
         }
     }
 
+    /// Like [`take`](Self::take), for an estimate that the node soon [settles](Lease::settle) or drops, whatever the client does.
+    pub(crate) async fn take_briefly(self: &Arc<Self>, account: Account, bytes: usize) -> Lease {
+        let mut lease = self.take(account, bytes).await;
+        let mut state = lock(&self.state);
+        let brief = state.brief.get(&account).and_then(Weak::upgrade).unwrap_or_default();
+        state.brief.insert(account, Arc::downgrade(&brief));
+        lease.brief = Some(brief);
+        lease
+    }
+
     /// Evicts the oldest clients that make no progress, until they hold `bytes` together. Accounts that
     /// hold less than the waiter's are left alone.
     fn evict(&self, waiter: Account, bytes: usize, now: Instant) {
         let state = lock(&self.state);
+        if state.brief.contains_key(&waiter) {
+            return;
+        }
         let mut freed = 0;
         for (ticket, lease) in &state.evictable {
             if freed >= bytes || now < ticket.since + self.patience {
@@ -267,6 +283,7 @@ impl Pool {
         let mut state = lock(&self.state);
         let result = change(&mut state);
         state.queues.retain(|_, queue| queue.strong_count() > 0);
+        state.brief.retain(|_, brief| brief.strong_count() > 0);
         if !state.queues.is_empty() {
             self.freed.notify_waiters();
         }
@@ -280,6 +297,7 @@ pub(crate) struct Lease {
     account: Account,
     bytes: usize,
     ticket: Option<Ticket>,
+    brief: Option<Arc<()>>,
 }
 
 impl Lease {
@@ -314,6 +332,7 @@ impl Lease {
 
     /// Replaces an estimate with the real size, whether that fits or not.
     pub(crate) fn settle(&mut self, bytes: usize) {
+        self.brief = None;
         self.pool.release(|state| {
             state.subtract(self.account, self.bytes);
             state.add(self.account, bytes);
@@ -374,6 +393,7 @@ impl Drop for SharedLease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        self.brief = None;
         self.pool.release(|state| {
             state.subtract(self.account, self.bytes);
             if let Some(ticket) = self.ticket {
@@ -438,6 +458,24 @@ mod tests {
             drop(claim);
         }
         assert_eq!(pool.used(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_waiter_evicts_nobody_while_a_brief_lease_of_its_account_is_about_to_end() {
+        let (pool, holder) = (Pool::new(4_000, READER_PATIENCE), Holder::new());
+        let mut stalled = pool.try_take(A, 100).unwrap();
+        stalled.make_evictable(&holder);
+        let evicts = || {
+            pool.evict(A, 100, Instant::now() + READER_PATIENCE);
+            holder.evicted.notified().now_or_never().is_some()
+        };
+        let _other = pool.take_briefly(B, 100).await;
+        let (mut first, second) =
+            (pool.take_briefly(A, 100).await, pool.take_briefly(A, 100).await);
+        first.settle(10);
+        assert!(!evicts());
+        drop(second);
+        assert!(evicts());
     }
 
     #[test]

@@ -33,7 +33,7 @@ use super::status::Reporter;
 use super::{blocking, readers, sse};
 use crate::guard;
 
-/// How many streams look for their beginning at a time. Each takes a thread for that, whose memory no pool counts, and
+/// How many streams without a reader look for their beginning at a time. Each takes a thread for that, whose memory no pool counts, and
 /// further threads would only wait for the log's lock.
 const BEGINNING_MAX: usize = 16;
 
@@ -80,7 +80,7 @@ async fn follow(
     method: &Method,
     headers: &HeaderMap,
     rights: Caller,
-    beginning: &Semaphore,
+    beginning: Arc<Semaphore>,
 ) -> Result<Follower, Refusal> {
     let of_watches = [
         ("prefix", params.prefix().is_some()),
@@ -92,8 +92,13 @@ async fn follow(
     }
     let Some(name) = &params.reader else {
         let begin = begin(params, headers)?;
-        let _turn = beginning.acquire().await;
-        return blocking(move || gossiper.follow(patterns, begin)).await?.map_err(bad);
+        // The thread goes on if the client leaves, so it keeps the turn.
+        let turn = beginning.acquire_owned().await;
+        let follow = move || {
+            let _turn = turn;
+            gossiper.follow(patterns, begin)
+        };
+        return blocking(follow).await?.map_err(bad);
     };
     // Receiving a message doesn't acknowledge it, so a reader ignores `Last-Event-ID`.
     let first = match params.from.as_deref() {
@@ -160,7 +165,7 @@ async fn respond(
     // The first status must not be newer than the follower.
     let reporter = (params.status == Some(true)).then(|| Reporter::new(&gossiper));
     let mut follower =
-        follow(&params, gossiper, patterns.clone(), &method, &headers, rights, &beginning).await?;
+        follow(&params, gossiper, patterns.clone(), &method, &headers, rights, beginning).await?;
     let resumes_values = params.is_latest() && last_event_id(&headers).is_some();
     // The client may have newer values than this node, and would get the old ones at each attempt.
     if resumes_values && let Some(reason) = outage.lasting_failure() {

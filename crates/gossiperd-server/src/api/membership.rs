@@ -49,7 +49,7 @@ fn refusal(error: HandOverError) -> Refusal {
         HandOverError::Alone => "start another member",
         _ => {
             "make sure that a member is up that isn't leaving, and has a disk, enough space, as much \
-             memory as this node, and --retain limits that are no lower,"
+             memory as this node, and --retain limits that are no lower, or add a new member,"
         }
     };
     let reason = format!("{error}: {advice} and try again, or use --force (?force=true)");

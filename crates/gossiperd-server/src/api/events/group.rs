@@ -119,7 +119,7 @@ impl Group {
         let lease = tokio::select! {
             biased;
             () = self.members.wait_until_empty() => return,
-            lease = self.server.memory.responses.take(self.source.account(), CHUNK_MEMORY) => lease,
+            lease = self.server.memory.responses.take_briefly(self.source.account(), CHUNK_MEMORY) => lease,
         };
         let now = Instant::now();
         let held = self.server.memory.responses.used() - lease.bytes();
