@@ -22,7 +22,8 @@ kind: Service
 metadata:
   name: gossiperd
 spec:
-  # So that a client reads its own changes.
+  # So that a client reads its own changes. That also keeps a client at a pod that is isolated. To let clients leave such a
+  # pod, give them the pods' own URLs instead, such as http://gossiperd-0.gossiperd-nodes:8080.
   sessionAffinity: ClientIP
   selector: {app: gossiperd}
   ports:

@@ -1,6 +1,6 @@
 # Adds TLS to kubernetes.yaml. Name your image there, and create the files as in docs/daemon/operations.md.
 # The certificate's subjectAltName needs IP:127.0.0.1 and each name that clients use for the Service, such as
-# DNS:gossiperd and DNS:gossiperd.NAMESPACE.svc. Then:
+# DNS:gossiperd and DNS:gossiperd.NAMESPACE.svc, or for the pods, such as DNS:gossiperd-0.gossiperd-nodes. Then:
 #   kubectl create secret generic gossiperd --from-file=cluster.key --from-file=tokens --from-file=admin.token \
 #     --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 #   kubectl apply -k deploy

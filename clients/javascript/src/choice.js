@@ -39,9 +39,10 @@ export async function choose(urls, ask, timeout) {
     const { url, status } = await next;
     running.delete(url);
     if (!status) continue;
-    // A node that has lost its data can take itself for a cluster of one.
-    const isAlone = status.state === "caught_up" && !fallback;
-    if (status.state === "unknown" || isCaughtUpWithOthers(status) || isAlone) {
+    // A node that knows no other member may have lost its data, so no client moves there while it
+    // has a choice.
+    const mayStay = status.state === "caught_up" && url === urls[0];
+    if (status.state === "unknown" || isCaughtUpWithOthers(status) || mayStay) {
       return { url, isCurrent: true };
     }
     fallback ??= url;

@@ -105,7 +105,8 @@ const recording = (cluster, name, states, requests) =>
   cluster.serve(({ method }, response) => {
     requests.push(`${method} ${name}`);
     const state = states.length > 1 ? states.shift() : states[0];
-    const status = { "gossiper-status": state, "gossiper-members": 3 };
+    const [word, members] = state === "alone" ? ["caught_up", 1] : [state, 3];
+    const status = { "gossiper-status": word, "gossiper-members": members };
     const headers = { ...status, "content-type": "application/json" };
     response.writeHead(state === "failing" ? 503 : 200, headers).end('{"id":"1-1-1","members":[]}');
   });
@@ -117,6 +118,9 @@ for (const [states, pause, expected] of [
   [["caught_up", "caught_up"], 1100, "GET a, PUT a, GET a, PUT a"],
   [["isolated", "catching_up", "caught_up"], 0, "GET a, GET b, GET c, PUT c, PUT c"],
   [["catching_up", "isolated"], 0, "GET a, GET b, PUT a, PUT a"],
+  // A node without members may have lost its data.
+  [["alone", "caught_up"], 0, "GET a, PUT a, PUT a"],
+  [["failing", "alone", "caught_up"], 0, "GET a, GET b, GET c, PUT c, PUT c"],
   // A write that an isolated node has answered isn't repeated.
   [["caught_up isolated", "caught_up"], 0, "GET a, PUT a, GET b, PUT b"],
   // A node that answers questions but fails writes gets no second turn in a row.

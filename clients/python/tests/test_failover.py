@@ -135,7 +135,8 @@ def recording(cluster, name, states, requests):
         it.rfile.read(int(it.headers.get("content-length", 0)))
         it.send_response(503 if state == "failing" else 200)
         it.send_header("content-type", "application/json")
-        for header, value in [("status", state), ("members", "3"), ("members-up", "3")]:
+        state, count = ("caught_up", "1") if state == "alone" else (state, "3")
+        for header, value in [("status", state), ("members", count), ("members-up", count)]:
             it.send_header(f"gossiper-{header}", value)
         it.end_headers()
         it.wfile.write(b'{"id":"1-1-1","members":[]}')
@@ -152,6 +153,9 @@ def recording(cluster, name, states, requests):
         (["caught_up", "caught_up"], 0, "GET a, PUT a, GET a, PUT a"),
         (["isolated", "catching_up", "caught_up"], 1e9, "GET a, GET b, GET c, PUT c, PUT c"),
         (["catching_up", "isolated"], 1e9, "GET a, GET b, PUT a, PUT a"),
+        # A node without members may have lost its data.
+        (["alone", "caught_up"], 1e9, "GET a, PUT a, PUT a"),
+        (["failing", "alone", "caught_up"], 1e9, "GET a, GET b, GET c, PUT c, PUT c"),
         # A write that an isolated node has answered isn't repeated.
         (["caught_up isolated", "caught_up"], 1e9, "GET a, PUT a, GET b, PUT b"),
         # A node that answers questions but fails writes gets no second turn in a row.

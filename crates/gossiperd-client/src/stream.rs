@@ -35,16 +35,15 @@ pub enum Item {
 /// How closely a stream observes its node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Care {
-    /// Wait for a slow node, because no other is known. Only leave an isolated one, through a load balancer.
+    /// Wait for a slow node, because no other is known.
     Patient,
-    /// Ask for frequent heartbeats, which version 0.4 doesn't send, and leave any node that isn't current.
+    /// Ask for frequent heartbeats. Version 0.4 sends none.
     Vigilant,
 }
 
 pub struct Stream<'a> {
     remote: &'a Remote,
     response: Response,
-    care: Care,
     parser: Parser,
     opened_at: Instant,
     silence_max: Duration,
@@ -90,7 +89,6 @@ impl<'a> Stream<'a> {
         Ok(Self {
             remote,
             response,
-            care,
             parser: Parser::default(),
             opened_at: Instant::now(),
             silence_max: if is_vigilant { VIGILANT_SILENCE } else { HEARTBEAT + remote.timeout() },
@@ -146,9 +144,10 @@ impl<'a> Stream<'a> {
         if status.is_caught_up() {
             remote.end_blind_tries();
         }
-        let is_stale = match self.care {
-            Care::Patient => status.state == NodeState::Isolated,
-            Care::Vigilant => !status.is_caught_up(),
+        // A single URL may also be one node, which is about to catch up.
+        let is_stale = match remote.has_several_nodes() {
+            true => !status.is_caught_up(),
+            false => status.state == NodeState::Isolated,
         };
         self.lookout = if is_stale {
             let reason = format!("{} is {status}, and another node is current", remote.origin());

@@ -44,9 +44,10 @@ async def choose(
                 url = running.pop(task)
                 if (status := task.result()) is None:
                     continue
-                # A node that has lost its data can take itself for a cluster of one.
-                is_alone = status.state == CAUGHT_UP and not fallback
-                if status.state == UNKNOWN or status.is_caught_up_with_others or is_alone:
+                # A node that knows no other member may have lost its data, so no client moves there
+                # while it has a choice.
+                may_stay = status.state == CAUGHT_UP and url == urls[0]
+                if status.state == UNKNOWN or status.is_caught_up_with_others or may_stay:
                     return url, True
                 fallback = fallback or url
         return (fallback, False) if fallback else None

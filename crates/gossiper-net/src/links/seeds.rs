@@ -1,11 +1,11 @@
-//! Finds out which members are at the addresses that the node was told to join.
+//! Finds out which members are at the node's addresses to join.
 //!
 //! A seed with a node's name or key has answered when that member is up. Any other seed stands for all nodes at the
 //! addresses of its host. Most members advertise such an address. Behind NAT or on loopback they don't, so the node
 //! [asks](Links::ask_who_is_at) who is there.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 use gossiper_core::NodeId;
 use gossiper_member::cluster::members::{Key, Member, Members};
@@ -24,7 +24,7 @@ struct Entry {
     address: Address,
     /// `None` if the seed stands for all nodes at its host.
     key: Option<Key>,
-    /// The addresses from the last lookup that has succeeded.
+    /// The addresses from the last lookup. There are none if it has failed.
     places: BTreeMap<SocketAddr, Place>,
 }
 
@@ -77,7 +77,9 @@ impl Entry {
         } else {
             let places =
                 self.places.iter().map(|(at, place)| (at.is_ipv4(), present.at(at, place)));
-            nodes_of_host(&Vec::from_iter(places), present.me.number)
+            // A name that has only led here may still hide another node, behind a balancer or in the other IP family.
+            let has_company = present.by_key.len() > 1;
+            nodes_of_host(&Vec::from_iter(places), present.me.number).filter(|_| has_company)
         };
         members.map_or(Found::Silence, Found::Members)
     }
@@ -99,6 +101,18 @@ fn nodes_of_host(addresses: &[(bool, Option<NodeId>)], me: NodeId) -> Option<Vec
     let most = used.iter().map(Vec::len).max()?;
     let is_complete = used.iter().any(|family| family.iter().flatten().count() == most);
     is_complete.then(|| used.into_iter().flatten().flatten().collect())
+}
+
+/// Whether this machine has an address. Binding it shows too little, because `ip_nonlocal_bind` allows that for any address.
+/// So this asks which source the system would choose for packets to that address, and sends none.
+fn is_local(ip: IpAddr) -> bool {
+    let source = || {
+        let any = if ip.is_ipv4() { IpAddr::from([0u8; 4]) } else { IpAddr::from([0u8; 16]) };
+        let socket = UdpSocket::bind((any, 0))?;
+        socket.connect((ip, 1))?;
+        socket.local_addr()
+    };
+    ip.is_loopback() || source().is_ok_and(|source| source.ip() == ip)
 }
 
 impl Links {
@@ -137,15 +151,13 @@ impl Links {
 
     /// Resolves the host of a seed.
     pub(crate) async fn look_up_seed(&self, seed: &Address) {
-        let Ok(found) = self.clone().resolve(seed.host.clone()).await else { return };
+        let found = self.clone().resolve(seed.host.clone()).await.unwrap_or_default();
         let advertised = self.state().links.members().me().addresses.clone();
         let sockets = self.0.endpoint.bound_sockets();
         let is_own = |to: &SocketAddr| {
-            // Only the machine's own addresses can be bound.
             let is_bound = |own: &SocketAddr| {
                 own.port() == to.port()
-                    && (own.ip() == to.ip()
-                        || own.ip().is_unspecified() && UdpSocket::bind((to.ip(), 0)).is_ok())
+                    && (own.ip() == to.ip() || own.ip().is_unspecified() && is_local(to.ip()))
             };
             advertised.contains(&seed.host)
                 || advertised.contains(&to.to_string())

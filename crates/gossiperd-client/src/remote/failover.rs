@@ -130,7 +130,7 @@ impl Remote {
         let was_compared = lock(&self.choice).answer.is_some();
         let enough = if was_compared { Rank::Stale } else { Rank::Current };
         let mut misses = Vec::new();
-        match self.race(&self.order(), request, enough, &mut misses).await {
+        match self.race(&self.order(), request, enough, |it| rank_of(&it.1), &mut misses).await {
             Some(reply) => Ok(self.choose(reply)),
             None => Err(summary(misses)),
         }
@@ -186,7 +186,13 @@ impl Remote {
         {
             return Ok(Some((*node, answer.headers.clone())));
         }
-        let reply = self.race(nodes, &self.probe()?, Rank::Current, misses).await;
+        // A node that knows no other member may have lost its data. Unless it is the chosen one, it is only a fallback.
+        let chosen = self.chosen();
+        let rank = |(node, response): &Reply| match Status::of_headers(response.headers()) {
+            Some(status) if status.members == 1 && *node != chosen => Rank::Stale,
+            _ => rank_of(response),
+        };
+        let reply = self.race(nodes, &self.probe()?, Rank::Current, rank, misses).await;
         Ok(reply.map(|(node, response)| (node, response.headers().clone())))
     }
 
@@ -204,7 +210,14 @@ impl Remote {
                 return;
             }
             let round = async {
-                self.race(&others, &self.probe().ok()?, Rank::Current, &mut Vec::new()).await
+                self.race(
+                    &others,
+                    &self.probe().ok()?,
+                    Rank::Current,
+                    |it| rank_of(&it.1),
+                    &mut Vec::new(),
+                )
+                .await
             };
             if let Ok(Some(reply)) = timeout(self.round_time(), round).await
                 && rank_of(&reply.1) == Rank::Current
@@ -233,6 +246,7 @@ impl Remote {
         nodes: &[usize],
         request: &Request,
         enough: Rank,
+        rank: impl Fn(&Reply) -> Rank,
         misses: &mut Vec<Failure>,
     ) -> Option<Reply> {
         let (mut waiting, mut running) = (nodes.iter(), FuturesUnordered::new());
@@ -248,12 +262,12 @@ impl Remote {
                 running.next().await
             };
             match outcome {
-                Some((node, Ok(response))) if rank_of(&response) >= enough => {
-                    return Some((node, response));
-                }
                 Some((node, Ok(response))) => {
-                    if best.as_ref().is_none_or(|(_, best)| rank_of(best) < rank_of(&response)) {
-                        best = Some((node, response));
+                    let reply = (node, response);
+                    if rank(&reply) >= enough {
+                        return Some(reply);
+                    } else if best.as_ref().is_none_or(|best| rank(best) < rank(&reply)) {
+                        best = Some(reply);
                     }
                 }
                 Some((_, Err(miss))) => misses.push(miss.error),

@@ -32,7 +32,7 @@ pub(crate) fn isolated() -> Option<Cluster> {
     Some(Cluster::new())
 }
 
-fn shell(script: &str) {
+pub(crate) fn shell(script: &str) {
     assert!(Command::new("sh").args(["-ec", script]).status().unwrap().success(), "{script}");
 }
 

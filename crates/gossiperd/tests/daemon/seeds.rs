@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use crate::addresses::isolated;
+use crate::addresses::{isolated, shell};
 use crate::skip;
 use crate::support::{Cluster, GOSSIPERD, Node, wait_until};
 use crate::upgrade::{LATEST, daemon_of};
@@ -123,6 +123,16 @@ fn nodes_that_all_run_found_a_cluster_whatever_their_names_also_resolve_to() {
         node_with_hosts(&cluster, &format!("n{number}"), &arguments)
     });
     wait_until_current(&nodes);
+}
+
+#[test]
+fn a_machine_that_can_bind_any_address_does_not_take_its_seeds_for_itself() {
+    let Some(cluster) = with_hosts("") else { return };
+    shell("echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind; ip address add 10.0.0.1/32 dev lo");
+    let node =
+        node_with_hosts(&cluster, "a", "--listen 0.0.0.0:7000 --join 10.0.0.1:7000,10.0.0.2:7000");
+    let [warning] = warnings_of([&node]);
+    assert!(warning.contains("data: 10.0.0.2:7000."), "{warning}");
 }
 
 #[test]

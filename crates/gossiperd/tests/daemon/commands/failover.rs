@@ -233,6 +233,19 @@ fn the_commands_work_with_nodes_of_an_older_release() {
     assert_eq!(stdout(&words("keys t", &url), ""), ["b=z"]);
 }
 
+#[test]
+fn a_write_passes_a_node_that_knows_no_other_member() {
+    let (cluster, other) = (Cluster::new(), Cluster::new());
+    let (mut nodes, empty) = (cluster.nodes(3, &[]), other.node("z", &[]));
+    let url = urls([&nodes[0], &empty, &nodes[1]]);
+    nodes[0].stop();
+    // On a busy machine, the last node can be too slow for a single write.
+    wait_until("a member gets the write", || {
+        stdout(&words("set t k v", &url), "");
+        nodes[1].api.call("GET /v1/topics/t/keys/k", "").unwrap().0 == 200
+    });
+}
+
 /// A load balancer that gives each new connection to the next of its present targets.
 fn balancer(targets: Arc<Mutex<VecDeque<String>>>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
