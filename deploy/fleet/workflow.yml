@@ -11,7 +11,8 @@ on:
         type: boolean
         default: false
 
-# One deploy runs at a time, and a newer job waits until the running job has ended.
+# One deploy runs at a time, and a newer job waits until the running job has ended. Only the newest
+# job waits, so if a push cancels your repeat, start the repeat again.
 concurrency:
   group: deploy-nginx
   cancel-in-progress: false

@@ -142,6 +142,11 @@ def test_an_expired_certificate_is_refused_unless_it_is_stored_already(fleet: Fl
     fleet.run("gossiperd get certificates shop.crt | cmp - pairs/shop.crt")
     fleet.run(f"{EXAMPLE}/check-certificates pairs")
 
+    fleet.run("cat pairs/forgotten.crt >>pairs/shop.crt")
+    assert "certificate 2 in the chain of shop.crt has expired" in fleet.run(upload)
+    fleet.run("openssl x509 -in pairs/shop.crt -outform DER -out pairs/binary.crt")
+    assert "binary.crt isn't a certificate in PEM format" in fleet.run(upload, code=1)
+
 
 def test_only_root_and_the_operator_can_read_a_private_key(fleet):
     fleet.agent("certificates", "web")
