@@ -184,4 +184,4 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The API's certificate expires within 14 days.
+          summary: The API's certificate has expired, or expires within 14 days.
