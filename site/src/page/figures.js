@@ -42,6 +42,7 @@ function methodOf({ cases, seeds, values, time_limit_ms, latency_ms, command }) 
     el("summary", {}, runs),
     el("p", {}, "A partition separates a random half of the nodes from the rest. Every program gets the same values at the same times. One run is a sample: with other random choices, the figures would differ a little."),
     el("dl", {}, definitions),
+    el("p", {}, "Replies count as messages. The starter asks for a reply to every message, and our examples don’t for gossip, so they need about half as many."),
     el("p", {}, "The installed program repeats this with ", el("code", { id: "command" }, command), ". ", el("a", { href: "manual/learn/compare.html", target: "_blank" }, "Comparing programs"), " describes the method."),
   ];
 }
