@@ -231,7 +231,8 @@ fn rerun(args: &CheckArgs, file: &Path) -> Result<u8, Failure> {
     };
     let program = Program::foreign(command);
     let results = saved.judge(&program, &options, search, &mut stdout());
-    let results = results.map_err(|error| clock.failure(&program.command.join(" "), error))?;
+    let results =
+        results.map_err(|error| clock.failure(&program::shown(&program.command), error))?;
     Ok(exit_code(results.verdict()))
 }
 
@@ -293,7 +294,7 @@ fn try_run(args: &CheckArgs) -> Result<u8, Failure> {
         }
         results
             .map(|it| it.verdict())
-            .map_err(|error| args.search.clock.failure(&program.command.join(" "), error))
+            .map_err(|error| args.search.clock.failure(&program::shown(&program.command), error))
     } else {
         check::run_files(&files, &program, &options, out).map(|it| it.verdict()).map_err(crash)
     };

@@ -69,7 +69,7 @@ pub(super) fn explains(
     for set in sets {
         let earlier =
             others.iter().enumerate().filter(|(bit, _)| set >> bit & 1 == 1).map(|it| *it.1);
-        let limit = if set & 1 == 0 { limit / 10 } else { limit };
+        let limit = if set & 1 == 0 { limit / 4 } else { limit };
         let lines = one_by_one(command, earlier.chain([&requests[place]]), limit)?;
         if lines.iter().flatten().next_back().is_some_and(|it| is_alike(it, reply)) {
             return Ok(true);

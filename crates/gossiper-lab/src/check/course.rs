@@ -245,7 +245,8 @@ fn play_samples(
                 failure.diagnostic.severity = Severity::Error;
             }
             if search.published.is_some() && !options.bytes {
-                sample::explain(check.nodes, failure, rerun(case, check));
+                failure.diagnostic.next.rerun = Some(rerun(&case.task, true, check));
+                sample::explain(check.nodes, failure);
             }
         }
         if search.fails_fast && outcome.error().is_some() {
@@ -256,16 +257,25 @@ fn play_samples(
     Ok(samples)
 }
 
-/// The command that plays a built-in case again.
-fn rerun(case: &Case, Check { program, scope, .. }: Check<'_>) -> String {
-    let choice = match scope.task {
-        Some(task) => format!("--task {}", task.name()),
-        None => format!("--filter {}", os::quote(&case.task)),
-    };
-    format!(
-        "gossiper check --samples {choice} {}",
-        os::quote(&os::join_program(as_typed(&program.command)))
-    )
+/// The command that checks a task's samples again, or all of its cases.
+fn rerun(
+    task: &str,
+    is_sample: bool,
+    Check { program, scope, search, options, .. }: Check<'_>,
+) -> String {
+    let mut words = vec!["gossiper check".to_owned()];
+    words.extend(is_sample.then(|| "--samples".to_owned()));
+    words.push(format!(
+        "{} {}",
+        if scope.task.is_some() { "--task" } else { "--filter" },
+        os::quote(task)
+    ));
+    words.extend(search.is_strict.then(|| "--strict".to_owned()));
+    if options.time_limit != Options::default().time_limit {
+        words.push(format!("--time-limit {}ms", options.time_limit.as_millis()));
+    }
+    words.push(os::quote(&os::join_program(as_typed(&program.command))).to_string());
+    words.join(" ")
 }
 
 /// Whether a case has failed only by the content of an answer.
@@ -322,8 +332,10 @@ fn spread(path: &Path, check: Check<'_>, log: &mut Log<'_>) -> Result<(), Error>
     (log.progress)("any node: waiting for three nodes to spread a value");
     let has_topology = !log.lacks_topology;
     let say = |line: &str| Ok(log.remark(path, line)?);
-    let (outcome, traceback) =
-        check.nodes.play(say, |program| basic::judge(program, check.options, has_topology))?;
+    let command = rerun(ANY_NODE, false, check);
+    let (outcome, traceback) = check
+        .nodes
+        .play(say, |program| basic::judge(program, check.options, has_topology, &command))?;
     log.crash(path, traceback.as_ref())?;
     Ok(log.add(path, ANY_NODE, basic::criterion(), &outcome)?)
 }

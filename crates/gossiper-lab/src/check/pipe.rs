@@ -32,8 +32,8 @@ const CRASHED: &str = "the node writes a traceback instead of all replies";
 const STALLED: &str = "the node stops answering, although it answers the same requests one by one";
 const OUT_OF_ORDER: &str = "another line comes in the place of the expected reply; the replies must come \
                             first, and in the order of their requests";
-const CONCURRENT: &str = "the node handles requests concurrently, so piped requests overtake each other, although the \
-                          sample passes one at a time";
+const CONCURRENT: &str = "piped requests overtake each other, as they do in a node that handles requests concurrently; \
+                          the sample passes one request at a time";
 
 /// Returns the error or the warning, if the node doesn't print what the sample expects.
 pub(super) fn run(
@@ -155,6 +155,17 @@ fn is_concurrent(
     let passes =
         expected.iter().zip(&paced).all(|(expected, line)| tolerate(expected, line).is_ok());
     if !passes || !piped.iter().all(|it| is_message(it)) {
+        return Ok(false);
+    }
+    // A message to a peer can overtake `init_ok`. Elsewhere, it takes no concurrency to get in the way of a reply.
+    let requests: Vec<_> = sent.iter().filter_map(|it| Request::parse(it)).collect();
+    let is_reply = |line: &&Vec<u8>| requests.iter().any(|it| it.is_answered_by(line));
+    let replies: Vec<_> = piped.iter().filter(is_reply).collect();
+    let is_orderly = replies
+        .iter()
+        .zip(paced.iter().filter(is_reply))
+        .all(|(one, other)| concurrency::is_alike(one, other));
+    if is_orderly && replies.first() == piped.first().as_ref() {
         return Ok(false);
     }
     for (place, request) in sent.iter().take(expected.len()).enumerate() {

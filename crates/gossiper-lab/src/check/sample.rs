@@ -7,9 +7,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::clock::Timekeeper;
-use super::code::excerpts;
 use super::code::focus::{Focus, Viewer, named_field, place};
 use super::code::threads::Owed;
+use super::code::{crash, excerpts};
 use super::diagnostic::body::{self, NAME_CHARS_MAX, clip, is_id};
 use super::diagnostic::{Diagnostic, Event, Topic, sentence};
 use super::record::{Entry, Record};
@@ -33,18 +33,21 @@ struct Replay {
     printed: Vec<Vec<u8>>,
 }
 
-/// Replaces the verbatim report of a failure. `rerun` is the command that plays the sample again.
-pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure, rerun: String) {
+/// Replaces the verbatim report of a failure.
+pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure) {
     let Some(record) = &failure.record else { return };
     let complaint = failure.complaint.as_ref();
     let mut it = Diagnostic::new(&failure.diagnostic.rule, &failure.summary);
-    (it.severity, it.next.rerun) = (failure.diagnostic.severity, Some(rerun));
+    (it.severity, it.next.rerun) =
+        (failure.diagnostic.severity, failure.diagnostic.next.rerun.clone());
     let findings = &record.problem.findings;
     match &record.wrong {
         Some(_) if complaint.is_none_or(|it| it.is_vague) && !findings.is_empty() => {
             it.set_reason(&format!("{}: {}", failure.summary, findings.join("; ")));
         }
         Some(_) => {}
+        // The traceback says why nothing has come.
+        None if record.traceback.is_some() => {}
         None => {
             it.comparison.clone_from(&record.problem.rows);
             it.details.extend(findings.iter().map(|it| sentence(it)));
@@ -59,10 +62,18 @@ pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure, rerun: String) 
             );
         }
     }
-    record.add_ending(&mut it);
+    match &record.traceback {
+        Some(traceback) => crash::describe(&mut it, None, traceback),
+        None => record.add_ending(&mut it),
+    }
 
     let mut may_be_slow = record.problem.may_be_slow;
-    let replay = match nodes.observed().map(|it| replay(it, &record.sent)) {
+    // Taking values takes time, so only a replay without them can show that the node is busy.
+    let observe = |program: Program| {
+        replay(program.clone().focused(Some(0..SPANS_MAX)), &record.sent)
+            .or_else(|_| replay(program, &record.sent))
+    };
+    let replay = match nodes.observed().map(observe) {
         Some(Ok(replay)) => replay,
         Some(Err(Error::Escaped(why))) if record.wrong.is_none() && why.is_busy() => {
             it.details.push(format!("When the node gets this input, {why}."));
@@ -101,7 +112,7 @@ fn json(line: &[u8]) -> Value {
 }
 
 fn replay(program: Program, sent: &[Vec<u8>]) -> Result<Replay, Error> {
-    let mut host = Host::new(program.without_forks().focused(Some(0..SPANS_MAX)), 1, 0)?;
+    let mut host = Host::new(program.without_forks(), 1, 0)?;
     host.start(0, None)?;
     let mut printed = Vec::new();
     for line in sent {

@@ -45,7 +45,12 @@ impl Traceback {
 
     /// Whether the machine has refused a thread, memory, or a file, so that the program may be innocent.
     pub(crate) fn is_shortage(&self) -> bool {
-        forms::SHORTAGES.iter().any(|it| self.lines.iter().any(|line| line.contains(it)))
+        // Indented lines quote the program, and a `BlockingIOError` comes from its own non-blocking file.
+        let errors = self.lines.iter().filter(|it| !it.starts_with([' ', '\t']));
+        errors.chain([&self.error]).any(|line| {
+            !line.starts_with("BlockingIOError")
+                && forms::SHORTAGES.iter().any(|it| line.contains(it))
+        })
     }
 
     fn add(&mut self, line: &str) {

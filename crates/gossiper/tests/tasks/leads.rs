@@ -21,7 +21,10 @@ fn expect_leads(task: &str, mistakes: &[(&str, &str)]) {
         let wrong =
             function(1 + SOURCE.lines().position(|it| it.contains(old.trim_end())).unwrap());
         let lines = code_lines(&text);
-        assert!(lines.iter().any(|it| function(it.0) == wrong), "{new}: {text}");
+        // The code that has set up the node gets only spare rows, because the values show its result.
+        let is_setup = wrong.is_some_and(|it| it.contains("on_init") || it.contains("on_topology"));
+        let has_value = is_setup && text.contains("me['peers'] = [");
+        assert!(has_value || lines.iter().any(|it| function(it.0) == wrong), "{new}: {text}");
         let numbers: BTreeSet<_> = lines.iter().map(|it| it.0).collect();
         assert_eq!(numbers.len(), lines.len(), "a line is shown twice: {text}");
     });

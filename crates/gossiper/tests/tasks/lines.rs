@@ -287,3 +287,31 @@ fn a_wrong_count_is_not_blamed_on_the_checkers_own_request() {
     );
     assert!(!text.contains("unheard_of") && !text.contains("traceback"), "{text}");
 }
+
+#[test]
+fn a_crash_shows_only_values_that_its_line_can_read() {
+    let counts = "import datetime; pause = datetime.timedelta(seconds=500); name = (pause, name)";
+    let changes = [
+        ("reply(message, messages=values)", "count_reads()"),
+        (
+            "def send(",
+            &format!("def count_reads():\n    {}\n\n\ndef send(", counts.replace("; ", "\n    ")),
+        ),
+    ];
+    let says = ["<- UnboundLocalError", "pause = timedelta(seconds=500)"];
+    let text = expect("fanout", &changes, &["--samples"], 1, &says);
+    assert!(!text.contains("name = 'n1'") && !text.contains("had ended"), "{text}");
+}
+
+#[test]
+fn the_time_for_taking_values_is_not_blamed_on_the_node() {
+    let slow = "table = [[[*range(10)]] * 10] * 10\n        for i in range(4000):\n            a = table[i % 10]\n            c = table[i % 7]";
+    let text = expect(
+        "fanout",
+        &[("reply(message, messages=values)", slow)],
+        &["--samples"],
+        1,
+        &["handles the `read`"],
+    );
+    assert!(!text.contains("busy loop"), "{text}");
+}

@@ -57,11 +57,12 @@ pub(in crate::check) fn criterion() -> Criterion {
     Criterion { id: "three-nodes".into(), name: SENTENCE.into(), source: Source::Task }
 }
 
-/// Returns the outcome, and a traceback that the outcome doesn't show.
+/// Returns the outcome, and a traceback that the outcome doesn't show. A failure ends with the command `rerun`.
 pub(in crate::check) fn judge(
     program: &Program,
     options: &Options,
     has_topology: bool,
+    rerun: &str,
 ) -> Result<(Outcome, Option<Diagnostic>), Error> {
     let started = Instant::now();
     // The network of this task carries every kind of message, and an observed run has no task's requests.
@@ -89,6 +90,7 @@ pub(in crate::check) fn judge(
         return Ok((outcome, run.traceback.as_ref().map(explain::traceback)));
     };
     let mut draft = Diagnostic::new(SENTENCE, "");
+    draft.next.rerun = Some(rerun.to_owned());
     draft.background.push(match has_topology {
         true => format!("The scenario: the topology is the line n1, n2, n3, and {story}."),
         false => format!("The scenario: three nodes get no topology, and {story}."),

@@ -13,14 +13,14 @@ from functools import cache
 from itertools import count, islice
 from threading import get_ident
 from time import process_time
-from types import CodeType, FrameType
+from types import CodeType, FrameType, GetSetDescriptorType
 from typing import Any
 
 from .census import Census, summary
 from .outline import outline_of
 from .scheduler import SCHEDULER
 from .sites import FILES, SITES, own_stack, quote, site_of
-from .values import of_class, read
+from .values import class_members, of_class, read
 
 # After this much CPU time in one turn, the program is in a loop. The host's watchdog allows 2 s.
 LOOP_SECONDS = 1.5
@@ -32,10 +32,11 @@ OBJECTS_MAX = 4096
 ITEMS_MAX = 8
 # These errors end a loop, a generator, or a wait, and are no accident.
 SIGNALS = {"StopIteration", "StopAsyncIteration", "GeneratorExit", "Empty", "TimeoutError"}
-# In one span, values are taken before at most this many statements.
-READINGS_MAX = 5000
+# Taking values may use this much CPU time in one turn. It counts against the host's watchdog too.
+READING_SECONDS = 0.2
 CO_VARARGS, CO_VARKEYWORDS = 4, 8
 SPAN_IDS = count()
+LAYOUTS: dict[int, tuple[type, Any, bool]] = {}
 
 Trace = Callable[[FrameType, str, Any], Any]
 
@@ -56,7 +57,6 @@ class Span:
         self.callers: dict[int, int] = {}
         # If the span is in focus, the values that each statement has read in its latest run.
         self.values: dict[int, list[tuple[str, str]]] = {}
-        self.readings = 0
 
     def report(self) -> dict[str, Any]:
         pairs = {it: list(vars(self)[it].items()) for it in ("lines", "callers", "values")}
@@ -75,11 +75,22 @@ def bodies(values: Iterable[Any], depth: int = 3) -> Iterator[dict[str, Any]]:
             items = tuple.__iter__(value) if issubclass(kind, tuple) else value
             yield from bodies(islice(items, ITEMS_MAX), depth - 1)
         elif depth and of_class(kind, "__dictoffset__") and not issubclass(kind, type):
-            # Unlike `vars`, this call runs no `__getattribute__` of the program.
+            slot, is_dataclass = layout(kind)
             with suppress(AttributeError, TypeError):
-                fields = object.__getattribute__(value, "__dict__")
-                if "body" in fields or "__dataclass_fields__" in of_class(kind, "__dict__"):
+                fields = slot.__get__(value)
+                if "body" in fields or is_dataclass:
                     yield from bodies(islice(fields.values(), ITEMS_MAX), depth - 1)
+
+
+def layout(kind: type) -> tuple[Any, bool]:
+    """The descriptor of a class's `__dict__`, unless that is a property, and whether it is a
+    dataclass. Unlike `vars`, the descriptor runs no code of the program."""
+    if id(kind) not in LAYOUTS:
+        members = class_members(kind)
+        slot = members.get("__dict__")
+        plain = slot if type(slot) is GetSetDescriptorType else None
+        remember(LAYOUTS, id(kind), (kind, plain, "__dataclass_fields__" in members))
+    return LAYOUTS[id(kind)][1:]
 
 
 def arguments(frame: FrameType) -> list[Any]:
@@ -127,6 +138,7 @@ class Tracer:
 
     def begin_turn(self) -> None:
         self.countdown, self.deadline = LOOP_LINES, process_time() + LOOP_SECONDS
+        self.reading_time = READING_SECONDS
         self.loop: list[tuple[int, int]] = []
 
     def on_input(self, text: str, body: object) -> None:
@@ -199,7 +211,7 @@ class Tracer:
         """Notes the values of the statement that is about to run."""
         span, code = self.span, frame.f_code
         # A comprehension or a lambda is a part of a statement that has already begun.
-        if span.readings >= READINGS_MAX or (code.co_name[0] == "<" and code.co_name != "<module>"):
+        if code.co_name[0] == "<" and code.co_name != "<module>":
             return
         outline = outline_of(code.co_filename)
         first = outline.firsts.get(frame.f_lineno)
@@ -209,12 +221,16 @@ class Tracer:
         # `for` reads its collection only once.
         if site in span.values and outline.statements[first]["kind"] == "loop":
             return
-        span.readings += 1
         self.changed[span.id] = span
+        span.values.pop(site, None)  # Those of an earlier run would pass for the present ones.
+        if self.reading_time <= 0:
+            return
+        began = process_time()
         # The program must not get an error of the observer, for example near the recursion limit.
         with suppress(Exception):
             found = read(frame, outline.paths.get(first, []))
             span.values[site] = [(name, text) for name, it, text in found if not self.is_input(it)]
+        self.reading_time -= process_time() - began
 
     def is_input(self, value: object) -> bool:
         """Whether a value is an input or its envelope, which a report shows as a message."""

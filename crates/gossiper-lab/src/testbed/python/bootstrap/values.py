@@ -72,7 +72,10 @@ def step(value: Any, key: Any) -> Any:
     if type(key) is str:
         if issubclass(kind, type):
             return class_members(value).get(key, MISSING)
-        return fields(value).get(key, class_members(kind).get(key, MISSING))
+        found = {**class_members(kind), **fields(value)}
+        # Python stores `self.__seen` as `_Node__seen`.
+        private = (it for name, it in found.items() if key[:2] == "__" and name.endswith(key))
+        return found[key] if key in found else next(private, MISSING)
     if issubclass(kind, dict):
         items = islice(dict.items(value), KEYS_MAX)
         return next((it for at, it in items if type(at) is type(key[0]) and at == key[0]), MISSING)
@@ -99,7 +102,12 @@ def show(value: Any, depth: int, most: int) -> str | None:
         return int.__repr__(value) if int.bit_length(value) < 128 else "<a huge int>"
     if issubclass(kind, float):
         number = float.__float__(value)
-        return repr(round(number, 3) if abs(number) >= 0.1 else float(f"{number:.3g}"))
+        return repr(round(number, 3) if abs(number) >= 1000 else float(f"{number:.7g}"))
+    if dates := sys.modules.get("datetime"):
+        # A time zone may be the program's own.
+        is_naive = kind is vars(dates).get("datetime") and value.tzinfo is None
+        if is_naive or kind is vars(dates).get("timedelta"):
+            return str(value) if is_naive else repr(value).removeprefix("datetime.")
     if issubclass(kind, str):
         is_long = str.__len__(value) > CHARS_MAX
         return repr(str.__getitem__(value, slice(CHARS_MAX))) + "…" * is_long
@@ -147,9 +155,12 @@ def has_methods(kind: type) -> bool:
 
 def read(frame: FrameType, paths: list[Path]) -> Iterator[tuple[str, Any, str]]:
     """The name, the value, and the text of each path. A missing key gives its container."""
-    scopes = [frame.f_locals] if frame.f_code.co_flags & CO_OPTIMIZED else []
+    code = frame.f_code
+    local = (*code.co_varnames, *code.co_cellvars, *code.co_freevars)
     for name, *steps in paths:
-        value = next((it[name] for it in (*scopes, frame.f_globals) if name in it), MISSING)
+        # A local variable hides a global one even while it is unbound.
+        is_local = code.co_flags & CO_OPTIMIZED and name in local
+        value = (frame.f_locals if is_local else frame.f_globals).get(name, MISSING)
         for key in steps:
             if (inner := step(value, key)) is MISSING and type(key) is not str:
                 break
