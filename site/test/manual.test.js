@@ -90,12 +90,12 @@ describe("the built manual", () => {
   test("odd names and texts stay whole, and a wrong anchor is noticed", async () => {
     const code = "```\n<script>{{ a }}</script>\n````\n";
     const folder = await siteOf({
-      "docs/README.md": "# <b>A</b> & `<i>`\n\n{% raw {{ x }} [a](../.ci/a%20b.py) [b](../.ci) [c](b.md#größe-1) [d](b.md#none)",
-      "docs/b.md": "# B\n\n## Größe\n\n## Größe\n",
+      "docs/README.md": "# <b>A</b> & `<i>`\n\n{% raw {{ x }} [a](../.ci/a%20b.py) [b](../.ci) [c](install.md#größe-1) [d](install.md#none)",
+      "docs/install.md": "# B\n\n## Größe\n\n## Größe\n",
       ".ci/a b.py": code,
       ".ci/.secret": "",
     });
-    assert.deepEqual(deadLinks(folder), ["manual/index.html: b.html#none"]);
+    assert.deepEqual(deadLinks(folder), ["manual/index.html: install.html#none"]);
     assert.match(readText(folder, "manual/index.html"), /<title>A &amp; &lt;i&gt; .*\{% raw \{\{ x \}\}/s);
     assert.deepEqual(filesIn(join(folder, "manual/repository")).sort(), ["dot-ci/a-b-py.html", "dot-ci/a-b-py.txt", "dot-ci/index.html"]);
     assert.equal(readText(folder, "manual/repository/dot-ci/a-b-py.txt"), code);
