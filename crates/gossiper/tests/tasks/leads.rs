@@ -23,7 +23,8 @@ fn expect_leads(task: &str, mistakes: &[(&str, &str)]) {
         let lines = code_lines(&text);
         // The code that has set up the node gets only spare rows, because the values show its result.
         let is_setup = wrong.is_some_and(|it| it.contains("on_init") || it.contains("on_topology"));
-        let has_value = is_setup && text.contains("me['peers'] = [");
+        let has_value = is_setup
+            && ["peers", "neighbors"].iter().any(|it| text.contains(&format!("me['{it}'] = [")));
         assert!(has_value || lines.iter().any(|it| function(it.0) == wrong), "{new}: {text}");
         let numbers: BTreeSet<_> = lines.iter().map(|it| it.0).collect();
         assert_eq!(numbers.len(), lines.len(), "a line is shown twice: {text}");

@@ -155,6 +155,14 @@ impl<'a> Work<'a> {
         Some(self.seen.statement(self.seen.caller(self.focus.span, site)?)?.0)
     }
 
+    fn is_sending_loop(&self, head: Site, statement: &Statement) -> bool {
+        let is_inside = |site| {
+            std::iter::successors(Some(site), |&it| self.seen.parent(it)).any(|it| it == head)
+        };
+        statement.kind == Kind::Loop
+            && self.ran.iter().any(|&it| self.seen.sends(it) && is_inside(it))
+    }
+
     /// The number of calls between the span's first function and a statement.
     fn depth(&self, site: Site) -> i32 {
         std::iter::successors(self.caller(site), |&it| self.caller(it)).take(DEPTH_MAX).count()
@@ -187,6 +195,13 @@ impl<'a> Work<'a> {
                 () if decides && reads.iter().any(|it| statement.state.contains(it)) => DECISION,
                 () if logs(statement) => LOGS,
                 () if !is_wide || self.seen.is_dispatch(site) => RAN,
+                // If a message is missing, the loop over its receivers has left one out.
+                () if is_first
+                    && self.focus.anchors.is_empty()
+                    && self.is_sending_loop(site, statement) =>
+                {
+                    SHARED
+                }
                 () if self.own.len() <= SHORT => DECISION - STEP,
                 () if decides && is_first && self.focus.anchors.is_empty() => {
                     DECISION - STEP - distance
@@ -206,6 +221,14 @@ impl<'a> Work<'a> {
                 if score > RAN + STEP {
                     open.extend(self.causes(site).map(|(it, steps)| (it, score - steps * STEP)));
                 }
+            }
+        }
+        // The calls that have led to a fact say why its line has run at all.
+        for site in self.anchors().filter(|_| has_fact && is_wide) {
+            for call in
+                std::iter::successors(self.caller(site), |&it| self.caller(it)).take(DEPTH_MAX)
+            {
+                scores.entry(call).and_modify(|it| *it = (ANCHOR - 2).max(*it));
             }
         }
         scores.extend(self.anchors().map(|it| (it, anchor)));
