@@ -40,6 +40,7 @@ const DEAD_AFTER: u64 = 15;
 const HOOK_TIMEOUT: u64 = 20;
 const SEEDS_BEFORE_ACCIDENTS: [u64; 6] = [301_908, 302_174, 307_235, 308_533, 745_367, 745_731];
 const SEEDS_BEFORE_MISHAPS: [u64; 5] = [910_293, 2_000_745, 2_002_493, 2_007_221, 3_000_521];
+const SEEDS_WITH_ALL_EVENTS: [u64; 5] = [7_001_391, 7_001_506, 7_005_754, 7_006_134, 7_007_315];
 
 /// Keys with their values. The first word of a value says how a service takes it.
 type Files = BTreeMap<String, String>;
@@ -299,7 +300,8 @@ fn seeds_keep_the_rules() {
 
 #[test]
 fn seeds_that_have_found_faults_keep_the_rules() {
-    for seed in SEEDS_BEFORE_ACCIDENTS.into_iter().chain(SEEDS_BEFORE_MISHAPS) {
+    let older = SEEDS_BEFORE_ACCIDENTS.into_iter().chain(SEEDS_BEFORE_MISHAPS);
+    for seed in older.chain(SEEDS_WITH_ALL_EVENTS) {
         assert_eq!(simulate(seed, false), Ok(()), "SEEDS={seed}");
     }
 }
@@ -331,14 +333,14 @@ fn the_simulation_notices_each_rule_that_is_taken_out() {
         (Rule::RestartMakesNoNewcomer, "rule 1", 23),
         (Rule::ProvenDeathHoldsNothing, "arrival: Good", 12),
         (Rule::UnprovenDeathHolds, "rule 7", 13),
-        (Rule::TrialIsAnnounced, "rule 7", 51),
+        (Rule::TrialIsAnnounced, "rule 7", 235),
         (Rule::RepeatEndsDeath, "arrival: Repeat", 0),
         (Rule::ReloadAtStartIsPending, "waiting: it fails", 1),
         (Rule::SearchRepeats, "arrival: a new machine", 4),
-        (Rule::OnlyPersonRepeats, "hold", 10),
+        (Rule::OnlyPersonRepeats, "hold", 19),
         (Rule::InheritedIsUnproven, "hold", 10),
-        (Rule::NameKeepsHold, "hold", 10),
-        (Rule::OnlyAnnouncedCounts, "waiting: it fails Good", 14),
+        (Rule::NameKeepsHold, "hold", 14),
+        (Rule::OnlyAnnouncedCounts, "waiting: it fails Good", 25),
         (Rule::WorkingRevisionStays, "return", 3),
     ] {
         TAKEN_OUT.set(Some(part));

@@ -242,7 +242,7 @@ impl Rounds {
 }
 
 /// Whether the agent has written files of this cluster.
-fn has_files(folder: &Folder) -> bool {
+pub(super) fn has_files(folder: &Folder) -> bool {
     folder
         .records()
         .iter()

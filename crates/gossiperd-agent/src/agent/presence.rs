@@ -7,6 +7,7 @@ use gossiperd_api::rollout::change::{Change, Changes};
 use gossiperd_api::rollout::report::{self, Report};
 use gossiperd_api::rollout::stage::{Arrival, Rejection, Rule, SetId, Unproven};
 
+use super::newcomer::has_files;
 use super::rollout::Rollout;
 use super::service::Service;
 use super::status::{Status, Summary};
@@ -32,13 +33,27 @@ impl Rollout {
         is_due
     }
 
-    /// Decides about the arrival. An agent has been here before if its folder or its report says so.
+    /// Decides about the arrival. An agent has been here before if its folder or its report says so. Otherwise,
+    /// it has arrived when it first saw the topic, so the wait for its name doesn't make it a newcomer.
     pub(super) fn join(&mut self, service: &mut Service, topic: &Topic) -> io::Result<()> {
         let Some(stage) = service.settings.stage.clone() else { return Ok(()) };
-        if service.settings.once || !service.has_name() || self.arrival(service).is_some() {
+        if service.settings.once || self.arrival(service).is_some() {
             return Ok(());
         }
         let revision = service.folder.revision_with(&topic.diff(&service.folder));
+        let agent = service.settings.name.clone();
+        let stored = self.trial.state().first_contact.clone();
+        let contact =
+            stored.filter(|it| it.agent == agent && it.stage == stage).unwrap_or_else(|| {
+                let arrival = Arrival { revision: revision.clone(), written: topic.written };
+                Membership { agent, stage, arrival }
+            });
+        if !service.has_name() {
+            self.trial.set_first_contact(contact);
+            // The round reports a failed write.
+            _ = self.store(service);
+            return Ok(());
+        }
         let arrival = match &self.peers.own {
             Some(last) if Rule::RestartMakesNoNewcomer.holds() => {
                 let is_proven = self.peers.votes.get(&revision).is_some_and(|it| *it > 0);
@@ -51,13 +66,9 @@ impl Rollout {
             }
             // An older release has run in this folder.
             _ if self.trial.state().membership.is_none() => Arrival::default(),
-            _ => Arrival { revision, written: topic.written },
+            _ => contact.arrival,
         };
-        self.trial.set_membership(Membership {
-            agent: service.settings.name.clone(),
-            stage,
-            arrival,
-        });
+        self.trial.set_membership(Membership { arrival, ..contact });
         // A crash during the first check must not make the agent a newcomer again. The round reports a failed write.
         _ = self.store(service);
         Ok(())
@@ -143,10 +154,10 @@ impl Rollout {
         if self.trial.wanted().is_none_or(|it| self.trial.is_return(it)) {
             diff.clear();
         }
-        // To a new machine, all files are new, but its stage has proven most of them.
-        if let Some((_, proven)) =
-            self.past.good.first().filter(|_| service.folder.meta().is_unfilled)
-        {
+        // To a machine without files, all files are new, but its stage has proven most of them. Once it has fallen
+        // back to earlier files, it leaves those like any other machine.
+        let is_blank = service.folder.meta().is_unfilled && !has_files(&service.folder);
+        if let Some((_, proven)) = self.past.good.first().filter(|_| is_blank) {
             diff.retain(|key, _| topic.changes[key].stamp.version > Some(*proven));
         }
         diff.into_keys().collect()

@@ -64,6 +64,9 @@ pub(crate) struct TrialState {
     borrowed: Option<Tried>,
     /// It is the default until the folder has had an agent that reports to a stage.
     pub(crate) membership: Option<Membership>,
+    /// The topic as the agent has first found it, while it can't read the report under its name yet.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) first_contact: Option<Membership>,
     /// With `--deregister`: the keys whose files have changed since the machine last completed a soak.
     pub(crate) unsoaked: BTreeSet<String>,
 }
@@ -119,7 +122,11 @@ impl Trial {
     }
 
     pub(crate) fn set_membership(&mut self, membership: Membership) {
-        self.state.membership = Some(membership);
+        (self.state.membership, self.state.first_contact) = (Some(membership), None);
+    }
+
+    pub(crate) fn set_first_contact(&mut self, contact: Membership) {
+        self.state.first_contact = Some(contact);
     }
 
     pub(crate) fn set_unsoaked(&mut self, keys: BTreeSet<String>) {
