@@ -6,7 +6,7 @@
 //!
 //! A lease whose end depends on the client is *evictable*. While no request waits for memory, such a
 //! client may be as slow as it likes. Otherwise, it loses its connection. A request that only waits its
-//! turn behind [brief](Pool::take_briefly) leases evicts nobody.
+//! turn behind [brief](Pool::take_briefly) leases evicts no client.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -1,4 +1,4 @@
-//! What all five programs share: the loop for stdin, stdout, and a timer.
+//! The library that all five programs share: the loop for stdin, stdout, and a timer.
 //!
 //! A node reads one JSON message per line from stdin, and writes its own messages to stdout:
 //!
