@@ -182,7 +182,7 @@ def test_a_write_for_two_zones_outlasts_the_loss_of_its_site(cluster):
 
     output = run_at(europe[1]).stdout
     assert '"zones":["eu","us"]' in output
-    assert output.count(" zone us\n") == len(america)
+    assert output.count(" zone us ") == len(america)
     for node in europe:
         node.kill()
     for node in america:
