@@ -55,7 +55,7 @@ pub enum HandOverStep {
 ///
 /// A message is handed over if a peer that stays keeps it as durably as this node, or has removed it under retention
 /// settings that are no lower. A peer's preview is a copy only of a preview, because subscribers never get previews.
-/// An eviction for memory counts like such a removal if the peer's room was [about as large](Log::equal_room) as this node's.
+/// An eviction for memory counts like such a removal if the peer's room was about as large as this node's.
 /// If the peer can't say why a message is gone, the message counts only if those settings would remove it now.
 /// Peers of version 0.5 and earlier say too little for this rule, so they may lack only the [edge](Log::edge) of a topic.
 ///
