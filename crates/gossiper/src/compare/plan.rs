@@ -27,7 +27,7 @@ pub(super) struct Job<'a> {
 /// The measurement of a run, or why it ended early. `None` if it was interrupted or never started.
 pub(super) type Outcome = Option<Result<Measurement, String>>;
 
-/// What the arguments ask for: each program runs in each setting, once for each seed.
+/// The runs that the arguments ask for: each program runs in each setting, once for each seed.
 pub(super) struct Plan<'a> {
     args: &'a CompareArgs,
     pub(super) design: Design,

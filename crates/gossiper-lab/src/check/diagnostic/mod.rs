@@ -24,7 +24,7 @@ pub struct Diagnostic {
     pub severity: Severity,
     /// The name of the sample or the rule.
     pub rule: String,
-    /// What went wrong, in one sentence.
+    /// The description of the failure, in one sentence.
     pub headline: String,
     /// The same as a clause for a table. It has the values themselves instead of their aliases.
     #[serde(skip)]
@@ -58,7 +58,7 @@ pub enum Severity {
     Note,
 }
 
-/// What a failure is about.
+/// The subject of a failure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -129,7 +129,7 @@ pub struct Excerpt {
     pub title: String,
     /// In the order of the file.
     pub lines: Vec<Line>,
-    /// What these lines have read at that moment.
+    /// The values that these lines have read at that moment.
     pub values: Vec<Binding>,
 }
 
@@ -187,7 +187,7 @@ pub struct Log {
     pub lines: Vec<String>,
 }
 
-/// What the student can do next.
+/// A step that the student can take next.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Next {

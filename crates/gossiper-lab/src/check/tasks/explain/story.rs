@@ -1,4 +1,4 @@
-//! The messages and the faults that tell how a rule was broken.
+//! The messages and the faults that show how a rule was broken.
 
 use std::collections::BTreeSet;
 
