@@ -167,6 +167,11 @@ impl Changes {
         &self.keys
     }
 
+    /// The caller must not change the state of any key.
+    pub(super) fn keys_mut(&mut self) -> &mut Keys {
+        &mut self.keys
+    }
+
     /// The changes that no limit removes or shrinks.
     pub(crate) fn pinned(&self) -> Pinned {
         let mut pinned = self.keys.size();

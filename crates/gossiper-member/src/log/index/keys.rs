@@ -10,15 +10,17 @@ use gossiper_core::RumorId;
 
 use super::age::{Due, Needed, Second};
 use super::messages::Messages;
-use super::packed::{Keyed, PackedNames, PackedSet};
+use super::packed::{PackedNames, PackedSet};
 use super::space::Pinned;
 use super::topics::garbage::Garbage;
 use crate::model::numbers::{Position, Version};
 use crate::model::time::LogTime;
 
 pub(crate) mod renewals;
+mod values;
 
 use renewals::Content;
+use values::{Named, Values};
 
 /// Each step of the search for old tombstones skips one part in so many of those that stay.
 const SWEEP_PARTS: usize = 64;
@@ -168,18 +170,6 @@ struct Sweep {
 /// When a TTL ends, with [`Value::since`], and the content of that value.
 type Timer = ((LogTime, Position), Cell<Option<Content>>);
 
-/// A value with its key.
-#[derive(Debug)]
-struct Named(Arc<str>, Value);
-
-impl Keyed for Named {
-    type Key = str;
-
-    fn key(&self) -> &str {
-        &self.0
-    }
-}
-
 /// The keys of a topic.
 ///
 /// They follow from the messages alone, so nodes with the same messages agree, and a start computes them
@@ -191,7 +181,7 @@ impl Keyed for Named {
 /// never has to skip them.
 #[derive(Debug, Default)]
 pub(crate) struct Keys {
-    values: PackedSet<Named>,
+    values: Values,
     /// The keys of the values, by [`Value::since`].
     by_position: PackedSet<(Position, Arc<str>)>,
     ttls: PackedSet<Timer>,
@@ -212,7 +202,7 @@ pub(crate) struct Keys {
 
 impl Keys {
     pub(crate) fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.tombstones.is_empty()
+        self.values.len() == 0 && self.tombstones.is_empty()
     }
 
     pub(crate) fn size(&self) -> Pinned {
@@ -260,7 +250,7 @@ impl Keys {
         &'a self,
         start: Bound<&str>,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Value)> + use<'a> {
-        self.values.from(start).map(|(_, Named(key, value))| (key, value))
+        self.values.sorted().from(start).map(|(_, Named(key, value))| (key, value))
     }
 
     /// The same values, up to the last key with a prefix.
@@ -269,7 +259,7 @@ impl Keys {
         start: Bound<&str>,
         prefix: &str,
     ) -> impl Iterator<Item = (&'a str, &'a Value)> + use<'a> {
-        self.values.within(start, prefix).map(|(key, Named(_, value))| (key, value))
+        self.values.sorted().within(start, prefix).map(|(key, Named(_, value))| (key, value))
     }
 
     /// The tombstones from a key on, sorted by key.
@@ -292,7 +282,11 @@ impl Keys {
 
     /// Sets the state of a key, whatever it was.
     pub(crate) fn set(&mut self, key: &Arc<str>, state: Key) {
-        self.remove(key);
+        let old = match state {
+            Key::Value(value) => self.values.insert(key, value),
+            Key::Tombstone(_) => self.values.remove(key),
+        };
+        self.forget(key, old);
         self.name_bytes += key.len() as u64;
         self.highest = self.highest.max(state.change().version);
         self.longest = self.longest.max(Some(state.change().needed));
@@ -303,7 +297,6 @@ impl Keys {
                 if let Some(ends) = value.ends() {
                     self.ttls.add(((ends, value.since), Cell::default()));
                 }
-                self.values.insert(key, Named(key.clone(), value));
             }
             Key::Tombstone(tombstone) => {
                 self.tombstone_bytes += u64::from(tombstone.change.bytes());
@@ -316,7 +309,7 @@ impl Keys {
 
     /// Makes a key stay at least as long as a change that has lost against it.
     pub(crate) fn extend(&mut self, key: &str, needed: Needed) {
-        let value = self.values.get_mut(key).map(|it| &mut it.1.change);
+        let value = self.values.get_mut(key).map(|it| &mut it.change);
         if let Some(change) = value.or_else(|| Some(&mut self.tombstones.get_mut(key)?.change)) {
             change.needed = change.needed.max(needed);
             self.longest = self.longest.max(Some(needed));
@@ -324,7 +317,13 @@ impl Keys {
     }
 
     pub(crate) fn remove(&mut self, key: &str) {
-        if let Some(Named(_, value)) = self.values.remove(key) {
+        let old = self.values.remove(key);
+        self.forget(key, old);
+    }
+
+    /// Removes all traces of a key's state: of the value that has just left `values`, or else of its tombstone.
+    fn forget(&mut self, key: &str, value: Option<Value>) {
+        if let Some(value) = value {
             self.name_bytes -= key.len() as u64;
             self.value_bytes -= u64::from(value.change.bytes());
             self.by_position.remove(&value.since);
@@ -337,9 +336,19 @@ impl Keys {
         }
     }
 
-    /// All keys: first the values, and then the tombstones.
+    /// Lets a start add many values without sorting each in. Nobody may read the values in order until
+    /// [`restore_order`](Self::restore_order).
+    pub(crate) fn suspend_order(&mut self) {
+        self.values.suspend_order();
+    }
+
+    pub(crate) fn restore_order(&mut self) {
+        self.values.restore_order();
+    }
+
+    /// All keys: first the values, and then the tombstones. During a replay, the values are in no order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, Key)> {
-        let values = self.values.iter().map(|(key, it)| (key, Key::Value(it.1)));
+        let values = self.values.iter().map(|Named(key, value)| (&**key, Key::Value(*value)));
         values.chain(self.tombstones.iter().map(|(key, it)| (key, Key::Tombstone(*it))))
     }
 
@@ -376,7 +385,7 @@ impl Keys {
 
     /// Frees the keys, in steps if they are many.
     pub(crate) fn discard(self, garbage: &mut Garbage) {
-        garbage.add_entries(self.values.len(), self.values.into_values());
+        self.values.discard(garbage);
         garbage.add_entries(self.by_position.len(), self.by_position.into_values());
     }
 

@@ -17,6 +17,7 @@ use super::origins::Mark;
 use super::outline::{Outline, OutlineLoader};
 use super::packed::PackedSet;
 use super::previews::Preview;
+use super::queue::Queue;
 use super::sources::Sources;
 use super::topic::{Discarded, Lists, Shown, Topic};
 use super::{Index, Log};
@@ -36,7 +37,7 @@ pub struct Loader {
     /// The stored idempotency keys. The messages add theirs.
     pub(crate) attempts: Attempts,
     /// In the order of writing.
-    slots: Vec<Slot>,
+    slots: Queue<Slot>,
     names: Names,
     topics: Vec<(Arc<str>, Spool)>,
     topic_numbers: HashMap<Arc<str>, usize>,
@@ -116,11 +117,7 @@ impl Loader {
     }
 
     fn add_slot(&mut self, offset: Offset, place: Location, id: RumorId) {
-        // Doubling the list would take three times its memory for a moment.
-        if self.slots.len() == self.slots.capacity() {
-            self.slots.reserve_exact(self.slots.len() / 8 + 64);
-        }
-        self.slots.push(Slot::loaded(offset, place, self.names.add(id)));
+        self.slots.push_back(Slot::loaded(offset, place, self.names.add(id)));
     }
 
     /// After all entries: keeps the previews with these offsets, and returns them in order.
@@ -169,10 +166,11 @@ impl Loader {
         drop((self.topic_numbers, self.shown));
         self.keys.close();
         let mut surplus = self.surplus;
-        if !self.slots.is_sorted_by(|slot, next| slot.offset < next.offset) {
+        if !self.slots.iter_from(0).is_sorted_by(|slot, next| slot.offset < next.offset) {
             // Messages that have moved or were hidden are there more than once. The last entry counts.
-            self.slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk()));
-            self.slots.dedup_by(|slot, last| {
+            let mut slots = self.slots.into_vec();
+            slots.sort_unstable_by_key(|slot| (slot.offset, slot.on_disk()));
+            slots.dedup_by(|slot, last| {
                 let is_same = slot.offset == last.offset;
                 if is_same {
                     self.names.remove(last.name);
@@ -180,13 +178,13 @@ impl Loader {
                 }
                 is_same
             });
+            self.slots = Queue::from_iter(slots);
         }
-        self.slots.shrink_to_fit();
-        let visible = self.slots.iter().filter(|slot| {
+        let visible = self.slots.iter_from(0).filter(|slot| {
             !self.hidden.contains(&slot.offset) && !self.previews.contains(&slot.offset)
         });
         visible.map(|slot| self.names.id(slot.name)).for_each(each_visible);
-        let messages = Messages::load(self.slots.into(), self.delayed, self.names, self.previews);
+        let messages = Messages::load(self.slots, self.delayed, self.names, self.previews);
         let mut index = Index {
             messages,
             attempts: self.attempts,
@@ -243,6 +241,12 @@ impl Loader {
                     if note.is_none() && position <= newest.position() {
                         topic.restore_implied_loss(position);
                     }
+                    if let Some(keys) = topic.keys_mut() {
+                        keys.suspend_order();
+                    }
+                }
+                if let Some(keys) = topic.keys_mut() {
+                    keys.restore_order();
                 }
                 restore_losses(topic, expiry.origins.remove(&*name));
             });

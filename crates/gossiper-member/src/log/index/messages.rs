@@ -182,13 +182,13 @@ pub(crate) struct Messages {
 
 impl Messages {
     /// After a restart: the messages on disk. They get their places later.
-    pub(crate) fn load(
-        slots: VecDeque<Slot>,
+    pub(super) fn load(
+        slots: Queue<Slot>,
         delayed: PackedSet<(Position, Offset)>,
         names: Names,
         previews: BTreeSet<Offset>,
     ) -> Self {
-        Self { slots: slots.into(), delayed, names, previews, ..Self::default() }
+        Self { slots, delayed, names, previews, ..Self::default() }
     }
 
     /// Gives all messages consecutive places. Earlier places, also of removed messages, no longer count.
@@ -196,7 +196,6 @@ impl Messages {
         self.removed.places.clear();
         self.recent.retain(Option::is_some);
         self.slots.retain(|slot| !slot.is_gone());
-        self.slots.split_up();
         self.gone = 0;
         self.arrived = 0;
         for slot in self.slots.iter_mut() {

@@ -5,8 +5,12 @@ use std::ops::Bound;
 
 use smallvec::SmallVec;
 
+mod unsorted;
+
+pub(crate) use unsorted::Unsorted;
+
 /// The most entries in a chunk. An insertion moves up to so many.
-const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
+pub(crate) const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 
 /// A sorted map for entries that stay for long, such as tombstones.
 ///
@@ -127,10 +131,13 @@ impl<C: Chunk> Packed<C> {
         self.find(key).ok().map(|it| &mut self.chunks_mut()[it.chunk].values_mut()[it.at])
     }
 
-    /// Adds an entry, or replaces the one with this key.
-    pub(crate) fn insert(&mut self, key: &C::Key, value: C::Value) {
+    /// Adds an entry, or replaces and returns the value of the entry with this key.
+    pub(crate) fn insert(&mut self, key: &C::Key, value: C::Value) -> Option<C::Value> {
         let Spot { mut chunk, mut at } = match self.find(key) {
-            Ok(it) => return self.chunks_mut()[it.chunk].values_mut()[it.at] = value,
+            Ok(it) => {
+                let old = &mut self.chunks_mut()[it.chunk].values_mut()[it.at];
+                return Some(mem::replace(old, value));
+            }
             Err(spot) => spot,
         };
         let Filled { chunks, len } = &mut **self.0.get_or_insert_default();
@@ -147,6 +154,7 @@ impl<C: Chunk> Packed<C> {
         }
         chunks[chunk].insert_at(at, key, value);
         *len += 1;
+        None
     }
 
     pub(crate) fn remove(&mut self, key: &C::Key) -> Option<C::Value> {
@@ -429,9 +437,8 @@ mod tests {
             let key = "ä".repeat(random.below(3) as usize) + &random.below(60).to_string();
             // The map fills and empties in turn.
             if random.below(10) < [8, 1][step as usize / 1_000 % 2] {
-                names.insert(key.as_str(), step);
+                assert_eq!(names.insert(key.as_str(), step), model.insert(key.clone(), step));
                 set.add((key.clone(), step));
-                model.insert(key.clone(), step);
             } else {
                 let value = model.remove(&key);
                 assert_eq!(names.remove(key.as_str()), value);

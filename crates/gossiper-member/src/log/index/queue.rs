@@ -15,20 +15,22 @@ const BLOCK: usize = if cfg!(test) { 8 } else { 256 };
 /// - `front` is empty only if `blocks` is.
 #[derive(Debug)]
 pub(super) struct Queue<T> {
-    /// The oldest items. During a start, these are all loaded items, until they are [split up](Self::split_up).
+    /// The oldest items.
     front: VecDeque<T>,
     blocks: VecDeque<Vec<T>>,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        VecDeque::new().into()
+        Self { front: VecDeque::new(), blocks: VecDeque::new() }
     }
 }
 
-impl<T> From<VecDeque<T>> for Queue<T> {
-    fn from(front: VecDeque<T>) -> Self {
-        Self { front, blocks: VecDeque::new() }
+impl<T> FromIterator<T> for Queue<T> {
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        let mut queue = Self::default();
+        items.into_iter().for_each(|item| queue.push_back(item));
+        queue
     }
 }
 
@@ -92,10 +94,10 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Moves the items that a start has loaded into blocks. Their one array would keep its memory while new items replace them.
-    pub(super) fn split_up(&mut self) {
-        let Self { front, blocks } = mem::take(self);
-        front.into_iter().chain(blocks.into_iter().flatten()).for_each(|item| self.push_back(item));
+    pub(super) fn into_vec(self) -> Vec<T> {
+        let mut items = Vec::with_capacity(self.len());
+        items.extend(self.front.into_iter().chain(self.blocks.into_iter().flatten()));
+        items
     }
 
     /// Frees the memory of removed items, once that is worth a copy.
@@ -147,7 +149,7 @@ mod tests {
     fn a_queue_behaves_like_a_deque() {
         for seed in 0..50 {
             let (mut random, mut model) = (Random(seed), VecDeque::from_iter(0..seed as u32));
-            let mut queue = Queue::from(model.clone());
+            let mut queue = Queue::from_iter(model.clone());
             for next in 100..600 {
                 let number = 1 + random.below(next);
                 match random.below(100) {
@@ -155,7 +157,7 @@ mod tests {
                         queue.retain(|&it| it > number && it % 3 > 0);
                         model.retain(|&it| it > number && it % 3 > 0);
                     }
-                    1 => queue.split_up(),
+                    1 => queue = Queue::from_iter(queue.into_vec()),
                     2..5 => queue.shrink(),
                     5..35 => {
                         queue.pop_front();

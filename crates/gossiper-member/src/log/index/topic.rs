@@ -383,6 +383,11 @@ impl Topic {
         self.settle(fx);
     }
 
+    /// See [`Changes::keys_mut`].
+    pub(super) fn keys_mut(&mut self) -> Option<&mut Keys> {
+        self.changes_mut().map(|(changes, _)| changes.keys_mut())
+    }
+
     fn changes_mut(&mut self) -> Option<(&mut Changes, &mut Timeline)> {
         let Contents { timeline, changes, .. } = self.contents.as_deref_mut()?;
         Some((changes.as_deref_mut()?, timeline))

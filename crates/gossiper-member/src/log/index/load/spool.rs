@@ -3,13 +3,17 @@
 //! A node must be able to start in the memory that it has run in. So a head takes less here than its message will take
 //! in the index, and the replay frees the heads as it goes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::hash::BuildHasher as _;
 use std::sync::Arc;
 use std::time::Duration;
 use std::{iter, mem};
 
+use foldhash::fast::RandomState;
+use hashbrown::HashTable;
+
 use crate::format::fields::{Malformed, Reader, put_bytes, put_number};
-use crate::format::meaning::{Attempt, Digest, Meaning, hash};
+use crate::format::meaning::{Attempt, Digest, Meaning};
 use crate::format::record::Lifetime;
 use crate::log::index::entry::Head;
 use crate::log::index::queue::Queue;
@@ -35,25 +39,29 @@ pub(super) struct Spooled {
 pub(super) struct KeyNames {
     /// Each name, and how many heads have it.
     names: Queue<(Arc<str>, usize)>,
-    /// By the hash of the name. After a collision, a name just has several numbers.
-    numbers: HashMap<u32, u32>,
+    /// The hash and the number of each name. With the hashes, the table can grow without reading the names.
+    numbers: HashTable<(u32, u32)>,
+    hasher: RandomState,
 }
 
 impl KeyNames {
     fn add(&mut self, key: Arc<str>) -> u32 {
-        let next = self.names.len() as u32;
-        let number = self.numbers.entry(hash(key.as_bytes()) as u32).or_insert(next);
-        if self.names.get(*number as usize).is_none_or(|(name, _)| *name != key) {
-            *number = next;
+        // The table uses both ends of a hash.
+        let widen = |hash: u32| u64::from(hash) << 32 | u64::from(hash);
+        let (hash, next) = (self.hasher.hash_one(&key) as u32, self.names.len() as u32);
+        let is_same = |it: &(u32, u32)| it.0 == hash && self.names[it.1 as usize].0 == key;
+        let entry = self.numbers.entry(widen(hash), is_same, |it| widen(it.0));
+        let (_, number) = *entry.or_insert((hash, next)).get();
+        if number == next {
             self.names.push_back((key, 0));
         }
-        self.names[*number as usize].1 += 1;
-        *number
+        self.names[number as usize].1 += 1;
+        number
     }
 
     /// No more keys will be added.
     pub(super) fn close(&mut self) {
-        self.numbers = HashMap::new();
+        self.numbers = HashTable::new();
     }
 
     fn take(&mut self, number: u64) -> Arc<str> {
