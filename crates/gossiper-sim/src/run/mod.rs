@@ -216,7 +216,7 @@ impl<'a> Run<'a> {
                 _ => {}
             }
         }
-        for (_, place, report) in reports {
+        for (_, place, report) in with_removals_last(reports) {
             self.tell(place, format_args!("{report:?}"));
             self.check_counted_zone(place, &report);
             self.on_report(place, report);
@@ -233,4 +233,19 @@ impl<'a> Run<'a> {
     fn suffers(&self, place: usize, what: What) -> bool {
         self.world.shared().incidents.iter().any(|it| (it.machine, it.what) == (place, what))
     }
+}
+
+/// Moves each [`Report::Removed`] of a machine behind its last [`Report::Stored`].
+///
+/// A machine can take several steps before the judge hears of them, as after a pause. Each audit sees the log after the last
+/// step, so the judge must first know the messages for which the node has made room.
+fn with_removals_last<T>(reports: Vec<(T, usize, Report)>) -> Vec<(T, usize, Report)> {
+    let stored = reports.iter().enumerate().filter(|(_, it)| matches!(it.2, Report::Stored));
+    let last_stored = BTreeMap::from_iter(stored.map(|(at, it)| (it.1, at)));
+    let mut numbered = Vec::from_iter(reports.into_iter().enumerate());
+    numbered.sort_by_key(|(at, (_, place, report))| match (report, last_stored.get(place)) {
+        (Report::Removed { .. }, Some(last)) => (*at.max(last), true),
+        _ => (*at, false),
+    });
+    numbered.into_iter().map(|(_, report)| report).collect()
 }
