@@ -116,7 +116,7 @@ export class Editor {
   /** Replaces all marks, and brings the line with this number into view. @param {Mark[]} marks @param {number} [number] */
   mark(marks, number) {
     const ranges = marks.flatMap(({ number, fact }) => {
-      const look = fact ? { class: "fact", attributes: { "data-fact": fact } } : { class: "ran" };
+      const look = fact ? { class: "marked", attributes: { "data-fact": fact } } : { class: "ran" };
       return this.#startsOf(number).map((at) => Decoration.line(look).range(at));
     });
     this.#view.dispatch({ effects: [evidence.set.of(Decoration.set(ranges, true)), pointer.set.of(Decoration.none)] });

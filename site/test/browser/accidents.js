@@ -14,7 +14,7 @@ async function expectRecovery() {
 export function accidents() {
   test("a syntax error is marked", async () => {
     await expectVerdict("rounds", "import sys\nif sys\n", "fail", /SyntaxError/);
-    await user.sees(".fact", "if sys");
+    await user.sees(".marked", "if sys");
   });
 
   test("a program that the page can't run gets a reason, and no verdict", async () => {
@@ -50,11 +50,12 @@ export function accidents() {
 
   slowTest("an endless loop in the search is marked", async () => {
     await expectVerdict("rounds", atBroadcast("while len(values) > 4: pass"), "endless", /busy loop/);
-    await user.sees(".fact", "while len(values) > 4");
+    await user.sees(".marked", "while len(values) > 4");
   });
 
-  test("an endless loop in a sample is named", async () => {
+  test("an endless loop in a sample is marked", async () => {
     await expectVerdict("fanout", example("starter", ["reply(messages=values)", "while True: pass"]), "fail", /busy loop at main\.py:\d+.*while True: pass/);
+    await user.sees(".marked", "while True: pass");
   });
 
   slowTest("a loop within C code is ended and explained", async () => {

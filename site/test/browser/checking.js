@@ -87,13 +87,13 @@ export function checking() {
 
   test("a debug print is the headline and the only red line, and gets no animation", async () => {
     await expectVerdict("fanout", SOLUTIONS.fanout.replace(STORE, `${STORE}            print("got", values)\n`), "fail", /print/);
-    assert.deepEqual(await marked(".fact"), ['print("got", values)']);
+    assert.deepEqual(await marked(".marked"), ['print("got", values)']);
     assert.equal(await page.$("#theater iframe"), null);
   });
 
   test("without a fact, the lines that ran are shaded, and none is red", async () => {
     await expectVerdict("fanout", example("starter"), "fail", /K different peers/);
-    assert.deepEqual(await marked(".fact"), []);
+    assert.deepEqual(await marked(".marked"), []);
     assert.ok((await marked(".ran")).includes(STORE.trim()));
   });
 

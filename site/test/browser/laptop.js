@@ -56,7 +56,7 @@ export function laptop() {
     const stage = await user.stage();
     await stage.type("#command", "n1 broadcast 1\n");
     await user.sees("#verdict-title", "KeyError: 'mesage'");
-    await user.sees(".fact", "mesage");
+    await user.sees(".marked", "mesage");
     await expectInSight("#verdict", "#theater", "#stderr");
     assert.ok(await stage.$eval("#observations", (it) => it.getBoundingClientRect().bottom <= innerHeight));
     await expectAccessible();

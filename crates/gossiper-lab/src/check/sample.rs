@@ -77,6 +77,9 @@ pub(super) fn explain(nodes: &Timekeeper, failure: &mut Failure) {
         Some(Ok(replay)) => replay,
         Some(Err(Error::Escaped(why))) if record.wrong.is_none() && why.is_busy() => {
             it.details.push(format!("When the node gets this input, {why}."));
+            if let Some(head) = why.source_line() {
+                (it.excerpts, it.stderr) = (vec![excerpts::busy_loop(head)], None);
+            }
             may_be_slow = false;
             Replay::default()
         }

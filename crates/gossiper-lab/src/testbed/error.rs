@@ -4,6 +4,8 @@ use std::fmt;
 use std::io;
 use std::path::Path;
 
+use super::observations::SourceLine;
+
 /// Why a run can't take place.
 #[derive(Debug)]
 pub enum HostError {
@@ -93,7 +95,7 @@ pub(crate) fn system(what: &'static str) -> impl Fn(io::Error) -> HostError {
 pub struct Escape {
     predicate: String,
     is_busy: bool,
-    line: Option<u32>,
+    line: Option<Box<SourceLine>>,
 }
 
 impl Escape {
@@ -106,13 +108,18 @@ impl Escape {
         Self { is_busy: true, ..Self::new(predicate) }
     }
 
-    pub(super) fn at(self, line: Option<u32>) -> Self {
+    pub(super) fn at(self, line: Option<Box<SourceLine>>) -> Self {
         Self { line, ..self }
     }
 
     /// The first line of the busy loop, if an observed run has found it.
+    pub(crate) fn source_line(&self) -> Option<&SourceLine> {
+        self.line.as_deref()
+    }
+
+    /// The number of the busy loop's first line, if an observed run has found that line.
     pub fn line(&self) -> Option<u32> {
-        self.line
+        self.source_line().map(|it| it.number)
     }
 
     /// The program is in another language, so its author doesn't expect virtual time.

@@ -11,7 +11,7 @@
 //! | stderr | `\0gossiper:seen JSON\n` | News for the node's `Observations`, anywhere in a turn. |
 //! | stderr | `\0gossiper:idle FREE TIMER POLLS\n` | All threads wait. The work lasts until `FREE`, and the next timer is due at `TIMER`. `POLLS` counts the turn's looks at the clock and at files. |
 //! | stderr | `\0gossiper:escape REASON\n` | The node has ended, because it would have left virtual time. |
-//! | stderr | `\0gossiper:busy LINE REASON\n` | The node has ended, because it runs without waiting. LINE begins its loop, or is 0. |
+//! | stderr | `\0gossiper:busy REASON\tLINE\n` | The node has ended, because it runs without waiting. LINE begins its loop: a `SourceLine` in JSON, or `null`. |
 //!
 //! A node writes nothing between a report and its next turn, so a report is always at the end of
 //! its stderr. Otherwise, stdout belongs to the program.
@@ -29,7 +29,7 @@ use super::Escape;
 /// The lines of one turn. Further lines wait, so that timers also fire under a flood.
 const BATCH_LINES_MAX: usize = 128;
 /// No report is longer.
-const REPORT_BYTES_MAX: usize = 1024;
+const REPORT_BYTES_MAX: usize = 4096;
 const TIME_MARK: &[u8] = b"\0gossiper:at ";
 const AHEAD_MARK: &[u8] = b"\0gossiper:ahead\n";
 const NEVER: Instant = Instant(u64::MAX);
@@ -198,9 +198,10 @@ impl Turns {
         if let Some(reason) = report.strip_prefix("escape ") {
             return Err(Escape::new(reason.replace(char::is_control, " ")));
         }
-        if let Some((line, reason)) = report.strip_prefix("busy ").and_then(|it| it.split_once(' '))
+        if let Some((reason, line)) =
+            report.strip_prefix("busy ").and_then(|it| it.rsplit_once('\t'))
         {
-            let line = line.parse().ok().filter(|&it| it > 0);
+            let line = serde_json::from_str(line).ok();
             return Err(Escape::busy(reason.replace(char::is_control, " ")).at(line));
         }
         let mut numbers = report.strip_prefix("idle ").unwrap_or_default().split(' ');

@@ -120,6 +120,13 @@ fn an_endless_loop_names_its_line() {
 }
 
 #[test]
+fn an_endless_loop_in_a_sample_is_marked() {
+    let spins = [("reply(message, messages=values)", "while True:\tpass  # ü")];
+    let says = ["«while True» > while True:", "<- loops without waiting", "doesn't answer `read`"];
+    expect("fanout", &spins, &["--samples", "--time-limit", "3s"], 1, &says);
+}
+
+#[test]
 fn a_lost_value_shows_the_sync_that_has_displaced_it() {
     let sync = r#"            reply(message, new_count=merge("#;
     let clears = format!("            peers and values.clear()\n{sync}");

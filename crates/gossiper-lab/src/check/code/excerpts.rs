@@ -8,7 +8,7 @@ use super::relevance::{self, ANCHOR, RELATED, Work, kind};
 use crate::check::diagnostic::body::clip;
 use crate::check::diagnostic::text::height;
 use crate::check::diagnostic::{Binding, Excerpt, Line, LineState};
-use crate::testbed::observations::{Kind, Observations, Site, file_of, number_of};
+use crate::testbed::observations::{Kind, Observations, Site, SourceLine, file_of, number_of};
 
 /// The excerpts may take this many rows even if the rest of the failure fills the screen.
 const ROWS_MIN: usize = 8;
@@ -355,4 +355,18 @@ impl Draft<'_> {
             continues: site != head,
         })
     }
+}
+
+/// The first line of a loop that never ends. The node was stopped in that loop, so no other line was observed.
+pub(in crate::check) fn busy_loop(head: &SourceLine) -> Excerpt {
+    let line = Line {
+        number: head.number,
+        text: clip(&head.text, CODE_CHARS_MAX),
+        state: LineState::Ran,
+        fact: Some("loops without waiting".to_owned()),
+        follows_gap: false,
+        continues: false,
+    };
+    let (file, title) = (clip(&head.file, CODE_CHARS_MAX), "the node was stopped here".to_owned());
+    Excerpt { file, title, lines: vec![line], values: Vec::new() }
 }

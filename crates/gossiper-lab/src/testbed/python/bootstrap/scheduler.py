@@ -107,13 +107,13 @@ class Scheduler:
         self.take_turn()
         return settings
 
-    def escape(self, reason: str, busy_at: int | None = None) -> NoReturn:
+    def escape(self, reason: str, busy_at: str | None = None) -> NoReturn:
         """Ends a node that does what virtual time can't control. The reason follows "it".
 
-        A node that never waits gives the line of its loop as `busy_at`, or 0 if that is unknown.
+        A node that never waits gives the first line of its loop as `busy_at`, in JSON.
         """
-        kind = "escape" if busy_at is None else f"busy {busy_at}"
-        write(self.reports, f"\0gossiper:{kind} {reason}\n".encode(errors="replace"))
+        report = f"escape {reason}" if busy_at is None else f"busy {reason}\t{busy_at}"
+        write(self.reports, f"\0gossiper:{report}\n".encode(errors="replace"))
         real_exit(1)
 
     def read_clock(self) -> int:
@@ -137,7 +137,7 @@ class Scheduler:
     def count_poll(self) -> None:
         self.polls += 1
         if self.polls > POLLS_MAX:
-            self.escape("polls in a busy loop, without sleeping", busy_at=0)
+            self.escape("polls in a busy loop, without sleeping", busy_at="null")
 
     def wake(self, waiter: Waiter) -> None:
         if not waiter.is_over:

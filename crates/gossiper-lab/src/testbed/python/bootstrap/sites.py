@@ -76,12 +76,15 @@ def quote(site: int) -> str:
     return "{file}:{number} (`{text}`)".format_map(SITES[site])
 
 
-def report(**fields: object) -> None:
+def to_json(value: object) -> str:
     from json import JSONEncoder
 
+    return JSONEncoder(ensure_ascii=False).encode(value)
+
+
+def report(**fields: object) -> None:
     fields["sites"] = [(site, SITES[site]) for site in unreported]
     unreported.clear()
-    text = JSONEncoder(ensure_ascii=False).encode(fields)
-    data = b"\0gossiper:seen %s\n" % text.encode(errors="replace")
+    data = b"\0gossiper:seen %s\n" % to_json(fields).encode(errors="replace")
     while data:
         data = data[write(SCHEDULER.reports, data) :]

@@ -19,7 +19,7 @@ from typing import Any
 from .census import Census, summary
 from .outline import outline_of
 from .scheduler import SCHEDULER
-from .sites import FILES, SITES, own_stack, quote, site_of
+from .sites import FILES, SITES, own_stack, quote, site_of, to_json
 from .values import class_members, of_class, read
 
 # After this much CPU time in one turn, the program is in a loop. The host's watchdog allows 2 s.
@@ -264,4 +264,4 @@ class Tracer:
         if len(self.loop) > LOOP_LINES:
             # The head of the loop is the first line of the outermost function that still moves.
             head = min(self.loop)[1]
-            SCHEDULER.escape(f"runs the busy loop at {quote(head)}", SITES[head]["number"])
+            SCHEDULER.escape(f"runs the busy loop at {quote(head)}", to_json(SITES[head]))
