@@ -36,7 +36,7 @@ function tableOf(entries) {
 
 /** What the figures rest on, and what each column means. @param {Comparison} comparison */
 function methodOf({ cases, seeds, values, time_limit_ms, latency_ms, command }) {
-  const runs = `${count(cases[0].nodes, "node")}, ${count(seeds, "run")} of ${time_limit_ms / 1000} s in each setting, ${count(values, "value")}, ${ms(latency_ms)} between nodes`;
+  const runs = `${count(cases[0].nodes, "node")}, ${count(seeds, "run")} of ${time_limit_ms / 1000} s in each setting, ${count(values, "value")}, ${ms(latency_ms)} between nodes; replies count`;
   const definitions = KEYS[0].map((key) => [el("dt", {}, columnOf(key)?.[0]), el("dd", {}, columnOf(key)?.[3])]);
   return [
     el("summary", {}, runs),

@@ -188,7 +188,7 @@ export class Jobs {
 /** @param {News & { kind: "searched" }} news */
 function searched({ scenarios, cut_short }) {
   const unfinished = cut_short > 0 ? ` ${cut_short} of them ended early, because they took too long.` : "";
-  return `No rule broke in ${count(scenarios, "scenario")}.${unfinished}`;
+  return `These results come from ${count(scenarios, "scenario")}.${unfinished}`;
 }
 
 /** Follows the end of the text, unless the user has scrolled up. @param {string} text */

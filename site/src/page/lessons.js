@@ -17,6 +17,8 @@ const LESSONS = {
   fanout: {
     read({ calm, split, nodes, limit }) {
       const cost = `for ${calm.messages_per_value} messages each`;
+      // The time to all is that of the median value, so it exists although some values miss nodes.
+      if (!calm.isWhole && calm.time_ms) return `Most values reach all ${nodes} nodes, but on average only ${calm.reached} of them, ${cost}; a node that no peer happens to choose never hears of a value.`;
       if (!calm.isWhole) return `Even without a fault, the values reach only ${calm.reached} of the ${nodes} nodes within ${limit}, ${cost}; a node that no peer happens to choose never hears of a value.`;
       const partition = split.isWhole ? "and they also do after a partition" : `but only ${split.reached} after a partition, in which pushes are lost`;
       return `In this run, the values reach all ${nodes} nodes, ${cost}, ${partition}.`;
@@ -46,7 +48,7 @@ const LESSONS = {
     read(figures) {
       const { calm, split, nodes } = figures;
       if (!calm.time_ms) return tooSlow(figures);
-      const partition = split.time_ms ? `and in ${split.time_ms} despite a partition` : `and ${split.reached} of them within the run after a partition`;
+      const partition = split.isWhole && split.time_ms ? `and in ${split.time_ms} despite a partition` : `and ${split.reached} of them within the run after a partition`;
       return `A value reaches all ${nodes} nodes in ${calm.time_ms}, ${partition}; the tree and the gossip together cost ${calm.messages_per_value} messages per value.`;
     },
     question: "Double the interval, and check again. Which figures does the tree keep, which depend on the gossip, and what does the hybrid pay for having both?",
