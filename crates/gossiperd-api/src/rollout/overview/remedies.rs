@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Machine, Observed, Overview, Remedy};
 use crate::rollout::State;
 use crate::rollout::report::{Cause, Report, topic_of_reports};
-use crate::rollout::stage::Rejection;
+use crate::rollout::stage::{Rejection, SetId};
 use crate::some_of;
 
 /// An overview lists this many commands that remove dead agents, and as many that repeat their files.
@@ -111,9 +111,20 @@ impl Observed {
             let advice = format!("{first} return to the revision {}", target.short());
             return Some(Remedy::new(advice, "rollback", &[&self.topic]));
         }
+        // Before the first upload, the machines had no files. Undoing one of several files would make a set that nobody has uploaded.
+        let earlier = overview
+            .stages
+            .iter()
+            .flat_map(|it| &it.revision)
+            .filter(|it| **it != overview.revision);
+        let had_no_files = BTreeSet::from_iter(earlier).into_iter().eq([&SetId::default()]);
+        if had_no_files && overview.files > 1 {
+            let advice = "No earlier revision exists to return to. If the files are wrong, upload correct ones";
+            return Some(Remedy::new(advice, "upload", &[&self.topic, "FOLDER"]));
+        }
         let mut differences = overview.stages.iter().flat_map(|it| &it.differences);
         let (key, is_added) = match overview.rejected.first() {
-            Some(it) => (&it.key, it.instead == Some(None)),
+            Some(it) => (&it.key, had_no_files || it.instead == Some(None)),
             None => match differences.find(|it| unproven.is_none_or(|key| *key == it.key)) {
                 Some(it) => (&it.key, it.change == "added"),
                 None => (unproven?, false),

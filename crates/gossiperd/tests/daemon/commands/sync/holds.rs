@@ -189,6 +189,23 @@ fn after_a_failed_return_new_machines_and_a_rollback_get_the_files_that_work() {
 }
 
 #[test]
+fn a_bad_first_upload_is_offered_no_way_back_that_fails_or_drops_a_good_file() {
+    for (files, way) in [(&["b"][..], "remove"), (&["a", "b", "c"], "upload")] {
+        let cluster = Cluster::new();
+        let node = cluster.node("a", &[]);
+        let (url, folder) = (format!("--url={}", node.api.url()), cluster.path("source"));
+        let flags = [&CANARY[..], &["--check=[ ! -e outage ]"]].concat();
+        let _agents = [staged(&cluster, &node, "c", &flags), staged(&cluster, &node, "f", &FLEET)];
+        wait_for_agents(&node, "t", 2);
+        fs::create_dir(&folder).unwrap();
+        files.iter().for_each(|name| cluster.write(&format!("source/{name}"), "1"));
+        cluster.write("outage", "");
+        error_of(&["upload", "t", &folder, "--no-repeat", WAIT, &url]);
+        assert_eq!(remedies(&node)[0], way, "{}", rollout(&node));
+    }
+}
+
+#[test]
 fn the_overview_and_the_metric_agree_about_an_agent_that_has_missed_a_change() {
     let (removal, expiring) =
         (&["remove", "t", "old"][..], &["set", "t", "new", "1", "--ttl=1h"][..]);
