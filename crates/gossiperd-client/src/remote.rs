@@ -266,7 +266,11 @@ impl Remote {
                 Err(Miss { error: error.into(), was_sent })
             }
             Err(_) => {
-                let error = format!("{}{doubt}", silent(&url, limit));
+                let mut error = format!("{}{doubt}", silent(&url, limit));
+                if url.path().contains("/v1/topics") {
+                    error +=
+                        ". A new node first waits for its seeds, which `gossiperd members` shows";
+                }
                 Err(Miss { error: error.into(), was_sent: true })
             }
         }

@@ -61,6 +61,10 @@ impl Lifecycle {
         };
         let state = match timeout(CATCH_UP_MAX, caught_up).await {
             Ok(Ok(members)) if members.is_empty() => "alone".into(),
+            // Empty nodes that wait for a seed also catch up with each other.
+            Ok(Ok(members)) if gossiper.status().state == Currency::Isolated => {
+                format!("isolated together with {}", members.join(", "))
+            }
             Ok(Ok(members)) => format!("caught up with {}", members.join(", ")),
             Ok(Err(_)) => return,
             Err(_) if gossiper.status().members_up == 1 => "alone".into(),

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use gossiperd_api::answer::Batch;
 use gossiperd_client::note;
-use gossiperd_client::remote::{NodeState, Remote};
+use gossiperd_client::remote::{NodeState, Remote, Status};
 use gossiperd_process::output::print;
 
 pub(crate) use self::change::{is_condition_false, remove, set};
@@ -88,12 +88,19 @@ fn check_reach(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure
     Ok(())
 }
 
-/// Warns if the node that has taken a write can't pass it on to most members.
+/// Warns if the node that has taken a write can't pass it on to most members. A new node that has reached nobody calls
+/// itself isolated only after a while.
 fn warn_if_isolated(node: &Remote) {
-    if let Some(status) = node.status().filter(|status| status.state == NodeState::Isolated) {
+    let is_apart = |status: &Status| match status.state {
+        NodeState::Isolated => true,
+        NodeState::CatchingUp => status.members_up == 1,
+        NodeState::CaughtUp => false,
+    };
+    if let Some(status) = node.status().filter(is_apart) {
         note(&format!(
-            "warning: {} is {status}, so the change is stored, but hasn't reached the members that \
-             are down. Make it at one of those, too, if they still serve clients",
+            "warning: {} is {status}, so the change is stored, but hasn't reached the nodes that are \
+             out of its reach. Make it at one of those, too, if they still serve clients. \
+             `gossiperd members` shows the cause",
             node.origin()
         ));
     }

@@ -94,7 +94,7 @@ impl Links {
     /// of a cluster that have started apart find each other.
     pub(super) async fn discover(self, host: String) {
         let (mut interval, mut warns_at) = (LOOKUP_INTERVAL.0, Some(Instant::now() + WARNS_AFTER));
-        let mut last_answer = Answer::None;
+        let (mut last_answer, mut warned) = (Answer::None, None);
         loop {
             let connected = self.members().into_iter().filter(|member| member.is_connected);
             let known =
@@ -121,10 +121,15 @@ impl Links {
             };
             match trouble.filter(|_| is_alone) {
                 None => warns_at = Some(Instant::now() + LOOKUP_INTERVAL.1 + WARNS_AFTER),
-                Some(why) if warns_at.take_if(|at| *at <= Instant::now()).is_some() => {
-                    tracing::warn!("can't join {host}, trying again: {why}");
+                Some(why) => {
+                    // The first warning often has only silence to report, so a later answer gets another.
+                    let is_news =
+                        warns_at.is_none() && warned == Some(Cause::Silent) && why != Cause::Silent;
+                    if is_news || warns_at.take_if(|at| *at <= Instant::now()).is_some() {
+                        tracing::warn!("can't join {host}, trying again: {why}");
+                        warned = Some(why);
+                    }
                 }
-                Some(_) => {}
             }
             // A member answers only some knocks at once, so nodes that start together must drift apart.
             sleep(interval.mul_f64(0.5 + (random() % 100) as f64 / 200.0)).await;

@@ -242,11 +242,13 @@ impl Outages {
         for old in record.dialed.iter().filter(|old| !dialed.contains(old)) {
             self.heard.remove(old);
         }
-        let mut is_heard = false;
+        let (mut is_heard, mut is_quiet) = (false, true);
         for &address in &dialed {
             // A node that has just started is heard a moment before it is connected.
             let is_lasting = |it: Span| it.goes_on(now) && now - it.first >= IDLE_TIMEOUT;
-            is_heard |= self.heard.entry(address).or_default().is_some_and(is_lasting);
+            let span = *self.heard.entry(address).or_default();
+            is_heard |= span.is_some_and(is_lasting);
+            is_quiet &= !span.is_some_and(|it| it.goes_on(now));
         }
         record.dialed = dialed;
         let failing_for = now - *record.failing_since.get_or_insert(now);
@@ -255,6 +257,7 @@ impl Outages {
                 (Cause::NoAnswer, _) if is_heard && has_other_secret => Cause::Stranger,
                 (Cause::NoAnswer, _) if is_heard => Cause::OneWay,
                 (Cause::NoAnswer | Cause::Closed, Some((Cause::Stopped, _))) => Cause::Stopped,
+                (Cause::NoAnswer, _) if !is_quiet => Cause::Silent,
                 // Dials cross, and a member may still have the connection to this node's last run.
                 (Cause::Replaced, _) if failing_for <= DEAD_WITHIN => return,
                 (cause, _) => cause,

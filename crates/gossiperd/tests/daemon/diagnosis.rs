@@ -100,6 +100,10 @@ fn a_new_node_names_its_silent_seeds_and_the_way_out() {
         wait_for_words(&node, "a", &format!("{seed} (the node at its address has another secret"));
     assert!(me["reason"] == "waiting" && me["silent_seeds"][0] == seed, "{me}");
     assert!(me["error"].as_str().unwrap().contains("without that seed in --join"), "{me}");
+    let url = node.api.url();
+    let warning =
+        String::from_utf8(run(&["set", "t", "k", "v", "--url", &url], "").stderr).unwrap();
+    assert!(warning.contains("`gossiperd members` shows the cause"), "{warning}");
 }
 
 #[test]

@@ -73,6 +73,11 @@ fn slow_only_a_restart_without_the_silent_seed_ends_the_wait() {
     let e = cluster.node("e", &["--join", host(&d)]);
     warnings_of([&e]);
     assert!(has_status(&d, "isolated"));
+    d.stop();
+    let earlier = d.logged().len();
+    d.start();
+    wait_until("d is ready", || d.logged()[earlier..].contains("ready, and"));
+    assert!(!d.logged().contains("ready, and caught up"), "{}", d.logged());
 
     d.stop();
     d.set_flag("--join", Some(host(&e)));

@@ -104,6 +104,15 @@ fn silence_keeps_a_shutdown_until_the_member_is_heard_for_a_while() {
 }
 
 #[test]
+fn a_member_that_was_just_heard_is_not_said_to_send_nothing() {
+    let mut story = Story::new();
+    story.fail(Cause::NoAnswer, false, 10);
+    story.hear(19);
+    story.fail(Cause::NoAnswer, false, 20);
+    assert_eq!(story.health(false, 20).cause, Some(Cause::Silent));
+}
+
+#[test]
 fn a_shutdown_says_nothing_about_a_later_run() {
     let mut story = Story::new();
     story.connect(1, 0);
