@@ -55,7 +55,7 @@ declare module "play:report.js" {
   export function count(number: number, noun: string, plural?: string): string;
   export function startTheme(): void;
   export function setTheme(name: string): void;
-  export function onTheme(listener: () => void): void;
+  export function onTheme(listener: () => void): () => void;
 }
 
 declare module "play:view.js" {

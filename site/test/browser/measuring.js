@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { test } from "node:test";
 import { ROOT } from "../../tools/paths.js";
+import { IS_FIREFOX } from "../../tools/visitor.js";
 import { example, expectVerdict, inOldBrowser, page, slowTest, user } from "./support.js";
 
 const GOSSIPER = resolve(process.env.GOSSIPER ?? join(ROOT, "target/debug/gossiper"));
@@ -62,6 +63,15 @@ export function measuring() {
     first = await expectNativeFigures("fanout", STRICT_FANOUT);
     assert.match(await user.text("#method summary"), /16 nodes, 1 run /);
     assert.equal((await page.$$("#charts canvas")).length, 2);
+  });
+
+  test("charts that others have replaced leave the memory", { skip: IS_FIREFOX && "only Chromium can list its objects" }, async () => {
+    const countCanvases = async () => (await page.queryObjects(await page.evaluateHandle(() => HTMLCanvasElement.prototype))).evaluate((all) => all.length);
+    const redraw = () => page.evaluate(() => dispatchEvent(new StorageEvent("storage", { key: "gossiper-figures-fanout" })));
+    for (let times = 0; times < 20; times++) await redraw();
+    await page.evaluate(() => new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn))));
+    const count = await countCanvases();
+    assert.ok(count < 20, `${count} canvases are alive`);
   });
 
   test("Stop ends the measurement and leaves the verdict, and the previous attempt stays beside the new one", async () => {

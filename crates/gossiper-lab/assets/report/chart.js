@@ -157,12 +157,13 @@ function chart(holder, spec) {
   };
   made.build();
   showLegend(made);
-  onTheme(() => {
+  const leaveTheme = onTheme(() => {
     made.plot?.redraw(false);
     showLegend(made);
   });
-  // A removed chart leaves the shared time axis.
+  // A removed chart leaves the shared time axis. Its theme listener would keep its canvas in memory.
   made.remove = () => {
+    leaveTheme();
     made.plot?.destroy();
     made.plot = null;
     panel.remove();

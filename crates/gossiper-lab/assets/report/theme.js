@@ -7,7 +7,7 @@ const THEME_SIGNS = {
   dark: ["M20 14.5A8.5 8.5 0 0 1 9.5 4a8.5 8.5 0 1 0 10.5 10.5z"],
 };
 const systemIsDark = matchMedia("(prefers-color-scheme: dark)");
-const themeListeners = [];
+const themeListeners = new Set();
 let theme = "auto";
 
 /** A color from the styles. Cached until the theme changes. */
@@ -26,7 +26,11 @@ function faint(name, alpha) {
   return `rgba(${part(0)},${part(2)},${part(4)},${alpha})`;
 }
 
-const onTheme = (listener) => themeListeners.push(listener);
+/** Returns a function that removes the listener again. */
+const onTheme = (listener) => {
+  themeListeners.add(listener);
+  return () => themeListeners.delete(listener);
+};
 
 function showTheme() {
   const isDark = theme === "dark" || (theme === "auto" && systemIsDark.matches);
