@@ -208,7 +208,7 @@ pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Keeps the kernel from taking megabytes for a client that reads slowly. A container's limit counts that memory, but no pool
-/// does. Bytes that are on their way to the client don't count as unsent, so a long round trip is as fast as before.
+/// does. Bytes that are on their way to the client don't count as unsent, so the limit doesn't cap the speed of a long round trip.
 pub(crate) fn limit_unsent(stream: &TcpStream) {
     #[cfg(target_os = "linux")]
     let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(UNSENT_MAX);
