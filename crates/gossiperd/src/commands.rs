@@ -88,7 +88,7 @@ fn check_reach(reach: ReachArgs, answer: impl Into<Batch>) -> Result<(), Failure
     Ok(())
 }
 
-/// Warns if the node that has taken a write can't pass it on to most members. A new node that has reached nobody calls
+/// Warns if the node that has taken a write can't pass it on to most members. A new node that has reached no peer calls
 /// itself isolated only after a while.
 fn warn_if_isolated(node: &Remote) {
     let is_apart = |status: &Status| match status.state {

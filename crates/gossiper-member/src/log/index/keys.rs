@@ -336,7 +336,7 @@ impl Keys {
         }
     }
 
-    /// Lets a start add many values without sorting each in. Nobody may read the values in order until
+    /// Lets a start add many values without sorting each in. The caller must not read the values in order until
     /// [`restore_order`](Self::restore_order).
     pub(crate) fn suspend_order(&mut self) {
         self.values.suspend_order();

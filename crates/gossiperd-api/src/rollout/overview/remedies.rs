@@ -111,7 +111,7 @@ impl Observed {
             let advice = format!("{first} return to the revision {}", target.short());
             return Some(Remedy::new(advice, "rollback", &[&self.topic]));
         }
-        // Before the first upload, the machines had no files. Undoing one of several files would make a set that nobody has uploaded.
+        // Before the first upload, the machines had no files. Undoing one of several files would make a set that was never uploaded.
         let earlier = overview
             .stages
             .iter()

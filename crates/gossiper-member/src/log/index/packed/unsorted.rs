@@ -8,7 +8,7 @@ use hashbrown::HashTable;
 
 use super::{CHUNK_MAX, Filled, Keyed, List, Packed, PackedSet};
 
-/// The values of a [`PackedSet`] while nobody needs their order.
+/// The values of a [`PackedSet`] while no reader needs their order.
 ///
 /// Among a million names, an insertion into the sorted map misses the processor's cache about twenty times, and moves
 /// kilobytes. Here, it appends a value and looks into a hash table. The chunks are sorted in place and then become those of the
