@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures keys and watches beside etcd and NATS, and publishing beside another gossiperd.
+"""Measures keys and watches beside etcd, NATS, and another gossiperd, and publishing beside that.
 
 It needs Linux and only the standard library. Times are the servers' CPU times, unless a row says
 otherwise. A cell has the median of the rounds, and then gossiperd's figure divided by that one,
@@ -69,7 +69,7 @@ def main() -> None:
     add("--gossiperd", default="gossiperd", metavar="PATH")
     add("--etcd", default="etcd", metavar="PATH", help="an empty path leaves it out")
     add("--nats", default="nats-server", metavar="PATH", help="an empty path leaves it out")
-    add("--earlier", metavar="PATH", help="another gossiperd, for the part `publishing`")
+    add("--earlier", metavar="PATH", help="another gossiperd; the part `publishing` needs it")
     add("--only", nargs="+", choices=PARTS, default=PARTS)
     add("--keys", nargs="+", type=int, default=[10_000, 100_000, 1_000_000], metavar="N")
     add("--watchers", type=int, default=5000, metavar="N", help="a fifth watch the same keys")
@@ -86,7 +86,7 @@ def main() -> None:
     ours, rounds, many = find(options.gossiperd), options.rounds, options.watchers
 
     def all_kinds(size: int = 1) -> list[Cluster]:
-        rivals = [(Etcd, options.etcd), (NatsServer, options.nats)]
+        rivals = [(Gossiperd, options.earlier), (Etcd, options.etcd), (NatsServer, options.nats)]
         return [Gossiperd(ours, size), *(kind(find(it), size) for kind, it in rivals if it)]
 
     if "keys" in options.only:

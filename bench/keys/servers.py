@@ -131,6 +131,13 @@ class Cluster(ExitStack, ABC):
         with ExitStack() as stack:
             drive(self.links(stack, 4), self.link_type.put, keys, depth=250)
 
+    def warm(self) -> None:
+        """Reads the servers' files. The kernel may have dropped them while other servers loaded."""
+        for path in self.folder.rglob("*"):
+            with suppress(OSError), path.open("rb") as file:
+                while file.read(1 << 20):
+                    pass
+
     def cpu(self) -> float:
         """The CPU seconds of all servers since their starts."""
         # This is the clock that `clock_getcpuclockid` returns on Linux.

@@ -125,6 +125,7 @@ def keys(clusters: list[Cluster], rounds: int, count: int) -> Iterator[Row]:
 
     def requests(method: str, cluster: Cluster) -> float:
         sample = [key_of(it) for it in random.sample(order, min(count, REQUESTS))]
+        cluster.warm()
         with ExitStack() as stack:
             links, request = cluster.links(stack, IN_FLIGHT), getattr(cluster.link_type, method)
             return cost(cluster, lambda: drive(links, request, sample)) / len(sample) * 1e6
@@ -137,6 +138,7 @@ def keys(clusters: list[Cluster], rounds: int, count: int) -> Iterator[Row]:
             return (cluster.cpu() - before) / count * 1e6
 
     def restart(cluster: Cluster) -> float:
+        cluster.warm()
         cluster.restart()
         cluster.wait_for(key_of(order[-1]))
         return cluster.cpu()
@@ -149,7 +151,7 @@ def keys(clusters: list[Cluster], rounds: int, count: int) -> Iterator[Row]:
     yield "a get, µs", in_turns(clusters, rounds, partial(requests, "get"))
     ours = [it for it in clusters if isinstance(it, Gossiperd)]
     yield "peak memory while running, MB", [[it.memory("VmHWM") / 1e6] for it in ours]
-    yield "a restart, s", in_turns(clusters, rounds if count <= 100_000 else 1, restart)
+    yield "a restart, s", in_turns(clusters, rounds, restart)
     yield "memory per key after that, B", in_turns(clusters, 1, per_key)
     yield "peak memory of that restart, MB", [[it.memory("VmHWM") / 1e6] for it in ours]
     if count <= LOADED_MAX:
