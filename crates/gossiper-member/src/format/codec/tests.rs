@@ -2,6 +2,7 @@ use gossiper_core::Summary;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 
 use gossiper_core::StreamDigest;
@@ -211,14 +212,16 @@ proptest! {
 }
 
 #[test]
-#[ignore = "takes 30 seconds"]
-fn fuzz() {
-    let start = std::time::Instant::now();
-    while start.elapsed() < Duration::from_secs(30) {
-        let inputs = (vec(packet(), 1..5), vec(mutation(), 1..9));
-        let result = TestRunner::default()
-            .run(&inputs, |(packets, mutations)| read_mutated(&packets, &mutations));
-        result.unwrap_or_else(|failure| panic!("{failure}"));
+#[ignore = "fuzz/seeds.py runs it"]
+fn write_fuzz_seeds() {
+    let Some(folder) = std::env::var_os("FUZZ_SEEDS") else { return };
+    let mut runner = TestRunner::deterministic();
+    for number in 0..500 {
+        let packets = vec(packet(), 1..4).new_tree(&mut runner).unwrap().current();
+        let (mut encoder, mut out) = (Encoder::default(), Vec::new());
+        packets.iter().for_each(|packet| assert!(encoder.encode(packet, &mut out)));
+        let path = std::path::Path::new(&folder).join(format!("seed-{number}"));
+        std::fs::write(path, encoder.take(&mut out).concat()).unwrap();
     }
 }
 

@@ -1,5 +1,3 @@
-use std::time::{Duration, Instant};
-
 use super::*;
 
 type Words = Vec<Vec<u8>>;
@@ -146,11 +144,4 @@ fn read_mutated(seed: u64) {
 #[test]
 fn random_input_means_the_same_however_it_is_divided() {
     (0..2_000).for_each(read_mutated);
-}
-
-#[test]
-#[ignore = "takes five seconds"]
-fn fuzz() {
-    let (start, first) = (Instant::now(), getrandom::u64().unwrap() / 2);
-    (first..).take_while(|_| start.elapsed() < Duration::from_secs(5)).for_each(read_mutated);
 }
