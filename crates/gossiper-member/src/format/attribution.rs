@@ -246,6 +246,10 @@ impl Attribution {
                 return Ok(Self::default());
             }
         }
+        // A crowd without losses isn't written, so its topics would vanish when the packet is forwarded.
+        if attribution.topics.crowd.is_empty() {
+            attribution.topics.crowd = Crowd::default();
+        }
         Ok(attribution)
     }
 }
@@ -258,6 +262,15 @@ pub(crate) fn take_progress(mut ids: Reader) -> Result<Progress, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_crowd_without_losses_is_read_as_none() {
+        let mut fields = Vec::new();
+        put_with(&mut fields, CROWD_TOPICS, |out| {
+            TopicFilter::from_iter([Arc::from("t")]).put(out)
+        });
+        assert_eq!(Attribution::take(Reader(fields.into())), Ok(Attribution::default()));
+    }
 
     fn id(origin: u64, sequence: u64) -> RumorId {
         RumorId { origin: NodeId(origin), incarnation: 7, sequence }
