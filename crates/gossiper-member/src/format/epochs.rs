@@ -1,6 +1,6 @@
 //! Epochs, which tell the positions of one log from those of its copies.
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut, TryGetError};
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 
 use crate::model::numbers::Position;
 
@@ -73,15 +73,15 @@ impl Epochs {
         bytes.freeze()
     }
 
-    /// Reads the note that [`encode`](Self::encode) returns.
-    pub fn decode(mut bytes: Bytes) -> Result<Self, TryGetError> {
-        let first = bytes.try_get_u32_le()?;
+    /// Reads the note that [`encode`](Self::encode) returns. Other bytes give `None`.
+    pub fn decode(mut bytes: Bytes) -> Option<Self> {
+        let first = bytes.try_get_u32_le().ok()?;
         let mut later = Vec::new();
         while !bytes.is_empty() {
-            let after = Position(bytes.try_get_u64_le()?);
-            later.push(Epoch { after, number: bytes.try_get_u32_le()? });
+            let after = Position(bytes.try_get_u64_le().ok()?);
+            later.push(Epoch { after, number: bytes.try_get_u32_le().ok()? });
         }
-        Ok(Self { first, later })
+        later.is_sorted_by(|it, next| it.after < next.after).then_some(Self { first, later })
     }
 }
 
@@ -99,8 +99,8 @@ mod tests {
         epochs.begin(Position(9), 2);
         let numbers = [0, 5, 6, 9, 10, u64::MAX].map(|offset| epochs.number(Position(offset)));
         assert_eq!(numbers, [7, 7, 8, 8, 2, 2]);
-        assert_eq!(Epochs::decode(epochs.encode()), Ok(epochs.clone()));
-        assert!(Epochs::decode(epochs.encode().slice(1..)).is_err());
+        assert_eq!(Epochs::decode(epochs.encode()), Some(epochs.clone()));
+        assert!(Epochs::decode(epochs.encode().slice(1..)).is_none());
     }
 
     #[test]

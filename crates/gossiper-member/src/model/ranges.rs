@@ -36,8 +36,11 @@ pub fn ids_of(digests: &[StreamDigest]) -> impl Iterator<Item = RumorId> {
 pub struct Ranges(pub Vec<(u64, u64)>);
 
 impl Ranges {
-    /// Adds a range. Returns whether any of it is new.
+    /// Adds a range. Returns whether any of it is new. A range that ends before its beginning is empty.
     pub fn add(&mut self, (first, last): (u64, u64)) -> bool {
+        if first > last {
+            return false;
+        }
         if let Some(range) = self.0.last_mut().filter(|it| it.1.checked_add(1) == Some(first)) {
             range.1 = last;
             return true;
@@ -61,8 +64,9 @@ impl Ranges {
     pub fn remove(&mut self, number: u64) {
         let at = self.0.partition_point(|range| range.1 < number);
         if let Some(&(first, last)) = self.0.get(at).filter(|range| range.0 <= number) {
-            let rest = [(first, number - 1), (number + 1, last)];
-            self.0.splice(at..=at, rest.into_iter().filter(|(first, last)| first <= last));
+            let before = (first < number).then(|| (first, number - 1));
+            let after = (number < last).then(|| (number + 1, last));
+            self.0.splice(at..=at, before.into_iter().chain(after));
         }
     }
 
@@ -87,5 +91,17 @@ impl Ranges {
             _ => (0, &self.0[..]),
         };
         StreamDigest { origin, incarnation, upto, beyond: beyond.to_vec() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_and_the_highest_number_can_be_removed() {
+        let mut ranges = Ranges(vec![(0, u64::MAX)]);
+        [0, u64::MAX, 5].into_iter().for_each(|number| ranges.remove(number));
+        assert_eq!(ranges.0, [(1, 4), (6, u64::MAX - 1)]);
     }
 }

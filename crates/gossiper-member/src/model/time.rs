@@ -104,7 +104,12 @@ impl Clock {
     /// `note` is what [`encode`](Self::encode) last returned before a restart.
     pub fn start(note: Option<Bytes>, now: Now) -> Self {
         let read = |mut note: Bytes| note.try_get_i64_le().ok().zip(note.try_get_i64_le().ok());
-        let (last, ahead) = note.and_then(read).unwrap_or((PLAUSIBLE_MS.start, 0));
+        // No clock is that far off, and the sums below would overflow.
+        let is_possible = |&(last, ahead): &(i64, i64)| {
+            (0..1 << 48).contains(&last) && ahead.unsigned_abs() < 1 << 60
+        };
+        let (last, ahead) =
+            note.and_then(read).filter(is_possible).unwrap_or((PLAUSIBLE_MS.start, 0));
         // Only the time of day says how long the node was down. It may be as wrong as before, or
         // have been set meanwhile. In doubt, messages stay longer.
         let (as_before, as_set) = (now.wall().0 - ahead, now.wall().0);

@@ -11,6 +11,9 @@ use super::entry::{FILE_HEADER, FileHeader, Shape, is_lost, newer, read};
 use super::scan::{Extent, Scan};
 use super::{ALL_NOTES, Count, FILES, Location, MUST_KNOW, NOTE, Sealed, Store};
 
+/// A node would have to write 32 PB to reach a file with this number. Far beyond it, new files would have no numbers left.
+const NUMBER_MAX: u32 = 1 << 31;
+
 /// Where a note is, and where its previous value is.
 type Notes = BTreeMap<Box<[u8]>, [Option<Location>; 2]>;
 
@@ -79,7 +82,13 @@ impl Store {
     fn find_files(&mut self) -> io::Result<Vec<(FileHeader, u32)>> {
         let (mut files, mut blank) = (Vec::new(), Vec::new());
         for (number, len) in self.disk.list()? {
-            self.next = self.next.max(number.saturating_add(1));
+            if number > NUMBER_MAX {
+                let reason = format!(
+                    "file {number} has a number that no node reaches: move it out of the folder"
+                );
+                return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
+            }
+            self.next = self.next.max(number + 1);
             let mut bytes = [0; FILE_HEADER as usize];
             let read =
                 if len < FILE_HEADER { Ok(()) } else { self.disk.read(number, 0, &mut bytes) };
@@ -122,12 +131,12 @@ impl Store {
 
     fn load_notes(&mut self, notes: Notes) -> io::Result<()> {
         for (name, locations) in notes {
-            let name = String::from_utf8_lossy(&name).into_owned();
+            let (name_bytes, name) = (name.len(), String::from_utf8_lossy(&name).into_owned());
             let mut value = None;
             for location in locations.into_iter().flatten() {
                 match read(&*self.disk, location) {
                     Ok(note) => {
-                        value = Some(note.slice(name.len()..));
+                        value = Some(note.slice(name_bytes..));
                         break;
                     }
                     Err(error) if error.kind() == io::ErrorKind::InvalidData => {}

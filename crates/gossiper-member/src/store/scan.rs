@@ -40,6 +40,16 @@ pub(super) struct Scan<'a> {
     pub(super) take: &'a mut dyn FnMut(Location, Shape, &[u8]),
 }
 
+/// Whether each entry of an index is whole, and lies before the `end` of the file's entries.
+fn fits(mut index: &[u8], end: u32) -> bool {
+    let mut start = FILE_HEADER;
+    while let Some(shape) = Shape::decode(index) {
+        let Some(later) = index.get(shape.index_size() as usize..) else { return false };
+        (index, start) = (later, start.saturating_add(shape.size()));
+    }
+    start <= end
+}
+
 impl Scan<'_> {
     /// Hands over the entries, from the file's index if it has one.
     pub(super) fn run(&mut self) -> io::Result<Extent> {
@@ -68,7 +78,7 @@ impl Scan<'_> {
         }
         let mut index = vec![0; size as usize];
         disk.read(header.number, end, &mut index)?;
-        if checksum(header.salt, end, [&index[..]]) != sum {
+        if checksum(header.salt, end, [&index[..]]) != sum || !fits(&index, end) {
             return Ok(None);
         }
         Ok(Some((end, index)))

@@ -681,3 +681,41 @@ fn the_next_span_can_be_in_the_same_segment_or_in_another() {
         assert_eq!(span.entry(location).unwrap()[8..], body(id));
     }
 }
+
+#[test]
+fn an_index_whose_entries_overrun_it_or_the_file_is_ignored() {
+    let mut entry = Shape { len: 8, head: 8, kind: KIND }.encode().to_vec();
+    let cut_off = entry.clone();
+    entry.extend([0; 8]);
+    for index in [cut_off, entry] {
+        let (mut disk, mut file) = (Faulty::new(1, usize::MAX), Vec::new());
+        FileHeader { number: 1, salt: 5, previous: (0, 0) }.encode(&mut file);
+        let mut sealed = index;
+        put_trailer(5, FILE_HEADER, &mut sealed);
+        file.extend(sealed);
+        disk.create(1, file.len() as u32).unwrap();
+        disk.write(1, 0, &mut [IoSlice::new(&file)]).unwrap();
+        assert_eq!(open(&disk, 1).1, BTreeMap::new());
+    }
+}
+
+#[test]
+fn a_note_whose_name_is_no_text_keeps_its_value() {
+    let disk = Faulty::new(1, usize::MAX);
+    let (mut store, _) = open(&disk, 1);
+    let (name, value) = ([0xff; 4], Bytes::from("v"));
+    let shape = store.make_room(NOTE, &name, &value).unwrap();
+    store.stage(shape, &name, &value);
+    store.sync().unwrap();
+    let (store, _) = open(&disk.copy(), 2);
+    assert_eq!(store.note(&"\u{fffd}".repeat(4)), Some(&value));
+}
+
+#[test]
+fn a_file_with_the_last_number_is_refused() {
+    let mut disk = Faulty::new(1, usize::MAX);
+    disk.create(u32::MAX, FILE_HEADER).unwrap();
+    let error =
+        Store::open(Box::new(disk), 1, FILE_BYTES, &mut |_, _, _| ()).map(drop).unwrap_err();
+    assert!(error.to_string().contains("move it out of the folder"), "{error}");
+}

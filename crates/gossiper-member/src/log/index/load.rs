@@ -80,7 +80,7 @@ pub struct Expiry {
     pub origins: BTreeMap<String, Vec<(Position, RumorId)>>,
     /// An offset, and the hidden messages up to there. The entries of other hidden messages are from
     /// before they became visible.
-    pub hidden: Option<(Offset, BTreeSet<Offset>)>,
+    pub hidden: Option<(Offset, Ranges)>,
 }
 
 impl Loader {
@@ -198,7 +198,7 @@ impl Loader {
         let (shown, hidden): (Vec<_>, _) = self
             .hidden
             .into_iter()
-            .partition(|offset| *offset <= newest && !hidden.contains(offset));
+            .partition(|offset| *offset <= newest && !hidden.overlaps(offset.0, offset.0));
         shown.into_iter().for_each(|offset| messages.remove(offset.position()));
         index.topics.keep_notes();
         let listed = Vec::from_iter(expiry.previous.keys().cloned());

@@ -99,8 +99,9 @@ impl Writer {
                 broad.add(Broad::unknown(position), Position::END);
             }
             let lacks_any = |held: &&StreamDigest| {
-                let count: u64 = held.ranges().map(|(first, last)| last - first + 1).sum();
-                count > index.messages.count_of((held.origin, held.incarnation)) as u64
+                let lens = held.ranges().map(|(first, last)| u128::from(last - first) + 1);
+                lens.sum::<u128>()
+                    > index.messages.count_of((held.origin, held.incarnation)) as u128
             };
             let gone = held.iter().filter(lacks_any).filter_map(Extent::of);
             unattributed.merge(&gone.map(|extent| extent.last).collect());

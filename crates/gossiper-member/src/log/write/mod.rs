@@ -78,6 +78,8 @@ pub struct Writer {
     awaited: Progress,
     /// Whether the node has given up messages that its notes still count as missing.
     has_given_up: bool,
+    /// Whether a start has yet to read some of the notes. The writer's state must then not replace them.
+    is_restoring: bool,
 }
 
 /// An entry to write. If the message was hidden, its record is still in the log.
@@ -125,6 +127,7 @@ impl Writer {
             newest: Position::START,
             has_new_gaps: false,
             has_given_up: false,
+            is_restoring: false,
             awaited: Progress::default(),
         }
     }
@@ -265,6 +268,9 @@ impl Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
+        if self.is_restoring {
+            return;
+        }
         self.store_hidden();
         // Peers have these messages, too, so an error loses nothing.
         _ = self.commit();

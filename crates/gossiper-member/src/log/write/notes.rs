@@ -13,6 +13,7 @@ use crate::log::index::losses::gaps::Gaps;
 use crate::log::{Expiry, Gap};
 use crate::model::numbers::{Offset, Position};
 use crate::model::random::Random;
+use crate::model::ranges::Ranges;
 use crate::model::time::LogTime;
 use crate::store::Store;
 
@@ -36,6 +37,8 @@ const DAMAGE: &str = "damage";
 /// So many offsets are left out after damage, because lost messages may have had them. Otherwise,
 /// subscribers could take new messages for those.
 const OFFSETS_LOST: u64 = 1 << 32;
+/// A billion messages per second would reach this position after a century.
+const POSITION_MAX: u64 = 1 << 62;
 
 impl Writer {
     /// The last value of a note.
@@ -131,11 +134,16 @@ impl Writer {
         self.newest = self.newest.max(Position(self.number(NEWEST)?.unwrap_or(0)));
         self.load_losses()?;
         self.load_other_removals()?;
+        if self.newest.0 > POSITION_MAX {
+            return Err(impossible("its last position"));
+        }
         if has_new_damage {
             self.newest.0 += OFFSETS_LOST;
         }
         let mut epochs = match self.note(EPOCHS) {
-            Some(epochs) => Epochs::decode(epochs.clone())?,
+            Some(epochs) => {
+                Epochs::decode(epochs.clone()).ok_or_else(|| impossible("its epochs"))?
+            }
             None => Epochs::new(random.bits()),
         };
         if let Some(position) = self.number(UNWRITTEN)? {
@@ -174,6 +182,14 @@ impl Writer {
     }
 }
 
+/// The error for a note whose checksum is right, but that no node can have written.
+fn impossible(what: &str) -> io::Error {
+    let reason = format!(
+        "the log has an impossible record of {what}: restore a backup, or start with an empty folder"
+    );
+    io::Error::new(io::ErrorKind::InvalidData, reason)
+}
+
 pub(super) fn encode_id(id: RumorId, position: Position) -> impl Iterator<Item = u8> {
     [id.origin.0, id.incarnation, id.sequence, position.0].into_iter().flat_map(u64::to_le_bytes)
 }
@@ -197,10 +213,10 @@ fn encode_hidden(newest: Offset, offsets: BTreeSet<Offset>) -> Bytes {
     bytes.freeze()
 }
 
-fn decode_hidden(mut bytes: Bytes) -> io::Result<(Offset, BTreeSet<Offset>)> {
-    let (newest, mut offsets) = (Offset(bytes.try_get_u64_le()?), BTreeSet::new());
+fn decode_hidden(mut bytes: Bytes) -> io::Result<(Offset, Ranges)> {
+    let (newest, mut offsets) = (Offset(bytes.try_get_u64_le()?), Ranges::default());
     while !bytes.is_empty() {
-        offsets.extend((bytes.try_get_u64_le()?..=bytes.try_get_u64_le()?).map(Offset));
+        offsets.add((bytes.try_get_u64_le()?, bytes.try_get_u64_le()?));
     }
     Ok((newest, offsets))
 }

@@ -42,6 +42,7 @@ impl Writer {
         let (log, hidden) =
             Log::open(store.reader(), loader, expiry, sources, |id| order.restore(id));
         let mut writer = Self::new(log, Some(store), order, retentions);
+        writer.is_restoring = true;
         writer.load_notes(&mut random)?;
         writer.load_previews(previews, committed);
         writer.log.restore_previous_values();
@@ -52,6 +53,7 @@ impl Writer {
         writer.note_gaps();
         writer.end_notices();
         writer.set_quota();
+        writer.is_restoring = false;
         Ok(writer)
     }
 

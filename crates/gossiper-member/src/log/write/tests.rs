@@ -22,6 +22,7 @@ use crate::store::faulty::Faulty;
 
 mod damage;
 mod expired;
+mod impossible;
 mod newest;
 mod purge;
 mod space;
