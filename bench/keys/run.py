@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures keys and watches beside etcd, NATS, and another gossiperd, and publishing beside that.
+"""Measures keys and watches beside etcd and NATS, and compares gossiperd with an earlier build.
 
 It needs Linux and only the standard library. Times are the servers' CPU times, unless a row says
 otherwise. A cell has the median of the rounds, and then gossiperd's figure divided by that one,

@@ -26,7 +26,7 @@ pub enum Cause {
     NoAnswer,
     /// The same, although the member's own handshakes arrive.
     OneWay,
-    /// A seed doesn't answer a discovery probe, or a member's packets have arrived too briefly to tell the two cases above apart.
+    /// A seed doesn't answer a discovery probe, or a member's packets have arrived too briefly to tell `NoAnswer` from `OneWay`.
     Silent,
     /// It has ended its stream, as a node does when it shuts down.
     Stopped,
