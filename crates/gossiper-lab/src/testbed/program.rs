@@ -40,7 +40,7 @@ impl Clock {
     }
 }
 
-/// A node program. Its clones share one fork server, so make one program for all runs.
+/// A node program. Its clones share their fork servers, so make one program for all runs.
 #[derive(Clone, Debug)]
 pub struct Program {
     command: Vec<String>,
@@ -177,7 +177,7 @@ impl Program {
 
     pub(super) fn start(&self) -> io::Result<os::Started> {
         if let Some(python) = &self.python {
-            return python.start(self.folder(), self.may_fork);
+            return python.start(self.folder(), self.may_fork, self.is_observed);
         }
         let unnamed = || io::Error::new(io::ErrorKind::InvalidInput, "no program is named");
         let (program, args) = self.command.split_first().ok_or_else(unnamed)?;

@@ -41,6 +41,10 @@ pub(super) use self::side::{
 #[cfg(target_family = "wasm")]
 pub(crate) use self::side::{ExitStatus, spawn};
 
+/// Whether all processes with the same command line are copies of the first one's memory, whatever their
+/// environment is.
+pub(super) const KEEPS_IMAGES: bool = cfg!(target_family = "wasm");
+
 const PIPES: [Pipe; 3] = [Pipe::Stdin, Pipe::Stdout, Pipe::Stderr];
 
 /// A new process, and its pipes.

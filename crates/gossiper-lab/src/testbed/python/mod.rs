@@ -10,8 +10,8 @@ use std::sync::{Arc, OnceLock};
 use super::{Escape, Script, os};
 
 const LOADER: &str = include_str!("loader.py");
-/// Each module imports only earlier ones.
-const MODULES: [(&str, &str); 15] = [
+/// The modules that every node needs. Each module imports only earlier ones.
+const MODULES: [(&str, &str); 10] = [
     ("scheduler", include_str!("bootstrap/scheduler.py")),
     ("sites", include_str!("bootstrap/sites.py")),
     ("waits", include_str!("bootstrap/waits.py")),
@@ -21,12 +21,16 @@ const MODULES: [(&str, &str); 15] = [
     ("escapes", include_str!("bootstrap/escapes.py")),
     ("forks", include_str!("bootstrap/forks.py")),
     ("proactor", include_str!("bootstrap/proactor.py")),
+    ("main", include_str!("bootstrap/main.py")),
+];
+/// Only the replay of a failure needs these modules. They are half of the source, and Python compiles
+/// the source at each start.
+const OBSERVER_MODULES: [(&str, &str); 5] = [
     ("census", include_str!("bootstrap/census.py")),
     ("outline", include_str!("bootstrap/outline.py")),
     ("values", include_str!("bootstrap/values.py")),
     ("tracer", include_str!("bootstrap/tracer.py")),
     ("observer", include_str!("bootstrap/observer.py")),
-    ("main", include_str!("bootstrap/main.py")),
 ];
 
 /// A Python program.
@@ -36,9 +40,14 @@ pub(super) struct Python {
     interpreter: Vec<String>,
     /// The file and its arguments.
     script: Vec<String>,
-    /// Started for the first node. `None` if this system or this interpreter can't fork.
-    server: OnceLock<Option<Arc<os::ForkServer>>>,
+    server: Server,
+    /// Forks the nodes that are observed.
+    observing_server: Server,
 }
+
+/// A fork server, which starts for its first node. It is `None` if this system or this interpreter
+/// can't fork.
+type Server = OnceLock<Option<Arc<os::ForkServer>>>;
 
 impl Python {
     /// Understands `python3 -u node.py 5`, and `./node.py 5` if the file's `#!` line names Python.
@@ -74,26 +83,42 @@ impl Python {
             .filter(|it| folder.join(it).is_file())
             .ok_or_else(foreign)?;
         let script = words.split_off(file);
-        Ok(Self { interpreter: words, script, server: OnceLock::new() })
+        Ok(Self {
+            interpreter: words,
+            script,
+            server: Server::new(),
+            observing_server: Server::new(),
+        })
     }
 
     /// Starts a node that waits for its settings and its first turn.
-    pub(super) fn start(&self, folder: &Path, may_fork: bool) -> std::io::Result<os::Started> {
-        let serve = || os::ForkServer::start(self.command("serve", folder)).ok().map(Arc::new);
-        let server = may_fork.then(|| self.server.get_or_init(serve).as_ref()).flatten();
+    pub(super) fn start(
+        &self,
+        folder: &Path,
+        may_fork: bool,
+        is_observed: bool,
+    ) -> std::io::Result<os::Started> {
+        let command = |mode| self.command(mode, folder, is_observed);
+        let serve = || os::ForkServer::start(command("serve")).ok().map(Arc::new);
+        let server = if is_observed { &self.observing_server } else { &self.server };
+        let server = may_fork.then(|| server.get_or_init(serve).as_ref()).flatten();
         match server.map(os::Child::fork) {
             Some(Ok(started)) => Ok(started),
-            _ => os::Child::spawn(self.command("run", folder)),
+            _ => os::Child::spawn(command("run")),
         }
     }
 
-    fn command(&self, mode: &str, folder: &Path) -> Command {
+    fn command(&self, mode: &str, folder: &Path, is_observed: bool) -> Command {
         let mut command = Command::new(&self.interpreter[0]);
         command.args(&self.interpreter[1..]).args(["-c", LOADER, mode]).args(&self.script);
         // The order of a set of strings depends on this seed.
         command.current_dir(folder).env("PYTHONHASHSEED", "1");
-        command.env("GOSSIPER_MODULES", MODULES.map(|(name, _)| name).join(" "));
-        for (name, source) in MODULES {
+        let mut modules = MODULES.to_vec();
+        if is_observed || os::KEEPS_IMAGES {
+            modules.extend(OBSERVER_MODULES);
+        }
+        command.env("GOSSIPER_MODULES", Vec::from_iter(modules.iter().map(|it| it.0)).join(" "));
+        for (name, source) in modules {
             command.env(format!("GOSSIPER_MODULE_{}", name.to_uppercase()), source);
         }
         command
@@ -108,4 +133,22 @@ fn is_python(program: &str) -> bool {
         || name
             .strip_prefix("python")
             .is_some_and(|version| version.chars().all(|it| it.is_ascii_digit() || it == '.'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_observed_node_gets_the_observer() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let command = ["python3", "src/testbed/python/loader.py"].map(String::from);
+        let python = Python::of(&command, folder).unwrap();
+        for is_observed in [false, true] {
+            let command = python.command("run", folder, is_observed);
+            let has = |variable| command.get_envs().any(|(name, _)| name == variable);
+            assert!(has("GOSSIPER_MODULE_MAIN"));
+            assert_eq!(has("GOSSIPER_MODULE_OBSERVER"), is_observed);
+        }
+    }
 }

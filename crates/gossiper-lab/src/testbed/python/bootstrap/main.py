@@ -18,7 +18,7 @@ from importlib.machinery import SourceFileLoader
 from types import CodeType, ModuleType
 from typing import Any, NoReturn
 
-from . import escapes, forks, observer, proactor, sites, sources, streams, threads
+from . import escapes, forks, proactor, sites, sources, streams, threads
 from .scheduler import SCHEDULER, patch
 
 # If the program or a file that it imports mentions a word, its module is imported once for all
@@ -143,6 +143,9 @@ def prepare(early_modules: set[str]) -> Callable[[], NoReturn]:
 def start(path: str, compiled: dict[bytes, CodeType]) -> NoReturn:
     seed, epoch, has_races, is_observed, *focus = SCHEDULER.connect()
     if is_observed:
+        # The host sends this module only to an interpreter whose nodes are observed.
+        from . import observer
+
         observer.install(focus)
     sources.begin(seed, epoch)
     if has_races:
