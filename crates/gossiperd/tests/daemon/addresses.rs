@@ -145,6 +145,24 @@ fn the_log_says_once_why_no_address_works() {
 }
 
 #[test]
+fn the_log_names_the_cause_once_a_silent_seed_answers() {
+    let Some(cluster) = isolated() else { return };
+    let _b = node(&cluster, "b", "--listen 127.0.0.1:7002 --join 127.0.0.1:7001");
+    let warnings = |why: &str| {
+        log(&cluster, "b")
+            .matches(&format!("can't join 127.0.0.1:7001, trying again: {why}"))
+            .count()
+    };
+    wait_until("b reports the silence", || warnings("no answer") > 0);
+    let other_secret = Cluster::new();
+    let _a = node(&other_secret, "a", "--listen 127.0.0.1:7001");
+    wait_until("b reports the answer", || {
+        warnings("the node at its address has another secret") > 0
+    });
+    assert_eq!(warnings(""), 2);
+}
+
+#[test]
 fn the_log_says_if_udp_buffers_are_small() {
     let Some(cluster) = isolated() else { return };
     let Ok(limit) = fs::read_to_string("/proc/sys/net/core/rmem_max") else {
