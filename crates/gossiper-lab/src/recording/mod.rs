@@ -156,8 +156,10 @@ impl Recording {
         if self.head.rerun.is_some() {
             text += "# Judge:   gossiper check --rerun FILE PROGRAM\n";
         }
-        for line in &self.script {
-            let _ = writeln!(text, "{}", one_line(line));
+        for line in self.script.iter().map(|line| one_line(line)) {
+            // A comment such as `#: lunch` would be read as a line of the trace.
+            let comment = if line.trim().starts_with(PREFIX) { "# " } else { "" };
+            let _ = writeln!(text, "{comment}{line}");
         }
         text += "\n# The rest of this file is the recorded trace.\n";
         let mut entries: Vec<&Entry> = self.entries.iter().collect();
@@ -257,6 +259,14 @@ mod tests {
         ) {
             let recording = sample(&text);
             prop_assert_eq!(Recording::parse(&recording.to_text()), Ok(recording));
+        }
+
+        #[test]
+        fn no_line_of_the_script_changes_the_trace(line in "(\n|\x12|\u{85}| |#|#:|x){0,4}") {
+            let mut recording = sample("");
+            recording.script.push(line);
+            let saved = Recording::parse(&recording.to_text()).map(|it| (it.head, it.entries));
+            prop_assert_eq!(saved, Ok((recording.head, recording.entries)));
         }
     }
 
